@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::process::Command;
 
-/// `git archive` puts its commit in the place of this text, as `.gitattributes` tells it to.
+/// `git archive` replaces this placeholder with the commit hash (see `.gitattributes`).
 const ARCHIVED: &str = "$Format:%H$";
 
 /// Runs git on the repository rooted at this package. By default git would also search parent
@@ -23,7 +23,7 @@ fn watch_head() -> Option<()> {
     let (own, common) = (Path::new(&own), Path::new(&common));
     let mut paths = vec![own.join("HEAD"), own.join("reftable"), common.join("reftable")];
     if let Some(branch) = git(&["symbolic-ref", "--quiet", "HEAD"]) {
-        // A packed branch has no file. Its next commit makes one, which changes the folder.
+        // A packed ref has no file, so watch the directory in which the next commit creates it.
         paths.extend(common.join(branch).ancestors().find(|path| path.exists()).map(Path::to_owned));
     }
     for path in paths.iter().filter(|path| path.exists()) {
@@ -52,7 +52,7 @@ fn link_debug_program_without_pie() {
 }
 
 fn main() {
-    // Without any such line, a change of any file would compile the package again.
+    // Without a `rerun-if-changed` line, cargo would rebuild after any file change.
     println!("cargo::rerun-if-changed=build.rs");
     link_debug_program_without_pie();
     println!("cargo::rustc-env=OTTLA_COMMIT={:.12}", commit().unwrap_or_default());

@@ -9,9 +9,9 @@
 //! and nothing is ever deleted, read back or recovered. The additional cost of a real broker is the
 //! cost of its features; `benches/side-by-side --only floor,ottla` shows both.
 //!
-//! A follower is another floor. The leader sends each produce request on to all followers, which
-//! check and write its batches in the same way, and it responds only after they all have. Kafka's
-//! followers must ask for records; these need not, so the floor pays for no fetch requests.
+//! Followers are other instances of this server. The leader pushes each Produce request to them,
+//! and responds once all have validated and written it. Unlike in Kafka, replication needs no
+//! fetches.
 
 use std::collections::HashMap;
 use std::fs::File;
@@ -44,7 +44,6 @@ const SERVED_APIS: [(ApiKey, i16, i16); 6] = [
     (ApiKey::InitProducerId, 0, 1),
 ];
 const BATCH_HEADER: usize = 61;
-/// The largest request. No client here sends more.
 const MAX_FRAME_BYTES: usize = 256 << 20;
 
 struct Partition {
@@ -66,7 +65,7 @@ struct BaselineServer {
     partitions: i32,
     follower_ports: Vec<u16>,
     open: Mutex<HashMap<(String, i32), Arc<Partition>>>,
-    /// Counts the appends. A fetch that waits for records waits until this number changes.
+    /// The append counter. Long-polling fetches wait for it to change.
     appends: Mutex<u64>,
     appended: Condvar,
 }
@@ -400,8 +399,8 @@ impl Partition {
         Ok(base_offset)
     }
 
-    /// Returns the position and the size of the records from `offset` on, and the end offset of the
-    /// log. The size is at least that of one request's records.
+    /// Returns the file position and size of the records from `offset`, and the log end offset. At
+    /// least one Produce request's records are included.
     fn find(&self, offset: i64, max_bytes: u64) -> (u64, u64, i64) {
         let log = self.log();
         if offset >= log.next_offset {
@@ -414,7 +413,7 @@ impl Partition {
     }
 }
 
-/// A connection to a follower. Each connection of a client has its own.
+/// A connection to a follower, one per client connection.
 struct Follower {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -438,7 +437,7 @@ impl Follower {
         Ok(())
     }
 
-    /// Waits for the response. A floor that cannot take a batch closes the connection instead.
+    /// Waits for the response. A follower signals failure by closing the connection.
     fn wait(&mut self) -> io::Result<()> {
         receive(&mut self.stream, &mut self.buffer).map(drop)
     }

@@ -48,11 +48,9 @@ use ottla::protocol::messages::{ApiVersionsRequest, CreateTopicsRequest, FetchRe
 use ottla::protocol::records::Records;
 use serde_json::{Value, json};
 
-/// The newest versions that the client uses. They are the last ones that contain a topic's name
-/// instead of its id, and every broker here supports them or earlier ones.
+/// The maximum API versions: the last ones that use topic names instead of ids.
 const MAX_API_VERSIONS: [(ApiKey, i16); 4] = [(ApiKey::Produce, 12), (ApiKey::Fetch, 12), (ApiKey::Metadata, 12), (ApiKey::CreateTopics, 7)];
-/// At a high rate, all records that are due within this time are sent together. With a separate
-/// request for every few records, the client itself would be too slow on two processors.
+/// The send interval at high rates. More frequent requests would overload the client on two CPUs.
 const SEND_EVERY: Duration = Duration::from_micros(200);
 const MAX_FRAME_BYTES: usize = 256 << 20;
 
@@ -414,8 +412,8 @@ impl Load<'_> {
         Ok(json!({"requests": requests, "seconds": start.elapsed().as_secs_f64()}))
     }
 
-    /// Returns a connection to the leader of a partition, after all in-sync replicas have taken
-    /// `request`. Fails while the partition is not ready for that.
+    /// Connects to a partition's leader and produces `request` to all in-sync replicas. Fails if
+    /// the partition is not ready.
     fn connect_to_leader(&self, partition: i32, request: &ProduceRequest) -> anyhow::Result<Connection> {
         let topics = vec![MetadataRequestTopic { name: Some(self.topic()), ..Default::default() }];
         let metadata = self.connect()?.call(&MetadataRequest { topics: Some(topics), ..Default::default() })?;
@@ -474,9 +472,9 @@ impl Load<'_> {
     /// and otherwise batches what becomes due meanwhile. Apache Kafka handles one request of a
     /// connection at a time, so without that limit small requests would pile up in the socket.
     ///
-    /// The result also shows whether the latencies are those of a sustained load: the rate that
-    /// arrived, the medians of the first and the last third, the share of records that waited for a
-    /// request in flight, and how late the sender itself woke up.
+    /// To show whether the load was sustained, the result also has the achieved rate, the medians
+    /// of the first and last thirds, the fraction of records delayed by the in-flight limit, and
+    /// the sender's wake-up delay.
     fn latency(&self) -> anyhow::Result<Value> {
         let rate: f64 = self.setting("rate", 200.0)?;
         let seconds: f64 = self.setting("seconds", 10.0)?;
@@ -678,7 +676,7 @@ fn keep_producing(connection: &mut Connection, frame: &[u8], depth: usize, end: 
     }
 }
 
-/// Returns the due times in the records of a batch.
+/// Returns the scheduled send times stored in a batch's records.
 fn due_times(batch: &[u8]) -> anyhow::Result<Vec<u64>> {
     let mut due = Vec::new();
     for view in ottla::protocol::batch::Batches::new(batch) {

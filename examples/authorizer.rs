@@ -1,7 +1,7 @@
-//! Reads ACLs and questions from standard input, and prints our authorizer's decisions.
+//! Reads ACLs and authorization requests from stdin, and prints our authorizer's decisions.
 //!
-//! `tests/interop/security_acls.py` describes the lines. It gives the same ones to Apache Kafka's
-//! `StandardAuthorizer` and compares the answers. With `--networks` hosts match as in Kafka 4.4.
+//! `tests/interop/security_acls.py` documents the input format and compares the results with
+//! Kafka's `StandardAuthorizer`. `--networks` enables Kafka 4.4's CIDR host matching.
 
 use std::io::{self, BufWriter, Write};
 

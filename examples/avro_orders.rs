@@ -61,8 +61,7 @@ async fn main() -> anyhow::Result<()> {
                 Err(error) if error.is_not_found() || matches!(error, SerdesError::Record(_) | SerdesError::Schema(_)) => {
                     eprintln!("skipping offset {} of partition {}: {error}", record.offset, record.partition);
                 }
-                // The registry is down or refuses the login. The record may be fine, so it must not
-                // be skipped.
+                // A registry outage or login failure: the record may be valid, so do not skip it.
                 Err(error) => return Err(error.into()),
             }
         }

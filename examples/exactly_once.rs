@@ -31,8 +31,7 @@ async fn main() -> anyhow::Result<()> {
                 .build()?,
         )
         .await?;
-        // This must happen before anything is read. It completes the transaction of an earlier run,
-        // so that the committed offsets are known.
+        // Initialize before reading offsets, to complete any transaction of an earlier run.
         producer.init_transactions().await?;
         let mut config = ClientConfig::builder(ClientKind::Consumer)
             .flag("bootstrap.servers", servers)

@@ -79,13 +79,13 @@ impl SinkTask for LatestTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let (mut files, mut rejections) = (Vec::new(), Vec::new());
         for (index, SinkRecord { record, .. }) in records.iter().enumerate() {
-            // A key comes from a stranger, and must not lead out of the directory.
+            // Keys are untrusted input, so prevent path traversal.
             match record.key.value.as_str().filter(|key| (1..100).contains(&key.len()) && key.chars().all(char::is_alphanumeric)) {
                 Some(key) => files.push((self.directory.join(key), format!("{}\n", record.value.value))),
                 None => rejections.push(Rejection { index, error: ConnectError::data("the key is not a word") }),
             }
         }
-        // A missing directory would strike every record, so it fails the task.
+        // A missing directory would affect every record, so fail the task.
         let write = |(path, text): (PathBuf, String)| {
             let written = std::fs::write(&path, text).and_then(|()| std::fs::File::open(&path)?.sync_all());
             written.map_err(|error| ConnectError::failed(format!("cannot write {}: {error}", path.display())))

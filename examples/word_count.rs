@@ -1,6 +1,6 @@
 //! Counts the words of the topic `lines`, exactly once, into the topic `word-counts`.
 //!
-//! `word_count BOOTSTRAP_SERVERS` runs until Ctrl-C. Start it again elsewhere to share the work.
+//! `word_count BOOTSTRAP_SERVERS` runs until Ctrl-C. Start more instances to share the work.
 
 use ottla::streams::prelude::*;
 

@@ -1,8 +1,8 @@
 //! The `WordCountDemo` of Kafka's Streams quickstart.
 //!
 //! `word_count_demo [PROPERTIES_FILE]` counts the words of `streams-plaintext-input` into
-//! `streams-wordcount-output` until Ctrl-C. It has the internal topics of Java's demo, so either can
-//! go on where the other has stopped. `tests/interop/streams_kills.py` tests this.
+//! `streams-wordcount-output` until Ctrl-C. It has the internal topics of Java's demo, so either
+//! can resume from the other's state. `tests/interop/streams_kills.py` tests this.
 
 use ottla::streams::prelude::*;
 
@@ -17,7 +17,7 @@ fn words(line: &str) -> Vec<String> {
 }
 
 fn word_count(app: &Topology) {
-    // Java's demo does not name its store, and this is the name that it gets there.
+    // Use the store name that Kafka Streams generates for the Java demo.
     app.stream(LINES)
         .flat_map(|line| words(&line))
         .group_by(|word| word.clone())

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 pub use ottla_connect_api::*;
 
-/// The databases that the JDBC source and sink of this build can reach.
+/// The database drivers compiled into this build for the JDBC source and sink.
 const JDBC_DRIVERS: &[&dyn ottla_connector_jdbc::Driver] = &[
     #[cfg(feature = "mysql")]
     &ottla_connector_mysql::MysqlDriver,
@@ -15,8 +15,8 @@ const JDBC_DRIVERS: &[&dyn ottla_connector_jdbc::Driver] = &[
     &ottla_connector_sqlite::SqliteDriver,
 ];
 
-/// Runs this process as `ottla connect`, with the same command line. Its worker has the built-in
-/// connectors and `own`, which take precedence.
+/// Runs this process as `ottla connect`, with the same command line. The worker loads the built-in
+/// connectors and the plugins in `own`, which take precedence.
 pub fn main(own: Vec<Plugin>) -> ExitCode {
     let mut words = std::env::args_os();
     let called = words.next().unwrap_or_default();
@@ -27,8 +27,7 @@ pub fn main(own: Vec<Plugin>) -> ExitCode {
     ottla_connect_start::main(&program, words.collect(), all)
 }
 
-/// Returns the connectors of this build. The worker itself adds the converters and Kafka's
-/// transforms.
+/// Returns the built-in connectors. The worker adds the converters and transforms itself.
 #[doc(hidden)]
 pub fn plugins() -> Vec<Plugin> {
     let mut plugins = ottla_connector_file::plugins();

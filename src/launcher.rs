@@ -11,7 +11,7 @@ use std::process::{Command, ExitCode};
 /// Replaces this process with `ottla` under the name `name`. Returns only if that fails.
 #[allow(clippy::print_stderr, reason = "the caller reads it")]
 pub(crate) fn run(name: &str) -> ExitCode {
-    // macOS reports the link through which this program was started.
+    // On macOS `current_exe` can return a symlink, so resolve it.
     let own = env::current_exe().and_then(|path| if cfg!(target_os = "linux") { Ok(path) } else { path.canonicalize() });
     let beside = own.ok().and_then(|program| Some(program.parent()?.join("ottla")));
     let program = beside.filter(|path| path.exists()).unwrap_or_else(|| PathBuf::from("ottla"));

@@ -29,7 +29,7 @@ impl TemporaryRegistry {
             let running = starting.await;
             let _ = sender.send(running.as_ref().map(|running| running.ready.url.clone()).map_err(String::clone));
             drop(sender);
-            // The registry runs for as long as this task holds it.
+            // Never finish: dropping the registry would stop it.
             std::future::pending::<()>().await;
         });
         let mut registry = TemporaryRegistry { url: String::new(), runtime: Some(runtime) };
@@ -45,7 +45,7 @@ impl TemporaryRegistry {
 
 impl Drop for TemporaryRegistry {
     fn drop(&mut self) {
-        // Waiting for the thread would panic inside another runtime.
+        // Shut down in the background, because blocking inside another runtime panics.
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_background();
         }

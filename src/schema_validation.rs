@@ -1,5 +1,4 @@
-//! Adapts the schema validator of `ottla-serdes` to the broker, so that neither crate depends on
-//! the other.
+//! Adapts the `ottla-serdes` schema validator to the broker, keeping both crates independent.
 //!
 //! This file is not a part of the library: `src/bin/ottla.rs` includes it.
 

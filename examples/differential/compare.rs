@@ -1,9 +1,8 @@
-//! Compares two responses field by field, after renaming the values that must differ.
+//! Compares two responses field by field, after normalizing broker-specific values.
 //!
-//! Renamed are times within a day of now, and the brokers' ports and directories. Uuids, ids that
-//! contain them and ids of fetch sessions count as equal if they were paired before, or if neither
-//! was paired with another one. The order of objects in an array does not matter; the order of
-//! numbers, texts and records does.
+//! Timestamps within a day of now, ports and directories are normalized. UUIDs, ids containing them
+//! and fetch session ids must map one-to-one between the brokers. Array order is ignored for
+//! objects, but not for numbers, strings or records.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
@@ -57,8 +56,7 @@ impl BrokerNormalizer {
         BrokerNormalizer { port, directory: directory.to_owned() }
     }
 
-    /// Returns the response with this broker's names replaced by common ones, and with ids marked
-    /// as `<id …>`. Objects in arrays are sorted.
+    /// Normalizes broker-specific values, marks ids as `<id …>`, and sorts objects in arrays.
     pub(crate) fn rename(&self, answer: &Value) -> Value {
         let mut answer = self.rename_value("", answer);
         sort(&mut answer);
@@ -88,7 +86,7 @@ impl BrokerNormalizer {
         let mark = |found: &Captures<'_>| {
             let part = |group: usize| found.get(group).map_or("", |part| part.as_str());
             let id = if part(1).is_empty() { part(3) } else { part(1) };
-            // A text of only lower-case letters is a word from a scenario and not an id.
+            // An all-lower-case string is a word from the scenario, not a random id.
             match id == ZERO_ID || !id.contains(|c: char| c.is_ascii_uppercase() || c.is_ascii_digit()) {
                 true => found[0].to_owned(),
                 false => format!("{}<id {id}>{}", part(2), part(4)),
@@ -112,7 +110,7 @@ fn sort(value: &mut Value) {
     }
 }
 
-/// The pairs of ids in our responses and in Apache's that mean the same.
+/// The mapping between our broker's ids and Apache Kafka's.
 #[derive(Clone, Default)]
 pub(crate) struct IdMapping {
     ours: HashMap<String, String>,
@@ -120,7 +118,7 @@ pub(crate) struct IdMapping {
 }
 
 impl IdMapping {
-    /// Returns whether the strings are equal up to paired ids. New ids become pairs.
+    /// Compares two strings under the id mapping, adding unseen ids to it.
     fn same(&mut self, ours: &str, apache: &str) -> bool {
         if MARKED_ID.replace_all(ours, "<id>") != MARKED_ID.replace_all(apache, "<id>") {
             return false;
@@ -153,7 +151,6 @@ pub(crate) struct Difference {
     pub(crate) apache: Option<Value>,
 }
 
-/// Returns every field in which the renamed responses differ.
 pub(crate) fn differences(ours: &Value, apache: &Value, pairs: &mut IdMapping) -> Vec<Difference> {
     let mut found = Vec::new();
     collect_differences(String::new(), Some(ours), Some(apache), pairs, &mut found);
@@ -189,8 +186,7 @@ fn collect_differences(path: String, ours: Option<&Value>, apache: Option<&Value
     }
 }
 
-/// Returns Apache's elements in the order of ours. Elements that are equal, except for ids that
-/// could be pairs, get the same position.
+/// Reorders Apache Kafka's elements to match ours, treating mappable ids as equal.
 fn align_elements(ours: &[Value], apache: &[Value], pairs: &IdMapping) -> Vec<Value> {
     let mut left: Vec<&Value> = apache.iter().collect();
     let mut places: Vec<Option<Value>> = vec![None; ours.len()];
@@ -276,7 +272,7 @@ impl AllowedDifferences {
         Ok(entries)
     }
 
-    /// Returns whether the difference is listed. With `count` it is also counted.
+    /// Returns whether the difference is allowed. With `count`, also records the occurrence.
     pub(crate) fn covers(&mut self, api: &str, section: &str, difference: &Difference, count: bool) -> bool {
         let (ours, apache) = (show(difference.ours.as_ref()), show(difference.apache.as_ref()));
         let found = self.entries.iter_mut().find(|entry| {
@@ -300,7 +296,7 @@ impl AllowedDifferences {
     }
 }
 
-/// Formats a value for one line: texts without quotes, and `(none)` if there is no value.
+/// Formats a value for one line: strings without quotes, and `(none)` if there is no value.
 pub(crate) fn show(value: Option<&Value>) -> String {
     match value {
         None => "(none)".to_owned(),

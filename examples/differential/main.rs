@@ -13,9 +13,9 @@
 //! scenario is wrong. The test also prints which requests a broker serves although no scenario
 //! sends them.
 //!
-//! Each request goes first to one broker and then to the other. A change may become visible on one
-//! of them a little later, so the test repeats some requests: those whose response says so
-//! ("coordinator loading"), and those that change nothing, as long as the responses differ.
+//! Each request is sent to both brokers in turn. Changes take time to propagate, so requests are
+//! retried on errors such as "coordinator loading", and read-only requests while the responses
+//! differ.
 //!
 //! `--users` is for brokers with logins and an authorizer (`users.rs`). It adds the scenarios and
 //! the allowed differences in the subdirectory `authorizer`. Those for one release of Apache Kafka
@@ -47,7 +47,6 @@ use scenario::{Action, Request, Step, VersionChoice};
 use serde_json::Value;
 use side::{BrokerUnderTest, api_key};
 
-/// How long to wait for a coordinator.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to wait until the responses are equal.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -57,7 +56,6 @@ const LOADING_ERRORS: &[i64] = &[14, 15, 16];
 /// LEADER_NOT_AVAILABLE, NOT_LEADER_OR_FOLLOWER, CONCURRENT_TRANSACTIONS, UNKNOWN_TOPIC_ID,
 /// INCONSISTENT_TOPIC_ID.
 const PROPAGATION_ERRORS: &[i64] = &[3, 5, 6, 51, 100, 103];
-/// The name prefixes of read-only requests.
 const READ_ONLY_API_PREFIXES: &[&str] = &[
     "Describe",
     "Heartbeat",
@@ -113,7 +111,7 @@ fn run(arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         wrong: 0,
         verbose,
     };
-    // A scenario names this port where a broker will try to reach a node that does not answer.
+    // An unresponsive port, which scenarios use as the address of a dead node.
     let silent = TcpListener::bind("127.0.0.1:0").and_then(|listener| Ok((listener.local_addr()?.port(), listener)));
     let (silent_port, _listener) = silent.map_err(|error| error.to_string())?;
     for side in [&mut test.ours, &mut test.apache] {
@@ -173,7 +171,7 @@ impl Test<'_> {
                 let answers = (self.ours.receive(&step.connection)?, self.apache.receive(&step.connection)?);
                 self.judge(step, &api, version, &answers)?;
             }
-            // These requests would begin another login.
+            // Skip SASL requests, which would re-authenticate the connection.
             Action::Ask { request, .. } if !self.users.is_empty() && request.api.starts_with("Sasl") => {}
             Action::Ask { request, only_send, now, until } => {
                 let key = api_key(&request.api).ok_or_else(|| format!("no API {}", request.api))?;
@@ -206,7 +204,7 @@ impl Test<'_> {
         Some((ours.0.max(apache.0), ours.1.min(apache.1)))
     }
 
-    /// Returns both responses. Repeats the request in cases where a client would wait too.
+    /// Sends a request to both brokers, retrying where a client would, and returns both responses.
     fn ask(&mut self, step: &Step, request: &Request, version: i16, now: bool) -> Result<(Value, Value), String> {
         let begin = Instant::now();
         let (connection, api, body) = (step.connection.as_str(), request.api.as_str(), &request.body);
@@ -259,7 +257,7 @@ impl Test<'_> {
         Ok(())
     }
 
-    /// Repeats the request on the chosen sides.
+    /// Resends the request to the selected brokers.
     fn again(
         &mut self,
         connection: &str,
@@ -284,7 +282,7 @@ impl Test<'_> {
         (Value::Null, Value::Null)
     }
 
-    /// Returns the differences that are not listed. With `keep` the pairs of ids are remembered.
+    /// Returns the differences not on the allow list. With `keep`, new id mappings are saved.
     fn unlisted(&mut self, step: &Step, api: &str, answers: &(Value, Value), keep: bool) -> Vec<Difference> {
         let mut pairs = self.pairs.clone();
         let (mut ours, mut apache) = (self.ours.names.rename(&answers.0), self.apache.names.rename(&answers.1));
@@ -386,7 +384,7 @@ fn versions(choice: VersionChoice, (min, max): (i16, i16)) -> std::ops::RangeInc
     }
 }
 
-/// Returns whether any field for an error has one of these codes.
+/// Returns whether any error code field has one of these codes.
 fn has_error(answer: &Value, codes: &[i64]) -> bool {
     match answer {
         Value::Array(elements) => elements.iter().any(|element| has_error(element, codes)),

@@ -19,8 +19,7 @@ use crate::special;
 
 type Result<T> = std::result::Result<T, String>;
 
-/// Returns a path below the root of the checkout. `.ci/examples` compiles this program too, so the
-/// package is not always that root.
+/// Resolves a path against the repository root, which is not the package root in `.ci/examples`.
 pub(crate) fn repo_path(path: &str) -> PathBuf {
     let package = Path::new(env!("CARGO_MANIFEST_DIR"));
     package.ancestors().find(|folder| folder.join("Cargo.lock").exists()).unwrap_or(package).join(path)

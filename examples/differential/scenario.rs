@@ -1,5 +1,4 @@
-//! Reads scenario files, which have one request on each line. The requests are JSON in which most
-//! quotes can be left out.
+//! Parses scenario files: one request per line, in JSON with mostly optional quotes.
 //!
 //! ```text
 //! # a comment
@@ -192,7 +191,7 @@ impl<'a> Parser<'a> {
         self.rest = self.rest.trim_start();
     }
 
-    /// Returns the text up to the next blank, and skips the blank.
+    /// Consumes and returns the next whitespace-delimited word.
     fn word(&mut self) -> &'a str {
         let end = self.rest.find(char::is_whitespace).unwrap_or(self.rest.len());
         let (word, rest) = self.rest.split_at(end);
@@ -211,7 +210,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Returns a quoted text, or the characters up to a sign or a blank.
+    /// Parses a quoted string, or a bare word up to the next delimiter or whitespace.
     fn text(&mut self) -> Result<(String, bool), String> {
         self.blanks();
         if self.rest.starts_with('"') {

@@ -16,7 +16,7 @@ use crate::compare::BrokerNormalizer;
 use crate::message::Messages;
 use crate::scenario;
 
-/// The time limit for a response. It is so long that only a broker that hangs reaches it.
+/// The response timeout, long enough that only a hung broker hits it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct BrokerUnderTest<'a> {
@@ -71,7 +71,7 @@ impl<'a> BrokerUnderTest<'a> {
         if answer["errorCode"] == 0 { Ok(()) } else { Err(format!("{user} cannot log in on port {}: {answer}", self.port)) }
     }
 
-    /// Sends a request after replacing its variables with the values of this side.
+    /// Substitutes this broker's variables into a request and sends it.
     pub(crate) fn send(&mut self, connection: &str, api: &str, version: i16, body: &Value) -> Result<(), String> {
         let key = api_key(api).ok_or_else(|| format!("no API {api}"))?;
         self.variables.insert("version".to_owned(), json!(version));
@@ -124,7 +124,7 @@ impl<'a> BrokerUnderTest<'a> {
         frame::decode_response_header(&mut reader, key.key(), version).map_err(|error| error.to_string())?;
         let name = format!("{}Response", key.name());
         let body = reader.into_rest();
-        // The broker responds in version 0 to a version of ApiVersions that it does not know.
+        // A broker responds to an unsupported ApiVersions version in version 0.
         let known = self.messages.message(&name)?.versions;
         let version = if key == Api::ApiVersions && version > known.max { 0 } else { version };
         self.messages.decode(&name, version, body).map_err(|error| format!("{name} version {version} of port {}: {error}", self.port))

@@ -17,13 +17,12 @@ use serde_json::{Map, Value};
 
 use crate::message::Messages;
 
-/// Returns the name after the `@` of a special value, and its argument.
 fn special(value: &Value) -> Option<(&str, &Value)> {
     let (name, given) = value.as_object().filter(|map| map.len() == 1)?.iter().next()?;
     Some((name.strip_prefix('@')?, given))
 }
 
-/// Returns the text of a special value that stands for a text.
+/// Expands an `@` value that represents a string.
 pub(crate) fn text(value: &Value) -> Option<String> {
     match special(value)? {
         ("repeat", given) => Some(given.get("text")?.as_str()?.repeat(usize::try_from(given.get("times")?.as_u64()?).ok()?)),
@@ -31,7 +30,7 @@ pub(crate) fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// Returns the bytes that a value stands for.
+/// Converts a scenario value to bytes.
 pub(crate) fn bytes(messages: &Messages, value: &Value) -> Result<Bytes, String> {
     match special(value) {
         None => value.as_str().map(|text| Bytes::from(text.to_owned())).ok_or_else(|| format!("expected bytes, not {value}")),
@@ -74,7 +73,7 @@ struct Batch {
     record_count: Option<i32>,
     attributes: Option<i16>,
     max_timestamp: Option<i64>,
-    /// These fields are overwritten after the checksum.
+    /// These fields are overwritten without updating the checksum.
     magic: Option<i8>,
     crc: Option<u32>,
     length: Option<i32>,

@@ -1,13 +1,12 @@
 //! Sends the scenarios' requests as several users to brokers that have an authorizer.
 //!
-//! A request goes out as one user after the other until one is not refused. The last user may do
-//! everything, so the scenario continues, and later requests are about things that exist. Requests
-//! that change nothing go out as every user. All responses are compared.
+//! Each request is tried as successive users until one is authorized. The last user has all
+//! permissions, so the scenario always progresses. Read-only requests are sent as every user. All
+//! responses are compared.
 
 use crate::scenario::{Request, Step};
 use crate::{Test, has_error, has_no_response, is_read_only};
 
-/// The errors whose names end in AUTHORIZATION_FAILED.
 const AUTHORIZATION_ERRORS: &[i64] = &[29, 30, 31, 53, 65];
 
 impl Test<'_> {
@@ -20,7 +19,7 @@ impl Test<'_> {
         if self.users.is_empty() || is_lost || is_in_session || has_no_response(request) {
             return Ok(false);
         }
-        // The first user always begins, and the others take turns to be second.
+        // Keep the first user first, and rotate the rest.
         if let [_, others @ ..] = &mut self.users[..] {
             others.rotate_left(others.len().min(1));
         }

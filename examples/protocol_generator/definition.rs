@@ -13,14 +13,14 @@
 //! `coordinator-value` and `data`. An `ignorable` field is dropped in versions that lack it, `key`
 //! marks the key of a map, and `flexible=none` keeps a field out of compact encoding.
 //!
-//! Two attributes keep released programs working. `as=Name` gives a field another name than Kafka's,
-//! in Rust and in JSON. `opt-in=N` marks a request whose version N replaces a field of it or of its
-//! response, so the client sends that version only if the caller names it.
+//! Two attributes preserve backward compatibility. `as=Name` overrides a field's name in Rust and
+//! JSON. `opt-in=N` marks a request whose version N replaces a request or response field, so the
+//! client uses that version only on explicit request.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The first and the last version.
+/// An inclusive version range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Versions {
     pub(crate) min: i16,

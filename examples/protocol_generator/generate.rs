@@ -368,7 +368,7 @@ impl Context<'_> {
             || field.tag.is_some_and(|(_, versions)| self.condition(versions, self.message.versions).is_some())
     }
 
-    /// Returns whether any version has the field outside the tagged fields.
+    /// Returns whether the field is untagged in any version.
     fn untagged(&self, field: &Field) -> bool {
         match field.tag {
             None => !field.versions.intersect(self.message.versions).is_none(),

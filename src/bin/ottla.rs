@@ -17,7 +17,7 @@ const SERVICES: &[ColocatedService] = &[
     ColocatedService {
         name: "connect",
         default_port: ottla_connect_rest::DEFAULT_PORT,
-        // Its connectors read and write files.
+        // Connectors can read and write local files, so Connect listens only on localhost.
         stays_on_localhost: true,
         is_in_all: true,
         is_parallel: true,
@@ -25,7 +25,7 @@ const SERVICES: &[ColocatedService] = &[
         start: |context| ottla_connect_start::start_colocated(context, plugins()),
     },
     ottla_sql_server::SERVICE,
-    // It comes last, because it shows the others.
+    // The console starts last, because it displays the other services.
     ottla_console::SERVICE,
 ];
 

@@ -131,7 +131,8 @@ impl SourceTask for FaultySource {
             }
         };
         match self.0.as_str() {
-            // The harmless task is almost always in `poll`, and so also when the process dies.
+            // Keep the healthy task inside `poll`, so that it is also a suspect when the process
+            // dies.
             "none" => std::thread::sleep(std::time::Duration::from_millis(20)),
             _ if !Path::new("armed").exists() => {}
             "abort" => std::process::abort(),
@@ -158,7 +159,7 @@ struct FaultyWorker {
 }
 
 impl FaultyWorker {
-    /// Becomes the worker, if this process was started as one.
+    /// Runs the worker's main function if this process was re-executed as a worker.
     fn run_if_asked() {
         let Ok(arguments) = std::env::var(ARGUMENTS) else { return };
         let none = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
@@ -169,7 +170,7 @@ impl FaultyWorker {
         std::process::exit(i32::from(exit != std::process::ExitCode::SUCCESS));
     }
 
-    /// Returns a worker without a URL if it has ended before it was ready.
+    /// Starts the worker process. It has no URL if it exits before becoming ready.
     fn start(broker: &Broker, dir: &Path, threads: &str) -> FaultyWorker {
         let properties = "state.dir=. session.timeout.ms=3000 heartbeat.interval.ms=100 task.shutdown.graceful.timeout.ms=200";
         let overrides: String = properties.split(' ').map(|property| format!(" --override {property}")).collect();

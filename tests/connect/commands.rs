@@ -1,4 +1,4 @@
-//! The ways to start a worker, and the actions of `ottla connect`.
+//! Tests of worker startup modes and the `ottla connect` subcommands.
 
 use std::net::TcpListener;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::fixture::{Broker, Worker, wait_for_lines};
 
 const READY: &str = "connect ready on ";
 
-/// Runs a command that must fail, and say this on standard error.
+/// Asserts that the command fails and prints `expected` to stderr.
 fn assert_refused(command: &mut Command, expected: &str) {
     let output = command.env("KAFKA_LOG", "off").output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -74,7 +74,7 @@ fn compatible_scripts_accept_kafkas_arguments() {
 #[test]
 fn the_backlog_is_processed_with_the_startup_config_file() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().expect("a directory"));
-    // Config files are applied in order, and validating this one takes a second.
+    // Config files are applied in order. A silent server delays this one's validation by a second.
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let slow = json!({
         "name": "slow", "connector.class": "MirrorSourceConnector", "source.cluster.alias": "A", "topics": "none",
@@ -212,7 +212,7 @@ fn create_sink_with_dlq(broker: &Broker, worker: &Worker, name: &str, topic: &st
     wait_for_lines(&worker.path(name), 1);
 }
 
-/// Lets the connector `a` read strings. Its old task works on for a moment after the answer.
+/// Switches connector `a` to the string converter. Its old task briefly outlives the response.
 fn switch_to_string_converter(worker: &Worker) {
     let stops = || worker.log().matches("task a-0 has stopped").count();
     let (before, strings) = (stops(), json!({"value.converter": "StringConverter", "value.converter.schemas.enable": null}));
@@ -238,7 +238,7 @@ fn dead_letters_are_listed_by_cause_and_sent_again_once() {
     // The records fail again, and return to the dead-letter queue once.
     assert_eq!(output_of(&mut on_a("resend", &["--yes"])), "Sent 3 to in.\n");
     broker.consume("dead", 9);
-    // The offsets of a transaction show a moment after its commit.
+    // Poll, because transactional offsets become visible shortly after the commit.
     eventually("only the new ones wait", || (counts(&[]) == [2, 1]).then_some(()));
     assert_eq!(counts(&["--all"]), [4, 2]);
 

@@ -13,7 +13,7 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker};
 
-/// Two files, each followed by a source that has its name and writes to a topic of that name.
+/// Two files, each tailed by a source connector. File, connector and topic share one name.
 struct FileSources {
     dir: TempDir,
     lines: Vec<String>,
@@ -59,7 +59,6 @@ fn id(worker: &Worker) -> String {
     worker.url.trim_start_matches("http://").trim_end_matches('/').to_owned()
 }
 
-/// Waits until the sources' tasks run on exactly these workers.
 fn wait_for_tasks_on(workers: &[&Worker]) {
     let wanted: BTreeSet<String> = workers.iter().map(|worker| id(worker)).collect();
     let owner = |name: &str| workers[0].wait_for_state(name, "RUNNING", 1)["tasks"][0]["worker_id"].as_str().expect("an id").to_owned();
@@ -85,7 +84,7 @@ fn an_exactly_once_source_repeats_nothing_after_a_zombie_or_a_kill() {
     let (first, mut second) = (Worker::distributed(&broker, &exactly_once), Worker::distributed(&broker, &exactly_once));
     let mut sources = FileSources::create(&second);
     wait_for_tasks_on(&[&first, &second]);
-    // The zombie is the leader. When it resumes, its task has not read these lines yet.
+    // The paused (zombie) worker is the leader. Its task will see these lines when it resumes.
     sources.append(1000);
     first.process.signal(Signal::STOP);
     sources.append(1000);
@@ -143,7 +142,7 @@ fn the_rebalance_delay_keeps_tasks_for_a_returning_worker() {
     let sources = FileSources::create(&first);
     wait_for_tasks_on(&[&first, &second]);
     second.process.end(Signal::TERM);
-    // A new connector starts at once, and its rebalances would have assigned the others too.
+    // A new connector starts immediately. Its rebalances would expose any early reassignment.
     first.put("new", &source("new", &sources.path("a")));
     first.wait_for_state("new", "RUNNING", 1);
     let states = || NAMES.map(|name| first.get(&format!("/connectors/{name}/status"))["tasks"][0]["state"].clone());
@@ -187,7 +186,7 @@ fn a_task_that_hangs_in_its_stop_holds_up_neither_requests_nor_other_tasks() {
     let worker = Worker::distributed(&broker, &["task.shutdown.graceful.timeout.ms=600000"]);
     let mut sources = FileSources::create(&worker);
     wait_for_tasks_on(&[&worker]);
-    // The sink fills a pipe that is open, but that nobody reads.
+    // Block the sink by making it write to a pipe that is open but never read.
     let pipe = sources.path("pipe");
     output_of(Command::new("mkfifo").arg(&pipe));
     let mut reader = std::fs::File::options().read(true).write(true).open(&pipe).expect("opened");

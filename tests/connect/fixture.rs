@@ -1,4 +1,4 @@
-//! What the tests share: a broker, workers, and requests to their REST API.
+//! Shared test fixtures: a broker, Connect workers and REST helpers.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,6 @@ impl Broker {
         Broker::start_with(&[])
     }
 
-    /// `properties` are `KEY=VALUE`.
     pub(crate) fn start_with(properties: &[&str]) -> Broker {
         let quick = ["group.initial.rebalance.delay.ms=0", "group.min.session.timeout.ms=100"];
         let broker = test_support::broker::Broker::with_properties(properties.iter().chain(&quick));
@@ -37,7 +36,7 @@ impl Broker {
         output_of(ottla(words).args(["--bootstrap-server", &self.address]))
     }
 
-    /// Writes a record without a key for each value.
+    /// Produces one keyless record per value.
     pub(crate) fn produce(&self, topic: &str, values: &[&str]) {
         let mut command = ottla(&["console-producer", "--bootstrap-server", &self.address, "--topic", topic]);
         let lines: String = values.iter().map(|value| format!("{value}\n")).collect();
@@ -52,7 +51,7 @@ impl Broker {
     }
 }
 
-/// A running `ottla connect`. A test that fails shows its log.
+/// A running `ottla connect` process. Its log is printed if the test fails.
 pub(crate) struct Worker {
     pub(crate) process: Process,
     /// The REST URL. The port changes with each start.
@@ -107,7 +106,6 @@ impl Worker {
         (self.process, self.url) = Worker::launch(self.dir.path());
     }
 
-    /// Returns the path of a file in the worker's working directory.
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
@@ -121,7 +119,7 @@ impl Worker {
         http(&self.url, method, path, &[], body).expect("a response")
     }
 
-    /// Returns the body of a response that must be a success. It waits for a rebalance to end.
+    /// Sends a request that must succeed, retrying during rebalances. Returns the response body.
     pub(crate) fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Value {
         let is_final = |(status, body): &(u16, Value)| *status != 409 || body.to_string().contains("already exists");
         let (status, body) = eventually("the rebalance ends", || Some(self.call(method, path, body)).filter(is_final));
@@ -146,7 +144,6 @@ impl Worker {
         })
     }
 
-    /// Waits until the connector and all of its `tasks` tasks are in `state`.
     pub(crate) fn wait_for_state(&self, name: &str, state: &str, tasks: usize) -> Value {
         let has_tasks = |all: &Vec<Value>| all.len() == tasks && all.iter().all(|task| task["state"] == state);
         self.wait_for_status(name, |status| status["connector"]["state"] == state && status["tasks"].as_array().is_some_and(has_tasks))
@@ -173,12 +170,10 @@ pub(crate) fn metric(url: &str, series: &str) -> Option<f64> {
     text.as_str()?.lines().find_map(|line| line.strip_prefix("kafka_connect_")?.strip_prefix(series)?.trim().parse().ok())
 }
 
-/// Returns the lines of a file. One that does not exist has none.
 pub(crate) fn lines_of(file: &Path) -> Vec<String> {
     std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
 }
 
-/// Waits until a file has at least `count` lines, and returns all that it has.
 pub(crate) fn wait_for_lines(file: &Path, count: usize) -> Vec<String> {
     eventually(format!("{} has {count} lines", file.display()), || Some(lines_of(file)).filter(|lines| lines.len() >= count))
 }

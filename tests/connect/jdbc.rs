@@ -1,4 +1,4 @@
-//! The JDBC source and sink on SQLite. `tests/interop/connect_jdbc.py` has the servers.
+//! Tests the JDBC connectors on SQLite. `tests/interop/connect_jdbc.py` covers other databases.
 
 use rusqlite::Connection;
 use rusqlite::types::Value as Cell;
@@ -25,7 +25,7 @@ fn config(role: &str, mut keys: Value) -> Value {
     keys
 }
 
-/// Waits until a query has these rows, each with `|` between its values. Its table may come later.
+/// Waits until `query` returns the `expected` rows (`|`-separated). The table need not exist yet.
 fn wait_for_rows(database: &Connection, query: &str, expected: &[&str]) {
     let text = |cell| match cell {
         Cell::Null => String::new(),

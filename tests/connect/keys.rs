@@ -16,7 +16,7 @@ fn config(pairs: &str) -> Config {
 struct Validation(Value);
 
 impl Validation {
-    /// The invalid `tasks.max` keeps a connector from connecting anywhere.
+    /// Validates a config. An invalid `tasks.max` prevents the connector from opening connections.
     fn run(worker: &Worker, config: &Config) -> Validation {
         let mut config = config.clone();
         config.insert("tasks.max".to_owned(), "0".into());
@@ -66,7 +66,7 @@ fn apply_hint(config: &mut Config, prefix: &str, key: &str, message: &str) -> Co
     added
 }
 
-/// Returns a config that has a plugin, and the prefix of the plugin's keys.
+/// Returns a connector config that uses `plugin`, and the prefix of the plugin's config keys.
 fn config_with_plugin(plugin: &Value) -> Option<(Config, &'static str)> {
     let (class, sink) = (plugin["class"].as_str()?, "connector.class=FileStreamSink");
     match plugin["type"].as_str()? {

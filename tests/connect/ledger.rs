@@ -1,4 +1,4 @@
-//! The ledger of what connectors have changed or missed, and requests to read a table again.
+//! Tests the ledger, which records altered or missed data, and requests to reread a table.
 
 use std::process::{Output, Stdio};
 

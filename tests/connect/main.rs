@@ -1,4 +1,4 @@
-//! Kafka Connect on real processes, with the connectors that need no other server.
+//! End-to-end tests of Kafka Connect, for connectors that need no external server.
 
 mod budgets;
 mod commands;

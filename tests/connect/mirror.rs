@@ -1,4 +1,4 @@
-//! MirrorMaker between two of our brokers.
+//! Tests of MirrorMaker between two ottla brokers.
 
 use std::fs::File;
 
@@ -52,20 +52,20 @@ impl Mirror {
         self.b.consume(topic, count)
     }
 
-    /// Adds lines to the file, which replace earlier ones of the same keys.
+    /// Appends lines to the config file. They override earlier lines with the same key.
     fn configure(&self, lines: &str) {
         let file = self.dir.path().join("mm2.properties");
         std::fs::write(&file, format!("{}\n{lines}", std::fs::read_to_string(&file).expect("read"))).expect("written");
     }
 
-    /// Asks the `metrics.listener` of the latest process.
+    /// Sends a GET request to the `metrics.listener` of the most recently started process.
     fn get(&self, path: &str) -> (u16, String) {
         let url = eventually("a port", || Some(self.log().rsplit_once("serving metrics at ")?.1.split_once("/metrics")?.0.to_owned()));
         let (status, body) = eventually(path, || http(&url, "GET", path, &[], None));
         (status, body.as_str().unwrap_or_default().to_owned())
     }
 
-    /// Waits until a metric whose labels include these has a value that passes.
+    /// Waits until the metric with this name and these labels satisfies `passes`.
     fn wait_for_metric(&self, name: &str, labels: &str, passes: impl Fn(f64) -> bool) {
         let is_wanted = |line: &&str| line.starts_with(&format!("kafka_connect_{name}{{flow=\"A->B\"")) && line.contains(labels);
         eventually(format!("{name} with {labels}"), || {
@@ -73,7 +73,7 @@ impl Mirror {
         });
     }
 
-    /// Waits until a group of B would read this value of `A.t` next.
+    /// Waits until the group's offset on cluster B points at `value` in the topic `A.t`.
     fn wait_for_next(&self, group: &str, value: &str) {
         eventually(format!("{group} is before {value}"), || {
             let offset = committed(&self.b, group)?.to_string();
@@ -120,7 +120,6 @@ fn committed(broker: &Broker, group: &str) -> Option<i64> {
     text.lines().find(|line| line.starts_with(group))?.split_whitespace().nth(3)?.parse().ok()
 }
 
-/// Returns the sum of a topic's end offsets.
 fn sum_end_offsets(broker: &Broker, topic: &str) -> i64 {
     let ends = broker.tool(&["get-offsets", "--topic", topic]);
     ends.lines().filter_map(|line| line.rsplit(':').next()?.parse::<i64>().ok()).sum()
@@ -318,7 +317,7 @@ fn a_recreated_topic_causes_no_duplicates_in_other_topics() {
 
 #[test]
 fn a_group_is_not_translated_by_the_syncs_of_another_flow() {
-    // Both flows write their syncs to mm2-offset-syncs.B.internal in A, and both have a topic t.
+    // Both flows mirror a topic `t` and share mm2-offset-syncs.B.internal on cluster A.
     let mirror = Mirror::new(&["B->A.enabled=true", "B->A.offset-syncs.topic.location=target"]);
     let (a, b) = (&mirror.a, &mirror.b);
     a.tool(&["topics", "--create", "--topic", "t"]);
@@ -407,7 +406,7 @@ fn a_stalled_flow_shows_in_metrics_and_the_hint_fixes_it() {
     mirror.wait_for_metric("mirror_flow_healthy", "", |value| value == 0.0);
     eventually("it is not ready", || Some(mirror.get("/ready")).filter(|(status, why)| *status == 503 && why.starts_with("A->B: ")));
     assert_eq!([mirror.get("/health").0, mirror.get("/serving").0], [200, 200]);
-    // No task reads these.
+    // Produce records that no task will read.
     produce(a, "t", 0..3);
     mirror.wait_for_metric(&source("lag"), of_t, |value| value == 4.0);
 

@@ -9,7 +9,7 @@ use crate::fixture::{Broker, Worker, wait_for_lines};
 
 const OLD_TIMESTAMP_MS: i64 = 1_000_000_000_000;
 
-/// Writes each value to `in` with its time. With `in_transactions`, a marker follows each.
+/// Produces (value, timestamp) records to `in`, each in its own transaction if `in_transactions`.
 fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: bool) {
     let mut config =
         ClientConfig::builder(ClientKind::Producer).flag("bootstrap.servers", &broker.address).flag("max.request.size", "9000000");
@@ -34,7 +34,7 @@ fn produce(broker: &Broker, values: &[(&str, Option<i64>)], in_transactions: boo
     });
 }
 
-/// Returns the kind and the last place of each entry in a ledger.
+/// Returns the kind and last location of each entry in a connector's ledger.
 fn ledger_entries(worker: &Worker, name: &str) -> Vec<String> {
     let ledger = worker.get(&format!("/connectors/{name}/status"))["connector"]["ledger"].take();
     let line = |it: &Value| format!("{} {}", it["kind"], it["last"]["offset"]).replace('"', "");

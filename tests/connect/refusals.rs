@@ -99,7 +99,7 @@ fn a_mirror_holds_back_only_the_partitions_that_are_denied() {
     a.produce("good", &["3"]);
     assert_eq!(b.consume("A.good", 3), ["1", "2", "3"]);
 
-    // The next task begins at the stored offsets.
+    // The restarted task resumes from the stored offsets.
     worker.ask("POST", "/connectors/m/tasks/0/restart", None);
     a.produce("good", &["4"]);
     a.produce("denied", &["z"]);
@@ -118,7 +118,7 @@ fn an_unauthorized_source_resumes_once_it_gets_an_acl() {
     ]);
     let allow = |words: &[&str]| broker.tool(&[&["acls", "--add", "--allow-principal", "User:ANONYMOUS"], words].concat());
     broker.tool(&["topics", "--create", "--topic", "out"]);
-    // Without the right to write anywhere, a producer gets no id.
+    // Without Write permission on any topic, the producer cannot get a producer id.
     allow(&["--topic", "*", "--operation", "Read"]);
     allow(&["--cluster", "--operation", "Alter"]);
     eventually("the broker has the ACLs", || broker.tool(&["acls", "--list", "--cluster"]).contains("ALTER").then_some(()));

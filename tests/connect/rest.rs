@@ -41,7 +41,7 @@ fn a_secret_is_never_shown_or_reused_for_another_address() {
         assert!(!answer.to_string().contains("hunter2"), "{answer}");
     }
 
-    // Programs compare the keys of a validation with Kafka's.
+    // Validation must not list ottla-only keys, because tools compare the list with Kafka's.
     assert!(!validate(&read).to_string().contains("errors.restart."));
 
     // This update would fail if the mask had been stored in place of the secret.
@@ -74,7 +74,7 @@ fn a_login_is_forwarded_and_workers_need_none_among_themselves() {
         http(&follower.url, method, path, &[&format!("Authorization: Basic {}", STANDARD.encode(login))], body).expect("a response")
     };
     assert_eq!(call("ann:se", "PUT", "/connectors/a/config", Some(&sink("out"))).0, 401);
-    // One of the two runs on the follower, which has to send its task configs to the leader.
+    // One connector runs on the follower, which must forward its task configs to the leader.
     for name in ["a", "b"] {
         let path = format!("/connectors/{name}");
         eventually("it exists", || (call("ann:se,cret", "PUT", &format!("{path}/config"), Some(&sink("out"))).0 == 201).then_some(()));
@@ -111,7 +111,7 @@ fn the_level_of_a_logger_changes_on_all_workers() {
     let debug = json!({"level": "DEBUG"});
     one.ask("PUT", "/admin/loggers/ottla::connect?scope=cluster", Some(&debug));
     eventually("the other has it", || (other.get("/admin/loggers/ottla::connect")["level"] == "DEBUG").then_some(()));
-    // Only the first worker has had a change to audit.
+    // Only the first worker has written to the audit log so far.
     one.ask("PUT", "/admin/loggers/ottla::service::audit?scope=cluster", Some(&debug));
     eventually("an unused logger has it", || (other.get("/admin/loggers")["ottla::service::audit"]["level"] == "DEBUG").then_some(()));
     eventually("it logs requests", || other.log().contains("GET /admin/loggers/ottla::connect: 200").then_some(()));
@@ -129,7 +129,7 @@ fn an_older_protocol_worker_does_not_disable_request_signing() {
     let broker = Broker::start();
     let leader = Worker::distributed(&broker, &[]);
     let older = Worker::distributed(&broker, &["connect.protocol=compatible"]);
-    // One of the two runs on the older worker, whose task configs the leader must still take.
+    // One connector runs on the older worker, whose task configs the leader must still accept.
     for name in ["a", "b"] {
         older.put(name, &sink("out"));
         leader.wait_for_state(name, "RUNNING", 1);

@@ -1,4 +1,4 @@
-//! A worker inside the test, with a source and a sink that do what the test tells them.
+//! An in-process Connect worker with a scripted source and sink.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -32,17 +32,17 @@ pub(crate) struct Script {
     pub(crate) starts: usize,
     /// The context of the most recently started source task.
     pub(crate) context: Option<Context>,
-    /// What the source's polls do.
+    /// The scripted results of the source's next polls.
     pub(crate) steps: VecDeque<Step>,
     /// The position at which the source last started, and the last one reported to it.
     pub(crate) started_at: Option<i64>,
     pub(crate) committed: Option<i64>,
     pub(crate) places: Vec<Option<Written>>,
     pub(crate) judge: Option<PutHandler>,
-    /// What the sink has written, and what of that it has made durable.
+    /// The values that the sink has written, and the part that it has flushed.
     pub(crate) written: Vec<String>,
     pub(crate) durable: usize,
-    /// How many calls of `pre_commit` lose what is not durable, and ask for another try.
+    /// The number of `pre_commit` calls that discard unflushed values and request a retry.
     pub(crate) failing_commits: usize,
     pub(crate) keeps_earlier_puts: bool,
 }
@@ -217,7 +217,7 @@ impl Harness {
         eventually(what, || condition(&self.script()).then_some(()));
     }
 
-    /// Sends a request about the connector until it is no longer refused for a rebalance.
+    /// Sends a REST request for the connector, retrying while a rebalance is in progress.
     pub(crate) fn ask(&self, method: &str, path: &str, body: Option<&Value>) -> Value {
         let call =
             || http(&self.url, method, &format!("/connectors/c{path}"), &[], body).filter(|(status, _)| ![404, 409].contains(status));
@@ -226,7 +226,7 @@ impl Harness {
         body
     }
 
-    /// Creates the source, or with `topics` the sink.
+    /// Creates the connector: a sink if `config` has `topics`, otherwise a source.
     pub(crate) fn create(&self, mut config: Value) {
         config["connector.class"] = json!(if config.get("topics").is_some() { "Sink" } else { "Source" });
         self.ask("PUT", "/config", Some(&config));

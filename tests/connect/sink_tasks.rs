@@ -157,7 +157,7 @@ fn idle_partition_offsets_are_recommitted() {
     stage.broker.produce("quiet", &["b"]);
     stage.create(json!({"topics": "in,quiet"}));
     stage.wait_until("both are durable", |script| script.durable == 2);
-    // The next task has never committed that offset itself.
+    // Restart, so that the new task has not committed this offset itself.
     stage.ask("POST", "/tasks/0/restart", None);
     eventually("a second commit", || {
         stage.broker.produce("in", &["c"]);
@@ -182,7 +182,7 @@ fn a_task_stays_in_its_group_while_it_slowly_looks_for_bad_records() {
 #[test]
 fn a_task_that_is_too_slow_for_its_group_takes_fewer_records_and_misses_none() {
     let stage = Harness::new(&[("consumer.heartbeat.interval.ms", "50"), ("consumer.max.poll.interval.ms", "2000")]);
-    // This blocks the task's thread, so that it drops out as it would in a rebalance.
+    // Block the task's thread, so that it loses its partitions as in a rebalance.
     stage.script().judge = Some(Box::new(|values| {
         values.iter().for_each(|_| std::thread::sleep(std::time::Duration::from_millis(100)));
         Ok(Vec::new())
@@ -204,7 +204,7 @@ fn a_task_stays_in_its_group_while_it_retries() {
         "topics": "in", "errors.retry.delay.max.ms": "50", "consumer.override.max.poll.records": "2",
     }));
     eventually("a warning", || stage.task("RUNNING").to_string().contains("away; it tries again").then_some(()));
-    // A second member makes the group rebalance, which needs a poll of the waiting task.
+    // A second member triggers a rebalance, which requires the waiting task to keep polling.
     stage.broker.produce("other", &["x"]);
     assert_eq!(
         stage.broker.tool(&["console-consumer", "--group", "connect-c", "--topic", "other", "--from-beginning", "--max-messages", "1"]),

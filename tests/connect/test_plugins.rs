@@ -1,4 +1,4 @@
-//! The connectors of Apache's system tests.
+//! Tests of the connectors used by Apache Kafka's system tests.
 
 use std::fs::File;
 use std::path::Path;
@@ -12,7 +12,7 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, lines_of};
 
-/// Starts a worker that has these connectors and prints to the file `out`. Returns its URL too.
+/// Starts a worker with the test connectors and stdout sent to `out`. Also returns its URL.
 fn start(broker: &Broker, out: &Path) -> (Process, String) {
     let mut command = ottla(&["connect", "--port", "0", "--bootstrap-server", &broker.address]);
     command.env("OTTLA_TEST_CONNECTORS", "1").env("KAFKA_LOG", "off").stdout(File::create(out).expect("a file"));
@@ -26,7 +26,7 @@ fn create(url: &str, name: &str, config: &Value) {
     assert_eq!(status, 201, "{body}");
 }
 
-/// Returns the numbers of the source's second task that have reached a stage.
+/// Returns the sequence numbers that the source's second task has logged for `stage`.
 fn numbers(out: &Path, stage: &str) -> Vec<u64> {
     let events = lines_of(out).into_iter().filter_map(|line| serde_json::from_str::<Value>(&line).ok());
     events.filter(|event| event[stage] == true && event["task"] == 1).map(|event| event["seqno"].as_u64().expect("a number")).collect()

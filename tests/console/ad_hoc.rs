@@ -10,7 +10,6 @@ const README: &str = "SELECT id, amount FROM orders WHERE amount < 100";
 const WAITING: &str = "waiting for other queries to end";
 const NUMBERS: &str = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1001)";
 
-/// All events of a query together.
 struct QueryResult {
     rows: Value,
     warnings: String,

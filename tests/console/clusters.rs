@@ -1,4 +1,4 @@
-//! One console for several profiles, and the users who share it.
+//! Tests of a console that serves several profiles and users.
 
 use std::path::Path;
 

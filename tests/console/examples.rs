@@ -63,7 +63,6 @@ pub(crate) fn example(route: &Route) -> Value {
     }
 }
 
-/// Returns the routes that need a session, each with its example.
 pub(crate) fn authenticated_routes() -> impl Iterator<Item = (&'static Route, Value)> {
     ROUTES.iter().filter(|route| route.kind() != Kind::Entry).map(|route| (route, example(route)))
 }
@@ -118,7 +117,6 @@ impl Harness {
     }
 }
 
-/// Creates the resources that the example requests use.
 pub(crate) fn create_example_resources(owner: &Browser) {
     for topic in ["orders", "doomed", "in"] {
         owner.change("topic/create", json!({"topic": topic, "partitions": 1}));
@@ -138,20 +136,19 @@ pub(crate) fn create_example_resources(owner: &Browser) {
     eventually("the record is a dead letter", || {
         (owner.post("connector/dead-letters", &json!({"connector": "sink"})).json()["waiting"] == 1).then_some(())
     });
-    // The statuses go through a topic, so they may come later than the task's work.
+    // Poll, because statuses are published through a topic and can lag behind the task.
     eventually("the sink is shown as running", || {
         let sink = owner.ask("connector", json!({"connector": "sink"}))["connector"].take();
         (sink["state"] == "RUNNING" && sink["tasks"][0]["state"] == "RUNNING").then_some(())
     });
 }
 
-/// Returns the password in a client's file that `--secure` has made.
 pub(crate) fn read_password(file: &std::path::Path) -> String {
     let own = ottla::common::properties::parse(&std::fs::read_to_string(file).expect("readable")).expect("valid");
     own["sasl.jaas.config"].split("password=\"").nth(1).and_then(|rest| rest.split('"').next()).expect("a password").to_owned()
 }
 
-/// Returns the file of the administrator that `--secure` has made below a folder.
+/// Finds the admin client config that `--secure` generated under `folder`.
 pub(crate) fn admin_file(folder: &std::path::Path) -> Option<PathBuf> {
     let mut paths = std::fs::read_dir(folder).ok()?.flatten().map(|entry| entry.path());
     paths.find_map(|path| if path.ends_with("admin/client.properties") { Some(path) } else { admin_file(&path) })

@@ -1,4 +1,4 @@
-//! What the tests share: processes, a browser's requests, and a stand-in for ksqlDB.
+//! Shared test fixtures: server processes, a simulated browser and a mock ksqlDB server.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -26,7 +26,7 @@ pub(crate) fn closed_address() -> (SocketAddr, (TcpListener, TcpStream)) {
     (stream.local_addr().expect("bound"), (listener, stream))
 }
 
-/// A server in a folder of its own. It is killed when it is dropped.
+/// A server process with its own working directory. It is killed on drop.
 pub(crate) struct Process {
     pub(crate) child: test_support::process::Process,
     pub(crate) folder: TempDir,
@@ -63,12 +63,12 @@ impl Process {
         self.address("")
     }
 
-    /// Runs a tool on this broker, and returns its output.
     pub(crate) fn tool(&self, words: &[&str]) -> String {
         output_of(ottla(words).args(["--bootstrap-server", &self.broker()]))
     }
 
-    /// Writes values in a transaction, which `commits` ends or leaves open.
+    /// Produces in a transaction, which is committed, aborted or (if `commits` is `None`) left
+    /// open.
     pub(crate) fn transaction(&self, id: &str, topic: &str, value: &str, commits: Option<bool>) {
         block_on(test_support::records::write_transaction(&self.broker(), id, topic, value, commits));
     }
@@ -97,7 +97,7 @@ impl Reply {
         self.body.lines().filter_map(|line| line.strip_prefix("data: ")).map(|event| serde_json::from_str(event).expect("JSON")).collect()
     }
 
-    /// Returns the answer, or the last event of a stream.
+    /// Returns the JSON body, or the last event if the response is an event stream.
     pub(crate) fn json(&self) -> Value {
         self.events().pop().or_else(|| serde_json::from_str(&self.body).ok()).unwrap_or_default()
     }
@@ -108,7 +108,7 @@ impl Reply {
     }
 }
 
-/// A browser with its session. It speaks HTTP/1.0, so that a stream comes without chunks.
+/// A simulated browser session. It uses HTTP/1.0 to avoid chunked encoding in event streams.
 #[derive(Clone)]
 pub(crate) struct Browser {
     pub(crate) address: String,
@@ -149,7 +149,7 @@ impl Browser {
         reply
     }
 
-    /// Returns a request. `headers` replace the usual ones.
+    /// Builds a raw HTTP request. `headers` override the default headers.
     fn request(&self, line: &str, headers: &[(&str, &str)], body: &str) -> String {
         let usual = [
             ("Host", self.address.as_str()),
@@ -191,14 +191,14 @@ impl Browser {
         self.send(&format!("POST /api/{route}"), &[], &request.to_string())
     }
 
-    /// Returns the answer to a request that must succeed.
+    /// Sends a request that must succeed, and returns the response.
     pub(crate) fn ask(&self, route: &str, request: Value) -> Value {
         let reply = self.post(route, &request);
         assert!(reply.status == 200 && reply.problem().is_empty(), "{route}: {}", reply.body);
         reply.json()
     }
 
-    /// Previews a change, and makes it.
+    /// Previews a change and then applies it.
     pub(crate) fn change(&self, route: &str, mut request: Value) -> Value {
         request["preview"] = true.into();
         let preview = self.ask(route, request.clone());
@@ -210,7 +210,7 @@ impl Browser {
         preview
     }
 
-    /// Returns the warnings of a change's preview as one text.
+    /// Previews a change and returns its warnings as one string.
     pub(crate) fn warnings(&self, route: &str, mut request: Value) -> String {
         request["preview"] = true.into();
         self.ask(route, request)["warnings"].to_string()
@@ -226,7 +226,7 @@ impl Browser {
         records
     }
 
-    /// Returns the events of a stream as they come.
+    /// Opens an event stream and yields its events as they arrive.
     pub(crate) fn follow(&self, route: &str, request: &Value) -> impl Iterator<Item = Value> + use<> {
         let lines = BufReader::new(self.connect(&self.request(&format!("POST /api/{route}"), &[], &request.to_string()))).lines();
         lines.filter_map(|line| {

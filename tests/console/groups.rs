@@ -6,7 +6,6 @@ use test_support::wait::eventually;
 
 use crate::fixture::{Browser, Process};
 
-/// Creates a topic with three records, and a group of its name that has read none.
 fn create_lagging_group(serve: &Process, browser: &Browser, name: &str) {
     browser.change("topic/create", json!({"topic": name, "partitions": 1}));
     browser.change("records/import", json!({"topic": name, "lines": "{\"value\":\"v\"}\n".repeat(3)}));

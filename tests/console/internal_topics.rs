@@ -30,20 +30,20 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     owner.change("topic/create", json!({"topic": "vpn-connect-status"}));
     eventually("it is listed as the user's", || (owner.ask("topics", json!({}))["all"] == 1).then_some(()));
 
-    // Only its records show that this is a config topic.
+    // This Connect config topic can be recognized only by its records, not by its name.
     owner.change("topic/create", json!({"topic": "workers", "partitions": 1}));
     let config = json!({"properties": {"connector.class": "Sink", "pin": SECRET}}).to_string();
     owner.change("records/produce", json!({"topic": "workers", "key": {"text": "connector-c"}, "value": {"text": config}}));
     let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker(), "--sql", &serve.address("sql")]));
     let browser = Browser::open(&console, None);
-    // This console has no snapshot yet, and the topic no record.
+    // This console has no snapshot yet, and the topic is empty.
     let sql = "CREATE STREAM s (k STRING KEY, v STRING) WITH (kafka_topic='ottla-connect-offsets', format='KAFKA');";
     assert_eq!(browser.post("sql/execute", &json!({"sql": sql})).problem(), "readOnly");
     for (route, request) in mutating_requests("workers") {
         assert_eq!(browser.post(route, &request).problem(), "readOnly", "{route}");
     }
     for (topic, keeper) in [("workers", "Kafka Connect"), ("ottla-connect-offsets", "Kafka Connect"), ("_schemas", "The schema registry")] {
-        // The brokers delete no records of a compacted topic.
+        // Skip record deletion, which brokers reject for compacted topics.
         for (route, mut request) in mutating_requests(topic).into_iter().filter(|(route, _)| *route != "topic/truncate" || topic == "workers") {
             request["preview"] = true.into();
             let preview = owner.ask(route, request);

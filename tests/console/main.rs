@@ -1,4 +1,4 @@
-//! The web console through its API, on real processes.
+//! End-to-end tests of the web console's API.
 
 mod ad_hoc;
 mod clusters;

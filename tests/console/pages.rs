@@ -25,7 +25,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     assert_eq!((names(&page), &page["rows"][0]["records"], &page["rows"][0]["readers"]), (vec!["orders"], &json!("10"), &json!(1)));
     assert_eq!(names(&complete("topics", json!({"search": "d", "offset": 1, "limit": 1}))), ["doomed"]);
 
-    // The console gives the look-up of a record's age only a short time.
+    // Poll, because the console's lookup of a record's age has a short timeout.
     let group = eventually("the age is known", || {
         Some(complete("group", json!({"group": MARKUP}))).filter(|it| it["offsets"][0]["lagSeconds"].is_number())
     });
@@ -47,19 +47,19 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
     assert_eq!(share["group"]["type"], "share");
     assert_eq!(browser.post("group/reset", &json!({"group": "shared", "to": "earliest"})).problem(), "failed");
 
-    // The overview waits only a second for Connect.
+    // Poll, because the overview waits only one second for Connect.
     let overview = eventually("Connect has answered", || {
         Some(complete("overview", json!({}))).filter(|it| !it["checks"][9]["notChecked"].to_string().contains("not answered in time"))
     });
     assert_eq!((&overview["checks"][0]["name"], &overview["checks"][9]["summary"]), (&json!("nodes"), &json!("1 connector, none failed")));
-    // The share group's topic is created in the background, and may come between two snapshots.
+    // The share state topic is created in the background, and may appear between snapshots.
     let listed = eventually("the share group has its topic", || {
         Some(complete("topics", json!({"internal": true}))).filter(|it| names(it).contains(&"__share_group_state"))
     });
     let overview = complete("overview", json!({}));
     let all = overview["partitions"].as_u64().zip(overview["internalPartitions"].as_u64()).map(|(own, internal)| own + internal);
     assert_eq!(all, listed["rows"].as_array().expect("rows").iter().map(|row| row["partitions"].as_u64()).sum());
-    // The search waits only a second for the registry.
+    // Poll, because the search waits only one second for the registry.
     let found = eventually("it has a hit", || Some(browser.ask("find", json!({"text": "TYPED"}))).filter(|it| it["hits"][0].is_object()));
     assert_eq!(found["hits"], json!([{"page": "subject", "name": "typed-value"}]));
     let may = |name: &str| {
@@ -82,7 +82,7 @@ fn lists_are_searched_sorted_and_paged_and_have_lag_in_records_and_seconds() {
 fn the_command_of_a_change_runs_in_a_shell() {
     let stage = Harness::start();
     let (_console, browser) = stage.console(&["--allow-connectors"]);
-    // These commands read a file of the user's, ask for a password, or need a real SQL server.
+    // Skip commands that need a local file, a password prompt or a real SQL server.
     let need_more = ["records/import", "user/set", "subject/register", "sql/execute"];
     let tools = r#"for tool in $TOOLS; do alias "kafka-$tool=\"$OTTLA\" $tool --yes"; done; ottla() { "$OTTLA" "$@" --yes; }"#;
     for (route, mut request) in
@@ -154,7 +154,7 @@ fn refreshes_do_not_repeat_denied_requests() {
     admin.change("records/produce", json!({"topic": "t0", "value": {"text": "v"}}));
     serve.tool(&["consume", "t0", "-g", "t", "-n", "1", "--command-config", file.to_str().expect("text")]);
     let ann = log_in("ann", SECRET);
-    // Each new topic shows that the snapshot was renewed.
+    // Seeing each new topic proves that the snapshot was refreshed.
     for topic in ["t1", "t2", "t3"] {
         admin.change("records/produce", json!({"topic": "t0", "value": {"text": "v"}}));
         admin.change("topic/create", json!({"topic": topic}));

@@ -11,7 +11,6 @@ use test_support::wait::eventually;
 use crate::examples::{Harness, authenticated_routes};
 use crate::fixture::{Browser, Process, closed_address};
 
-/// Sends a request directly to the registry.
 fn call_registry(serve: &Process, line: &str, body: Value) {
     let (url, body, mut answer) = (serve.address("schema-registry"), body.to_string(), String::new());
     let host = url.trim_start_matches("http://").trim_end_matches('/');
@@ -97,7 +96,7 @@ fn every_change_is_tied_to_its_cluster_and_to_the_topics_that_it_names() {
             "configs/alter" | "records/produce" | "records/resend" | "records/import" | "group/reset" | "brokers/reassign" => &["orders"],
             "connector/replay" => &["dead", "in"],
             "sql/execute" => &["s"],
-            // Creating fails by itself if the topic has come meanwhile.
+            // Creating a topic needs no pin: it fails anyway if the topic now exists.
             name => {
                 assert!(request.get("topic").is_none() || name == "topic/create", "{name} names a topic");
                 &[]

@@ -168,7 +168,7 @@ fn every_produce_route_uses_the_schema_or_warns() {
         browser.records("typed", json!({})).iter().map(|it| json!([it["value"]["schema"], it["value"]["text"]])).collect();
     assert_eq!(values, [1, 2, 3, 1, 1].map(|n| json!(["1", format!(r#"{{"n":{n}}}"#)])));
 
-    // A console without the registry sees the schema in the records.
+    // Even without a registry, the console detects schema ids in the existing records.
     let console = Process::start(&mut ottla(&["ui", "--port", "0", "--bootstrap-server", &serve.broker()]));
     assert!(Browser::open(&console, None).warnings("records/produce", produce("{}", "text")).contains("not written by a schema"));
 }

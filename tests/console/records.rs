@@ -187,7 +187,7 @@ fn a_reset_uses_the_previewed_offsets_clamped_to_the_log_start() {
         preview["table"]["rows"][0][3].clone()
     };
     browser.change("records/import", json!({"topic": "t", "lines": "{\"value\":\"v\"}\n".repeat(5)}));
-    // The end is not ahead of this group, nor of one that has committed beyond it.
+    // The log end is not ahead of a group that has committed at or beyond it.
     move_group("--to-latest");
     assert_eq!(reset(), "2");
     move_group("--to-earliest");

@@ -1,4 +1,4 @@
-//! The eight rules of docs/tools/console-server.md. Each test walks the table of routes.
+//! Tests the eight rules in docs/tools/console-server.md against every route.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -138,7 +138,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     create_example_resources(&admin);
     admin.change("sql/execute", json!({"sql": "CREATE STREAM s (a INT) WITH (KAFKA_TOPIC='orders', VALUE_FORMAT='JSON');"}));
 
-    // This console has the administrator's file, and must not use the login in it.
+    // This console is given the admin's config file, but must not use its credentials.
     let (ksql, open_ksql) = (Ksql::start(true), Ksql::start(false));
     let [console, with_open_sql] = [&ksql, &open_ksql].map(|ksql| {
         let mut command =
@@ -167,7 +167,8 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
             if name == "subjects" {
                 assert!(reply.json()["all"] == 0 && admin.ask(name, json!({}))["all"] != 0, "{}", reply.body);
             } else if name == "sql/catalog" && !has_own_sql && problem.is_empty() {
-                // The node's SQL server admits the broker's users, and lists what they may see.
+                // The co-located SQL server accepts broker users, and lists only the objects they
+                // may see.
                 assert_eq!(reply.json(), json!({"sources": [], "queries": []}));
             } else if name == "connectors/plugins" {
                 // This response is built into the program, so it reveals nothing.
@@ -197,7 +198,7 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
     assert!(!open_ksql.requests().contains("POST"));
     assert!(serve.read("log").contains("topic/create by User:admin, done"));
 
-    // The brokers keep the connections of a deleted user open, and the console must not go on using them.
+    // Brokers keep a deleted user's connections open, so the console must stop using them itself.
     let acl = json!({"principal": "User:ann", "resourceType": "TOPIC", "name": "in", "pattern": "LITERAL", "operation": "READ", "permission": "ALLOW"});
     admin.change("acls/create", json!({"acls": [acl]}));
     let mut ann = Browser::open(&console, None);
@@ -243,7 +244,7 @@ fn rule_6_cross_site_requests_are_rejected() {
     let own = format!("http://{}", browser.address);
     for route in ROUTES {
         let (path, body) = (format!("/api/{}", route.name), example(route).to_string());
-        // The other ports of this host are the same site, and their pages send the cookie too.
+        // Pages on other ports of this host count as same-site, so they also send the cookie.
         for (method, header, status) in [
             ("POST", ("Origin", "http://127.0.0.1:1"), 403),
             ("POST", ("Origin", "null"), 403),

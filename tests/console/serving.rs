@@ -1,4 +1,4 @@
-//! How the console starts and stops, and what it says without a cluster.
+//! Tests of console startup, shutdown, and errors when the cluster is unreachable.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! What the pages say about a tiered topic.
+//! Tests how the console displays topics with tiered storage.
 
 use serde_json::json;
 use test_support::wait::eventually;

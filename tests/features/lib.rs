@@ -1,1 +1,1 @@
-//! This crate is empty. Its manifest says why it exists.
+//! This crate is intentionally empty. See its `Cargo.toml` for its purpose.

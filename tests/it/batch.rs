@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 const T: i64 = 1_700_000_000_000;
 
-/// The bytes of a fixture: one batch in hex.
+/// Loads a golden file that contains one hex-encoded batch.
 macro_rules! golden {
     ($name:literal) => {
         unhex(include_str!(concat!("../golden/batch/", $name, ".hex")))
@@ -40,7 +40,7 @@ fn header(key: &'static str, value: Option<&'static [u8]>) -> RecordHeader {
     RecordHeader { key: Bytes::from_static(key.as_bytes()), value: value.map(Bytes::from_static) }
 }
 
-/// What the fixtures of five records hold.
+/// Returns the expected contents of the five-record golden batches.
 fn five_records(base_offset: i64) -> Vec<Record> {
     let mut records = vec![
         record(base_offset, T, Some(b"key"), Some(b"value")),
@@ -288,7 +288,6 @@ fn invalid_client_batches_are_rejected_with_kafkas_messages() {
     );
 }
 
-/// Returns the batch with another record count and a matching CRC.
 fn with_record_count(bytes: &[u8], count: i32) -> Vec<u8> {
     let mut changed = bytes.to_vec();
     changed[57..61].copy_from_slice(&count.to_be_bytes());
@@ -387,7 +386,7 @@ fn decompression_bombs_stop_at_the_limit() {
 
 #[test]
 fn lengths_inside_a_record_are_not_trusted() {
-    // Each declares about 2^31 bytes, or headers, of which next to nothing is there.
+    // Each case declares about 2^31 bytes or headers, but contains almost no data.
     let huge = [0xfe, 0xff, 0xff, 0xff, 0x0f];
     let record_length = huge.to_vec();
     let inside = |before: &[u8]| {

@@ -20,7 +20,6 @@ use tokio::task::JoinHandle;
 const RECORD_COUNT: i64 = 400;
 const PARTITIONS: i32 = 3;
 
-/// How many steps a client takes before it dies.
 pub(crate) struct CrashCountdown {
     steps: AtomicI64,
     over: Notify,
@@ -31,7 +30,7 @@ impl CrashCountdown {
         Arc::new(CrashCountdown { steps: AtomicI64::new(steps), over: Notify::new() })
     }
 
-    /// Counts a step. When none are left, the client stops here until it is dropped.
+    /// Counts down one step. At zero, the client hangs here until it is dropped.
     async fn step(&self) {
         if self.steps.fetch_sub(1, Ordering::Relaxed) <= 0 {
             self.over.notify_one();
@@ -121,7 +120,7 @@ pub(crate) async fn write_input(servers: &str, numbers: RangeInclusive<i64>) {
     assert!(producer.close(Duration::from_secs(60)).await);
 }
 
-/// All of `out` that is committed now, in numerical order.
+/// Returns the committed values in the topic `out`, sorted.
 pub(crate) async fn committed_output(servers: &str) -> Vec<i64> {
     let consumer = Consumer::new(&config(ClientKind::Consumer, servers, &[("isolation.level", "read_committed")])).await.expect("connects");
     let partitions: Vec<TopicPartition> = (0..PARTITIONS).map(|partition| TopicPartition::new("out", partition)).collect();
@@ -174,12 +173,11 @@ async fn run_with_crashes(dir: &Path, group: Vec<(&'static str, &'static str)>, 
     assert_eq!(committed_output(&servers).await, expected_output(RECORD_COUNT), "seed {seed}");
 }
 
-/// Returns the expected output for the numbers up to `count`.
 pub(crate) fn expected_output(count: i64) -> Vec<i64> {
     (1..=count).map(|number| 2 * number).collect()
 }
 
-/// Waits until the application has copied all input that there is now, and readers can see the copies.
+/// Waits until all current input has been copied and is visible to consumers.
 pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>) {
     let admin = Admin::connect(&config(ClientKind::Admin, servers, &[])).await.expect("connects");
     let inputs: Vec<TopicPartition> = (0..PARTITIONS).map(|partition| TopicPartition::new("in", partition)).collect();
@@ -191,7 +189,7 @@ pub(crate) async fn wait_until_copied<T>(servers: &str, running: &JoinHandle<T>)
             let end = ends[partition].as_ref().expect("an end").offset;
             offsets.get(partition).is_some_and(|it| it.as_ref().is_ok_and(|it| it.as_ref().is_some_and(|it| it.offset == end)) || end == 0)
         });
-        // The group can get the marker of a transaction before the output does.
+        // Check the output too, because the commit marker can reach the offsets topic first.
         if done && output_ends(&admin, IsolationLevel::ReadCommitted).await == output_ends(&admin, IsolationLevel::ReadUncommitted).await {
             return;
         }

@@ -8,7 +8,7 @@ use ottla::protocol::batch::Batches;
 
 const ROUNDS: usize = 300;
 
-/// Bytes that look like lengths and counts more often than random ones do.
+/// Generates random bytes, biased towards plausible lengths and counts.
 fn bytes(random: &mut Random, len: u64) -> Vec<u8> {
     (0..random.below(len))
         .map(|_| match random.below(4) {
@@ -40,7 +40,7 @@ fn no_bytes_make_a_batch_panic() {
     let mut random = Random::new(2);
     for _ in 0..20 * ROUNDS {
         let mut bytes = bytes(&mut random, 300);
-        // Most get past the first checks: the right magic and a length that fits.
+        // Usually set a valid magic byte and length, so that the input passes the first checks.
         if bytes.len() >= 61 && !random.one_in(4) {
             bytes[16] = 2;
             let len = bytes.len() as i32 - 12;

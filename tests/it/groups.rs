@@ -27,7 +27,7 @@ fn start_in(dir: &std::path::Path) -> Broker {
     Broker::start_with(&[&["--data", &dir], &OPTIONS[..]].concat())
 }
 
-/// A connection to a broker that coordinates `group`, its offsets topic created and loaded.
+/// Connects, and waits until the coordinator for `group` is loaded.
 fn connect(broker: &Broker, group: &str) -> Connection {
     let mut connection = broker.connect();
     retry(|| {
@@ -38,7 +38,7 @@ fn connect(broker: &Broker, group: &str) -> Connection {
     connection
 }
 
-/// Asks again while a coordinator is not there yet, as every client does.
+/// Retries while the coordinator is unavailable, like a real client.
 fn retry(mut ask: impl FnMut() -> i16) {
     eventually("the coordinator is there", || match ErrorCode::from_code(ask()) {
         ErrorCode::CoordinatorNotAvailable | ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => None,
@@ -63,7 +63,6 @@ fn describe(group: &str) -> DescribeGroupsRequest {
     DescribeGroupsRequest { groups: vec![group.to_owned()], ..Default::default() }
 }
 
-/// One member, with a connection of its own.
 struct Member {
     connection: Connection,
     group: &'static str,
@@ -139,7 +138,7 @@ impl Member {
         ErrorCode::from_code(response.error_code).into_result().map(|()| response.assignment)
     }
 
-    /// Joins a group of which it is the only member, and takes its assignment.
+    /// Joins as the group's only member, and receives the assignment.
     fn join_alone(&mut self) {
         self.join();
         let id = self.member_id.clone();
@@ -188,7 +187,6 @@ fn commit_request(group: &str, member_id: &str, generation: i32, topic: &str, pa
     }
 }
 
-/// All offsets of a group, as topic, partition and offset.
 fn offsets(connection: &mut Connection, group: &str) -> Vec<(String, i32, i64)> {
     let group = OffsetFetchRequestGroup { group_id: group.to_owned(), topics: None, ..Default::default() };
     let response = connection.call(&OffsetFetchRequest { groups: vec![group], require_stable: true, ..Default::default() }, 9);
@@ -207,7 +205,7 @@ fn two_members_share_a_group() {
     first.join_alone();
     let mut second = Member::new(&broker, "g", None);
     second.send_join();
-    // The second member's arrival reaches the first one by its heartbeat.
+    // The first member learns of the rebalance through its heartbeat.
     let waiting = std::thread::spawn(move || {
         let response = second.receive_join();
         (second, response)
@@ -431,7 +429,7 @@ fn commits_for_unknown_partitions_fail_individually() {
     codes.sort_by_key(|&(name, partition, _)| (name, partition));
     let unknown = ErrorCode::UnknownTopicOrPartition;
     assert_eq!(codes, [("nope", 0, unknown), ("t", 0, ErrorCode::None), ("t", 7, unknown)]);
-    // By id, from version 10 on.
+    // Since version 10, commits identify topics by id.
     let mut by_id = commit_request("g", "", -1, "", 0, 1);
     by_id.topics[0].topic_id = Uuid::from_u128(5);
     let response = connection.call(&by_id, 10);
@@ -509,7 +507,7 @@ fn offsets_are_deleted_by_hand_and_with_their_topic() {
     let state = delete_topics_request::DeleteTopicState { name: Some("t".to_owned()), ..Default::default() };
     let request = DeleteTopicsRequest { topics: vec![state], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(member.connection.call(&request, 6).responses[0].error_code, 0);
-    // In the background, as soon as the topic is gone.
+    // The offsets are deleted asynchronously after the topic is deleted.
     while !offsets(&mut member.connection, "g").is_empty() {
         std::thread::yield_now();
     }

@@ -17,7 +17,7 @@ fn a_test_that_hangs_ends_its_program() {
     watch();
     if std::env::var_os(HANG).is_some() {
         Command::new("sleep").arg("30").stdout(Stdio::null()).stderr(Stdio::null()).status().expect("it runs");
-        // The watchdog ends the child first, and the program a moment later.
+        // The watchdog kills the child process first, and this process shortly afterwards.
         return std::thread::sleep(std::time::Duration::from_secs(30));
     }
     let mut program = Command::new(std::env::current_exe().expect("this program"));

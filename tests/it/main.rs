@@ -1,4 +1,4 @@
-//! Every integration test in one binary, to link once.
+//! All integration tests, in one binary to save link time.
 
 mod authorization;
 mod batch;

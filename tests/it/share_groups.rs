@@ -31,13 +31,12 @@ use test_support::records::batch;
 use crate::broker::transactions::Producer;
 
 const GROUP: &str = "g";
-/// The config resource type of a group.
 const GROUP_RESOURCE: i8 = 32;
 const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const RENEW: i8 = 4;
 
-/// A broker that assigns at once.
+/// Starts a broker that assigns share group partitions without delay.
 fn start(dir: &Path) -> Broker {
     Broker::start_with(&["--data", &dir.display().to_string(), "--override", "group.share.assignment.interval.ms=0"])
 }
@@ -67,7 +66,6 @@ fn set_group_config(connection: &mut Connection, name: &str, value: &str) {
     assert_eq!(altered.responses[0].error_code, 0, "{:?}", altered.responses[0].error_message);
 }
 
-/// A member of the group that reads `t`.
 struct Member {
     connection: Connection,
     member_id: &'static str,
@@ -78,7 +76,6 @@ struct Member {
 }
 
 impl Member {
-    /// Joins and waits for the partition.
     fn join(broker: &Broker, member_id: &'static str) -> Member {
         let connection = broker.connect();
         let mut member = Member { connection, member_id, member_epoch: 0, session_epoch: 0, topic_id: Uuid::ZERO, is_renew_ack: false };
@@ -86,7 +83,7 @@ impl Member {
         let mut topics = Some(vec!["t".to_owned()]);
         while member.topic_id == Uuid::ZERO {
             let response = member.send_heartbeat(member.member_epoch, topics.take());
-            // Only a member's own heartbeat tells it of its assignment.
+            // A member receives its assignment only in its own heartbeat response.
             match ErrorCode::from_code(response.error_code) {
                 ErrorCode::None => member.member_epoch = response.member_epoch,
                 ErrorCode::CoordinatorLoadInProgress | ErrorCode::NotCoordinator => topics = Some(vec!["t".to_owned()]),
@@ -202,7 +199,7 @@ fn batches_above_the_fetch_size_come_from_each_partition_in_turn() {
         let partitions = member.connection.call(&request, 2).responses.into_iter().flat_map(|topic| topic.partitions);
         partitions.filter(|it| !it.acquired_records.is_empty()).map(|it| it.partition_index).next()
     };
-    // The states of both partitions are loaded when each has had a record.
+    // Deliver one record from each partition, so that both share states are loaded.
     for partition in [0, 1] {
         assert_eq!(connection.produce("t", partition, batch(&["first"]), -1).error_code, 0);
         assert_eq!(next_partition(&mut member), Some(partition));
@@ -339,7 +336,7 @@ fn a_group_that_reads_committed_records_acquires_no_others() {
     }
     assert_eq!(producer.send("t", 0, "still open"), ErrorCode::None);
     let mut a = Member::join(&broker, "a");
-    // Markers are acquired as other offsets are; a client finds no records there and says so.
+    // Transaction markers are acquired like other offsets, and clients acknowledge them as gaps.
     let mut found = a.fetch(20);
     while found.last().is_none_or(|(_, last, _)| *last < 5) {
         found.extend(a.fetch(20));

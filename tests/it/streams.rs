@@ -18,7 +18,7 @@ pub(crate) fn start_in(dir: &std::path::Path) -> Broker {
     Broker::start_with(&[&["--data", &dir], &overrides[..]].concat())
 }
 
-/// A connection to a broker that coordinates the group, its offsets topic created and loaded.
+/// Connects, and waits until the group's coordinator is loaded.
 pub(crate) fn connect(broker: &Broker) -> Connection {
     let mut connection = broker.connect();
     for _ in 0..100_000 {
@@ -76,7 +76,7 @@ pub(crate) fn commit(connection: &mut Connection, epoch: i32) -> i16 {
     connection.call(&request, 9).topics[0].partitions[0].error_code
 }
 
-/// Joins and waits for tasks. Returns the last answer.
+/// Joins the group and waits for a task assignment. Returns the last heartbeat response.
 pub(crate) fn join(connection: &mut Connection) -> StreamsGroupHeartbeatResponse {
     let joined = connection.call(&join_request(), 0);
     assert_eq!((joined.error_code, joined.member_epoch), (0, 2));

@@ -1,4 +1,4 @@
-//! An Avro schema, then a zero byte, then a second schema, a binary record or a record in JSON.
+//! Fuzzes Avro. Input: a schema, a zero byte, then a second schema or a binary or JSON record.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

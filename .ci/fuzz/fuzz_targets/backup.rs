@@ -1,4 +1,4 @@
-//! The objects of a cluster's backup, and the requests that restore a deleted topic.
+//! Fuzzes cluster backup objects and the requests that restore a deleted topic.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Runs of record batches, as a producer may send them: every batch and every record in it.
+//! Fuzzes the parsing of concatenated record batches and their records.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! The URL of a bucket, and the settings that have a syntax of their own. Opening sends no request.
+//! Fuzzes the parsing of bucket URLs and settings. No requests are sent.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

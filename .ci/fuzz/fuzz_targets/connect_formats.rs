@@ -1,5 +1,5 @@
-//! Every converter of Connect reads the bytes, and every converter writes what was read. Plain JSON
-//! that has been written can be read again. The first line is also a date pattern for the rest.
+//! Fuzzes Connect's converters: each reads the input, and each writes the results. Plain JSON
+//! output must parse again. The first line is also used as a date pattern for the rest.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -20,7 +20,7 @@ fuzz_target!(|bytes: &[u8]| {
     for data in &read {
         converters.iter_mut().for_each(|converter| drop(converter.encode(data)));
     }
-    // A number near the limit of its length may be written a little longer.
+    // Skip long inputs: a number near the length limit may exceed it when written back.
     if let (Ok(value), ..900) = (read_plain(bytes), bytes.len()) {
         let mut written = Vec::new();
         write_plain(&mut written, &Data::schemaless(value), Style::default()).unwrap();

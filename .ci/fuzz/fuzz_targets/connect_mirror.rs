@@ -1,4 +1,4 @@
-//! MirrorMaker's offset syncs and checkpoints.
+//! Fuzzes MirrorMaker's offset syncs and checkpoints.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! The converters for Avro, Protobuf and JSON Schema read a schema and a record, and write it again.
+//! Fuzzes the Avro, Protobuf and JSON Schema converters by reading and rewriting a record.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,5 +1,5 @@
-//! A cursor or a filter of the web console on the first line, then a key and a value. A cursor reads
-//! back as it was written, and a comparison never turns into a condition that does not parse.
+//! Fuzzes the web console's cursors and filters (first line) with a key and a value. Cursors must
+//! round-trip, and generated conditions must parse.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

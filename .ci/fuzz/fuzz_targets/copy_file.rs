@@ -1,4 +1,4 @@
-//! The file of `ottla copy`, its frames and their batches. tests/released/copy has a good seed.
+//! Fuzzes the `ottla copy` file format. tests/released/copy has a good seed.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

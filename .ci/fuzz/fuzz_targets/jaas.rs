@@ -1,4 +1,4 @@
-//! JAAS text, as a property and as a file.
+//! Fuzzes JAAS parsing, as a property and as a file.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! JDBC URLs, and the names of tables.
+//! Fuzzes JDBC URLs and table names.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Two JSON Schemas and a record, separated by zero bytes: parsing, comparing and validating.
+//! Fuzzes JSON Schema parsing, comparison and validation with NUL-separated schemas and a record.
 
 #![no_main]
 

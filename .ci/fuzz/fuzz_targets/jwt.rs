@@ -1,4 +1,4 @@
-//! Tokens and key sets: the input replaces a part of a valid token, and a part of a valid key set.
+//! Fuzzes JWTs and key sets by replacing part of a valid token and of a valid key set.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Kerberos messages, GSS-API tokens, keytabs, ticket caches, krb5.conf and the answers of DNS.
+//! Fuzzes Kerberos messages, GSS-API tokens, keytabs, ticket caches, krb5.conf and DNS responses.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

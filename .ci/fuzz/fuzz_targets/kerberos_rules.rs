@@ -1,4 +1,4 @@
-//! `sasl.kerberos.principal.to.local.rules`, and a principal to apply them to.
+//! Fuzzes `sasl.kerberos.principal.to.local.rules` and the principal that they map.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! `ssl.principal.mapping.rules`, and a subject to apply them to.
+//! Fuzzes `ssl.principal.mapping.rules` and the certificate subject that they map.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

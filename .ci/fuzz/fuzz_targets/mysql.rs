@@ -1,4 +1,4 @@
-//! The statements and the rows in the binlog of MySQL and MariaDB.
+//! Fuzzes statement and row parsing for MySQL and MariaDB binlogs.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! The messages of PostgreSQL's replication stream, and the text of its values.
+//! Fuzzes PostgreSQL replication messages and text-format values.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! A Protobuf schema, as text or as a descriptor in base64, with a record and its JSON.
+//! Fuzzes Protobuf schemas (source or base64 descriptor), records and their JSON form.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

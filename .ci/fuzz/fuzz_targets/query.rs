@@ -1,5 +1,5 @@
-//! A filter on the first line and a value after it. The filter gives the same whether the whole
-//! value is built or only the fields that it reads, and the value can be shown on a terminal.
+//! Fuzzes a filter (first line) and a value. Full and partial decoding must give the same filter
+//! result, and the value must be printable on a terminal.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -29,7 +29,7 @@ fuzz_target!(|bytes: &[u8]| {
         shown: AS_BYTES,
     };
     let (Ok(of_some), Ok(of_all)) = (some.select(&record, false), all.select(&record, false)) else { return };
-    // Unread parts of the value may be nested too deeply, and an unread value may be anything.
+    // Partial decoding skips data that may be too deeply nested or invalid.
     let is_too_deep = all.notices("").iter().any(|notice| notice.ends_with("levels"));
     assert!(of_some == of_all || is_too_deep || !some.reads()[1] || filter.contains("now"));
 });

@@ -1,4 +1,4 @@
-//! The manifest, indexes, batches and keys of a remote segment. tests/golden/aiven has good seeds.
+//! Fuzzes a remote segment's manifest, indexes, batches and keys. Seeds: tests/golden/aiven.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

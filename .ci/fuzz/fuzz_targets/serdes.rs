@@ -1,4 +1,4 @@
-//! An Avro record with the schemas of its writer and its reader, and the URLs of a registry.
+//! Fuzzes Avro records with writer and reader schemas, and Schema Registry URLs.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! Scripts of SQL. An error points into the text, and a formatted statement reads back as itself.
+//! Fuzzes SQL scripts. Error positions must be in range, and formatted statements must round-trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

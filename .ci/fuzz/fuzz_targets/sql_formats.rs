@@ -11,7 +11,7 @@ use ottla_sql_language::{NoTypes, Value, parse_schema};
 const FLAT: &str = "A INT, B STRING, C DECIMAL(9, 2), D BYTES, E DOUBLE, F TIME, G BOOLEAN";
 const NESTED: &str = "A BIGINT, B STRING, C DECIMAL(9, 2), D ARRAY<STRUCT<E DOUBLE, F BYTES>>, G MAP<STRING, TIMESTAMP>";
 
-/// Each reader, with the bytes by which a record names its schema.
+/// Each serde, with the record prefix that identifies its schema.
 static SERDES: LazyLock<Vec<(Serde, Vec<u8>)>> = LazyLock::new(|| {
     let serde = |format: Format| {
         let columns = parse_schema(if format == Format::Delimited { FLAT } else { NESTED }, &NoTypes).unwrap().columns;

@@ -1,4 +1,4 @@
-//! Keystores, truststores and single certificates. The files in tests/golden/tls are good seeds.
+//! Fuzzes keystores, truststores and certificates. Seeds: tests/golden/tls.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -1,4 +1,4 @@
-//! The subject of a peer's certificate, which must stay on one line in the log.
+//! Fuzzes certificate subjects, which must never span several log lines.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

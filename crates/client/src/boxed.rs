@@ -2,9 +2,9 @@
 
 use std::pin::Pin;
 
-/// A future whose code stays in this crate. The body of an `async fn` is compiled in each crate
-/// that awaits it, so every program would compile the client's connections again. A function that
-/// returns this type must not be generic, and is marked `#[inline(never)]`.
+/// A boxed future that is compiled only once, in this crate. The body of an `async fn` is compiled
+/// in each crate that awaits it, so every program would compile the client's connections again. A
+/// function that returns this type must not be generic, and is marked `#[inline(never)]`.
 pub(crate) type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + Sync + 'a>>;
 
 /// As [`Boxed`], for a future that is not `Sync`.

@@ -23,30 +23,30 @@ use crate::pool::Use;
 const FETCH_BYTES: i32 = 1 << 20;
 /// The last version of Fetch that has a topic's name instead of its id.
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
-/// How long a broker may take beyond the wait that a fetch asks for.
+/// The time added to a fetch's maximum wait to get its request timeout.
 const FETCH_GRACE: Duration = Duration::from_secs(10);
 
-/// A topic as [`CompactedTopic::open`] has found or created it.
+/// A compacted topic that was opened with [`CompactedTopic::open`].
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct CompactedTopic {
     cluster: Cluster,
     pub partition: TopicPartition,
-    /// Zero if the brokers are older than topic ids.
+    /// Zero if the brokers do not support topic ids.
     pub id: Uuid,
     pub partitions: usize,
     pub replication_factor: usize,
     pub is_new: bool,
 }
 
-/// Why a reader did not advance.
+/// An error from reading the compacted topic.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
-    /// Another attempt may succeed.
+    /// A retriable error.
     #[error(transparent)]
     Unavailable(#[from] ClientError),
-    /// A fatal error. The string completes a sentence whose subject is the topic.
+    /// A fatal error. The message is worded to follow the topic's name.
     #[error("{0}")]
     Broken(String),
 }
@@ -79,9 +79,8 @@ impl ReadPosition {
 }
 
 impl CompactedTopic {
-    /// Finds the topic, or creates it with one partition. If the cluster has fewer brokers than the
-    /// replication factor, the topic gets a replica on each. A single replica syncs every write,
-    /// because no other one would have it after a power cut.
+    /// Opens the topic, creating it with one partition if needed. The replication factor is capped
+    /// at the broker count. A single replica fsyncs every write, to survive a power failure.
     pub fn open(cluster: &Cluster, mut topic: NewTopic) -> BoxFuture<'_, Result<CompactedTopic, ClientError>> {
         Box::pin(async move {
             let name = topic.name.clone();
@@ -133,8 +132,7 @@ impl CompactedTopic {
         })
     }
 
-    /// Asks the leader once for the offset after the last committed record. `offset` must be one
-    /// that a reader has reached.
+    /// Fetches the high watermark once. `offset` must be a position that a reader has reached.
     pub fn end(&self, offset: i64) -> BoxFuture<'_, Result<i64, ReadError>> {
         Box::pin(async move {
             let wanted = FetchPartition { fetch_offset: offset, partition_max_bytes: 1, ..Default::default() };
@@ -144,8 +142,8 @@ impl CompactedTopic {
         })
     }
 
-    /// Fetches once, and hands each new batch to `apply`. Waits up to `wait` for one. The records of
-    /// transactions count whether or not they were committed.
+    /// Fetches once, waiting up to `wait`, and passes each new batch to `apply`. Uncommitted
+    /// transactional records are included.
     pub fn read<'a>(
         &'a self,
         position: &'a mut ReadPosition,

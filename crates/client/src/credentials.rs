@@ -14,8 +14,7 @@ use crate::address_map::AddressMap;
 /// Kafka's default mechanism.
 pub(super) const GSSAPI: &str = "GSSAPI";
 
-/// The TLS and SASL settings of a client, ready for use and cheap to clone. The default is
-/// PLAINTEXT.
+/// A client's loaded TLS and SASL settings. Cheap to clone; defaults to PLAINTEXT.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     tls: Option<Arc<ClientTls>>,
@@ -27,7 +26,7 @@ pub struct Credentials {
 #[derive(Clone, Debug)]
 pub(super) enum Mechanism {
     Supported(Arc<SaslClient>),
-    /// No mechanism is set. Authentication fails after the handshake, to list the broker's.
+    /// No mechanism is configured. The handshake runs only to list the broker's mechanisms.
     Missing,
 }
 
@@ -39,8 +38,8 @@ impl Credentials {
         })
     }
 
-    /// Returns the credentials with which a node connects to `listener` of other nodes. The property
-    /// `mechanism_key` names the mechanism.
+    /// Returns a node's credentials for inter-node connections to `listener`. `mechanism_key` is
+    /// the config that holds the SASL mechanism.
     pub fn of_node(protocol: SecurityProtocol, node: &Settings, listener: &str, mechanism_key: &str) -> Result<Credentials, SettingError> {
         let settings = node.of_listener(listener);
         Credentials::with(protocol, &settings, || {

@@ -25,9 +25,8 @@ pub(super) async fn resolve(host: &str, port: u16, limit: Duration) -> Result<Ve
     }
 }
 
-/// Replaces each server with the canonical names of all its addresses. A name that cannot be
-/// resolved is kept, so that the later attempt to connect reports the reason. An address without a
-/// name is kept as an address.
+/// Expands each server to the canonical host names of its addresses. Unresolvable names are kept,
+/// so that connecting reports the error, as are addresses without a reverse DNS entry.
 pub(super) async fn canonical_servers(servers: Vec<(String, u16)>, limit: Duration) -> Vec<(String, u16)> {
     let mut canonical = Vec::new();
     for (host, port) in servers {

@@ -13,7 +13,7 @@ use super::conn::{AuthenticationError, ConnectFailures, Disconnect, RequestError
 pub enum ClientError {
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// No broker could be reached, or not the one that was needed.
+    /// The required broker, or the whole cluster, is unreachable.
     #[error(transparent)]
     Connect(#[from] ConnectFailures),
     /// The request was not sent, or its response did not arrive or could not be read.
@@ -84,8 +84,7 @@ impl From<ErrorCode> for ClientError {
     }
 }
 
-/// Why a transactional producer refuses a call or gave up a transaction. The kind of error decides
-/// what the program can still do.
+/// A transactional producer's error. The variant determines how the caller can recover.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransactionError {
     /// A newer producer has the same transactional id, so this one can only be closed.
@@ -128,7 +127,7 @@ impl fmt::Display for DisplayProducerId {
     }
 }
 
-/// An error with which a broker responded.
+/// An error returned by a broker.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}", self.message())]
 pub struct ApiError {

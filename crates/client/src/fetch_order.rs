@@ -1,14 +1,13 @@
 //! Fair ordering of the partitions in a Fetch request (KIP-74). Source: `PartitionStates`.
 //!
-//! The partitions of a request share its limit, and a broker sends a batch above a limit only for
-//! the first partition that has records. So a partition that got records goes to the end, and one
-//! that got none reaches the front, however busy the others are.
+//! Partitions share a request's size limit, and only the first non-empty partition may exceed it.
+//! Partitions that returned records move to the back, so that busy partitions cannot starve others.
 
 use std::collections::BTreeMap;
 
 use ottla_wire::internal::SharedSort;
 
-/// The place of each partition in the queue.
+/// The order in which partitions are listed in a Fetch request.
 #[derive(Debug)]
 pub struct FetchOrder<K> {
     turns: BTreeMap<K, u64>,
@@ -22,7 +21,7 @@ impl<K> Default for FetchOrder<K> {
 }
 
 impl<K: Ord + Clone> FetchOrder<K> {
-    /// Puts a partition behind all others, because it got records or is new.
+    /// Moves a partition to the back of the queue. Used when it is new or has returned records.
     pub fn move_to_end(&mut self, partition: &K) {
         self.last_turn += 1;
         match self.turns.get_mut(partition) {

@@ -1,7 +1,6 @@
-//! Refuses requests that change a cluster, or asks the user before they are sent.
+//! Blocks requests that modify a cluster, or asks the user to confirm them.
 //!
-//! Invariant: a request counts as a change unless it is listed here as one that only reads, so new
-//! kinds of requests are guarded too.
+//! Invariant: every API not listed here as read-only is guarded, including future APIs.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,13 +32,13 @@ impl ChangeGuard {
         ChangeGuard::by_api(move |api| ask(api.key()))
     }
 
-    /// As [`ChangeGuard::new`], for a function that tells all APIs apart.
+    /// Like [`ChangeGuard::new`], but `ask` can also distinguish APIs newer than Kafka 4.3.
     pub fn by_api(ask: impl Fn(Api) -> Result<(), String> + Send + Sync + 'static) -> ChangeGuard {
         ChangeGuard { ask: Arc::new(ask), meet: None, purpose: None }
     }
 
-    /// Calls `meet` with the cluster's id and the addresses of its nodes whenever the client has
-    /// fetched them, which it does before its first change.
+    /// Calls `meet` with the cluster id and node addresses after each metadata fetch. The first
+    /// call precedes any modifying request.
     #[doc(hidden)]
     pub fn with_cluster_observer(self, meet: impl Fn(Option<&str>, Vec<String>) + Send + Sync + 'static) -> ChangeGuard {
         ChangeGuard { meet: Some(Arc::new(meet)), ..self }
@@ -56,12 +55,11 @@ impl ChangeGuard {
         self.purpose.map_or(Ok(()), |api| self.allows(api).map_err(|reason| (api, reason)))
     }
 
-    /// Returns an error if a request of this kind, which changes something, must not be sent.
+    /// Fails if the guard forbids this modifying API.
     pub(crate) fn allows(&self, api: ApiKey) -> Result<(), String> {
         (self.ask)(api.api())
     }
 
-    /// Returns an error if this request must not be sent.
     pub(crate) fn check<R: Request>(&self, request: &R, version: i16) -> Result<(), String> {
         // The constant keeps the compiler from generating `to_json` for all other requests.
         if is_read_only(R::API) || (const { has_validate_only_flag(R::API) } && is_validate_only(request, version)) {
@@ -110,7 +108,6 @@ fn is_read_only(api: Api) -> bool {
     )
 }
 
-/// Returns whether requests of this kind have a field for a dry run.
 const fn has_validate_only_flag(api: Api) -> bool {
     matches!(
         api,

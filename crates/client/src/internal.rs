@@ -27,12 +27,12 @@ pub use crate::reachability::{Reachability, UnreachableListeners};
 use crate::{Consumer, TopicPartition};
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
-/// Returns the outcomes of the client's attempts to connect. They keep no connection open.
+/// Returns the client's connection history. Holding it does not keep connections open.
 pub fn reachability(cluster: &Cluster) -> Arc<Reachability> {
     cluster.reachability()
 }
 
-/// Makes one attempt to connect to a node of `cluster`, at any address that its name has.
+/// Connects to a node of `cluster` without retries, trying each of its resolved addresses.
 pub async fn connect(
     cluster: &Cluster,
     (host, port): (&str, u16),

@@ -35,8 +35,7 @@
 //! connections; [`conn`] is one connection. [`retry`] decides for all of them what an error means,
 //! and [`config`] holds the properties.
 //!
-//! Invariant: no async function here blocks its thread, or holds a lock of the standard library
-//! over an `await`.
+//! Invariant: async functions never block, and never hold a `std` lock across an `await`.
 
 mod address_map;
 pub mod admin;

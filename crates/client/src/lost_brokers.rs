@@ -1,7 +1,7 @@
 //! The brokers that a client cannot reach at the moment. Tools report them to their users.
 //!
-//! A broker is lost from the first failed attempt to connect until an attempt succeeds. A
-//! connection that breaks and is made again at once is not reported.
+//! A broker counts as lost from a failed connection attempt until the next successful one. A
+//! disconnect followed by an immediate reconnect is not reported.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ impl LostBrokerTracker {
     }
 }
 
-/// Returns the reasons of all addresses, each of them once.
+/// Returns the distinct failure reasons of all addresses.
 pub(super) fn reason(failures: &ConnectFailures) -> String {
     let mut reasons: Vec<String> = Vec::new();
     for failure in &failures.failures {

@@ -16,7 +16,7 @@ use ottla_wire::protocol::messages::MetadataResponse;
 use ottla_wire::protocol::messages::metadata_response::{MetadataResponsePartition, MetadataResponseTopic};
 use tokio::time::Instant;
 
-/// A broker, as the cluster announces it to clients.
+/// A broker's advertised endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
     pub id: i32,
@@ -25,7 +25,7 @@ pub struct Broker {
     pub rack: Option<String>,
 }
 
-/// One partition. Negative ids and epochs of the wire format are `None` here.
+/// A partition's metadata. Negative ids and epochs on the wire become `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionMetadata {
     pub partition: i32,
@@ -38,16 +38,16 @@ pub struct PartitionMetadata {
     pub offline_replicas: Vec<i32>,
 }
 
-/// One topic.
+/// A topic's metadata.
 #[derive(Clone, Debug)]
 pub struct TopicMetadata {
     pub name: String,
-    /// Zero if the brokers are older than topic ids.
+    /// Zero if the brokers do not support topic ids.
     pub id: Uuid,
     pub is_internal: bool,
-    /// In the order of their numbers.
+    /// Sorted by partition index.
     pub partitions: Vec<PartitionMetadata>,
-    /// When the client received this.
+    /// When this metadata was fetched.
     pub fetched: Instant,
 }
 
@@ -140,9 +140,9 @@ impl Metadata {
         self.with_partition(topic_partition, leader, Some(leader_epoch))
     }
 
-    /// Applies a leader hint from a response about `topic_id`, if it is new. An epoch of a deleted
-    /// topic would block all later metadata of the recreated one, so a hint with another id is
-    /// ignored, and one without an id changes the leader but not the epoch.
+    /// Applies a newer leader hint for `topic_id`. A deleted topic's epoch would make the recreated
+    /// topic's metadata look stale, so hints with a different id are ignored, and hints without an
+    /// id update only the leader.
     pub(super) fn with_leader_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> Option<Metadata> {
         if !topic_id.is_zero() {
             return self.with_leader(partition, leader, leader_epoch).filter(|_| self.names.get(&topic_id) == Some(&partition.topic));

@@ -21,7 +21,7 @@ use super::outage_log::OutageLog;
 /// The minimum interval between warnings about failed inter-node authentication.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The credentials of a node, which change with its configs, or the reason why it has none.
+/// A watch of the node's current credentials, or of the error from loading them.
 pub type NodeCredentials = watch::Receiver<Result<Credentials, SettingError>>;
 
 /// What a connection is used for. A node responds to the requests of one connection in their order,
@@ -34,16 +34,15 @@ pub enum Purpose {
     Metadata,
     /// A broker's registration and heartbeats.
     Heartbeats,
-    /// Changes that only the active controller decides on.
+    /// Requests for metadata changes, sent to the active controller.
     Changes,
-    /// Fetches of partitions, by the number of the fetcher.
+    /// Replica fetches, with one connection per fetcher id.
     Replication(u32),
-    /// Calls between coordinators and leaders, by their API: a transaction marker waits until it is
-    /// replicated.
+    /// Coordinator RPCs, with one connection per API because marker writes await replication.
     Coordination(ApiKey),
 }
 
-/// Why a node did not respond.
+/// An error from an inter-node request.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum NodeError {
     #[error(transparent)]

@@ -1,5 +1,4 @@
-//! Logs failures to communicate with other nodes, which callers retry silently: once per cause, and
-//! again on recovery.
+//! Logs silently retried inter-node failures once per cause, and again on recovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +17,7 @@ struct Outage {
     logged: BTreeSet<String>,
 }
 
-/// The nodes with which the last attempt has failed, by `host:port`.
+/// The nodes whose last request failed, by `host:port`.
 #[derive(Debug, Default)]
 pub struct OutageLog(Mutex<BTreeMap<String, Outage>>);
 

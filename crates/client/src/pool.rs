@@ -1,15 +1,14 @@
 //! A client's connection pool: at most one per broker and use, opened and reopened on demand.
 //!
-//! The pool closes a connection that was not used for `connections.max.idle.ms`. A broker that does
-//! not respond in time gets more time at each attempt, from `socket.connection.setup.timeout.ms` to
-//! its maximum.
+//! Idle connections close after `connections.max.idle.ms`. The setup timeout grows after each
+//! timed-out attempt, from `socket.connection.setup.timeout.ms` to its maximum.
 //!
 //! A timeout on one connection closes the general one to that broker too, and marks the others as
 //! suspect until they receive a response. Kafka's client needs no such rule, because it fetches and
 //! asks for metadata on the same connection.
 //!
-//! A connection is closed when its broker announces another address, because the old one may lead to
-//! a process that was replaced and still answers.
+//! A connection is closed when its broker advertises a new address, because a zombie process may
+//! still be listening at the old address.
 //!
 //! Invariant: concurrent callers share one connection attempt per broker and use.
 //!
@@ -42,7 +41,6 @@ pub enum Use {
     Fetch,
 }
 
-/// The delay before the next address is tried concurrently (Happy Eyeballs).
 const CONNECT_STAGGER_DELAY: Duration = Duration::from_millis(250);
 
 /// The attempts to connect since the last one that succeeded.
@@ -59,7 +57,7 @@ struct ConnectAttempts {
 struct Slot {
     /// The last connection, which may have ended.
     connection: Option<Connection>,
-    /// The address that the broker announced when that connection was made.
+    /// The broker's advertised address when the connection was opened.
     server: (String, u16),
     /// When an earlier connection, or an attempt to connect, last timed out.
     timed_out_at: Option<Instant>,
@@ -68,7 +66,7 @@ struct Slot {
 }
 
 impl Slot {
-    /// Returns the connection if it is open, and closes it if the broker is no longer there.
+    /// Returns the open connection, or closes it if the broker's address has changed.
     fn open_at(&self, host: &str, port: i32) -> Option<&Connection> {
         let connection = self.connection.as_ref().filter(|connection| !connection.is_closed())?;
         if i32::from(self.server.1) != port || !self.server.0.eq_ignore_ascii_case(host) {
@@ -175,8 +173,7 @@ impl Pool {
         self.slots.lock().get(&(broker, use_))?.open_at(host, port).cloned()
     }
 
-    /// Closes the connections to addresses that these brokers have left. A producer holds on to its
-    /// connections, and does not ask the pool again until they end.
+    /// Closes connections to former broker addresses, which a producer would keep using.
     pub(super) fn close_stale_addresses<'a>(&self, brokers: impl Iterator<Item = &'a Broker>) {
         let slots = self.slots.lock();
         for broker in brokers {
@@ -190,8 +187,8 @@ impl Pool {
         Arc::clone(&self.slots.lock().entry((broker, use_)).or_default().attempts)
     }
 
-    /// Returns the open connection to a broker at `host:port`, or makes a new one. Nobody gets a new
-    /// one before it has passed `check`, which also receives its time limit.
+    /// Returns the open connection to a broker at `host:port`, or opens one. A new connection must
+    /// first pass `check`, which also receives the timeout.
     pub(super) async fn connection<F: Future<Output = Result<(), ConnectError>>>(
         &self,
         broker: i32,
@@ -201,7 +198,7 @@ impl Pool {
         check: impl FnOnce(Connection, Duration) -> F,
     ) -> Result<Connection, ConnectFailures> {
         let attempts = self.attempts(broker, use_);
-        // The lock is held during the attempt, so that there is only one for all waiting callers.
+        // Hold the lock while connecting, so that concurrent callers share one attempt.
         let mut attempts = attempts.lock().await;
         if let Some(connection) = self.open(broker, use_, host, port.into()) {
             return Ok(connection);
@@ -285,8 +282,8 @@ impl Pool {
         }
     }
 
-    /// Closes those connections to a coordinator that are suspect, so that the requests on them go
-    /// to its successor. Fetches stay, because they are for the broker as a leader.
+    /// Closes suspect connections to a coordinator, so that their requests are retried on its
+    /// successor. Fetch connections stay open, because the broker may still lead partitions.
     pub(super) fn give_up_coordinator(&self, broker: i32) {
         let contact = self.slots.contact(broker);
         contact.close_if_suspect(Use::General);
@@ -303,7 +300,7 @@ impl Pool {
 
 impl Drop for Pool {
     fn drop(&mut self) {
-        // This ends the task that waits for broken connections.
+        // Wake the reconnect task so that it exits.
         self.losses.broken.notify_one();
     }
 }
@@ -342,9 +339,8 @@ where
     }
 }
 
-/// Connects to the first of several servers that responds. Tries all their addresses in order, each
-/// a little later than the one before, within one setup timeout for all of them. Returns the
-/// connection and the index of its server.
+/// Connects to the first server that responds, with staggered attempts over all addresses and one
+/// shared setup timeout. Returns the connection and the server's index.
 pub(super) fn connect_any<'a>(
     servers: &'a [(String, u16)],
     options: &'a ConnectionOptions,
@@ -353,7 +349,7 @@ pub(super) fn connect_any<'a>(
     connect_any_except(servers, &[], options, credentials)
 }
 
-/// As [`connect_any`], without the addresses in `skipped`. The error is empty if none is left.
+/// Like [`connect_any`], but excludes `skipped`. The failure list is empty if no address remains.
 #[inline(never)]
 pub(super) fn connect_any_except<'a>(
     servers: &'a [(String, u16)],
@@ -369,7 +365,7 @@ pub(super) fn connect_any_except<'a>(
         for (index, (host, port)) in servers.iter().map(|server| credentials.address_map.actual(server)).enumerate() {
             lookups.spawn(async move { (index, resolve(&host, port, limit).await) });
         }
-        // In the order of the servers, then of their addresses.
+        // The addresses still to try, ordered by server and then by address.
         let mut waiting = BTreeSet::new();
         let mut attempts = JoinSet::new();
         let mut launch = start;
@@ -381,8 +377,7 @@ pub(super) fn connect_any_except<'a>(
                         Some(Ok((index, _, _, Ok(connection)))) => return Ok((connection, index)),
                         Some(Ok((index, rank, address, Err(error)))) => {
                             if ConnectError::authentication(&error).is_some() {
-                                // Skip this server's other addresses: each would add a failed
-                                // login.
+                                // Skip the server's other addresses: login would fail again.
                                 waiting.retain(|(other, _, _)| *other != index);
                                 failures.retain(|(other, _, _)| *other != index);
                             }
@@ -412,8 +407,7 @@ pub(super) fn connect_any_except<'a>(
                         let (credentials, host) = (credentials.clone(), servers[index].0.clone());
                         attempts.spawn(async move {
                             let outcome = match Connection::connect_as(&credentials, &host, address, &options).await {
-                                // The time limit covers all attempts together, so the error states that
-                                // limit.
+                                // Report the overall timeout, which covers all attempts.
                                 Err(ConnectError::TimedOut(_)) => Err(ConnectError::TimedOut(limit)),
                                 outcome => outcome,
                             };
@@ -431,7 +425,7 @@ pub(super) fn connect_any_except<'a>(
     })
 }
 
-/// Waits until the name of any server has an address, for at most `limit` (KIP-909).
+/// Waits up to `limit` for any server's host name to resolve (KIP-909).
 pub(super) async fn await_address(servers: &[(String, u16)], limit: Duration, pause: Duration) -> Result<(), ConnectFailures> {
     let start = Instant::now();
     let mut lookups = Vec::new();

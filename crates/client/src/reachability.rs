@@ -1,8 +1,8 @@
 //! Detects a cluster that answers at its bootstrap address but advertises addresses that the client
 //! cannot reach, as behind a port mapping.
 //!
-//! Invariant: once an advertised address has worked without a mapping, a broker that fails counts as
-//! down, and nothing is diagnosed.
+//! Invariant: once an unmapped advertised address has worked, later failures are treated as outages
+//! rather than misconfiguration.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +16,9 @@ const MAX_ADDRESSES: usize = 1000;
 pub struct UnreachableListeners {
     /// The actual address of the bootstrap server that answers.
     pub bootstrap: String,
-    /// One of the addresses.
+    /// One of the unreachable advertised addresses.
     pub advertised: String,
-    /// Why connecting to it failed.
+    /// The connection error for that address.
     pub reason: String,
     /// The number of brokers in the cluster.
     pub brokers: usize,
@@ -79,7 +79,7 @@ impl Reachability {
         state.reached.contains(server) || state.bootstrap.as_deref() == Some(server)
     }
 
-    /// Returns the problem if an outage cannot explain the failures.
+    /// Returns the unreachable advertised listeners, unless an outage explains the failures.
     pub fn diagnosis(&self) -> Option<UnreachableListeners> {
         let state = self.0.lock();
         let bootstrap = state.bootstrap.clone()?;
@@ -97,7 +97,7 @@ impl Reachability {
         })
     }
 
-    /// As [`Reachability::diagnosis`], but only once.
+    /// Like [`Reachability::diagnosis`], but returns the diagnosis only once.
     pub fn unreported_diagnosis(&self) -> Option<UnreachableListeners> {
         self.diagnosis().filter(|_| !std::mem::replace(&mut self.0.lock().is_reported, true))
     }

@@ -17,10 +17,10 @@ use super::error::ClientError;
 /// The cap on timeouts such as `Duration::MAX`, so that adding one to an instant cannot overflow.
 pub(crate) const MAX_TIMEOUT: Duration = Duration::from_secs(30 * 365 * 24 * 60 * 60);
 
-/// What has to happen before another attempt can succeed.
+/// The recovery action needed before a retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// Nothing helps: the same request would fail again.
+    /// The error is not retriable.
     Fatal,
     /// Retry after a backoff.
     Retry,
@@ -65,14 +65,14 @@ pub fn recovery(code: ErrorCode) -> Recovery {
 }
 
 impl ClientError {
-    /// Returns what has to happen before another attempt can succeed.
+    /// Returns the recovery action needed before a retry.
     pub fn recovery(&self) -> Recovery {
         match self {
             ClientError::Api(error) => recovery(error.code),
             _ if self.authentication().is_some() => Recovery::Fatal,
-            // The broker may be gone for good, and another one may lead its partitions by now. If
-            // something other than a broker responds, or a response makes no sense, that can be a
-            // proxy or a load balancer whose broker is restarting.
+            // Refresh metadata, because leadership may have moved. Malformed responses are
+            // retriable too: they can come from a proxy or load balancer whose broker is
+            // restarting.
             ClientError::Request(RequestError::Disconnected { .. } | RequestError::TimedOut { .. } | RequestError::Decode { .. })
             | ClientError::Connect(_) => Recovery::RefreshMetadata,
             ClientError::Request(_)
@@ -96,12 +96,12 @@ impl Backoff {
         Backoff { pauses: ottla_wire::internal::Backoff::new(initial, max), random: Mutex::new(Random::from_entropy()) }
     }
 
-    /// Returns the pauses from `retry.backoff.ms` to `retry.backoff.max.ms`.
+    /// Returns the backoff from `retry.backoff.ms` to `retry.backoff.max.ms`.
     pub fn for_retries(config: &ClientConfig) -> Backoff {
         Backoff::new(config.millis("retry.backoff.ms"), config.millis("retry.backoff.max.ms"))
     }
 
-    /// Returns the pauses from `reconnect.backoff.ms` to `reconnect.backoff.max.ms`.
+    /// Returns the backoff from `reconnect.backoff.ms` to `reconnect.backoff.max.ms`.
     pub fn for_reconnects(config: &ClientConfig) -> Backoff {
         Backoff::new(config.millis("reconnect.backoff.ms"), config.millis("reconnect.backoff.max.ms"))
     }
@@ -111,7 +111,7 @@ impl Backoff {
         self.pauses.exact(failures)
     }
 
-    /// Returns the pause after this many failures, counted from 0.
+    /// Returns the jittered backoff for a zero-based failure count.
     pub fn pause(&self, failures: u32) -> Duration {
         self.pauses.spread(failures, &mut self.random.lock())
     }

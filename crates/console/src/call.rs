@@ -25,7 +25,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct ApiCall {
     pub(crate) body: Value,
     pub(crate) sampler: Arc<Sampler>,
-    /// The id that each topic had when this call first asked for it.
+    /// The id of each topic at its first lookup during this request.
     first_ids: Mutex<BTreeMap<String, String>>,
 }
 
@@ -80,7 +80,7 @@ impl ApiCall {
         format!("{name}{}", self.connection())
     }
 
-    /// Returns a short command, such as `topics create`, that reaches this cluster.
+    /// Returns a short-form CLI command, such as `topics create`, with the connection flags.
     pub(crate) fn short(&self, command: &str, operands: &[&str], flags: &str) -> String {
         let (words, connection) = (operands.iter().map(|it| shell_word(it)).collect::<Vec<_>>().join(" "), self.connection());
         if operands.iter().any(|operand| operand.starts_with('-')) {
@@ -101,11 +101,10 @@ impl ApiCall {
     }
 }
 
-/// Server-sent events.
+/// The sending side of a server-sent event stream.
 pub(crate) struct EventStream(pub(crate) mpsc::Sender<Bytes>);
 
 impl EventStream {
-    /// Returns whether an event can be sent without waiting.
     pub(crate) fn has_capacity(&self) -> bool {
         self.0.capacity() > 0
     }
@@ -116,7 +115,6 @@ impl EventStream {
     }
 }
 
-/// A file of records.
 pub(crate) struct Download {
     pub(crate) name: String,
     pub(crate) content: Vec<u8>,

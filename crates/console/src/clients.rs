@@ -1,4 +1,4 @@
-//! The connections of one principal, to the cluster and to its services.
+//! One principal's connections to the cluster and its services.
 //!
 //! Invariant: a logged-in user's clients never use the console's own credentials.
 //! Invariant: if the console is read-only, every client rejects changes, from any route.
@@ -25,14 +25,12 @@ const CLIENT_ID: &str = "ottla-console";
 const READ_ONLY: &str = "this console is read-only";
 /// How long a request waits for the password recheck, so that it does not hang in an outage.
 const LOGIN_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
-/// The maximum number of concurrent ad-hoc queries per principal.
 const MAX_QUERIES: usize = 2;
 
 pub(crate) struct Clients {
     pub(crate) settings: Arc<Settings>,
     /// The user's credentials, or `None` for the console's own clients.
     pub(crate) login: Option<Credentials>,
-    /// Permits for this principal's ad-hoc queries.
     pub(crate) queries: Arc<Semaphore>,
     properties: Properties,
     admin: OnceCell<Admin>,
@@ -59,7 +57,7 @@ impl Clients {
         Clients::new(settings, None, settings.client.clone(), settings.registry.as_ref().map(|(own, _)| own.clone()))
     }
 
-    /// Returns a user's clients, before anybody has checked the password.
+    /// Creates a user's clients without verifying the password.
     pub(crate) fn from_credentials(settings: &Arc<Settings>, login: &Credentials, mechanism: &str) -> Result<Clients> {
         let of_user =
             |(own, service): &(Registry, Service)| registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
@@ -129,7 +127,7 @@ impl Clients {
         self.is_revoked.load(Ordering::Relaxed)
     }
 
-    /// Returns the configuration of a client. `own` are properties that the console decides.
+    /// Builds a client config. `own` holds properties set by the console itself.
     pub(crate) fn config(&self, kind: ClientKind, own: &[(&str, &str)]) -> Result<ClientConfig> {
         let config = self.builder(kind, own).build().map_err(ClientError::from)?;
         Ok(if kind == ClientKind::Producer { config } else { config.with_call_timeout(self.settings.call_timeout) })
@@ -148,7 +146,7 @@ impl Clients {
         self.admin.get_or_try_init(connect).await
     }
 
-    /// Returns the consumer of an ad-hoc query. It has no group.
+    /// Creates a consumer without a group, for an ad-hoc query.
     pub(crate) async fn consumer(&self) -> Result<Consumer> {
         let client_id = self.properties.get("client.id").map_or(CLIENT_ID, String::as_str);
         // Limit the fetch size, because the consumer buffers one response per broker.
@@ -157,7 +155,7 @@ impl Clients {
         Ok(Consumer::new(&config.with_call_timeout(self.settings.call_timeout)).await?)
     }
 
-    /// Returns a producer that creates no topic.
+    /// Creates a producer that never auto-creates topics.
     pub(crate) async fn producer(&self, transactional_id: Option<&str>) -> Result<Producer> {
         let mut own = vec![
             ("acks", "all"),
@@ -184,7 +182,6 @@ impl Clients {
         guard(&cluster_id).map_err(|reason| Cause::ReadOnly.because(reason))
     }
 
-    /// Returns the registry for reading.
     pub(crate) fn registry(&self) -> Result<&Registry> {
         self.registry.as_ref().map(|(registry, _)| registry).ok_or_else(|| service_not_configured("a schema registry", "schema-registry"))
     }

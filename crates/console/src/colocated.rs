@@ -45,7 +45,7 @@ async fn start(context: ServiceContext) -> anyhow::Result<RunningService> {
         (Some(other), Some(_)) => bail!("ui.login is {other:?}, but under --secure users log in with their passwords"),
         (Some(other), None) => bail!("ui.login is {other:?}; it takes token or none, and --secure gives a login with passwords"),
     };
-    // The console gets no login of its own from --secure, so it cannot act as the administrator.
+    // `--secure` gives the console no credentials of its own, so it cannot act as the admin.
     let (mut client, tls) = security.map(|security| (security.client, security.tls)).unwrap_or_default();
     client.retain(|key, _| !key.starts_with("sasl.") || key == "sasl.mechanism");
     client.insert("bootstrap.servers".to_owned(), bootstrap_servers);

@@ -1,6 +1,6 @@
-//! `ottla ui` serves the console for any cluster, or for those of several profiles.
+//! The `ottla ui` command, which serves the console for one cluster or for several profiles.
 //!
-//! Standard output gets one line, with the address to open.
+//! It prints one line to stdout, with the URL to open.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -131,7 +131,7 @@ async fn serve(settings: Settings, others: Vec<Settings>, until_stdin_ends: bool
     Ok(())
 }
 
-/// Returns the command line of each cluster, as if it were the only one.
+/// Splits the arguments into a standalone command line for each cluster.
 fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) -> Result<Vec<Vec<String>>, Usage> {
     const VARIABLE: &str = "KAFKA_SCHEMA_REGISTRY_URL";
     let named = options.values("profile");
@@ -139,7 +139,7 @@ fn args_per_cluster(session: &Session, options: &Options, words: Vec<String>) ->
     if profiles.len() < 2 {
         return Ok(vec![words]);
     }
-    // Schema ids are only valid for one cluster's registry.
+    // One registry URL cannot serve several clusters, because schema ids differ between them.
     if session.variable(VARIABLE).is_some_and(|url| !url.trim().is_empty()) {
         return Err(Usage(format!("{VARIABLE} names the registry of one cluster; unset it, and write --schema-registry PROFILE=URL")));
     }

@@ -25,7 +25,7 @@ use crate::settings::Login;
 use crate::permits::{PermitOwner, Permits};
 use crate::work::{LocalFuture, ThreadSpawner};
 
-/// A file of 16 MB grows when it becomes a string of JSON.
+/// The maximum request body size. Leaves room for a 16 MB file escaped as a JSON string.
 pub(crate) const MAX_BODY_BYTES: usize = 24 << 20;
 /// The maximum number of JSON values in a request. Each takes far more memory than its text.
 const MAX_JSON_VALUES: usize = 50_000;
@@ -261,7 +261,7 @@ async fn preview_or_apply(route: &Route, call: &ApiCall, caller: &Caller, mut pl
     }
     let done = plan.apply.await;
     let principal = call.clients().login.as_ref().map_or_else(|| "the console's principal".to_owned(), |it| format!("User:{}", it.user));
-    // Commands and errors may quote records and secrets, so the log has only what the plan says.
+    // Log only the plan's description, as commands and errors may contain records or secrets.
     let outcome = done.as_ref().map_or_else(|problem| format!("failed ({:?})", problem.cause), |_| "done".to_owned());
     let profile = settings.profile.as_ref().map(|name| format!("[{name}] ")).unwrap_or_default();
     let line =

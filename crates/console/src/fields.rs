@@ -39,7 +39,7 @@ pub(crate) trait Fields {
         self.maybe_name(field)?.ok_or_else(|| invalid_field(field, "given"))
     }
 
-    /// Reads a whole number, which may come as text.
+    /// Reads an optional integer, given as a JSON number or string.
     fn maybe_long(&self, field: &str) -> Result<Option<i64>> {
         match self.value(field) {
             Value::Null => Ok(None),
@@ -122,17 +122,15 @@ impl Fields for Value {
     }
 }
 
-/// Returns the JSON string, or "" for any other value.
 pub(crate) fn str_or_empty(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }
 
-/// Returns the JSON array's items, or none for any other value.
 pub(crate) fn array_or_empty(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Returns a number as text, because JavaScript would round it.
+/// Encodes a 64-bit integer as a string, because JavaScript would round it.
 pub(crate) fn long_as_string(number: impl Into<Option<i64>>) -> Value {
     number.into().map(|number| number.to_string()).into()
 }

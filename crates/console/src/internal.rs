@@ -1,4 +1,4 @@
-//! The console's parsers without a cluster, for property tests and the fuzzer.
+//! Exposes the console's parsers to property tests and the fuzzer. They need no cluster.
 
 use bytes::Bytes;
 use ottla_client::ConsumerRecord;
@@ -24,7 +24,6 @@ fn record(topic: &str, key: &[u8], value: &[u8]) -> ConsumerRecord {
     }
 }
 
-/// Parses a cursor and formats it again.
 pub fn round_trip_cursor(text: &str) -> Option<String> {
     Cursor::parse(text).map(|cursor| cursor.to_string())
 }
@@ -35,7 +34,6 @@ pub fn filter_matches(filter: &Value, key: &[u8], value: &[u8]) -> Result<bool, 
     Ok(searches.iter().all(|search| RecordInspector::new(None, Some(search)).matches_search(&record)))
 }
 
-/// Returns the redacted key and value of a record.
 pub fn redact_record(topic: &str, key: &[u8], value: &[u8]) -> [Vec<u8>; 2] {
     let record = record(topic, key, value);
     let record = secrets::hidden(&record).unwrap_or(record);

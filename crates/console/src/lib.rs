@@ -13,12 +13,12 @@
 //! | `clients`, `rest`, `work` | each principal's connections, and the worker threads |
 //!
 //! Invariant: addresses and client settings come only from `settings`, never from a request.
-//! Invariant: a route reaches a cluster or a service only through its visitor's `Clients`, which
-//! have that visitor's login and refuse changes if the console is read-only.
-//! Invariant: each cluster has its own `Settings` and `Sessions`, and a request sees only one's.
-//! Invariant: it sends no request before the first visitor, or an hour after the last.
+//! Invariant: routes access clusters and services only through the user's `Clients`, which use that
+//! user's credentials and reject changes in read-only mode.
+//! Invariant: each cluster has its own `Settings` and `Sessions`, and a request uses one cluster.
+//! Invariant: the console sends no requests before the first visit, or after an hour without any.
 //!
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! This crate is internal: it may change in any release, and `ottla` does not re-export it.
 
 mod api;
 mod assets;

@@ -1,4 +1,4 @@
-//! Searches, sorts and pages a list, so that only one page becomes JSON.
+//! Filters, sorts and paginates a list, so that only one page is serialized.
 
 use std::cmp::Ordering;
 
@@ -38,7 +38,7 @@ pub(crate) struct Page<'a, T> {
     total: usize,
 }
 
-/// `rows` are in their default order, and the search looks at their field `name`.
+/// Returns the requested page of `rows` (given in default order). Searches match on `name`.
 pub(crate) fn paginate<'a, T>(call: &ApiCall, mut rows: Vec<&'a T>, key: SortKeyFn<T>) -> Result<Page<'a, T>> {
     if let Some(search) = call.maybe_text("search")?.map(|search| search.trim().to_lowercase()).filter(|search| !search.is_empty()) {
         rows.retain(|row| matches!(key(row, "name"), Some(SortKey::Text(name)) if name.to_lowercase().contains(&search)));

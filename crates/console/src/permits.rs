@@ -11,16 +11,16 @@ use tokio::sync::watch;
 use crate::problem::{Cause, Result};
 
 const GUARANTEED_PER_USER: usize = 2;
-/// How many users' guaranteed permits may exceed a limit. It equals a cluster's user limit.
+/// The number of users whose guaranteed permits may exceed a limit. Equals the user limit.
 const MAX_GUARANTEED_USERS: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum PermitOwner {
     /// A cluster and user name. A user gets at most half of the permits, across all sessions.
     User(String, String),
-    /// The key of a session with the console's own rights.
+    /// The key of a session that uses the console's own credentials.
     Session(String),
-    /// An address, if the console has no login.
+    /// The client's IP address, used if authentication is disabled.
     Anybody(IpAddr),
 }
 

@@ -10,14 +10,14 @@ use serde_json::{Map, Value};
 use crate::call::ApiCall;
 use crate::problem::{Cause, Problem, Result};
 
-/// Stands for the id of a topic that does not exist, or that the user may not see.
+/// The placeholder id for a topic that does not exist or that the user may not see.
 const NO_TOPIC_ID: &str = "none";
 
 fn stale_preview_error(what: String) -> Problem {
     Cause::NotFound.because(what).advise("nothing was changed; look at a new preview")
 }
 
-/// Identifies the cluster by profile and id: profiles can share a cluster, and clusters an id.
+/// Identifies the cluster by both profile and cluster id, because neither is unique by itself.
 async fn cluster_identity(call: &ApiCall) -> Result<String> {
     let id = call.admin().await?.cluster().metadata().cluster_id.clone().unwrap_or_default();
     Ok(format!("{} {id}", call.clients().settings.name()))
@@ -54,7 +54,7 @@ pub(crate) async fn check_cluster(call: &ApiCall) -> Result<()> {
     }
 }
 
-/// Fails unless the preview had all these topics, and all of its topics are still the same.
+/// Checks that all `topics` were previewed, and that no previewed topic's id has changed.
 pub(crate) async fn check_topics(call: &ApiCall, topics: &BTreeSet<String>) -> Result<()> {
     let Some(shown) = call.body["pinned"]["topics"].as_object() else { return Ok(()) };
     if let Some(other) = topics.iter().find(|name| !shown.contains_key(*name)) {

@@ -1,6 +1,6 @@
 //! A validated change, which the user previews before it is applied.
 //!
-//! Invariant: making a plan changes nothing. Only `apply` does, and only `dispatch` awaits it.
+//! Invariant: building a plan has no side effects. Only `dispatch` runs its `apply` future.
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ impl<'a> ChangePlan<'a> {
         ChangePlan { table: json!({"columns": columns, "rows": rows}), ..self }
     }
 
-    /// Pins the previewed offsets. The browser sends them back, and `Call::pinned` reads them.
+    /// Pins the previewed offsets. The browser sends them back for `ApiCall::pinned` to read.
     pub(crate) fn pin_offsets(self, offsets: Vec<(TopicPartition, i64)>) -> ChangePlan<'a> {
         let pinned = offsets.iter().map(|(partition, offset)| (partition.to_string(), long_as_string(*offset))).collect();
         ChangePlan { pinned, ..self }.about(offsets.iter().map(|(partition, _)| partition.topic.as_str()))
@@ -94,7 +94,6 @@ pub(crate) fn flag(name: &str, value: impl ToString) -> String {
     format!(" --{name}{}{}", if value.starts_with('-') { "=" } else { " " }, shell_word(&value))
 }
 
-/// Returns "1 topic" or "2 topics".
 pub(crate) fn pluralize(count: impl ToString, noun: &str) -> String {
     let count = count.to_string();
     format!("{count} {noun}{}", if count == "1" { "" } else { "s" })

@@ -1,4 +1,4 @@
-//! Why a request has failed, and what the user can do.
+//! The console's API error type: a cause and a suggested fix.
 
 use std::ops::Range;
 
@@ -70,7 +70,6 @@ pub(crate) fn to_sentence(clause: &str) -> String {
 }
 
 impl Problem {
-    /// Converts a CLI failure into an invalid-request error.
     pub(crate) fn invalid(Failure { message, advice, .. }: Failure) -> Problem {
         advice.into_iter().fold(Cause::Invalid.because(message), Problem::advise)
     }
@@ -180,12 +179,11 @@ fn client_error<'a>(cause: &'a (dyn std::error::Error + 'static)) -> Option<&'a 
     }
 }
 
-/// Extracts the only result of an admin call.
 pub(crate) fn single_result<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<T> {
     Ok(results.into_values().next().ok_or_else(|| Cause::Failed.because("the brokers' response has no result for this request"))??)
 }
 
-/// Fails if a call has failed for one of its items, and says whether others have succeeded.
+/// Fails if any item of an admin call failed. The error states whether other items succeeded.
 pub(crate) fn require_all_ok<K, T>(results: ottla_client::admin::Results<K, T>) -> Result<()> {
     let (total, mut errors) = (results.len(), results.into_values().filter_map(|result| result.err()));
     let Some(first) = errors.next().map(Problem::from) else { return Ok(()) };

@@ -20,11 +20,9 @@ use crate::settings::{Credentials, Service};
 
 const LIMITS: Limits =
     Limits { connect_timeout: Duration::from_secs(5), response_timeout: Duration::from_secs(25), response_bytes: 16 << 20 };
-/// The maximum retries of a request that Connect rejects during a rebalance.
 const REBALANCE_RETRIES: usize = 25;
 
 pub(crate) struct RestClient {
-    /// The service's display name, for messages.
     name: &'static str,
     service: Service,
     http: HttpClient,
@@ -41,7 +39,7 @@ impl WriteAccess<'_> {
     }
 }
 
-/// A response that arrives in lines. Dropping it closes its connection.
+/// A streaming, line-delimited response. Dropping it closes the connection.
 pub(crate) struct LineStream {
     body: Incoming,
     rest: Vec<u8>,
@@ -129,7 +127,7 @@ impl RestClient {
         }
     }
 
-    /// Posts a request that changes nothing, and whose response may never end.
+    /// Sends a read-only POST request and streams the response, which may be unbounded.
     pub(crate) async fn stream(&self, path: &str, accept: &str, body: &Value) -> Result<LineStream> {
         let request = self.request(Method::POST, format!("{}{path}", self.url()), accept).body(Bytes::from(body.to_string()));
         let response =

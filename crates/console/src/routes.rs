@@ -50,7 +50,7 @@ impl Route {
         }
     }
 
-    /// Returns the fields that a request may have. Any other is refused.
+    /// Returns the allowed request fields. Requests with other fields are rejected.
     pub fn fields(&self) -> impl Iterator<Item = &'static str> {
         let of_changes = if self.kind() == Kind::Change { "preview confirm pinned" } else { "" };
         let expanded = self.fields.split_whitespace().map(|field| match field {
@@ -67,7 +67,7 @@ impl Route {
     }
 }
 
-/// The routes as the server looks them up: by their names, which are their paths below `/api/`.
+/// The server's routing table. Each route's name is its path under `/api/`.
 static TABLE: LazyLock<Vec<routes::Route<&Route>>> = LazyLock::new(|| {
     // `dispatch` logs changes itself, because the same route also serves previews.
     let rules = |route: &Route| if matches!(route.kind(), Kind::Change | Kind::Entry) { MAY_CHANGE } else { READS };

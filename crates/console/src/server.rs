@@ -81,7 +81,6 @@ fn create_sessions(first: &Arc<Settings>, others: Vec<Settings>, work: &ThreadSp
     Ok(all)
 }
 
-/// Validates the client properties at startup.
 fn check_client(settings: &Arc<Settings>) -> Result<()> {
     let anybody = Credentials { user: "user".to_owned(), password: Secret::new("password") };
     let clients = if settings.login == Login::Password { Clients::from_credentials(settings, &anybody, "PLAIN")? } else { Clients::new_for_console(settings) };
@@ -109,7 +108,6 @@ fn not_found() -> Problem {
     Cause::NotFound.because("the console has nothing at this path").advise("open the console's home page")
 }
 
-/// Adds the headers that every response has.
 fn with_security_headers(mut response: Response<Bytes>) -> Response<Bytes> {
     let is_page = response.headers().get(header::CONTENT_TYPE).is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
     let policy = HeaderValue::try_from(assets::content_security_policy(if is_page { &response.body()[..] } else { &[] }));
@@ -143,7 +141,8 @@ impl Api for Console {
         with_security_headers(response)
     }
 
-    /// The console has no metrics endpoint, so that path is looked up as a static file too.
+    /// Returns a path's route rules. The metrics path is not special here: the console has no
+    /// metrics.
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
         (!endpoint::is_probe(path)).then(|| routes::find(method, path).map_or(READS, |route| route.rules))
     }

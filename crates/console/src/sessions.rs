@@ -1,8 +1,8 @@
 //! Login sessions.
 //!
-//! A session has two secrets. The cookie is hidden from scripts, but browsers send a cookie of
-//! localhost to every port, so any other local server learns it. The key is in a header, which only
-//! a page of this origin can send. Invariant: neither grants access alone.
+//! A session has two secrets. The cookie is hidden from scripts, but leaks to other local servers,
+//! because browsers send localhost cookies to every port. The key is sent in a header, which only
+//! same-origin pages can do. Invariant: neither secret grants access alone.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -27,15 +27,14 @@ use crate::work::ThreadSpawner;
 const MAX_SESSIONS: usize = 256;
 /// The session limit per principal. Another login evicts the least recently used session.
 const MAX_SESSIONS_PER_USER: usize = 32;
-/// Limited because each user has a cluster snapshot in memory.
+/// The maximum number of logged-in users. Each holds a cluster snapshot in memory.
 const MAX_USERS: usize = 32;
 const SESSION_TTL: Duration = Duration::from_secs(12 * 3600);
 
-/// An authenticated user.
 #[derive(Clone)]
 pub(crate) struct SessionUser {
     pub(crate) sampler: Arc<Sampler>,
-    /// Closes when the session ends.
+    /// A channel that closes when the session ends.
     pub(crate) session: Option<watch::Receiver<()>>,
 }
 
@@ -58,7 +57,7 @@ impl Session {
     }
 }
 
-/// What a login hands to the browser.
+/// The session secrets returned to the browser after login.
 pub(crate) struct LoginTokens {
     pub(crate) set_cookie: String,
     pub(crate) key: String,
@@ -69,9 +68,9 @@ pub(crate) struct Sessions {
     pub(crate) settings: Arc<Settings>,
     token: Secret,
     work: ThreadSpawner,
-    /// Includes the port, so that two consoles do not overwrite each other's cookie.
+    /// The cookie name. It includes the port, so that two consoles on one host do not conflict.
     cookie_name: String,
-    /// The console's own principal, unless users log in.
+    /// The sampler that uses the console's own credentials, or `None` in password mode.
     own: Option<Arc<Sampler>>,
     open: Mutex<Vec<Session>>,
     throttle: Throttle,
@@ -176,7 +175,7 @@ impl Sessions {
         self.cookie("; Max-Age=0")
     }
 
-    /// Without a `Path` the cookie is for the API's folder, also below a proxy's path.
+    /// Formats the cookie. Omitting `Path` scopes it to the API path, even behind a proxy prefix.
     fn cookie(&self, value: &str) -> String {
         let secure = if self.settings.endpoint.tls.is_some() { "; Secure" } else { "" };
         format!("{}={value}; HttpOnly; SameSite=Strict{secure}", self.cookie_name)

@@ -22,12 +22,11 @@ pub(crate) type Properties = BTreeMap<String, String>;
 /// Fails if a profile forbids changes to the services of the cluster with this id.
 pub(crate) type ServiceGuard = Box<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
-/// How users authenticate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Login {
-    /// By the token in the printed link, and then with the console's own credentials.
+    /// Users log in with the token in the printed link, and use the console's own credentials.
     Token,
-    /// With a Kafka user name and password.
+    /// Users log in with their own Kafka user name and password.
     Password,
     None,
 }
@@ -43,7 +42,8 @@ pub(crate) struct Credentials {
 pub(crate) struct Service {
     /// The base URL, without a trailing slash.
     pub(crate) url: String,
-    /// The `ssl.truststore.*` properties. A client certificate is excluded as a credential.
+    /// The `ssl.truststore.*` properties. Client certificates are credentials, so they are left
+    /// out.
     pub(crate) trust: Properties,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) own_login: Option<Credentials>,
@@ -64,7 +64,7 @@ impl Service {
 pub(crate) struct Settings {
     pub(crate) endpoint: Endpoint,
     pub(crate) login: Login,
-    /// Where browsers reach the console through a proxy, as in `https://kafka.example`.
+    /// The console's public origins behind a reverse proxy, such as `https://kafka.example`.
     pub(crate) origins: Vec<String>,
     /// The properties of the console's own client, with `bootstrap.servers`.
     pub(crate) client: Properties,
@@ -72,7 +72,7 @@ pub(crate) struct Settings {
     pub(crate) profile: Option<String>,
     pub(crate) guard: Option<ChangeGuard>,
     pub(crate) service_guard: Option<ServiceGuard>,
-    /// Whether the user confirms each change with the name of the profile.
+    /// Whether the user must type the profile name to confirm each change.
     pub(crate) asks_first: bool,
     pub(crate) is_read_only: bool,
     pub(crate) allows_connectors: bool,
@@ -83,7 +83,6 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// Returns the cluster's display name.
     pub(crate) fn name(&self) -> &str {
         self.profile.as_deref().unwrap_or(self.bootstrap_servers())
     }
@@ -92,8 +91,8 @@ impl Settings {
         self.client.get("bootstrap.servers").map_or("", String::as_str)
     }
 
-    /// Refuses a console that others could reach without a login, and passwords that would cross a
-    /// network as plain text. `login` and `no_login` are how the user chooses these two.
+    /// Rejects unauthenticated network access, and sending passwords over a network in plain text.
+    /// `login` and `no_login` are the option names to suggest in error messages.
     pub(crate) fn check(&self, login: &str, no_login: &str) -> anyhow::Result<()> {
         let is_safe = self.login == Login::None || (self.login == Login::Password && self.endpoint.tls.is_some());
         if !is_safe && !is_loopback(&self.endpoint.host) {
@@ -114,7 +113,7 @@ fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
 }
 
-/// Returns a URL as browsers name it in `Origin`.
+/// Normalizes a URL to the form that browsers send in the `Origin` header.
 pub(crate) fn origin_of(url: &str) -> anyhow::Result<String> {
     let parts = url.parse::<Uri>().ok().and_then(|url| Some((url.scheme_str()?.to_owned(), url.authority()?.as_str().to_lowercase())));
     let parts = parts.filter(|(scheme, _)| scheme == "http" || scheme == "https");
@@ -138,7 +137,7 @@ pub(crate) fn endpoint(listen: &str, tls: Properties) -> anyhow::Result<Endpoint
     }
 }
 
-/// Returns the `ssl.truststore.*` properties that begin with `prefix`, without it.
+/// Returns the `ssl.truststore.*` properties under `prefix`, with the prefix stripped.
 pub(crate) fn truststore_properties(properties: &Properties, prefix: &str) -> Properties {
     let own = properties.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
     own.filter(|(key, _)| key.starts_with("ssl.truststore.")).collect()

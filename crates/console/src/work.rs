@@ -1,7 +1,7 @@
 //! Runs each request and each snapshot refresh on its own thread.
 //!
-//! A scan keeps a processor busy, and must not hold up a broker in the same process. The tools'
-//! futures and the filters also cannot move between threads.
+//! Scans are CPU-bound and must not stall a co-located broker. In addition, the CLI tools' futures
+//! and the filters are not `Send`.
 
 use std::pin::Pin;
 use std::time::Duration;
@@ -10,7 +10,6 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-/// A boxed future that need not be `Send`.
 pub(crate) type LocalFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
 
 type MakeFuture = Box<dyn FnOnce() -> LocalFuture<'static, ()> + Send>;
@@ -19,7 +18,7 @@ type MakeFuture = Box<dyn FnOnce() -> LocalFuture<'static, ()> + Send>;
 pub(crate) struct ThreadSpawner(watch::Sender<bool>);
 
 impl ThreadSpawner {
-    /// Starts work that ends when the console stops.
+    /// Spawns a task that is cancelled when the console stops.
     pub(crate) fn start(&self, make: MakeFuture) {
         let mut stopping = self.0.subscribe();
         self.start_uncancellable(Box::new(move || {

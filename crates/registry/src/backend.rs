@@ -11,32 +11,32 @@ pub(crate) struct Record {
     pub(crate) value: Option<Vec<u8>>,
 }
 
-/// Why a change was not made, or may not have been made.
+/// Why a write failed or has an unknown outcome.
 #[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum WriteError {
-    /// Another instance is the writer, at this URL. Nothing was written.
+    /// The leader is another instance, at this URL. Nothing was written.
     #[error("the leader is {0}")]
     NotLeader(String),
-    /// Nothing was written.
+    /// No leader is known. Nothing was written.
     #[error("the leader is not known")]
     UnknownLeader,
-    /// The records may still arrive.
+    /// The write timed out, but the records may still be appended.
     #[error("the write timed out")]
     Timeout,
-    /// The broker refused the records for their size.
+    /// The broker rejected the records as too large.
     #[error("{0}")]
     TooLarge(String),
     #[error("{0}")]
     Failed(String),
 }
 
-/// The exclusive write lock. Once it is held, the store has all records of all earlier writers.
+/// The exclusive write lock. While it is held, the store reflects all earlier writes.
 pub(crate) trait WriteLock: Send {
-    /// Writes the records in their order, and returns when the store has them.
+    /// Appends the records in order, and completes once they are applied to the store.
     fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>>;
 }
 
-/// An instance of the registry. `S` is the state that the topic's records build.
+/// A registry instance. `S` is the state materialized from the `_schemas` topic.
 pub(crate) trait Backend<S>: Send + Sync {
     fn store(&self) -> &RwLock<S>;
 

@@ -1,7 +1,7 @@
 //! Runs the registry standalone (`ottla schema-registry`) or co-located with a broker.
 //!
-//! Standard output gets one line, when the instance answers look-ups. If it cannot start, standard
-//! error gets the reason in one line, and the exit code is 1.
+//! Prints one line to stdout once the instance is serving lookups. If startup fails, prints a
+//! one-line error to stderr and exits with code 1.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -78,7 +78,7 @@ pub fn command() -> Command {
         )
 }
 
-/// Runs the registry with the arguments after `ottla schema-registry`, until it ends.
+/// The entry point of `ottla schema-registry`. `words` are its command-line arguments.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let program = OsString::from("ottla schema-registry");
     let matches = command().bin_name("ottla schema-registry").get_matches_from(std::iter::once(&program).chain(&words));
@@ -105,7 +105,7 @@ fn run(matches: &ArgMatches) -> anyhow::Result<()> {
     loggers::start(if is_json { LogFormat::Json } else { LogFormat::Text }, std::io::stderr).map_err(anyhow::Error::msg)?;
     open_files::raise_limit();
     let config = Config::new(properties(matches)?, matches.contains_id("file") || matches.get_flag("from-environment"), None)?;
-    // Slow work runs on separate threads. The rest is cheaper than waking another thread.
+    // One runtime thread is enough, because slow work is offloaded to other threads.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, matches.get_flag("until-stdin-ends")));
     runtime.shutdown_background();
@@ -119,7 +119,7 @@ async fn serve(config: Config, until_stdin_ends: bool) -> anyhow::Result<()> {
         () = stop.received() => return Ok(()),
     };
     let _ = writeln!(std::io::stdout(), "{}", running.ready.line);
-    // Programs that start Confluent's registry in a container wait for this line.
+    // Keep this exact line: container tooling for Confluent's registry waits for it.
     info!("Server started, listening for requests...");
     stop.received().await;
     info!("shutting down");

@@ -19,21 +19,19 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, error, info};
 
-/// Why there is no leader while it is [`Leader::Pending`].
 pub(crate) const ELECTION_PENDING_REASON: &str = "the instances are electing their leader; if this lasts, check that the topic __consumer_offsets is \
                                    available, which needs as many brokers as offsets.topic.replication.factor says";
-/// The error of an assignment if two members have the same URL.
+/// The assignment error code for two members that advertise the same URL.
 const DUPLICATE_URLS: i64 = 1;
-/// The pause before a member that was refused tries to join again.
 const REJOIN_BACKOFF: Duration = Duration::from_secs(1);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Leader {
-    /// An election is going on.
+    /// An election is in progress.
     #[default]
     Pending,
-    /// This instance. The term differs after each election.
+    /// This instance is the leader. Each election starts a new term.
     This {
         term: u64,
     },
@@ -64,7 +62,6 @@ impl Identity {
         }
     }
 
-    /// Returns whether no other machine can reach the instance.
     fn is_on_loopback(&self) -> bool {
         self.host.eq_ignore_ascii_case("localhost") || self.host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback())
     }
@@ -92,9 +89,9 @@ impl Identity {
     }
 }
 
-/// Returns the assignment for all members. The eligible one with the smallest URL leads, unless
-/// `is_sticky` and exactly one leads already. One on loopback comes last, because it may run on a
-/// laptop that was pointed at the cluster.
+/// Elects a leader and returns the group assignment. The eligible member with the smallest URL
+/// wins, unless `is_sticky` and there is already exactly one leader. Loopback members rank last,
+/// because they may be a developer's laptop connected to the cluster.
 fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     let eligible = || members.iter().filter(|(_, identity)| identity.is_eligible);
     let leader = match eligible().filter(|(_, identity)| is_sticky && identity.is_leader).collect::<Vec<_>>()[..] {
@@ -106,7 +103,7 @@ fn elect(members: &[(&str, Identity)], is_sticky: bool) -> Value {
     json!({"error": error, "master": leader.map(|it| it.0), "master_identity": leader.map(|it| it.1.to_json()), "version": 1})
 }
 
-/// This instance as a member of the group.
+/// This instance's membership in the leader election group.
 pub(crate) struct Candidate {
     identity: Identity,
     is_sticky: bool,
@@ -136,7 +133,7 @@ impl Candidate {
         }
     }
 
-    /// Leaves by the instance id, which [`Group::leave`] does not do.
+    /// Leaves the group using the static instance id, which [`Group::leave`] does not send.
     async fn leave(&self, cluster: &Cluster) -> Result<(), ClientError> {
         let GroupSettings { group_id, group_instance_id, .. } = self.settings.clone();
         let coordinator = cluster.coordinator(CoordinatorKind::Group, &group_id).await?;

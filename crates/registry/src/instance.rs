@@ -18,9 +18,8 @@ use crate::store::Store;
 use crate::topic::{EpochSequence, Topic};
 use crate::writer::{NOOP_INTERVAL, Writer};
 
-/// How long a change waits for an election and for the changes before it.
+/// How long a write request waits for leader election and for earlier writes.
 const WRITE_LOCK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The pause before a request is sent again to a leader that could not be reached.
 const FORWARD_BACKOFF: Duration = Duration::from_millis(250);
 /// How long a leader may skip catching up. It is below the session timeout, so a leader that was
 /// paused and replaced catches up before it responds.
@@ -33,7 +32,7 @@ pub(crate) struct Instance {
     pub(crate) topic: Topic,
     pub(crate) leader: watch::Receiver<Leader>,
     pub(crate) writer: Mutex<Writer>,
-    /// In which term and when this instance has last caught up as the leader.
+    /// The term and time at which this instance last caught up as the leader.
     pub(crate) last_caught_up: ottla_wire::internal::sync::Mutex<Option<(u64, Instant)>>,
     pub(crate) client: HttpClient,
     /// The URL at which the other instances reach this one.
@@ -54,9 +53,8 @@ impl WriteLock for HeldWriteLock<'_> {
 }
 
 impl Instance {
-    /// Writes after each election and every [`NOOP_INTERVAL`]. That keeps the broker from forgetting the
-    /// writers' sequence number, and compaction from erasing a highest id that another registry has
-    /// deleted.
+    /// Writes after each election and every [`NOOP_INTERVAL`]. This keeps the producer's sequence
+    /// number from expiring on the broker, and preserves a highest id deleted by another registry.
     pub(crate) async fn renew(&self) {
         let mut leader = self.leader.clone();
         loop {
@@ -96,7 +94,6 @@ impl Instance {
         HeaderValue::from_str(&format!("{}/{}", self.cluster_id, self.topic.name())).ok()
     }
 
-    /// Returns whether the request comes from an instance of another registry.
     pub(crate) fn is_from_other_registry(&self, request: &Request<Bytes>) -> bool {
         request.headers().get(TOPIC_HEADER).is_some_and(|meant| self.topic_header().as_ref() != Some(meant))
     }

@@ -1,12 +1,12 @@
 //! The Schema Registry: Confluent's REST API on the compacted topic `_schemas`.
 //!
-//! `rest` takes a request, `rules` decides on the state in `store`, `writer` appends the records,
-//! and `topic` reads them back. `election` finds the one instance that writes.
+//! `rest` handles a request, `rules` validates it against `store`, `writer` appends the records,
+//! and `topic` reads them back. `election` elects the single instance that writes.
 //!
 //! Invariant: a change is acknowledged only after its records are read back from the topic.
 //! Invariant: no schema id is assigned twice.
 //!
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! This crate is internal: it may change in any release, and `ottla` does not re-export it.
 
 mod backend;
 mod command;

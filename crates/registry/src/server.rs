@@ -30,7 +30,7 @@ use crate::writer::Writer;
 
 const CONNECT_BACKOFF: Duration = Duration::from_millis(250);
 
-/// Returns when the instance has read the topic and answers look-ups. The election may take longer.
+/// Starts an instance. Returns once it serves lookups, possibly before a leader is elected.
 pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> {
     config.warnings.iter().for_each(|warning| warn!("{warning}"));
     // Bind the ports first, so that a failed start creates no topic.
@@ -76,7 +76,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     let serving = tokio::spawn(http_server::serve(api, config.http, listeners, Box::pin(async { _ = stopped_serving.await })));
     let (leave, left) = oneshot::channel::<()>();
     let electing = tokio::spawn(candidate.run(cluster.clone(), Box::pin(async { _ = left.await })));
-    // The instance leaves the group when this task ends, so another can lead if its topic is broken.
+    // If this task fails, the instance leaves the group so that another can become leader.
     let following = tokio::spawn(async move {
         let _leave = leave;
         tokio::select! {
@@ -94,7 +94,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<RunningService> 
     Ok(RunningService::until_stopped(ready, stop))
 }
 
-/// Waits for the brokers, which often start at the same time. A refused login ends the wait.
+/// Connects to the brokers, retrying while they start up. Authentication errors are not retried.
 async fn connect(config: &Config) -> anyhow::Result<Cluster> {
     let (began, mut has_warned) = (Instant::now(), false);
     loop {
@@ -115,7 +115,7 @@ async fn connect(config: &Config) -> anyhow::Result<Cluster> {
 struct Registry {
     instance: Arc<Instance>,
     router: rest::Router,
-    /// The number of the API's responses with a status of 2xx, 3xx, 4xx and 5xx.
+    /// The response counts per HTTP status class: 2xx, 3xx, 4xx and 5xx.
     responses: [AtomicU64; 4],
 }
 
@@ -176,7 +176,7 @@ impl MonitoredServer for Registry {
         Box::pin(std::future::ready(out.into_text()))
     }
 
-    // A restart would fix nothing, and this process may hold the last copy of the schemas.
+    // Always report healthy: a restart fixes nothing, and could lose the last copy of the schemas.
     fn unhealthy(&self) -> Option<&'static str> {
         None
     }

@@ -1,6 +1,6 @@
 //! Creates and checks the `_schemas` topic, and applies its records to the store.
 //!
-//! Invariant: the store has a record before [`ReaderProgress`] counts it.
+//! Invariant: a record is applied to the store before [`ReaderProgress`] advances past it.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -21,15 +21,15 @@ use tracing::{error, info, warn};
 use crate::config::Config;
 use crate::store::Store;
 
-/// The producer id of all writers. It spells "ottla", and lies far above those that brokers give.
+/// The producer id shared by all instances: "ottla" in ASCII, far above broker-assigned ids.
 pub(crate) const PRODUCER_ID: i64 = 0x6f74_746c_6100_0000;
 const FETCH_MAX_WAIT: Duration = Duration::from_secs(5);
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
-/// After an attempt to catch up has timed out, look-ups do not wait for another for this long.
+/// How long lookups skip catching up after a catch-up times out.
 const CATCH_UP_BACKOFF: Duration = Duration::from_secs(5);
 /// The number of recent batches kept so that a writer can verify its own write.
 const REMEMBERED_BATCHES: usize = 16;
-/// Further skipped records are only counted, so that a topic full of them does not flood the log.
+/// The maximum number of skipped records to log. Further skips are only counted.
 const MAX_LOGGED_SKIPS: u64 = 100;
 
 /// The producer epoch and the first sequence number of a batch.
@@ -39,21 +39,20 @@ pub(crate) struct EpochSequence {
     pub(crate) sequence: i32,
 }
 
-/// The topic reader's position and status.
 #[derive(Debug, Default)]
 pub(crate) struct ReaderProgress {
     /// The offset of the next record.
     pub(crate) offset: i64,
-    /// The epoch and sequence that follow the last batch of [`PRODUCER_ID`].
+    /// The epoch and sequence number expected for the next batch from [`PRODUCER_ID`].
     pub(crate) next_stamp: EpochSequence,
     /// The first offset and the [`digest`] of the last batches of [`PRODUCER_ID`].
     pub(crate) batches: VecDeque<(i64, u64)>,
     pub(crate) fetch_error: Option<String>,
-    /// Whether the reader has stopped for good, because of `fetch_error`.
+    /// Whether the reader has stopped permanently because of `fetch_error`.
     pub(crate) is_broken: bool,
 }
 
-/// Returns a number by which a writer recognizes its records.
+/// Hashes a batch's records, so that a writer can recognize its own batch when reading it back.
 pub(crate) fn digest<'a>(records: impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)>) -> u64 {
     let mut hasher = DefaultHasher::new();
     records.for_each(|record| record.hash(&mut hasher));
@@ -124,7 +123,7 @@ impl Topic {
         );
     }
 
-    /// Applies new records as they come. Returns only if the topic has lost what was read from it.
+    /// Tails the topic and applies new records. Returns only if already-read records were lost.
     pub(crate) async fn follow(&self, mut position: ReadPosition) {
         let (name, mut failures) = (self.name(), 0_u32);
         loop {
@@ -144,7 +143,7 @@ impl Topic {
                         true => format!("the topic {name} does not exist any more"),
                         false => format!("cannot read the topic {name}: {error}"),
                     };
-                    // The first failure is often only a change of the partition's leader.
+                    // Ignore the first failure, which is often just a partition leader change.
                     if failures == 2 {
                         warn!("{fetch_error}; look-ups continue from memory");
                     }
@@ -203,14 +202,15 @@ impl Topic {
         let _ = self.progress.subscribe().wait_for(|progress| progress.offset >= offset || progress.is_broken).await;
     }
 
-    /// Waits until the store has all records that are committed now.
+    /// Waits until the store has caught up to the topic's current high watermark.
     pub(crate) async fn wait_for_end(&self) -> Result<(), ReadError> {
         let offset = self.progress.borrow().offset;
         self.wait_for_offset(self.log.end(offset).await?).await;
         Ok(())
     }
 
-    /// Like [`Topic::wait_for_end`], but brief and shared by callers. Returns `true` on success.
+    /// Like [`Topic::wait_for_end`], but shared and with a short timeout. Returns `true` on
+    /// success.
     pub(crate) async fn catch_up(&self) -> bool {
         let called = Instant::now();
         if self.progress.borrow().fetch_error.is_some() {
@@ -228,7 +228,7 @@ impl Topic {
     }
 }
 
-/// Refuses a topic that would lose schemas.
+/// Rejects a topic whose configuration could cause schemas to be deleted.
 async fn check_topic_config(log: &CompactedTopic) -> anyhow::Result<()> {
     let name = &log.partition.topic;
     if log.partitions != 1 {

@@ -7,15 +7,14 @@
 //! duplicate and returns the other's offset. A writer therefore reads that offset back before it
 //! reports success. This needs no ACL beyond Write on the topic.
 //!
-//! A new leader, and one whose last write has no known outcome, first writes a NOOP. That uses up
-//! the sequence number of any write that is still in flight. If two instances both think that they
-//! lead, each write still sees all earlier ones, and the loser of a race gets an error.
+//! After an election or a write with an unknown outcome, the leader first writes a NOOP, which
+//! fences any in-flight write by using its sequence number. Even with two leaders, each write sees
+//! all earlier writes, and the loser of a race gets an error.
 //!
-//! Compaction keeps the last batch header of each producer that the broker remembers. A broker
-//! forgets a producer after `producer.id.expiration.ms` (a day) and then takes any number, so an
-//! idle leader writes a NOOP every [`NOOP_INTERVAL`]. If a broker refuses the number that its own log
-//! calls for, a NOOP with the next epoch begins the count again. Nothing else raises the epoch, so
-//! its 16 bits last.
+//! Compaction keeps each active producer's last batch header. A broker expires a producer after
+//! `producer.id.expiration.ms` (a day) and then accepts any sequence, so an idle leader writes a
+//! NOOP every [`NOOP_INTERVAL`]. If a broker rejects the sequence implied by its own log, a NOOP
+//! with the next epoch resets it. Nothing else bumps the epoch, so 16 bits are enough.
 
 use std::time::Duration;
 
@@ -34,12 +33,12 @@ use crate::store::records::Key;
 use crate::topic::{PRODUCER_ID, EpochSequence, Topic, digest};
 
 pub(crate) const NOOP_INTERVAL: Duration = Duration::from_secs(600);
-/// The last version of Produce that has a topic's name instead of its id.
+/// The last Produce version that identifies topics by name instead of by id.
 const LAST_PRODUCE_WITH_NAMES: i16 = 12;
 
 pub(crate) struct Writer {
     timeout: Duration,
-    /// The term and the time of the last write, unless the outcome of a later one is unknown.
+    /// The term and time of the last write, or `None` if its outcome is unknown.
     settled: Option<(u64, Instant)>,
 }
 
@@ -96,7 +95,7 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
             AppendOutcome::Written => return Ok(()),
             AppendOutcome::Overtaken => {}
             AppendOutcome::Refused => {
-                // The pause lets a batch that the broker has appended be committed.
+                // Back off, so that a batch that the broker already appended has time to commit.
                 sleep(topic.cluster.backoff().pause(0)).await;
                 if topic.wait_for_end().await.is_err() {
                     continue;
@@ -109,7 +108,7 @@ async fn fence(topic: &Topic, limit: Duration) -> Result<(), WriteError> {
     }
 }
 
-/// Sends a batch until the broker answers, and reads the topic up to the offset in the answer.
+/// Sends a batch, retrying until the broker responds, then reads up to the returned offset.
 async fn append(topic: &Topic, stamp: EpochSequence, records: &[Record], limit: Duration) -> Result<AppendOutcome, WriteError> {
     let batch = build_batch(stamp, records).map_err(|error| WriteError::TooLarge(error.to_string()))?;
     let mut failures = 0;

@@ -1,4 +1,4 @@
-//! The simulator's options, and the two commands with which it starts its own processes.
+//! The simulator's command-line options, and two internal subcommands for its child processes.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -54,13 +54,13 @@ fn command() -> Command {
     ])
 }
 
-/// Returns whether a build has tiered storage, which came with the flag `--remote`.
+/// Detects tiered storage support in an `ottla` binary by looking for the `--remote` flag.
 fn supports_tiered_storage(ottla: &Path) -> Result<bool> {
     let help = std::process::Command::new(ottla).args(["serve", "--help"]).output().with_context(|| ottla.display().to_string())?;
     Ok(String::from_utf8_lossy(&[help.stdout, help.stderr].concat()).contains("--remote"))
 }
 
-/// Returns whether the run has passed.
+/// Runs the simulator's command line. Returns whether the simulation passed.
 pub fn run() -> Result<bool> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     match &arguments[1..] {

@@ -1,7 +1,7 @@
 //! Corrupts a machine's files, and restores those that the cluster cannot repair.
 //!
-//! The cluster must repair a corrupt segment if another replica has its records. Other files are
-//! restored as from a backup, so the run can continue. Until then no response may be wrong.
+//! The cluster must repair a corrupt segment if another replica has its records. The simulator
+//! restores other files itself, as if from a backup. Nodes must never serve corrupt data.
 
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -36,7 +36,7 @@ fn segment_offset_range(segment: &Path) -> Option<RangeInclusive<i64>> {
 }
 
 impl World<'_> {
-    /// Damages a file of a machine's replica or of its metadata log, and returns whether it had one.
+    /// Corrupts a replica or metadata log file on a machine. Returns false if no file is suitable.
     pub(crate) fn damage(&mut self, index: usize, part: FileKind, topic: &str, partition: i32) -> Result<bool> {
         let (machine, image) = (&self.machines[index], self.checker.image());
         let Some(key) = image.topics.topic(topic).map(|topic| (topic.id, partition)) else { return Ok(false) };

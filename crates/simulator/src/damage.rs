@@ -40,7 +40,7 @@ pub(crate) struct Damage {
     /// batch, because the rest may be truncated and rewritten.
     pub(crate) sound: Vec<u8>,
     pub(crate) damaged: Vec<u8>,
-    /// The partition and the offsets that are read through the damaged bytes.
+    /// The partition and offset range affected by the corruption.
     pub(crate) offsets: Option<((Uuid, i32), RangeInclusive<i64>)>,
 }
 
@@ -57,7 +57,7 @@ impl Damage {
             && bytes.all(|(byte, (one, other))| byte == one || byte == other)
     }
 
-    /// Turns the content of a file into what it would be without this damage.
+    /// Reverts this corruption in a file's `content`.
     pub(crate) fn undo(&self, path: &Path, content: &mut [u8]) {
         if path == self.path && self.is_in(content) {
             content[..self.sound.len()].copy_from_slice(&self.sound);
@@ -65,8 +65,8 @@ impl Damage {
     }
 }
 
-/// Returns `sound` with one block zeroed, one bit flipped, or one block or batch that belongs
-/// elsewhere in `log`. The files are small, and so are the blocks.
+/// Returns a corrupted copy of `sound`: a zeroed block, a flipped bit, or a block or batch
+/// misplaced from elsewhere in `log`. Blocks are scaled down to suit the small files.
 pub(crate) fn corrupt(sound: &[u8], log: &[u8], has_checksums: bool, random: &mut Random) -> Vec<u8> {
     let mut damaged = sound.to_vec();
     let (at, size) = (random.below(sound.len() as u64) as usize, pick(random, &[64, 128, 512]));
@@ -100,8 +100,8 @@ pub(crate) fn batches(segment: &[u8]) -> Vec<(Range<usize>, RangeInclusive<i64>)
     located.collect()
 }
 
-/// Returns where the last damaged batch of a segment ends, and the offsets of the damaged ones.
-/// Returns `None` if the first differs in nothing but its offset or its leader epoch.
+/// Returns the end position and offset range of a segment's corrupt batches, or `None` if the first
+/// one differs only in its offset or leader epoch, which have no checksum.
 pub(crate) fn damaged_range(sound: &[u8], damaged: &[u8]) -> Option<(usize, RangeInclusive<i64>)> {
     const LENGTH: Range<usize> = 8..12;
     const MAGIC_POSITION: usize = 16;

@@ -42,7 +42,7 @@ pub(crate) enum Fault {
     /// A broker freezes, and a new machine takes its `node.id`.
     Successor,
     Disk(Health),
-    /// A disk of a stopped node turns bad, and the node is started.
+    /// A node starts with a disk that failed while it was stopped.
     BadDiskAtStart,
     /// A node starts without one or all of its disks mounted.
     MissingDisk,
@@ -59,7 +59,7 @@ pub(crate) enum Fault {
     CutFromControllers,
     OneWayCut,
     Firewall,
-    /// Some connections go silent for ever.
+    /// Some connections hang forever without being closed.
     SilentConnections,
     /// A node's responses are delayed, and then delivered or dropped.
     LateAnswers,
@@ -199,14 +199,14 @@ pub(crate) const BACKGROUND_FAULTS: &[Fault] = &[
     Fault::ClientPause,
 ];
 
-/// The action that reverts a fault. Disks are identified by machine index and disk index.
+/// An action that reverts a fault. Disks are identified by machine index and disk index.
 pub(crate) enum RevertAction {
     Start(usize),
     Resume(ProcessId),
     Repair(usize, usize),
     Mount(usize, usize, DiskImage),
     List(usize, usize),
-    /// Puts back the damaged files of a metadata log.
+    /// Restores the corrupted files of a machine's metadata log.
     Restore(usize),
     /// Restores the network links that were cut to isolate a host.
     Connect(Host, Vec<(Host, Host)>),
@@ -219,7 +219,7 @@ pub(crate) struct FaultRound {
     victim: usize,
     topic: &'static str,
     partition: i32,
-    /// An earlier content of each disk.
+    /// An earlier snapshot of each disk, for rollback faults.
     old_disks: Vec<DiskImage>,
     pub(crate) reverts: Vec<RevertAction>,
 }
@@ -233,7 +233,7 @@ impl FaultRound {
         round
     }
 
-    /// Returns the partition's leader, the active controller or any machine.
+    /// Picks a fault's target: the partition leader, the active controller or a random machine.
     fn pick_machine(&self, world: &mut World<'_>) -> usize {
         let chosen = match world.random.below(4) {
             0 | 1 => leader_of(world, (self.topic, self.partition)),
@@ -251,7 +251,7 @@ impl FaultRound {
         if matches!(fault, Fault::Ambush(NodeActivity::Truncation | NodeActivity::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
             index = active_controller(world).unwrap_or(index);
         }
-        // Only a leader writes to the store.
+        // Target the leader, since only it writes to the object store.
         if let Fault::Ambush(work @ (NodeActivity::Upload | NodeActivity::Expiry)) = fault {
             index = leader_of(world, self.tiered_partition(world, work == NodeActivity::Expiry)).unwrap_or(index);
         }
@@ -359,7 +359,7 @@ impl FaultRound {
         Ok(())
     }
 
-    /// Returns the round's partition if it is tiered, or else one that usually is.
+    /// Returns the round's target partition if tiered, or else one from a normally tiered topic.
     fn tiered_partition(&self, world: &World<'_>, loses_records: bool) -> (&'static str, i32) {
         let fits = world.is_config_enabled(self.topic, "remote.storage.enable") && (may_delete_records(self.topic) || !loses_records);
         if fits { (self.topic, self.partition) } else { ("plain", 0) }
@@ -451,7 +451,8 @@ impl FaultRound {
                 continue;
             }
             self.reverts.extend((part == FileKind::Metadata).then_some(RevertAction::Restore(index)));
-            // Otherwise startup or the scrubber nearly always detects it before a consumer.
+            // Read right away, or startup or the scrubber would nearly always find the corruption
+            // first.
             if part.is_segment() && leader == Some(index) && !world.random.one_in(3) {
                 self.watch(world, 0)?;
             }
@@ -470,7 +471,7 @@ impl FaultRound {
         Ok(())
     }
 
-    /// Gives a broker many partitions to lead, has them written to, and often stops it.
+    /// Makes a broker lead many partitions, produces to them, and often then stops the broker.
     fn crowd(&mut self, world: &mut World<'_>, index: usize) -> Result<()> {
         let leader = |world: &World<'_>| Some(world.checker.image().topics.topic(WIDE_TOPIC)?.partition(0)?.leader);
         if leader(world).is_none() {
@@ -510,7 +511,8 @@ impl FaultRound {
                 self.bring_down(world, how, index)?;
             }
             NodeActivity::Truncation | NodeActivity::Installation => {
-                // The clients still reach it, so a leader appends what the others never get.
+                // Isolate the node from other nodes but not from clients, so it appends
+                // unreplicated records.
                 self.cut(world, world.machines[index].host, world.machines.iter().map(|machine| machine.host).collect(), true);
                 // The leader chooses between truncating a divergent tail and a snapshot.
                 if work == NodeActivity::Truncation {
@@ -545,7 +547,7 @@ impl FaultRound {
         world.move_replicas(index, &chosen)
     }
 
-    /// Starts a second machine with the ID of a broker. Two voters with one ID would break any Raft.
+    /// Starts a second machine with a broker's ID. Skips voters: Raft cannot tolerate duplicates.
     fn duplicate(&mut self, world: &mut World<'_>, index: usize, replaces: bool) -> Result<()> {
         let is_free = |&other: &usize| {
             let id = world.machines[other].node_id;
@@ -575,13 +577,13 @@ impl FaultRound {
         self.reverts.push(RevertAction::Repair(index, place));
     }
 
-    /// Changes what a disk holds while its node is down.
+    /// Modifies a disk's content while its node is down.
     fn change_disk(&mut self, world: &mut World<'_>, index: usize, fault: Fault) -> Result<()> {
         let place = if fault == Fault::MissingDisk && world.random.one_in(3) { 0 } else { self.disk(world, index) };
         let machine = &world.machines[index];
         let (disk, id) = (machine.disks[place], machine.id());
         let is_whole = (1..machine.disks.len()).all(|place| machine.data_disks.contains(&place));
-        // A voter that loses its state breaks any Raft. Only `replace_voter` does this, safely.
+        // Raft cannot tolerate a voter losing its state, so only `replace_voter` may wipe one.
         let has_votes = place == 0 && world.plan.controllers.contains(&machine.node_id);
         let is_possible = match fault {
             Fault::UnlistedDisk => place != 0 && machine.data_disks.len() > 1,
@@ -597,7 +599,8 @@ impl FaultRound {
         self.bring_down(world, how, index)?;
         match fault {
             Fault::MissingDisk => {
-                // A node that finds some of its directories can tell more easily that others are missing.
+                // Sometimes unmount all disks, which is harder for a node to detect than one
+                // missing disk.
                 let places = if world.random.one_in(2) { 0..world.machines[index].disks.len() } else { place..place + 1 };
                 for place in places {
                     let disk = &mut world.kernel.disks[world.machines[index].disks[place]];
@@ -671,7 +674,6 @@ impl FaultRound {
         }
     }
 
-    /// Reverts one of the active faults, if any.
     pub(crate) fn revert_one(&mut self, world: &mut World<'_>) -> Result<()> {
         if self.reverts.is_empty() {
             return Ok(());
@@ -728,7 +730,7 @@ impl FaultRound {
         let is_mistaken = world.plan.dynamic_quorum.is_some() && world.random.one_in(2);
         for format in [FormatMode::Standalone, FormatMode::Joining].into_iter().skip(usize::from(!is_mistaken)) {
             world.kill(index);
-            // The other voters need all committed records before this empty one votes.
+            // Let the other voters replicate all committed records before the wiped voter can vote.
             world.run_for(8 * SECOND)?;
             world.machines[index].disks.iter().try_for_each(|&disk| world.kernel.disks[disk].restore(&DiskImage::default()))?;
             world.machines[index].is_misformatted = format == FormatMode::Standalone;
@@ -754,7 +756,7 @@ fn switch_tiering(world: &mut World<'_>, topic: &str) -> Result<()> {
             return Ok(());
         }
     } else if topic == "compacted" {
-        // A tiered topic cannot be compacted, but it can have the gaps of a former compaction.
+        // Tiered topics cannot be compacted, but may have offset gaps from earlier compaction.
         world.toggle_topic_config(topic, "cleanup.policy", "compact")?;
     }
     wait_random_time(world)?;
@@ -770,7 +772,6 @@ fn active_controller(world: &World<'_>) -> Option<usize> {
     world.machines.iter().position(|machine| Some(machine.id()) == world.checker.active_controller())
 }
 
-/// Returns the indexes of the machines that belong to the cluster.
 pub(crate) fn active_machines(world: &World<'_>) -> Vec<usize> {
     (0..world.machines.len()).filter(|&index| !world.machines[index].is_retired).collect()
 }

@@ -32,10 +32,9 @@ pub(crate) const ROUNDS: u64 = 5;
 /// The time limit for recovery after the last fault: several of the longest timeouts in a row.
 const RECOVERY_TIMEOUT_NS: u64 = 60 * SECOND;
 
-/// Long enough for the rest of the cluster and the clients to go on without a node.
+/// An outage long enough for the cluster and its clients to fail over.
 const LONG_OUTAGE_NS: u64 = 20 * SECOND;
 
-/// Returns the number of histories that go through every pair of faults once.
 pub(crate) fn runs_for_all_fault_pairs() -> u64 {
     (FAULTS.len() as u64).pow(2).div_ceil(ROUNDS)
 }
@@ -51,7 +50,7 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
             round.replace_voter(world)?;
             recover_and_verify(world)?;
         }
-        // A stride coprime to the number of fault pairs visits all, and varies consecutive ones.
+        // A stride coprime to the number of fault pairs visits every pair, in a scattered order.
         let pair = ((seed % (1 << 32) * ROUNDS + number) * 2081) as usize % FAULTS.len().pow(2);
         let mut faults = vec![FAULTS[pair / FAULTS.len()], FAULTS[pair % FAULTS.len()]];
         let (count, more) =
@@ -70,7 +69,8 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
             round.inject(world, fault)?;
             wait_random_time(world)?;
             match fault {
-                // Threads block on a hung disk gradually until a timeout, so watch longer.
+                // Probe for longer, because threads pile up on a hung disk gradually until a
+                // timeout fires.
                 Fault::Disk(Health::Hung) => round.watch(world, 6 * SECOND)?,
                 Fault::Damage(_) if !world.random.one_in(3) => round.watch(world, 0)?,
                 _ if world.random.one_in(4) => round.watch(world, 0)?,
@@ -145,7 +145,7 @@ fn bootstrap(world: &mut World<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Makes an empty log look like one whose records up to an offset were deleted.
+/// Sets an empty log's start offset, as if earlier records had been deleted.
 fn set_log_start(directory: &Path, offset: i64) -> Result<()> {
     if directory.exists() {
         let is_segment = |path: &std::path::PathBuf| path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('0'));
@@ -233,7 +233,7 @@ fn check_invariants(world: &mut World<'_>) -> Result<()> {
     world.checker.calm(&nodes)
 }
 
-/// Of two machines with the same node ID, shuts down the one that is not registered.
+/// Shuts down the unregistered machine of each pair that shares a node ID.
 fn retire_duplicate_nodes(world: &mut World<'_>) {
     let image = world.checker.image();
     for index in active_machines(world) {
@@ -244,7 +244,6 @@ fn retire_duplicate_nodes(world: &mut World<'_>) {
     }
 }
 
-/// Returns why the cluster has not converged yet.
 fn why_not_converged(world: &World<'_>) -> Option<String> {
     let image = world.checker.image();
     for machine in world.machines.iter().filter(|machine| !machine.is_retired) {
@@ -333,7 +332,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
     }
     let tool = world.tool(world.root.clone(), &format!("check {}", directories.join(" ")))?;
     let output = world.wait_for_tool_error(tool)?.unwrap_or_default();
-    // No file says that a topic was compacted before this replica copied it.
+    // Tolerate offset gaps: nothing on disk shows that a topic was compacted before replication.
     let is_old_gap =
         |line: &str| line.contains("not compacted") && world.checker.ever_compacted().any(|it| line.contains(&format!("/{it}-")));
     // A node that was killed while it waited for a controller may list a replica on its former disk.
@@ -342,7 +341,7 @@ fn final_checks(world: &mut World<'_>) -> Result<()> {
     let is_of_loss = |line: &str| line.split(['/', ':', ' ']).any(|word| losses.iter().any(|name| name == word));
     let is_harmless = |line: &&str| is_old_gap(line) || is_old_entry(line) || is_of_loss(line) || line.starts_with("note: ");
     let lines: Vec<&str> = output.lines().collect();
-    // The last line counts the findings.
+    // Skip the last line, which is only a summary count.
     let are_harmless = lines.len() > 1 && lines[..lines.len() - 1].iter().all(is_harmless);
     require!(output.is_empty() || are_harmless, "replicas_are_equal", "{output}");
     ensure!(world.checker.committed_records() > 0, "the witness has seen no record");

@@ -17,7 +17,7 @@ use crate::checker::Node;
 pub(crate) struct Incarnation {
     pub(crate) process: ProcessId,
     pub(crate) is_ready: bool,
-    /// It was sent SIGTERM.
+    /// Whether the process was sent SIGTERM.
     pub(crate) is_stopping: bool,
     /// The node is shutting down after a disk failure. A hung disk can block its exit.
     pub(crate) is_ending: bool,
@@ -50,7 +50,7 @@ impl Incarnation {
 #[derive(Default)]
 pub(crate) struct Machine {
     pub(crate) host: Host,
-    /// It differs from the host on a machine that replaces or duplicates another one.
+    /// The `node.id`. Equal to `host`, unless this machine replaces or duplicates another.
     pub(crate) node_id: Host,
     pub(crate) directory: PathBuf,
     /// The machine's disks. The first holds the metadata log.
@@ -58,7 +58,7 @@ pub(crate) struct Machine {
     /// The indexes in `disks` of the disks listed in `log.dirs`.
     pub(crate) data_disks: Vec<usize>,
     pub(crate) life: Option<Incarnation>,
-    /// When the node is started if it does not run then. `None` leaves it down.
+    /// When to restart the node if it is down. `None` leaves it down.
     pub(crate) starts_at_ns: Option<u64>,
     /// The indexes of the disks that are not mounted.
     pub(crate) missing_disks: BTreeSet<usize>,
@@ -66,12 +66,12 @@ pub(crate) struct Machine {
     pub(crate) damage: Vec<Rc<Damage>>,
     /// The node was formatted as a separate cluster, so its responses are not checked.
     pub(crate) is_misformatted: bool,
-    /// It has been taken out of the cluster for good.
+    /// Whether the machine was permanently removed from the cluster.
     pub(crate) is_retired: bool,
 }
 
 impl Machine {
-    /// Returns the directory on a disk, relative to the machine's.
+    /// Returns a disk's log directory, relative to the machine's directory.
     pub(crate) fn log_dir(place: usize) -> String {
         format!("disk{place}/data")
     }
@@ -96,7 +96,7 @@ impl Machine {
         self.data_disks.iter().map(|&place| self.directory.join(Machine::log_dir(place))).collect()
     }
 
-    /// Writes the tables of the disks that should be mounted, and of those that are.
+    /// Writes the machine's simulated `fstab` and `mountinfo` files.
     pub(crate) fn write_mount_tables(&self, has_fstab: bool) -> std::io::Result<()> {
         let point = |place: usize| self.directory.join(format!("disk{place}")).display().to_string();
         let wanted = (0..self.disks.len()).filter(|_| has_fstab).map(|place| format!("/dev/disk{place} {} xfs nofail 0 0\n", point(place)));

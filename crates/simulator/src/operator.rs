@@ -35,7 +35,6 @@ pub(crate) enum TierMode {
     Off,
 }
 
-/// Returns whether the operator may remove records of a topic.
 pub(crate) fn may_delete_records(topic: &str) -> bool {
     topic != INPUT_TOPIC && topic != OUTPUT_TOPIC && !topic.starts_with("__")
 }
@@ -89,7 +88,7 @@ impl World<'_> {
         self.tool(self.root.clone(), &format!("{tool} --bootstrap-server {servers} {options}"))
     }
 
-    /// Writes a file for a tool, and returns its name.
+    /// Writes a JSON partition list as input for an admin tool, and returns the file name.
     fn file(&self, partitions: &[Value]) -> Result<String> {
         let name = format!("{}.json", self.tools.len());
         std::fs::write(self.root.join(&name), json!({ "version": 1, "partitions": partitions }).to_string())?;
@@ -168,7 +167,7 @@ impl World<'_> {
         self.ask("configs", &format!("--alter --topic {topic} --add-config {configs}"))
     }
 
-    /// Deletes most or all records, or those below some offset that is in the store.
+    /// Runs DeleteRecords for most or all records, or up to a remote offset if `is_in_store`.
     pub(crate) fn delete_records(&mut self, topic: &str, partition: i32, is_in_store: bool) -> Result<()> {
         let of_all = self.random.below(2) == 0;
         let Some(key) = self.checker.image().topics.topic(topic).map(|it| (it.id, partition)) else { return Ok(()) };
@@ -184,7 +183,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Gives a partition other replicas, or cancels the reassignment that runs.
+    /// Starts a reassignment of the partition, or cancels the ongoing one.
     pub(crate) fn reassign(&mut self, topic: &str, partition: i32, to: Host) -> Result<()> {
         let image = self.checker.image();
         let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
@@ -195,7 +194,7 @@ impl World<'_> {
         self.assign(topic, partition, &replicas)
     }
 
-    /// Gives a partition these replicas, or cancels the reassignment that runs.
+    /// Reassigns the partition to `replicas`, or cancels the ongoing reassignment.
     pub(crate) fn assign(&mut self, topic: &str, partition: i32, replicas: &[Host]) -> Result<()> {
         let image = self.checker.image();
         let Some(now) = image.topics.topic(topic).and_then(|topic| topic.partition(partition)) else { return Ok(()) };
@@ -204,7 +203,7 @@ impl World<'_> {
         self.ask("reassign-partitions", &format!("--reassignment-json-file {file} {action}")).map(drop)
     }
 
-    /// Moves each replica that a machine has of these partitions to another of its disks.
+    /// Moves a machine's replicas of `partitions` to another of its disks.
     pub(crate) fn move_replicas(&mut self, index: usize, partitions: &[(&str, i32)]) -> Result<()> {
         let (image, machine) = (self.checker.image(), &self.machines[index]);
         let plan = |&(topic, partition): &(&str, i32)| {

@@ -36,7 +36,7 @@ const CLIENTS: [Role; 4] = [Role::Writer, Role::Reader, Role::Copier(1), Role::C
 /// The tiered storage settings of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Tiering {
-    /// The topics that are tiered until a fault changes that.
+    /// The topics that start out tiered. Faults may toggle tiering later.
     pub(crate) topics: Vec<&'static str>,
     /// Whether tiering is enabled only after the topics have records.
     pub(crate) has_backlog: bool,
@@ -47,11 +47,12 @@ pub(crate) struct Tiering {
 
 impl Tiering {
     fn new(random: &mut Random, first_offset: i64) -> Tiering {
-        // A cache that keeps everything would hide the faults of the store.
+        // Usually keep the cache short-lived, so that it does not mask object store faults.
         let cache_ms = pick(random, &["3000", "3000", "600000"]);
         Tiering {
             topics: [INPUT_TOPIC, OUTPUT_TOPIC, "plain"].into_iter().chain(["synced", "single"].into_iter().filter(|_| random.one_in(2))).collect(),
-            // The name of a segment does not say where a tiered log begins.
+            // A tiered log's start offset is not taken from segment names, so enable tiering later
+            // if nonzero.
             has_backlog: random.one_in(5) || first_offset > 0,
             local_retention: pick(random, &[("local.retention.ms", 1), ("local.retention.ms", 2000), ("local.retention.bytes", 1000)]),
             settings: vec![
@@ -74,7 +75,7 @@ impl Tiering {
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterPlan {
     pub(crate) cluster_id: Uuid,
-    /// The IDs of the nodes, which are their hosts too.
+    /// The controllers' node IDs, which double as host numbers.
     pub(crate) controllers: Vec<Host>,
     pub(crate) brokers: Vec<Host>,
     /// The directory IDs of the initial voters, if the quorum is dynamic.
@@ -91,10 +92,10 @@ pub(crate) struct ClusterPlan {
     pub(crate) max_open_files: u64,
     pub(crate) worker_threads: &'static str,
     pub(crate) group_protocol: &'static str,
-    /// Groups and transactions are most of the work, so some histories have none.
+    /// The workload clients. Some runs omit groups and transactions, which dominate the run time.
     pub(crate) clients: Vec<Role>,
     pub(crate) tiering: Option<Tiering>,
-    /// Whether the controller moves replicas by itself. Otherwise it only advises.
+    /// Whether the controller's balancer moves replicas, rather than only advising.
     pub(crate) balances: bool,
     settings: Vec<(&'static str, u64)>,
 }
@@ -149,7 +150,7 @@ impl ClusterPlan {
         self.settings.iter_mut().filter(|(name, _)| *name == "log.roll.ms").for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
     }
 
-    /// Returns the voters as `controller.quorum.voters` or `--initial-controllers` takes them.
+    /// Formats the voters for `controller.quorum.voters` or `--initial-controllers`.
     pub(crate) fn voters(&self) -> String {
         let voter = |(index, &id): (usize, &Host)| {
             let directory = self.dynamic_quorum.as_ref().map_or(String::new(), |ids| format!(":{}", ids[index]));

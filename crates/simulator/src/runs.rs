@@ -32,7 +32,7 @@ pub(crate) enum Seeds {
 }
 
 impl Seeds {
-    /// Returns the seed of the history with this index, if the run has that many.
+    /// Returns the seed of the `index`th simulation run, or `None` past the last run.
     fn get(&self, index: u64) -> Option<u64> {
         match self {
             Seeds::Consecutive { first, count } => first.checked_add(index).filter(|_| index < *count),
@@ -48,7 +48,7 @@ pub(crate) struct Options {
     /// A fault to inject in every round, in addition to the others.
     pub(crate) focus: Option<Fault>,
     pub(crate) tiered: TieredRuns,
-    /// No history begins after this time.
+    /// The time limit after which no new simulation run starts.
     pub(crate) time_limit: Duration,
     pub(crate) jobs: usize,
     pub(crate) stops_at_failure: bool,
@@ -71,7 +71,7 @@ struct Outcome {
 }
 
 fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
-    // The disks are in memory if possible. Their paths are equally long in every run.
+    // Keep the disks on tmpfs if possible. Path lengths are fixed, for determinism.
     let memory = Path::new("/dev/shm");
     let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
     let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
@@ -95,14 +95,15 @@ fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
     })
 }
 
-/// Returns whether all histories passed.
+/// Runs the simulations and returns whether all passed.
 pub(crate) fn run(options: &Options) -> Result<bool> {
     let allowed = sched_getaffinity(Pid::from_raw(0))?;
     let processors: Vec<usize> = (0..CpuSet::count()).filter(|&cpu| allowed.is_set(cpu).unwrap_or(false)).take(options.jobs).collect();
     let (started, next, is_stopped) = (Instant::now(), AtomicU64::new(0), AtomicBool::new(false));
     let outcomes = Mutex::new(BTreeMap::new());
     let work = |processor: usize| -> Result<()> {
-        // The simulator and its programs take turns, which is fastest on one processor.
+        // Pin to one CPU, which is fastest because the simulator and its programs never run in
+        // parallel.
         let mut only = CpuSet::new();
         only.set(processor)?;
         sched_setaffinity(Pid::from_raw(0), &only)?;

@@ -15,7 +15,7 @@ use crate::store::Operation;
 /// How many times a repeating trigger re-arms.
 const MAX_REARMS: u64 = 8;
 
-/// What a node logs before a rebuild, whose first file operations look like those of a truncation.
+/// The log message that distinguishes a rebuild from a truncation, whose file operations match.
 pub(crate) const REBUILD_LOG_MESSAGE: &str = "continuing the log after its remote segments";
 
 /// A multi-step file or object store activity that a fault trigger can interrupt.
@@ -39,7 +39,7 @@ pub(crate) enum NodeActivity {
 }
 
 impl NodeActivity {
-    /// Returns the work that a file operation belongs to, where its path shows that.
+    /// Infers the node's activity from a file operation and its path, if possible.
     pub(crate) fn from_file_operation(operation: FileOperation, path: &Path) -> Option<NodeActivity> {
         let name = path.file_name()?.to_str()?;
         Some(match operation {
@@ -54,7 +54,7 @@ impl NodeActivity {
         })
     }
 
-    /// Returns the work that a request to the store belongs to.
+    /// Infers the node's activity from an object store request.
     pub(crate) fn from_store_request(operation: Operation, key: &str) -> Option<NodeActivity> {
         match operation {
             Operation::Put if key.ends_with(".log") => Some(NodeActivity::Upload),
@@ -79,10 +79,10 @@ pub(crate) struct FaultTrigger {
     pub(crate) machine: usize,
     pub(crate) work: NodeActivity,
     pub(crate) blow: TriggerAction,
-    /// How many occurrences of the work to skip, and then how many operations, before firing.
+    /// How many occurrences of the activity to skip, and then how many operations, before firing.
     spared: u64,
     operations: u64,
-    /// The number of operations since the targeted occurrence of the work began.
+    /// The number of operations since the targeted occurrence of the activity began.
     counted: Option<u64>,
     repeats: u64,
     /// The delay between the triggering operation and the fault.

@@ -51,7 +51,7 @@ pub(crate) struct World<'a> {
     pub(crate) machines: Vec<Machine>,
     pub(crate) clients: Vec<Client>,
     pub(crate) triggers: Vec<FaultTrigger>,
-    /// The tools that run or have ended, each with its end and its output.
+    /// The exit status (if finished) and output of each admin tool process.
     pub(crate) tools: BTreeMap<ProcessId, (Option<ProcessExit>, String)>,
     /// The config that a node has suggested for reclaiming ownership of the bucket.
     pub(crate) takeover: Option<String>,
@@ -134,7 +134,6 @@ impl<'a> World<'a> {
         servers(&hosts, BROKER_PORT)
     }
 
-    /// Returns the indexes of a machine's disks that have a fault now.
     pub(crate) fn bad_disks(&self, index: usize) -> BTreeSet<usize> {
         let machine = &self.machines[index];
         let is_bad = |place: &usize| self.kernel.disks[machine.disks[*place]].health != Health::Good;
@@ -151,7 +150,7 @@ impl<'a> World<'a> {
         self.checker.stopped_cleanly.remove(&self.machines[index].id());
     }
 
-    /// Starts a node unless it runs.
+    /// Starts a node unless it is already running.
     pub(crate) fn start(&mut self, index: usize) -> Result<()> {
         let machine = &mut self.machines[index];
         machine.starts_at_ns = None;
@@ -191,7 +190,7 @@ impl<'a> World<'a> {
         self.kernel.cut_power(machine.host, &machine.disks)
     }
 
-    /// Stops a node as a service manager does: with SIGTERM, and with SIGKILL if that takes too long.
+    /// Stops a node with SIGTERM, followed by SIGKILL after `timeout_ns`.
     pub(crate) fn stop(&mut self, index: usize, timeout_ns: u64) -> Result<()> {
         if let Some(life) = &mut self.machines[index].life {
             life.is_stopping = true;
@@ -392,7 +391,7 @@ impl<'a> World<'a> {
                 self.checker.check_discarded_dir(&node, path, &failed)?;
             }
             FileOperation::Rename => self.checker.renamed(&node, path)?,
-            // A repair writes into an old segment.
+            // A write to a corrupted segment is a repair, not an append.
             FileOperation::Write if machine.life.iter().flat_map(|life| &life.damage).any(|damage| damage.path == path) => {}
             FileOperation::Write if has_suffix(".log") => files::check_append(&node, path)?,
             FileOperation::Truncate | FileOperation::Remove if has_suffix(".log") && machine.is_starting() => {
@@ -443,8 +442,8 @@ impl<'a> World<'a> {
                 ExitCause::DamagedMetadata => life.had_damaged_metadata(),
                 ExitCause::NoController => !life.is_ready,
                 ExitCause::FullController => !life.is_ready && life.saw_full_disk,
-                // A controller that has just become active gives one more session to a process that
-                // was killed, or that stopped while it was cut off.
+                // A new active controller grants a fresh session to a process that was killed or
+                // stopped while isolated, so the restarted node can look like a duplicate.
                 ExitCause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.checker.stopped_cleanly.contains(&id))),
                 ExitCause::WrongFormat => machine.is_misformatted,
             };

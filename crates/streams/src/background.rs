@@ -1,4 +1,4 @@
-//! Lets a synchronous task wait for a future, on whatever thread it runs.
+//! Lets synchronous code block on a future from any thread.
 
 use std::sync::{Arc, OnceLock};
 use std::task::{Wake, Waker};
@@ -8,7 +8,7 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::error::StreamsError;
 
-/// A runtime with one thread, which starts when it is first needed.
+/// Returns the lazily started, single-threaded background runtime.
 pub(crate) fn handle() -> Result<&'static Handle, StreamsError> {
     static RUNTIME: OnceLock<std::io::Result<Runtime>> = OnceLock::new();
     let runtime = RUNTIME.get_or_init(|| Builder::new_multi_thread().worker_threads(1).thread_name("streams-calls").enable_all().build());

@@ -16,17 +16,17 @@ use crate::settings::Settings;
 use crate::task::Task;
 use crate::topology::Topology;
 
-/// A task's writes move from its buffer to its store when they have this size.
+/// The write buffer size at which a task flushes to its store.
 const BUFFERED_BYTES: usize = 4 << 20;
 
-/// Runs a topology whose results leave through closures, for an answer that is computed once.
+/// Runs a topology once over a finite input, delivering results through closures.
 ///
-/// One task takes the records of all partitions, in the order in which they are given, so inputs need
-/// not be partitioned alike. State and repartition topics stay in memory, the cache is off, the clock
-/// stands at 0, and nothing reaches a broker.
+/// A single task processes all partitions in the order given, so inputs need not be co-partitioned.
+/// State and repartition topics stay in memory, caching is off, the clock is fixed at 0, and
+/// nothing is sent to a broker.
 pub struct Batch {
     plan: Arc<Plan>,
-    /// For each sub-topology.
+    /// One task and store per sub-topology.
     tasks: Vec<(Task, Arc<MemoryStore>)>,
     /// The records of repartition topics, each with the index of its sink.
     pending: VecDeque<(usize, Record)>,
@@ -34,8 +34,8 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Of `properties` it takes those that concern a task, such as the error handlers. It refuses a
-    /// topology that writes to a topic or has a global table.
+    /// Creates a batch run. Only task-level `properties`, such as error handlers, are used. Fails
+    /// if the topology writes to a topic or has a global table.
     pub fn new<'a>(
         properties: impl IntoIterator<Item = (&'a str, &'a str)>,
         topology: impl FnOnce(&Topology),
@@ -58,14 +58,15 @@ impl Batch {
         Ok(Batch { tasks: (0..description.subtopologies.len()).map(task).collect(), plan, pending: VecDeque::new(), stored_bytes: 0 })
     }
 
-    /// Processes a record and all that follows from it.
+    /// Processes a record through the whole topology.
     pub fn process(&mut self, record: &ConsumerRecord) -> Result<(), StreamsError> {
         let ConsumerRecord { offset, timestamp, key, value, headers, .. } = record.clone();
         self.deliver(&record.topic, record.partition, Record { offset, timestamp, key, value, headers })?;
         self.repartition()
     }
 
-    /// Ends the input, which releases what [`Within::until_end`](crate::Within::until_end) holds.
+    /// Signals end of input, flushing records held by
+    /// [`Within::until_end`](crate::Within::until_end).
     pub fn finish(&mut self) -> Result<(), StreamsError> {
         for turn in 0..self.plan.endings {
             for subtopology in 0..self.tasks.len() {
@@ -77,7 +78,7 @@ impl Batch {
         Ok(())
     }
 
-    /// Returns about how much memory the state takes. A batch sets no limit on it.
+    /// Estimates the state's memory usage. `Batch` itself enforces no limit.
     pub fn state_bytes(&self) -> usize {
         self.stored_bytes + self.tasks.iter().map(|(task, _)| task.written_bytes()).sum::<usize>()
     }

@@ -1,6 +1,6 @@
-//! The uncommitted state of a task: its writes over the committed store, and its registers.
+//! A task's uncommitted state: a write buffer on top of the committed store, plus registers.
 //!
-//! Every change leaves an entry in a journal, so that a record that fails can be undone.
+//! Every change is recorded in an undo log, so that a failed record can be rolled back.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, HashMap};
@@ -13,7 +13,7 @@ use crate::record::RecordContext;
 
 /// A cached change that is not yet written to the changelog or forwarded.
 pub(crate) struct CachedChange {
-    /// The value that the next operators saw last.
+    /// The value last forwarded downstream.
     pub old: Option<Blob>,
     pub new: Option<Blob>,
     pub record: RecordContext,
@@ -23,7 +23,7 @@ pub(crate) struct CachedChange {
 struct Slot {
     key: Blob,
     value: Option<Blob>,
-    /// The committed store may have this key, so a deletion must reach it.
+    /// Whether the key may exist in the committed store, so that a delete must be written.
     committed: bool,
     held: Option<CachedChange>,
 }
@@ -39,13 +39,13 @@ impl Slot {
 struct Buffer {
     slots: Vec<Slot>,
     by_key: HashMap<Blob, usize>,
-    /// Built by the first scan, because most stores never see one.
+    /// A sorted key index, built lazily because most stores are never scanned.
     ordered: Option<BTreeMap<Blob, usize>>,
     /// The slots that may hold a change.
     holding: Vec<usize>,
-    /// The slot that was found last, if it is still there. Most writes follow a read of their key.
+    /// The most recently looked-up slot, cached because most writes follow a read of the key.
     found: Cell<usize>,
-    /// The slot count at the last commit. It is reserved lazily: no rehashing, and no idle memory.
+    /// The slot count at the last commit, used to presize lazily and avoid rehashing.
     expected: usize,
 }
 
@@ -56,7 +56,7 @@ impl Buffer {
         Some(at)
     }
 
-    /// As `find`, without a hash if the key is the one that was found last.
+    /// Like `find`, but skips hashing if `key` is the most recently looked-up key.
     fn find_cached(&self, key: &[u8]) -> Option<usize> {
         let at = self.found.get();
         if self.slots.get(at).is_some_and(|slot| *slot.key == *key) { Some(at) } else { self.find(key) }
@@ -98,7 +98,7 @@ impl KeyRange {
         self.to.as_ref().is_some_and(|to| *to <= self.from)
     }
 
-    /// Leaves only the keys after `key`.
+    /// Advances the range's start past `key`.
     pub(crate) fn pass(&mut self, key: &[u8]) {
         self.from = [key, &[0]].concat();
     }
@@ -110,7 +110,7 @@ pub(crate) struct State {
     registers: Vec<i64>,
     journal: Vec<Undo>,
     order: u64,
-    /// Estimates that an undo does not correct, so 0 does not imply empty.
+    /// Size estimates. Rollbacks do not adjust them, so 0 does not imply empty.
     pub written_bytes: usize,
     pub held_bytes: usize,
 }
@@ -139,7 +139,7 @@ impl State {
         }
     }
 
-    /// Raises the register to at least `value`, and returns what it holds then.
+    /// Sets the register to the maximum of itself and `value`, and returns the result.
     pub(crate) fn raise(&mut self, register: Register, value: i64) -> i64 {
         let value = value.max(self.register(register));
         self.set(register, value);
@@ -185,7 +185,7 @@ impl State {
         at
     }
 
-    /// Notes that the slot's value, which replaced `old`, has been neither logged nor forwarded.
+    /// Marks a slot as dirty in the cache: not yet written to the changelog or forwarded.
     pub(crate) fn hold(&mut self, store: usize, at: usize, old: Option<Blob>, record: RecordContext) {
         let buffer = &mut self.buffers[store];
         let slot = &mut buffer.slots[at];
@@ -208,7 +208,6 @@ impl State {
         self.journal.push(Undo::Held { store, at, held });
     }
 
-    /// Whether any store may have cached changes.
     pub(crate) fn has_cached_changes(&self) -> bool {
         self.buffers.iter().any(|buffer| !buffer.holding.is_empty())
     }
@@ -222,7 +221,7 @@ impl State {
         all
     }
 
-    /// The first `limit` entries of the span, or the last ones backwards.
+    /// Reads up to `limit` entries of the range, starting from its end if `reverse`.
     pub(crate) fn page(&mut self, store: usize, span: &KeyRange, reverse: bool, limit: usize) -> Result<Vec<(Blob, Blob)>, StreamsError> {
         let mut page = Vec::new();
         if span.is_empty() {
@@ -276,7 +275,7 @@ impl State {
         }
     }
 
-    /// Makes all changes final. Returns whether there were any.
+    /// Clears the undo log, making all changes final. Returns whether there were any.
     pub(crate) fn keep(&mut self) -> bool {
         let changed = !self.journal.is_empty();
         self.journal.clear();

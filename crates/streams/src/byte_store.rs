@@ -8,7 +8,6 @@ use ottla_wire::internal::sync::RwLock;
 
 use crate::error::StreamsError;
 
-/// A key or a value of a store.
 pub(crate) type Blob = Arc<[u8]>;
 
 /// The writes to one store since the last commit, sorted by key. `None` deletes.
@@ -17,20 +16,18 @@ pub(crate) struct StoreWrites {
     pub writes: Vec<(Blob, Option<Blob>)>,
 }
 
-/// Gets each entry of a scan, and returns whether it wants the next. It never calls the store.
+/// A scan callback that returns false to stop. It must not call back into the store.
 pub(crate) type ScanVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
 
-/// One ordered map for each store of a task. `store` is an index into `Description::stores`; a
-/// store that was never written is empty. A task only reads: it hands its writes to its owner.
+/// A task's committed stores, as ordered maps. `store` indexes `Description::stores`; an unwritten
+/// store is empty. Tasks only read; their owner applies the writes.
 pub(crate) trait ByteStore: Send + Sync {
     fn get(&self, store: usize, key: &[u8]) -> Result<Option<Blob>, StreamsError>;
 
-    /// Visits the keys with `from <= key < to`, in ascending order unless `reverse`. Callers see to
-    /// it that `from < to`.
+    /// Visits keys in `from..to`, ascending unless `reverse`. Requires `from < to`.
     fn scan(&self, store: usize, from: &[u8], to: Option<&[u8]>, reverse: bool, visit: &mut ScanVisitor<'_>) -> Result<(), StreamsError>;
 }
 
-/// The bounds of a scan, as `BTreeMap::range` takes them.
 pub(crate) fn bounds<'a>(from: &'a [u8], to: Option<&'a [u8]>) -> (Bound<&'a [u8]>, Bound<&'a [u8]>) {
     (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded))
 }
@@ -42,7 +39,7 @@ const ENTRY_BYTES: usize = 112;
 pub(crate) struct MemoryStore(RwLock<Vec<BTreeMap<Blob, Blob>>>);
 
 impl MemoryStore {
-    /// Returns about how many bytes the store has grown by.
+    /// Applies the writes, and returns the approximate change in size, in bytes.
     pub(crate) fn apply(&self, all: Vec<StoreWrites>) -> isize {
         let mut growth = 0;
         let mut maps = self.0.write();

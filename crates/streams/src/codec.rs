@@ -15,11 +15,11 @@ pub trait Codec: Sized {
     /// Appends the value's bytes.
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError>;
 
-    /// Reads a value from all its bytes. An error goes to the deserialization handler.
+    /// Deserializes a value. Errors go to the deserialization handler.
     fn decode(bytes: &[u8]) -> Result<Self, BoxError>;
 }
 
-/// Gives a type JSON as its format: `impl Json for Order {}`.
+/// A marker trait that serializes a type as JSON: `impl Json for Order {}`.
 pub trait Json: Serialize + DeserializeOwned {}
 
 /// Serializes a type from another crate, which cannot implement [`Json`], as JSON.
@@ -64,22 +64,21 @@ impl<T: Serialize + DeserializeOwned> Json for AsJson<T> {}
 
 /// A type that can be a key or a value in a topic or a store.
 ///
-/// Every [`Codec`] is one, and so are options, tuples, lists, sets and maps of them. A type whose
-/// [`Format`] is made at run time needs only `impl Data for Row {}`; the topology then checks that
-/// it has a format wherever it needs one.
+/// Implemented for every [`Codec`], and for options, tuples, lists, sets and maps of them. A type
+/// whose [`Format`] is built at run time needs only `impl Data for Row {}`; the topology then
+/// verifies that a format is supplied wherever required.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` has no format, so it cannot be written to a topic or a store",
     note = "for a type of your own, also in a tuple or a collection, derive Clone, Serialize and Deserialize, and implement Json",
     note = "for a type of another crate, use `AsJson<{Self}>`; for a `&str`, use `String`"
 )]
 pub trait Data: Clone + Send + Sync + 'static {
-    /// The format that is used unless another is given.
+    /// Returns the type's default format, if any.
     fn format() -> Option<Format<Self>> {
         None
     }
 
-    /// Whether Java would see null here. Aggregations and joins drop such a value, and in a table
-    /// it deletes the row.
+    /// Whether the value is null. Aggregations and joins drop nulls; tables treat them as deletes.
     fn is_null(&self) -> bool {
         false
     }
@@ -99,7 +98,7 @@ impl<T: Codec + Clone + Send + Sync + 'static> Data for T {
     }
 }
 
-/// Writes null, and reads anything.
+/// Serializes as null, and ignores the bytes when deserializing.
 impl Data for () {
     fn format() -> Option<Format<()>> {
         Some(Format::with_nulls(|_, (), _| Ok(false), |_, _| Ok(Some(()))))
@@ -142,7 +141,7 @@ impl<T: Json> Codec for T {
 
 impl Json for serde_json::Value {}
 
-/// Bytes that are not UTF-8 are an error. Java replaces them, which merges keys that differ.
+/// Invalid UTF-8 is an error. Java substitutes U+FFFD, which can merge distinct keys.
 impl Codec for String {
     fn encode(&self, out: &mut Vec<u8>) -> Result<(), BoxError> {
         out.extend_from_slice(self.as_bytes());

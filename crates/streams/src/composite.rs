@@ -1,11 +1,11 @@
-//! The formats of tuples, lists, sets and maps, which are made of the formats of their elements.
+//! Serialization of tuples, lists, sets and maps, composed from their element formats.
 //!
 //! An element is `01` for null, or `02` and its bytes. A number's bytes are made sortable, and all
 //! others are escaped and terminated. `00` follows the last element. So tuples and lists sort by
 //! their elements, and no value is empty, which a join by foreign key would treat as null.
 //!
-//! Invariant: these bytes are in users' topics and changelogs, so they never change. Invariant:
-//! sets and maps are written in the order of their bytes, so that equal keys meet in one partition.
+//! Invariant: this encoding is stored in users' topics, so it must never change. Sets and maps are
+//! sorted by their serialized bytes, so that equal keys go to the same partition.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasher, Hash};
@@ -54,13 +54,12 @@ fn read_element<T: 'static>(format: &Format<T>, topic: &str, fields: &mut FieldR
     format.decode(topic, bytes.as_deref())?.ok_or_else(malformed_error)
 }
 
-/// Reads entries up to the end of the bytes.
 fn read_entries<C: FromIterator<T>, T>(bytes: &[u8], mut take: impl FnMut(&mut FieldReader<'_>) -> Flow<T>) -> Flow<C> {
     let mut fields = FieldReader(bytes);
     std::iter::from_fn(|| (fields.0 != [END]).then(|| take(&mut fields))).collect()
 }
 
-/// Writes entries in the order of their bytes.
+/// Writes entries sorted by their serialized bytes.
 fn put_sorted<T>(entries: impl IntoIterator<Item = T>, out: &mut Vec<u8>, put: impl Fn(T, &mut Vec<u8>) -> Flow) -> Flow {
     let mut all = Vec::new();
     for entry in entries {
@@ -113,7 +112,7 @@ where
     ))
 }
 
-// `u8` has no format, or this would overlap with the plain bytes of `Vec<u8>`.
+// `u8` must not implement `Data`, or this impl would overlap with that for `Vec<u8>`.
 impl<T: Data> Data for Vec<T> {
     fn format() -> Option<Format<Self>> {
         list::<Self, T>()

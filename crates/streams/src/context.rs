@@ -1,6 +1,6 @@
 //! The per-task context that operators use while processing a record.
 //!
-//! Operators are closures that all tasks share. Whatever differs between tasks is here.
+//! Operator closures are shared by all tasks, so all per-task state lives in the context.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -43,7 +43,7 @@ pub(crate) struct PendingAsyncCall {
     pub future: Pin<Box<dyn Future<Output = DeferredWork> + Send>>,
 }
 
-/// Marks the error of a source, which goes to the deserialization handler.
+/// Wraps a source's error, so that it is routed to the deserialization handler.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct DeserializeError(pub BoxError);
@@ -85,11 +85,11 @@ pub(crate) struct Cx {
     pub arrived: i64,
     /// The topic and offset of the record that last advanced `stream_time`.
     pub advanced_by: (Arc<str>, i64),
-    /// Each warning that was logged, by its subject.
+    /// The (subject, message) of each warning logged so far.
     pub warnings: Vec<(String, String)>,
     /// Buffers for a sink's key and value.
     pub scratch: (Vec<u8>, Vec<u8>),
-    /// An error that no handler and no closure may swallow.
+    /// A fatal error, which handlers and user closures cannot suppress.
     fatal: Option<StreamsError>,
 }
 
@@ -154,7 +154,7 @@ impl Cx {
         self.fatal.get_or_insert(error).clone()
     }
 
-    /// Stops the task if the work on one record has passed the host's limit.
+    /// Fails the task if processing one record has exceeded the host's memory limit.
     #[inline]
     pub(crate) fn check_memory(&mut self) -> Result<(), StreamsError> {
         if self.outputs.size_bytes() + self.state.written_bytes <= self.settings.max_held_bytes { Ok(()) } else { self.fail_memory_limit() }
@@ -184,11 +184,11 @@ impl Cx {
         self.state.page(store, span, reverse, limit).map_err(|error| self.stop(error))
     }
 
-    /// Writes a row that had the value `old`, and logs it or leaves it to the cache. Returns true
-    /// if the caller must forward the change.
+    /// Updates a row from `old` to `new`, and either writes the changelog or caches the change.
+    /// Returns true if the caller must forward the change.
     pub(crate) fn write(&mut self, store: usize, key: &[u8], old: Option<Blob>, new: Option<Blob>) -> Result<bool, StreamsError> {
         let description = &self.description.stores[store];
-        // Java logs a suppression buffer only at a commit, whatever the size of the cache.
+        // Like Java, write a suppression buffer's changelog only on commit, even with no cache.
         let held = description.cached && self.settings.cache_bytes > 0 || description.kind == StoreKind::Suppression;
         if !held {
             self.log(store, key, new.as_deref())?;
@@ -200,7 +200,7 @@ impl Cx {
         self.check_memory().map(|()| !held)
     }
 
-    /// Appends a row, given as the store has it, to the store's changelog.
+    /// Appends a row to the store's changelog. `key` and `stored` use the store's encoding.
     pub(crate) fn log(&mut self, store: usize, key: &[u8], stored: Option<&[u8]>) -> Result<(), StreamsError> {
         let description = &self.description.stores[store];
         if !self.settings.logged || !matches!(description.changelog, Changelog::Own(_)) {
@@ -221,7 +221,7 @@ impl Cx {
         self.deferred.push_back(Deferred { record: self.record.clone(), blocks_commit, work: Box::new(work) });
     }
 
-    /// Logs a warning, unless this task has warned of the subject before.
+    /// Logs a warning at most once per task and `subject`.
     pub(crate) fn warn_once(&mut self, subject: &str, text: impl FnOnce(&Cx) -> String) {
         if self.warnings.iter().all(|(known, _)| known != subject) {
             let text = text(self);
@@ -242,7 +242,7 @@ impl Cx {
         Ok(())
     }
 
-    /// Drops a record without a key, before an operator that needs one.
+    /// Drops a null-key record on behalf of an operator that requires a key.
     pub(crate) fn drop_keyless(&mut self) -> Flow {
         self.counters.nulls += 1;
         self.warn_once("no key", |cx| {
@@ -281,7 +281,7 @@ impl Cx {
         let error = match catch_unwind(AssertUnwindSafe(|| work(self))) {
             Ok(Ok(())) => return self.fatal.as_ref().map_or(Ok(()), |fatal| Err(fatal.clone())),
             Ok(Err(error)) => error,
-            // A closure that cannot return an error may unwind with one.
+            // Infallible closures can signal an error by unwinding with a `BoxError`.
             Err(payload) => payload.downcast::<BoxError>().map_or_else(|payload| Panic::from_payload(payload).into(), |error| *error),
         };
         if let Some(fatal) = &self.fatal {
@@ -307,12 +307,12 @@ impl Cx {
         Ok(result?)
     }
 
-    /// The current record's context with another timestamp.
+    /// Returns a copy of the current record's context with the given timestamp.
     pub(crate) fn record_at(&self, timestamp: i64) -> RecordContext {
         RecordContext { timestamp, ..self.record.clone() }
     }
 
-    /// Calls the stage's error handler. Fails unless that skips the record.
+    /// Calls the stage's error handler. Returns an error unless the handler skips the record.
     pub(crate) fn handle(&mut self, stage: Stage, row: Option<(&[u8], Option<&[u8]>)>, error: &BoxError) -> Result<(), StreamsError> {
         if error.is::<Unavailable>() {
             return Err(self.stop(StreamsError::Unavailable(error.to_string())));

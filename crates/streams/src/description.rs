@@ -9,11 +9,11 @@ use crate::error::StreamsError;
 use crate::format::KeyWindowing;
 use crate::partitioner::AnyPartitioner;
 
-/// The sub-topologies, topics and stores of an application. All topic names are complete.
+/// An application's sub-topologies, topics and stores. Topic names are fully qualified.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Description {
     pub application_id: String,
-    /// The index is the sub-topology's id. As in Java, global tables use up ids too.
+    /// Indexed by sub-topology id. Like in Java, global tables are assigned ids too.
     pub subtopologies: Vec<Subtopology>,
     /// Every topic that an operator writes, except changelogs.
     pub sinks: Vec<TopicDescription>,
@@ -22,13 +22,13 @@ pub(crate) struct Description {
     pub registers: Vec<RegisterDescription>,
 }
 
-/// Operators that pass records to each other without a topic between them.
+/// A set of operators that are connected directly, without an intermediate topic.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Subtopology {
     /// Whether it feeds a global table. Each process then runs all partitions outside the group,
     /// with one shared `ByteStore`.
     pub global: bool,
-    /// A task names its inputs by their index here.
+    /// The input topics, which tasks refer to by index.
     pub inputs: Vec<TopicDescription>,
     /// Indexes into `Description::sinks`.
     pub sinks: Vec<usize>,
@@ -44,7 +44,7 @@ pub(crate) struct TopicDescription {
     pub naming: Naming,
     /// Whether this is a repartition topic.
     pub internal: bool,
-    /// The number of partitions that the user gave a repartition topic.
+    /// The user-specified partition count of a repartition topic.
     pub partitions: Option<i32>,
     /// The kind of window in the topic's keys.
     pub shape: KeyWindowing,
@@ -58,12 +58,12 @@ pub(crate) enum Naming {
     Fixed,
     /// A pattern subscription. A task gets one more input for each matching topic.
     Pattern(Pattern),
-    /// A sink whose records each name their topic.
+    /// A sink whose topic is chosen per record.
     Chosen,
 }
 
 impl Subtopology {
-    /// The inputs' custom partitioner, on which `check_partitioners` ensures that they agree.
+    /// Returns the inputs' custom partitioner. `check_partitioners` ensures that they share it.
     pub(crate) fn partitioner(&self) -> Option<&AnyPartitioner> {
         self.inputs.first()?.partitioner.as_ref()
     }
@@ -87,7 +87,6 @@ impl TopicDescription {
         TopicDescription { name: name.to_owned(), naming: Naming::Fixed, internal: false, partitions: None, shape, partitioner: None }
     }
 
-    /// The configs of a repartition topic.
     pub(crate) fn configs(&self) -> Vec<(&'static str, String)> {
         [("cleanup.policy", "delete"), ("message.timestamp.type", "CreateTime"), ("retention.ms", "-1"), ("segment.bytes", "52428800")]
             .map(|(name, value)| (name, value.to_owned()))
@@ -95,7 +94,7 @@ impl TopicDescription {
     }
 }
 
-/// Decides the layout of a store's keys and the bytes of its changelog.
+/// The store type, which determines its key layout and changelog format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StoreKind {
     KeyValue,
@@ -107,13 +106,13 @@ pub(crate) enum StoreKind {
     Sessions,
     /// One side of a join of two streams.
     JoinWindows,
-    /// The records of a left or outer join that have found no partner yet.
+    /// The still unmatched records of a left or outer join.
     Unmatched,
     Suppression,
 }
 
 impl StoreKind {
-    /// Returns whether each row is dropped once the store's time is far enough past it.
+    /// Returns whether rows expire as stream time advances.
     pub(crate) fn expires(self) -> bool {
         matches!(self, StoreKind::Windows { .. } | StoreKind::Sessions | StoreKind::JoinWindows)
     }
@@ -122,7 +121,7 @@ impl StoreKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Changelog {
     None,
-    /// An internal topic. The partition is the task's.
+    /// A dedicated changelog topic, with one partition per task.
     Own(String),
     /// The table's source topic, which must be restored only up to the committed offset.
     Source(String),
@@ -137,11 +136,11 @@ pub(crate) struct StoreDescription {
     pub format_topic: String,
     pub cached: bool,
     pub retention_ms: i64,
-    /// How much longer than Java the store keeps a window, because an open window still needs it.
+    /// Extra retention beyond Java's, for rows that an open window still needs.
     pub slack_ms: i64,
-    /// The largest time in a key.
+    /// The highest timestamp in any of the store's keys.
     pub time: Register,
-    /// No entry of the time index is older than this.
+    /// A lower bound on the timestamps in the time index.
     pub oldest: Register,
 }
 
@@ -156,7 +155,7 @@ impl StoreDescription {
         vec![("cleanup.policy", policy.to_owned()), ("message.timestamp.type", "CreateTime".to_owned())]
     }
 
-    /// The config that keeps old rows in the store's own changelog.
+    /// Returns the name of the topic config that controls the changelog's retention.
     pub(crate) fn retention_config(&self) -> Option<&'static str> {
         if self.kind == StoreKind::Versioned { Some("min.compaction.lag.ms") } else { self.kind.expires().then_some("retention.ms") }
     }
@@ -168,7 +167,7 @@ pub(crate) struct Register(pub usize);
 
 #[derive(Clone, Debug)]
 pub(crate) struct RegisterDescription {
-    /// A register with a name is committed with the offsets, and may only grow.
+    /// Named registers are committed with the offsets, and must never decrease.
     pub name: Option<String>,
     pub initial: i64,
 }
@@ -181,7 +180,7 @@ impl Description {
             if topic.internal { topic.partitions.map(|count| count as usize) } else { Some(external(&topic.name)) }
         };
         let mut counts: HashMap<_, _> = topics().filter_map(|topic| Some((topic.name.clone(), fixed(topic)?))).collect();
-        // A repartition topic comes after the topics that its writer reads.
+        // Sinks are in dependency order, so upstream partition counts are already known.
         for (at, topic) in self.sinks.iter().enumerate().filter(|(_, topic)| fixed(topic).is_none()) {
             let writers = self.subtopologies.iter().filter(|subtopology| subtopology.sinks.contains(&at));
             let count = writers.flat_map(|writer| &writer.inputs).filter_map(|input| counts.get(&input.name).copied()).max();

@@ -35,7 +35,7 @@ pub struct RawRecord {
     pub key: Option<Bytes>,
     /// `None` is a null value, which deletes the row of a table.
     pub value: Option<Bytes>,
-    /// Milliseconds since 1970.
+    /// The timestamp in epoch milliseconds.
     pub timestamp: i64,
     /// The headers, in order. A name may repeat.
     pub headers: Vec<RecordHeader>,
@@ -46,7 +46,7 @@ pub struct RawRecord {
 }
 
 impl RawRecord {
-    /// A record without headers, which goes to the partition of its key.
+    /// Creates a record without headers, to be partitioned by its key.
     pub fn new(key: Option<Bytes>, value: Option<Bytes>, timestamp: i64) -> RawRecord {
         RawRecord { key, value, timestamp, ..RawRecord::default() }
     }
@@ -59,7 +59,7 @@ struct Log {
     ends: HashMap<i32, i64>,
     /// How many records `read` has returned.
     read: usize,
-    /// The first of the queues for its partitions, if a task reads it.
+    /// The queue index for partition 0, if any task reads the topic.
     queues: Option<usize>,
 }
 
@@ -81,8 +81,7 @@ struct TaskSlot {
     queues: Vec<Option<usize>>,
 }
 
-/// Runs a topology in a test. Each call returns when the record and all that follows from it have
-/// been processed.
+/// Runs a topology in a test. Each call synchronously processes the record end to end.
 ///
 /// By default every topic has one partition, the driver commits after each record, and the cache is
 /// off, so a test sees every change. The clock stands at 0. Typed calls panic when the topology
@@ -98,7 +97,7 @@ pub struct TestDriver {
     topics: BTreeMap<String, Log>,
     slots: Vec<TaskSlot>,
     queues: Vec<Queue>,
-    /// The queues that have records, as the heap in Java's `PartitionGroup` has them.
+    /// The non-empty queues, in the same heap order as Java's `PartitionGroup`.
     heap: Vec<usize>,
     /// The records of the open transaction.
     uncommitted: Vec<(String, RawRecord)>,
@@ -117,7 +116,7 @@ fn or_panic<T>(result: Result<T, impl std::fmt::Display>) -> T {
 }
 
 impl TestDriver {
-    /// A driver for the application `test`.
+    /// Creates a driver with the application id `test`.
     #[track_caller]
     pub fn new(topology: impl FnOnce(&Topology)) -> TestDriver {
         or_panic(TestDriver::named("test", topology))
@@ -174,7 +173,7 @@ impl TestDriver {
         self
     }
 
-    /// As [`property`](Self::property), but returns the error.
+    /// Like [`property`](Self::property), but returns the error.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), StreamsError> {
         self.check_unstarted()?;
         if name == "max.task.idle.ms" || !self.settings.set(name, value)? {
@@ -191,7 +190,7 @@ impl TestDriver {
         self
     }
 
-    /// Sends a record with the clock's time.
+    /// Sends a record, timestamped with the mock clock.
     #[track_caller]
     pub fn send<K: Data, V: Data>(&mut self, topic: Topic<K, V>, key: impl Into<K>, value: impl Into<V>) {
         self.send_at(topic, key, value, self.now_ms);
@@ -203,7 +202,7 @@ impl TestDriver {
         self.send_typed(&topic, &key.into(), Some(&value.into()), timestamp);
     }
 
-    /// Sends a tombstone with the clock's time.
+    /// Sends a tombstone, timestamped with the mock clock.
     #[track_caller]
     pub fn delete<K: Data, V: Data>(&mut self, topic: Topic<K, V>, key: impl Into<K>) {
         self.send_typed(&topic, &key.into(), None, self.now_ms);
@@ -227,7 +226,7 @@ impl TestDriver {
         self.run_recording_error(TestDriver::work)
     }
 
-    /// Moves the clock on, and fires the timers that are due.
+    /// Advances the mock clock, and fires any timers that are due.
     #[doc(alias = "advanceWallClockTime")]
     #[track_caller]
     pub fn advance_clock(&mut self, by: Duration) {
@@ -237,8 +236,8 @@ impl TestDriver {
         or_panic(self.commit());
     }
 
-    /// Ends the input as `Streams::until_end` does, which releases what
-    /// [`Within::until_end`](crate::Within::until_end) holds.
+    /// Signals end of input like `Streams::until_end`, flushing records held by
+    /// [`Within::until_end`](crate::Within::until_end).
     #[track_caller]
     pub fn end_input(&mut self) {
         or_panic(self.commit());
@@ -261,8 +260,8 @@ impl TestDriver {
         })
     }
 
-    /// Throws away all stores and all that is not committed. New tasks restore from the changelogs
-    /// and go on from the committed offsets.
+    /// Simulates a crash by discarding all stores and uncommitted work. New tasks restore from the
+    /// changelogs and resume from the committed offsets.
     #[track_caller]
     pub fn crash_and_restore(&mut self) {
         self.failure = None;
@@ -283,7 +282,7 @@ impl TestDriver {
         latest
     }
 
-    /// The key, value and timestamp of each record that a topic has got since the last call.
+    /// Returns the key, value and timestamp of each record written since the last call.
     #[doc(alias = "readRecordsToList")]
     #[track_caller]
     pub fn read<K: Data, V: Data>(&mut self, topic: Topic<K, V>) -> Vec<(K, Option<V>, i64)> {
@@ -293,7 +292,7 @@ impl TestDriver {
         self.decode(&topic, from)
     }
 
-    /// All committed records of a topic, also of an internal one, in the order they were written.
+    /// Returns all committed records of a topic, in write order. Works for internal topics too.
     pub fn records(&self, topic: &str) -> &[RawRecord] {
         self.topics.get(topic).map_or(&[], |log| &log.records)
     }
@@ -327,7 +326,7 @@ impl TestDriver {
         if self.slots.is_empty() { Ok(()) } else { Err(StreamsError::Config("set up the test driver before its first record".into())) }
     }
 
-    /// The input that reads a topic, by its name or by a pattern.
+    /// Finds the input that subscribes to `topic`, by name or pattern.
     fn input(&self, topic: &str) -> Option<&TopicDescription> {
         let description = &self.plan.description;
         let named = description.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs).find(|input| input.name == topic);
@@ -464,8 +463,7 @@ impl TestDriver {
         queue.records[queue.next].timestamp
     }
 
-    // Java's driver takes the oldest record of all topics from a `PriorityQueue`. The same heap
-    // gives records with equal timestamps the same order.
+    // Mimics the `PriorityQueue` in Java's driver, so that timestamp ties break the same way.
     fn offer(&mut self, queue: usize) {
         let mut place = self.heap.len();
         self.heap.push(queue);

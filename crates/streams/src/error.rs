@@ -4,14 +4,14 @@ use std::fmt;
 
 use ottla_wire::common::escape;
 
-/// The error of a closure or a format. `?` turns any error, and any text, into one.
+/// The error type of closures and formats. `?` converts any error or string to it.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// Why an application, a task or a query of a store stopped.
+/// An error from an application, a task or a store query.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamsError {
-    /// The topology cannot run as it is written.
+    /// The topology is invalid.
     #[error("invalid topology: {0}")]
     Topology(String),
     /// A property is unknown, or has a wrong value.
@@ -21,15 +21,15 @@ pub enum StreamsError {
     #[error("cannot {stage} the record at offset {offset} of {topic}-{partition}: {}", escape::line(message))]
     #[non_exhaustive]
     Record {
-        /// Where it failed.
+        /// The stage at which the record failed.
         stage: Stage,
         /// The source topic, or for a timer's output the topic that rejected it.
         topic: String,
         /// The task's partition.
         partition: i32,
-        /// Its offset, or -1 if it has none.
+        /// The record's offset, or -1 if it has none.
         offset: i64,
-        /// Why it failed.
+        /// The error message.
         message: String,
     },
     /// A store cannot be read or written, or is full.
@@ -43,8 +43,8 @@ pub enum StreamsError {
     Cluster(String),
 }
 
-/// Wraps the error of a closure or a format when the record is not at fault, as when a registry is
-/// down. No handler sees such an error, so the record is never skipped.
+/// Marks a closure or format error as not caused by the record, such as a registry outage. It
+/// bypasses the error handlers, so the record is never skipped.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Unavailable(BoxError);

@@ -23,7 +23,7 @@ impl Extent {
         Extent { start, middle, end: buffer.len(), has_key: key.is_some(), has_value: value.is_some() }
     }
 
-    /// As `append`, for a value that `write` appends. If that returns false, the buffer is as it was.
+    /// Like `append`, but `write` serializes the value. If it returns false, nothing is appended.
     #[inline]
     pub(crate) fn append_with(buffer: &mut Vec<u8>, key: Option<&[u8]>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> Option<Extent> {
         let start = buffer.len();

@@ -1,4 +1,4 @@
-//! Formats that are made at run time, and the keys of windows.
+//! Run-time serialization formats, and windowed keys.
 
 use std::fmt;
 use std::sync::Arc;
@@ -24,9 +24,9 @@ pub struct Format<T> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyWindowing {
     Plain,
-    /// `start:8`, for windows of this size.
+    /// An 8-byte window start. The variant holds the window size.
     Time(i64),
-    /// `end:8 start:8`
+    /// An 8-byte session end, followed by an 8-byte start.
     Session,
 }
 
@@ -40,8 +40,8 @@ impl KeyWindowing {
     }
 }
 
-/// A key with its window, in milliseconds since 1970. The end of a tumbling or hopping window is
-/// not part of it; that of a sliding window or a session is.
+/// A key and its window bounds in epoch milliseconds. The end is exclusive for tumbling and hopping
+/// windows, and inclusive for sliding and session windows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct Windowed<K> {
@@ -73,7 +73,7 @@ impl<T: 'static> Format<T> {
         )
     }
 
-    /// A format that decides what is null: `write` returns false for it, and `read` returns `None`.
+    /// Creates a nullable format. For null, `write` returns false and `read` returns `None`.
     pub fn with_nulls(
         write: impl Fn(&str, &T, &mut Vec<u8>) -> Result<bool, BoxError> + Send + Sync + 'static,
         read: impl Fn(&str, Option<&[u8]>) -> Result<Option<T>, BoxError> + Send + Sync + 'static,
@@ -92,7 +92,7 @@ impl<T: 'static> Format<T> {
         Format { shape, ..Format::with_nulls(write, move |topic, bytes| Ok(read(topic, bytes)?.map(&into))) }
     }
 
-    /// The same bytes, with `None` for null.
+    /// Wraps the format in `Option`, mapping null to `None`.
     pub fn nullable(self) -> Format<Option<T>> {
         let Format { write, read, shape, order } = self;
         let write =
@@ -105,7 +105,7 @@ impl<T: 'static> Format<T> {
         self.shaped(KeyWindowing::Time(millis(size)))
     }
 
-    /// The format of keys in sessions.
+    /// Returns the format for session-windowed keys.
     pub fn sessions(self) -> Format<Windowed<T>> {
         self.shaped(KeyWindowing::Session)
     }
@@ -134,13 +134,13 @@ impl<T: 'static> Format<T> {
         Format { shape, ..Format::with_nulls(write, read) }
     }
 
-    /// The bytes of a value, or `None` for null.
+    /// Serializes a value. Returns `None` for null.
     pub fn encode(&self, topic: &str, value: &T) -> Result<Option<Vec<u8>>, BoxError> {
         let mut out = Vec::new();
         Ok(self.append(topic, value, &mut out)?.then_some(out))
     }
 
-    /// The value in these bytes, or `None` for a null that `T` cannot hold.
+    /// Deserializes a value. Returns `None` for a null that `T` cannot represent.
     pub fn decode(&self, topic: &str, bytes: Option<&[u8]>) -> Result<Option<T>, BoxError> {
         (self.read)(topic, bytes)
     }

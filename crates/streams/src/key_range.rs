@@ -1,6 +1,6 @@
 //! Maps a range of keys to byte ranges in a store.
 //!
-//! The bytes of negative numbers come after all others, so a range of numbers may be two spans.
+//! Serialized negative numbers sort last, so a numeric range may need two byte ranges.
 
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
@@ -11,7 +11,7 @@ use crate::order::{Order, SIGN};
 #[derive(Clone)]
 pub(crate) struct ScanRange {
     pub span: KeyRange,
-    /// The keys ascend when the span is read from its end.
+    /// Whether the byte range must be scanned backwards to yield ascending keys.
     pub reverse: bool,
 }
 
@@ -26,7 +26,7 @@ impl Order {
 
     fn split_at_zero(self, from: KeyBound, to: KeyBound) -> Vec<(KeyBound, KeyBound, bool)> {
         let (Order::Signed(width) | Order::Float(width)) = self else { return vec![(from, to, false)] };
-        // A bound of `None` has no bytes.
+        // A null key bound serializes to empty bytes.
         let has_null = [&from, &to].into_iter().any(|bound| matches!(bound, Included(key) | Excluded(key) if key.len() != width));
         if has_null || (from == Unbounded && to == Unbounded) {
             return vec![(from, to, false)];
@@ -63,7 +63,6 @@ fn to_key_range(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
     KeyRange { from, to }
 }
 
-/// Serializes a key bound.
 pub(crate) fn encode_bound<K, E>(bound: Bound<&K>, encode: impl FnOnce(&K) -> Result<Vec<u8>, E>) -> Result<KeyBound, E> {
     Ok(match bound {
         Included(key) => Included(encode(key)?),

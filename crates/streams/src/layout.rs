@@ -1,8 +1,8 @@
 //! The byte layout of stores, and its mapping to Java's changelog format.
 //!
-//! Every value is `timestamp:8 value`. A key-value store has the record's key. A store with times
-//! has two entries for a row: `00 key time:8 extra` holds the value, and `01 time:8 key extra` finds
-//! the rows that close or expire next. There the key is escaped, which keeps the order of keys.
+//! Every value is `timestamp:8 value`. Key-value stores use the record key. Time-indexed stores
+//! have two entries per row: `00 key time:8 extra` holds the value, and `01 time:8 key extra`
+//! indexes it for closing and expiry. Their keys use order-preserving escaping.
 
 use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
@@ -12,7 +12,7 @@ use crate::error::StreamsError;
 pub(crate) const ROW: u8 = 0;
 pub(crate) const INDEX: u8 = 1;
 
-/// Reads big-endian fields. Each method fails on bytes that end too early.
+/// Reads big-endian fields, failing on truncated input.
 pub(crate) struct FieldReader<'a>(pub &'a [u8]);
 
 pub(crate) fn malformed() -> StreamsError {
@@ -70,7 +70,7 @@ pub(crate) fn put_sized(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
     out.extend(bytes.unwrap_or_default());
 }
 
-/// A time whose bytes sort as the number does.
+/// Encodes a timestamp so that byte order matches numeric order.
 pub(crate) fn sortable_time(time: i64) -> [u8; 8] {
     (time ^ i64::MIN).to_be_bytes()
 }
@@ -94,7 +94,6 @@ pub(crate) fn split_timestamp(stored: &[u8]) -> Result<(i64, &[u8]), StreamsErro
     Ok((fields.i64()?, fields.0))
 }
 
-/// All keys that start with `prefix`.
 pub(crate) fn prefix_range(prefix: Vec<u8>) -> KeyRange {
     let to = prefix.iter().rposition(|byte| *byte != 0xff).map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
     KeyRange { from: prefix, to }
@@ -156,7 +155,6 @@ impl<'a> TimedKey<&'a [u8]> {
     }
 }
 
-/// The common prefix of all rows of one key.
 pub(crate) fn row_prefix(key: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(key.len() + 32);
     out.push(ROW);
@@ -164,17 +162,17 @@ pub(crate) fn row_prefix(key: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The keys that have a time from `first` to `last` after `prefix`.
+/// Returns the range of keys made of `prefix` and a timestamp in `first..=last`.
 pub(crate) fn time_range(prefix: &[u8], first: i64, last: i64) -> KeyRange {
     KeyRange { from: [prefix, &sortable_time(first)].concat(), to: prefix_range([prefix, &sortable_time(last)].concat()).to }
 }
 
-/// The time in a key that starts with one byte and a time.
+/// Reads the timestamp that follows a key's one-byte prefix.
 pub(crate) fn leading_time(stored: &[u8]) -> Result<i64, StreamsError> {
     FieldReader(stored.get(1..).unwrap_or_default()).time()
 }
 
-/// The changelog's key for the key of a row.
+/// Converts a store key to its changelog key.
 pub(crate) fn changelog_key(kind: StoreKind, stored: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
     Ok(match kind {
         StoreKind::KeyValue => stored.into(),

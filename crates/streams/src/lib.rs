@@ -1,5 +1,5 @@
-//! Kafka Streams as a Rust library. Programs depend on this crate, or use it as `ottla::streams`,
-//! and its paths keep working in later releases. `docs/rust/streams.md` is its manual.
+//! Kafka Streams as a Rust library. Depend on this crate directly or use it as `ottla::streams`;
+//! its public paths are stable across releases. The manual is `docs/rust/streams.md`.
 //!
 //! The features `schema-registry` (`Format::registry` and `serdes`) and `metrics` are on by
 //! default.

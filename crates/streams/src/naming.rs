@@ -10,7 +10,7 @@ use crate::error::StreamsError;
 /// The name suffixes of repartition topics, as in Java.
 const REPARTITION_ENDINGS: [&str; 3] = ["-repartition", "-subscription-registration-topic", "-subscription-response-topic"];
 
-/// The indexes of a sub-topology, and of its input that is a pattern.
+/// The (sub-topology index, input index) of a pattern subscription.
 pub(crate) type PatternInput = (usize, usize);
 
 impl TopicDescription {
@@ -60,7 +60,7 @@ impl Description {
         topic_name::is_internal(topic) || self.is_repartition(topic) || self.is_own(topic, "-changelog")
     }
 
-    /// Returns whether a name is that of a repartition topic, in any version of the topology.
+    /// Whether `topic` is a repartition topic of this or any other version of the topology.
     pub(crate) fn is_repartition(&self, topic: &str) -> bool {
         REPARTITION_ENDINGS.iter().any(|ending| self.is_own(topic, ending))
             || self.sinks.iter().any(|sink| sink.internal && sink.name == topic)

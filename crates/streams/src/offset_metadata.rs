@@ -31,7 +31,7 @@ pub(crate) fn get_entry(metadata: &str, name: &str) -> Option<i64> {
     parse(metadata)?.1.into_iter().find(|(known, _)| known == name).map(|(_, number)| number)
 }
 
-/// Turns metadata without times into that of a task which has seen no record.
+/// Adds a fresh task's initial stream times to metadata that has none.
 pub(crate) fn init_stream_times(metadata: &str) -> String {
     let (_, numbers) = parse(metadata).unwrap_or_default();
     encode(-1, &Vec::from_iter(numbers.iter().map(|(name, number)| (name.as_str(), *number))))

@@ -1,4 +1,4 @@
-//! How the bytes of keys sort.
+//! The sort order of serialized keys.
 //!
 //! Stores use Java's encoding: negative numbers sort last, and negative floats in reverse.
 
@@ -16,7 +16,6 @@ pub(crate) enum Order {
 }
 
 impl Order {
-    /// The order of the bytes that a type's `Codec` writes.
     pub(crate) fn for_type<T: 'static>() -> Order {
         let numbers = [
             (TypeId::of::<i8>(), Order::Signed(1)),
@@ -43,7 +42,7 @@ impl Order {
         }
     }
 
-    /// Changes the bytes of a number so that they sort as it does.
+    /// Transforms a serialized number so that byte order matches numeric order.
     pub(crate) fn make_sortable(self, bytes: &mut [u8]) {
         self.flip(bytes, SIGN);
     }

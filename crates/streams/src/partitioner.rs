@@ -8,8 +8,8 @@ use std::sync::Arc;
 /// A custom partitioner: a key's partition is its number modulo the partition count.
 ///
 /// Use it with [`Topic::partitioner`](crate::Topic::partitioner) and
-/// [`Stream::repartition_by`](crate::Stream::repartition_by). Topics that meet in a join or a store
-/// need clones of one partitioner, or the topology is refused.
+/// [`Stream::repartition_by`](crate::Stream::repartition_by). Topics that share a join or store
+/// must use clones of one partitioner, or the topology is rejected.
 #[doc(alias = "StreamPartitioner")]
 pub struct Partitioner<K> {
     pub(crate) untyped: AnyPartitioner,
@@ -39,7 +39,7 @@ impl<K> fmt::Debug for Partitioner<K> {
 
 type PartitionFn = dyn Fn(&dyn Any) -> Option<u32> + Send + Sync;
 
-/// A partitioner without the type of its keys. It is equal only to its clones.
+/// A type-erased partitioner, compared by identity.
 #[derive(Clone)]
 pub(crate) struct AnyPartitioner(Arc<PartitionFn>);
 

@@ -6,13 +6,13 @@ use crate::context::{Cx, Flow};
 use crate::description::{Description, Register};
 use crate::record::RecordContext;
 
-/// Gets the key and value of a source record.
+/// Processes a source record's raw key and value.
 pub(crate) type Reader = Box<dyn Fn(&mut Cx, Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
-/// Finds the timestamp in a source record.
+/// Extracts a source record's timestamp.
 pub(crate) type TimeReader = Box<dyn Fn(&RecordContext, Option<&[u8]>, Option<&[u8]>) -> Flow<i64> + Send + Sync>;
-/// Forwards a change that the cache held: the row's key, old and new value as the store has them.
+/// Forwards a cached change, given its serialized key, old value and new value.
 pub(crate) type Forwarder = Box<dyn Fn(&mut Cx, &[u8], Option<&[u8]>, Option<&[u8]>) -> Flow + Send + Sync>;
-/// Turns a source record into the key and value of a row, unless the table has skipped it.
+/// Converts a source record to a store row. Returns `None` for records that the table skips.
 pub(crate) type RowReader = Box<dyn Fn(&[u8], Option<&[u8]>) -> Flow<Option<(Vec<u8>, Option<Vec<u8>>)>> + Send + Sync>;
 pub(crate) type TimeHook = Box<dyn Fn(&mut Cx, i64) -> Flow + Send + Sync>;
 
@@ -32,7 +32,7 @@ pub(crate) struct Timer {
 
 /// An operator that buffers rows until stream time reaches them.
 pub(crate) struct BufferingHook {
-    /// How long the task must be idle before the clock moves the operator's time.
+    /// How long the task must be idle before wall-clock time advances the operator.
     pub idle_ms: Option<i64>,
     /// Advances time by the given ms and emits what is due. Called with 0 when a task starts.
     pub advance: TimeHook,
@@ -54,7 +54,6 @@ pub(crate) struct StoreHooks {
     pub read_source: Option<RowReader>,
 }
 
-/// A compiled topology, shared by all tasks of the application.
 pub(crate) struct Plan {
     pub description: Arc<Description>,
     pub entries: Vec<EntryPoints>,

@@ -24,7 +24,7 @@ pub struct Entry<K, V> {
     pub key: K,
     /// The row's value.
     pub value: V,
-    /// Milliseconds since 1970.
+    /// The timestamp in epoch milliseconds.
     pub timestamp: i64,
     /// The partition of the store that has the row.
     pub partition: i32,
@@ -33,8 +33,8 @@ pub struct Entry<K, V> {
 /// The rows of a store query, by partition and then in key order.
 pub type Entries<K, V> = Box<dyn Iterator<Item = Result<Entry<K, V>, StreamsError>> + Send>;
 
-/// The committed rows of the partitions of a store that this process has. For windows and sessions,
-/// `K` is the key without its window.
+/// Reads committed rows from a store's local partitions. For window and session stores, `K` is the
+/// key without its window.
 #[doc(alias = "ReadOnlyKeyValueStore", alias = "ReadOnlyWindowStore", alias = "ReadOnlySessionStore")]
 #[derive(Clone)]
 pub struct StoreReader<K, V> {
@@ -124,7 +124,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
     pub fn windows(&self, key: &K, starts: impl RangeBounds<i64>) -> Result<Entries<Windowed<K>, V>, StreamsError> {
         let (first, last) = inclusive_bounds(&starts);
         let Some(key) = self.key_bytes(key)? else { return Ok(Box::new(std::iter::empty())) };
-        // Sessions are sorted by their ends.
+        // Sessions are keyed by end time, so the start's upper bound cannot limit the scan.
         self.read_windows(time_range(&row_prefix(&key), first, if self.kind() == StoreKind::Sessions { i64::MAX } else { last }), first, last)
     }
 
@@ -143,7 +143,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         };
         let mut all = Vec::new();
         for (partition, part) in self.parts.clone() {
-            // Expired rows are deleted a few at a time, so some may still be there.
+            // Filter out expired rows, which are only deleted incrementally.
             let mut newest = Ok(0);
             part.scan(self.store, &[INDEX], Some(&[INDEX + 1]), true, &mut |key, _| {
                 newest = leading_time(key);
@@ -168,7 +168,7 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         Ok(Box::new(all.into_iter().flatten()))
     }
 
-    /// The bytes of a key in this store, or `None` for null.
+    /// Serializes a key for this store. Returns `None` for null.
     pub(crate) fn key_bytes(&self, key: &K) -> Result<Option<Vec<u8>>, StreamsError> {
         self.key.encode(&self.description.stores[self.store].format_topic, key).map_err(|error| self.unreadable(&error))
     }
@@ -193,7 +193,6 @@ impl<K: Data, V: Data> StoreReader<K, V> {
     }
 }
 
-/// The first and last number of a range.
 pub(crate) fn inclusive_bounds(range: &impl RangeBounds<i64>) -> (i64, i64) {
     let end = |bound: Bound<&i64>, inward: i64, open: i64| match bound {
         Bound::Included(time) => *time,

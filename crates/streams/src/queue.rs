@@ -42,7 +42,7 @@ impl Queue {
         self.records.is_empty()
     }
 
-    /// The size of the keys and values that wait behind the front buffer.
+    /// Returns the size of the keys and values in the back buffer.
     pub(crate) fn back_bytes(&self) -> usize {
         self.back.len()
     }
@@ -102,7 +102,7 @@ impl Queue {
     }
 }
 
-/// The key and the value of the record that is being processed, for the handlers of errors.
+/// The current record's raw key and value, kept for error handlers.
 #[derive(Clone, Default)]
 pub(crate) struct SourceBytes {
     buffer: Option<Arc<Vec<u8>>>,

@@ -19,7 +19,7 @@ pub struct RecordContext {
     pub(crate) headers: Headers,
 }
 
-/// Most records have no headers, and then cost no allocation.
+/// `None` if empty, which avoids an allocation for most records.
 pub(crate) type Headers = Option<Arc<[RecordHeader]>>;
 
 pub(crate) fn headers(list: Vec<RecordHeader>) -> Headers {
@@ -27,7 +27,7 @@ pub(crate) fn headers(list: Vec<RecordHeader>) -> Headers {
 }
 
 impl RecordContext {
-    /// The context of work that no record has caused.
+    /// Creates the context for timer callbacks, which have no input record.
     pub(crate) fn for_timer(partition: i32, timestamp: i64) -> RecordContext {
         RecordContext { topic: "".into(), partition, offset: -1, timestamp, headers: None }
     }
@@ -52,7 +52,7 @@ impl RecordContext {
         self.offset
     }
 
-    /// Milliseconds since 1970.
+    /// The timestamp in epoch milliseconds.
     pub fn timestamp(&self) -> i64 {
         self.timestamp
     }
@@ -63,14 +63,14 @@ impl RecordContext {
     }
 }
 
-/// The record of a task's input that has caused an output. In a timer the offset is -1.
+/// The input record that produced an output. The offset is -1 for timer output.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Origin<'a> {
     pub topic: &'a Arc<str>,
     pub offset: i64,
 }
 
-/// The kind of topic that gets a written record.
+/// The kind of topic that an output record is written to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
     /// An index into `Description::sinks`.
@@ -98,9 +98,9 @@ pub(crate) enum Placement {
 /// A record's overrides of its sink's topic and partition.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Route<'a> {
-    /// The topic, with the window in its keys.
+    /// The topic name and its key's window type.
     pub topic: Option<(&'a str, KeyWindowing)>,
-    /// A partitioner's number.
+    /// The custom partitioner's result, before the modulo.
     pub number: Option<u32>,
 }
 
@@ -126,7 +126,7 @@ pub(crate) struct Output<'a> {
 }
 
 impl Output<'_> {
-    /// The record's partition in a topic that has `partitions` of them.
+    /// Computes the record's partition, given the topic's partition count.
     pub(crate) fn partition(&self, partitions: usize) -> i32 {
         match (self.placement, self.key) {
             (Placement::Exact(partition), _) => partition,
@@ -185,13 +185,13 @@ impl Outputs {
         self.add(OutputAddress { destination, chosen: None, placement }, extent, timestamp, &headers, origin);
     }
 
-    /// Adds a result of `record`, which inherits its timestamp and its headers.
+    /// Adds an output that inherits the timestamp and headers of the input `record`.
     pub(crate) fn push_result(&mut self, to: OutputAddress<'_>, pair: Pair<'_>, record: &RecordContext) {
         let extent = Extent::append(&mut self.bytes, pair);
         self.add(to, extent, record.timestamp, &record.headers, record.origin());
     }
 
-    /// As `push_result`, for a value that `write` appends. If that returns false, nothing is added.
+    /// Like `push_result`, but `write` serializes the value, and may return false to cancel.
     #[inline]
     pub(crate) fn push_in_place(
         &mut self,
@@ -215,7 +215,6 @@ impl Outputs {
         self.records.push(OutputRecord { envelope: self.envelopes.len() - 1, extent, timestamp, offset: origin.offset });
     }
 
-    /// Adds a copy of another buffer's record.
     pub(crate) fn append(&mut self, output: &Output<'_>) {
         let (to, list) = ((output.destination, output.placement), headers(output.headers.to_vec()));
         self.push(to, output.key, output.value, output.timestamp, list, output.origin);

@@ -1,4 +1,4 @@
-//! The serializers of the Schema Registry as a format.
+//! Adapts Schema Registry serializers to a `Format`.
 
 use ottla_serdes::{Deserializer, SerdesError, Serializer};
 
@@ -7,9 +7,9 @@ use crate::error::{BoxError, Unavailable};
 use crate::format::Format;
 
 impl<T: 'static> Format<T> {
-    /// Avro, Protobuf or JSON Schema, with the schema's id at the start of the bytes. A task waits
-    /// while it asks the registry for a schema that it has not seen. If the registry cannot be
-    /// reached, the record is not skipped: see [`Unavailable`].
+    /// Creates an Avro, Protobuf or JSON Schema format with a schema id prefix. A task blocks while
+    /// fetching an uncached schema. If the registry is unreachable, the record is not skipped: see
+    /// [`Unavailable`].
     pub fn registry(serializer: Serializer<T>, deserializer: Deserializer<T>) -> Format<T>
     where
         Serializer<T>: Send + Sync,
@@ -29,7 +29,7 @@ impl<T: 'static> Format<T> {
     }
 }
 
-/// Registry outages and authentication failures are not the record's fault.
+/// Marks registry outages and authentication failures so that the record is not skipped.
 fn classify(error: SerdesError) -> BoxError {
     let refused = matches!(error, SerdesError::Protocol(_) | SerdesError::Registry { status: 401 | 403, .. });
     if refused || error.is_retriable() { Unavailable::new(error).into() } else { error.into() }

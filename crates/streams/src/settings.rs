@@ -6,41 +6,41 @@ use crate::error::{Stage, StreamsError};
 use crate::host::Host;
 use crate::record::RecordContext;
 
-/// A record that failed, as an error handler sees it.
+/// A failed record, as passed to an error handler.
 #[derive(Clone, Copy, Debug)]
 #[non_exhaustive]
 pub struct Failure<'a> {
-    /// Where it failed.
+    /// The stage at which the record failed.
     pub stage: Stage,
-    /// Its source position, timestamp and headers.
+    /// The record's source position, timestamp and headers.
     pub record: &'a RecordContext,
-    /// The bytes of the source record. If a store released the record, they are the row's bytes.
+    /// The source record's raw key, or the row's key if a store emitted the record.
     pub key: Option<&'a [u8]>,
-    /// The bytes of the value that belongs to [`key`](Self::key).
+    /// The raw value corresponding to [`key`](Self::key).
     pub value: Option<&'a [u8]>,
-    /// Why it failed.
+    /// The cause of the failure.
     pub error: &'a (dyn std::error::Error + Send + Sync + 'static),
 }
 
-/// What an error handler decides.
+/// An error handler's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Response {
     /// Stop the application. Its next start reads the record again.
     Fail,
-    /// Count the record, log it, send it to the dead letter queue if there is one, and go on.
+    /// Skip the record: count it, log it, and send it to the dead letter queue, if any.
     #[doc(alias = "continue")]
     Resume,
 }
 
 pub(crate) type Handler = Arc<dyn Fn(&Failure<'_>) -> Response + Send + Sync>;
 
-/// What all tasks of an application share.
+/// The settings shared by all tasks of an application.
 #[derive(Clone)]
 pub(crate) struct Settings {
     /// The cache size per task. With 0, every change is forwarded.
     pub cache_bytes: usize,
-    /// -1 never waits for an empty partition.
+    /// `max.task.idle.ms`. With -1, tasks never wait for an empty partition.
     pub max_task_idle_ms: i64,
     /// Reproduces the Kafka Streams bugs that docs/rust/streams.md lists.
     pub compat: bool,
@@ -80,7 +80,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Takes a property under Java's name. Returns false if tasks have no such property.
+    /// Sets a property by its Java name. Returns false if it is not a task-level property.
     pub(crate) fn set(&mut self, name: &str, value: &str) -> Result<bool, StreamsError> {
         let wrong = |expected: &str| StreamsError::Config(format!("{name} must be {expected}, not {value:?}"));
         let value = value.trim();
@@ -127,11 +127,11 @@ impl Settings {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Counters {
-    /// Records read, also from repartition topics.
+    /// Records read, including from repartition topics.
     pub processed: u64,
     /// Records dropped because an operator cannot use a null key or value.
     pub nulls: u64,
-    /// Records that came after all their windows had closed, or before a versioned table's history.
+    /// Records whose windows had all closed, or that predate a versioned table's history.
     pub late: u64,
     /// Records that the deserialization handler skipped.
     pub unreadable: u64,
@@ -143,7 +143,7 @@ pub struct Counters {
     pub misplaced: u64,
 }
 
-/// Returns the numbers of the records that gave no result, by their reasons.
+/// Returns the dropped record counts, labeled by reason.
 pub fn dropped_by_reason(counters: Counters) -> [(&'static str, u64); 5] {
     let Counters { unreadable, late, nulls, failed, unwritten, .. } = counters;
     [("unreadable", unreadable), ("late", late), ("null", nulls), ("failed", failed), ("unwritten", unwritten)]

@@ -56,7 +56,7 @@ pub(crate) fn read_batch(cx: &mut Cx, store: usize, mut span: KeyRange) -> Resul
     Ok((page, Some(span)))
 }
 
-/// Rows with this time or an earlier one have expired, even if they are still there.
+/// Returns the timestamp at or before which rows are expired, even if not yet deleted.
 pub(crate) fn expiry_cutoff(cx: &Cx, store: usize) -> i64 {
     let description = &cx.description.stores[store];
     let is_kept = description.kind == StoreKind::Versioned || description.kind == StoreKind::Sessions && !cx.settings.compat_in_memory;
@@ -86,8 +86,8 @@ fn index(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, may_exist: bool, exis
 
 /// Parses a changelog key of an expiring store. Returns `None` if the row has expired.
 ///
-/// A changelog that is ahead of the offsets must not move the store's time: the records that are
-/// processed again would find their windows gone.
+/// A changelog ahead of the committed offsets must not advance the store's time, or the windows of
+/// reprocessed records would already have expired.
 pub(crate) fn restored_key<'a>(cx: &mut Cx, store: usize, logged: &'a [u8]) -> Result<Option<TimedKey<&'a [u8]>>> {
     let key = TimedKey::from_changelog_key(cx.description.stores[store].kind, logged)?;
     if cx.settings.is_log_exact {
@@ -96,8 +96,8 @@ pub(crate) fn restored_key<'a>(cx: &mut Cx, store: usize, logged: &'a [u8]) -> R
     Ok(Some(key).filter(|key| key.time > expiry_cutoff(cx, store)))
 }
 
-/// As `Cx::write`, for windows, sessions and the records of a join. Java logs and forwards a row
-/// that is too old to be stored.
+/// Like `Cx::write`, for time-indexed stores. Like in Java, a row that is too old to store is still
+/// written to the changelog and forwarded.
 pub(crate) fn write_timed(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, old: Option<Blob>, new: Option<Blob>) -> Result<bool> {
     if index_if_live(cx, store, key, Some(old.is_some()), new.is_some()) {
         cx.write(store, &key.row(), old, new)
@@ -106,7 +106,7 @@ pub(crate) fn write_timed(cx: &mut Cx, store: usize, key: &TimedKey<&[u8]>, old:
     }
 }
 
-/// Deletes the rows that have expired. The changelog loses them by its own retention.
+/// Deletes expired rows. No tombstones are written: changelog retention removes them.
 pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
     let (oldest, last) = (cx.description.stores[store].oldest, expiry_cutoff(cx, store));
     let first = cx.state.register(oldest);
@@ -118,13 +118,13 @@ pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
 }
 
 fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
-    // Final results that are still to come need their rows.
+    // Postpone expiry while pending final results still need their rows.
     let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { read_batch(cx, store, span)? };
     for (index, _) in page {
         let key = TimedKey::parse(&index)?;
         cx.state.put(store, &index, None, true);
         if cx.description.stores[store].kind == StoreKind::Versioned {
-            // This version is the oldest that a look-up can need. Only one can be left before it.
+            // This is the oldest version that lookups can need. At most one older version remains.
             let older = time_range(&row_prefix(&key.key), 0, key.time - 1);
             if let Some((row, _)) = cx.page(store, &older, true, 1)?.pop() {
                 cx.state.put(store, &row, None, true);
@@ -147,7 +147,7 @@ fn last_version(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Opti
     last.map(|(row, stored)| Ok((TimedKey::parse(&row)?.time, stored))).transpose()
 }
 
-/// A row of a versioned table as it was at `time`. Before the history only the latest row counts.
+/// Reads a versioned row as of `time`. Beyond the history, only the latest version can match.
 pub(crate) fn version_as_of(cx: &mut Cx, store: usize, key: &[u8], time: i64) -> Result<Option<Blob>> {
     let up_to = if time <= expiry_cutoff(cx, store) { i64::MAX } else { time };
     Ok(last_version(cx, store, key, up_to)?.filter(|(since, stored)| *since <= time && !stored.is_empty()).map(|(_, stored)| stored))
@@ -165,7 +165,7 @@ pub(crate) fn put_version(cx: &mut Cx, store: usize, key: &[u8], time: i64, stor
     Ok(Some(latest))
 }
 
-/// A change that waits in a buffer: Java's `BufferValue`, and the time that its wait counts from.
+/// A suppressed change: Java's `BufferValue`, plus the time at which its wait started.
 pub(crate) struct BufferedChange<'a> {
     pub record: RecordContext,
     /// The value that was forwarded last.
@@ -176,7 +176,7 @@ pub(crate) struct BufferedChange<'a> {
 }
 
 const OLD_IS_PRIOR: i32 = -2;
-/// The key of a suppression buffer's number of rows and bytes.
+/// The store key that holds a suppression buffer's row count and byte size.
 const TOTALS_KEY: [u8; 1] = [2];
 
 impl<'a> BufferedChange<'a> {
@@ -216,7 +216,7 @@ impl<'a> BufferedChange<'a> {
         out.into()
     }
 
-    /// Java's estimate, so that a limit in bytes means the same.
+    /// Uses Java's size estimate, so that byte limits behave identically.
     fn size_bytes(&self, key: &[u8]) -> i64 {
         let values = [self.prior, self.old.filter(|_| self.old != self.prior), self.new].into_iter().flatten().map(<[u8]>::len);
         let headers = self.record.headers().iter().map(|header| header.key.len() + header.value.as_ref().map_or(0, |value| value.len()));
@@ -228,14 +228,14 @@ pub(crate) fn buffered_key(key: &[u8]) -> Vec<u8> {
     [&[ROW], key].concat()
 }
 
-/// The number of rows in a suppression buffer, and their bytes.
+/// Returns a suppression buffer's row count and byte size.
 pub(crate) fn buffered_totals(cx: &mut Cx, store: usize) -> Result<(i64, i64)> {
     let Some(totals) = cx.get(store, &TOTALS_KEY)? else { return Ok((0, 0)) };
     let mut fields = FieldReader(&totals);
     Ok((fields.i64()?, fields.i64()?))
 }
 
-/// Keeps the index and the totals of a suppression buffer, when a row goes from `old` to `new`.
+/// Updates a suppression buffer's index and totals when a row changes from `old` to `new`.
 pub(crate) fn update_buffer_totals(cx: &mut Cx, store: usize, key: &[u8], old: Option<&BufferedChange<'_>>, new: Option<&BufferedChange<'_>>) -> Result<()> {
     let (mut rows, mut bytes) = buffered_totals(cx, store)?;
     let moves = old.map(|row| row.time) != new.map(|row| row.time);
@@ -251,12 +251,10 @@ pub(crate) fn update_buffer_totals(cx: &mut Cx, store: usize, key: &[u8], old: O
     Ok(())
 }
 
-/// The store key of an unmatched join record.
 pub(crate) fn unmatched_key(left: bool, timestamp: i64, key: &[u8]) -> Vec<u8> {
     [&[u8::from(left)], &sortable_time(timestamp)[..], key].concat()
 }
 
-/// Applies a record of a changelog.
 pub(crate) fn restore(cx: &mut Cx, store: usize, key: &[u8], value: Option<&[u8]>, timestamp: i64) -> Result<()> {
     let (kind, stored) = (cx.description.stores[store].kind, value.map(|value| prepend_timestamp(timestamp, value)));
     match kind {

@@ -1,6 +1,6 @@
 //! A stream task: turns one partition's input records into outputs and store writes.
 //!
-//! A task does no I/O but to read its committed `ByteStore`. Its owner drives it like this:
+//! A task's only I/O is reading its committed `ByteStore`. Its owner drives it as follows:
 //!
 //! 1. `load_store_times`, and `restore` each changelog record, with `take_writes` now and then. A standby
 //!    stays here.
@@ -36,19 +36,19 @@ use crate::{background, offset_metadata, stores};
 
 /// `process` returns when the outputs have this size, so that the owner can send them.
 const OUTPUT_BYTES: usize = 1 << 20;
-/// How often the clock moves the time of an idle task.
+/// The interval at which wall-clock time advances an idle task's stream time.
 const IDLE_STEP_MS: i64 = 100;
 /// How many keys of a joined topic are checked against murmur2.
 const PARTITIONING_SAMPLE_KEYS: u32 = 100;
 
 struct Input {
     topic: Arc<str>,
-    /// Its index in the sub-topology. The topics that match a pattern share that pattern's.
+    /// The input's index in the sub-topology. Topics matching one pattern share an index.
     source: usize,
     queue: Queue,
-    /// The timestamp of the queue's first record, once it was needed.
+    /// The timestamp of the first queued record, computed lazily.
     head_time: Option<i64>,
-    /// The offset after all that was pushed.
+    /// The offset following the last pushed record.
     position: Option<i64>,
     time: i64,
     lag: Option<i64>,
@@ -73,7 +73,7 @@ impl Input {
         }
     }
 
-    /// Frees the buffers of an empty queue, unless more records are known to come.
+    /// Frees an empty queue's buffers, unless more records are expected.
     fn trim(&mut self) {
         if self.lag.is_none_or(|lag| lag == 0) {
             self.queue.trim();
@@ -93,7 +93,7 @@ impl Drop for RunningCall {
     }
 }
 
-/// The calls of one `map_async`, in the order of their records.
+/// The in-flight calls of one `map_async` operator, in record order.
 #[derive(Default)]
 struct AsyncCalls {
     limit: usize,
@@ -101,7 +101,7 @@ struct AsyncCalls {
     waiting: VecDeque<PendingAsyncCall>,
 }
 
-/// What to commit for one input.
+/// The offset and metadata to commit for one input.
 pub(crate) struct Offset {
     pub input: usize,
     pub offset: i64,
@@ -164,7 +164,6 @@ impl Task {
         })
     }
 
-    /// Returns each input's sub-topology index and topic.
     pub(crate) fn sources(&self) -> impl Iterator<Item = (usize, &str)> {
         self.inputs.iter().map(|input| (input.source, &*input.topic))
     }
@@ -187,7 +186,8 @@ impl Task {
             Some(read) => match std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| read(key, value))).unwrap_or(Ok(None)) {
                 Ok(Some((key, value))) if timestamp >= 0 => stores::restore(&mut self.cx, store, &key, value.as_deref(), timestamp),
                 Err(error) if error.is::<crate::error::Unavailable>() => Err(StreamsError::Unavailable(error.to_string())),
-                // The record is behind the committed offset, so its handler has skipped it.
+                // The record precedes the committed offset, so the error handler already skipped
+                // it.
                 _ => Ok(()),
             },
         };
@@ -195,8 +195,8 @@ impl Task {
         result
     }
 
-    /// As `restore`, for a store of keys and values or of windows. It passes each entry to `write`,
-    /// so it needs no look at the store, and deletes none that has expired.
+    /// A bulk variant of `restore` for key-value and window stores. Passes each entry to `write`,
+    /// without reading the store or deleting expired rows.
     pub(crate) fn restore_into(
         &mut self,
         store: usize,
@@ -214,8 +214,8 @@ impl Task {
         Ok(())
     }
 
-    /// Takes the times of the stores from an offset's metadata, so that a restore knows which rows
-    /// have expired. A versioned store needs its old rows.
+    /// Loads the stores' stream times from offset metadata, so that restoration can skip expired
+    /// rows. Versioned stores are excluded, because they need their old rows.
     pub(crate) fn load_store_times(&mut self, metadata: &str) {
         let description = &self.plan.description;
         for (name, time) in offset_metadata::decode(metadata).into_iter().flat_map(|(_, numbers)| numbers) {
@@ -227,8 +227,7 @@ impl Task {
         self.cx.state.keep();
     }
 
-    /// Warns and returns true if a store needs records that its changelog keeps only for `kept_ms`
-    /// after their timestamps.
+    /// Warns and returns true if the changelog's retention, `kept_ms`, is too short for the store.
     pub(crate) fn check_retention(&mut self, store: usize, kept_ms: i64, now_ms: i64) -> bool {
         let plan = self.plan.clone();
         let StoreDescription { name, kind, changelog, retention_ms, time, .. } = &plan.description.stores[store];
@@ -247,7 +246,7 @@ impl Task {
         true
     }
 
-    /// Takes an input's committed offset and the times in its metadata. Call it after `restore`.
+    /// Sets an input's committed offset, and stream times from its metadata. Call after `restore`.
     pub(crate) fn resume(&mut self, input: usize, offset: i64, metadata: &str) {
         self.inputs[input].position = Some(offset);
         let Some((time, numbers)) = offset_metadata::decode(metadata) else { return };
@@ -290,7 +289,7 @@ impl Task {
         });
     }
 
-    /// As `push`, for a task that takes the records of all partitions, one at a time.
+    /// Like `push`, for a task that processes all partitions, one record at a time.
     pub(crate) fn push_from(&mut self, partition: i32, input: usize, record: Record) {
         self.cx.partition = partition;
         self.push(input, record);
@@ -313,7 +312,7 @@ impl Task {
         self.inputs[input].lag
     }
 
-    /// Whether an input has records that wait, or may have some that were not fetched yet.
+    /// Whether any input has queued records, or may have unfetched ones.
     pub(crate) fn is_behind(&self) -> bool {
         self.inputs.iter().any(|input| !input.queue.is_empty() || input.lag != Some(0))
     }
@@ -331,9 +330,8 @@ impl Task {
         self.inputs.iter().any(|input| !input.queue.is_empty())
     }
 
-    /// Fires the timers that are due, and takes at most `limit` steps, most of which are records.
-    /// Returns the number of steps. After 0, nothing happens before the next `push`, `set_lag`,
-    /// wake-up or `deadline`.
+    /// Fires due timers and runs up to `limit` steps, usually one record each. Returns the step
+    /// count. If 0, the task is idle until the next `push`, `set_lag`, wake-up or `deadline`.
     pub(crate) fn process(&mut self, now_ms: i64, limit: usize) -> Result<usize, StreamsError> {
         let plan = self.plan.clone();
         self.cx.now_ms = now_ms;
@@ -343,7 +341,7 @@ impl Task {
                 self.step_without_record(self.cx.stream_time, |cx| (waiting.advance)(cx, 0))?;
             }
         }
-        // Even without a cache, suppression holds its changes back from the changelog.
+        // Suppression defers its changelog writes even when caching is off, so keep a limit.
         let cache_bytes = if self.cx.settings.cache_bytes == 0 { OUTPUT_BYTES } else { self.cx.settings.cache_bytes };
         let has_timers = plan.entries[self.subtopology].timers.iter().any(|timer| !timer.by_clock);
         let mut steps = 0;
@@ -378,8 +376,8 @@ impl Task {
         timers.chain(idle).chain(max_wait.filter(|end| has_records && *end > self.cx.now_ms)).min()
     }
 
-    /// Finishes the work of the records taken so far, and empties the cache. Returns false if more
-    /// is left: send the outputs and call it again, after a wake-up if `is_waiting`.
+    /// Completes in-flight records and flushes the cache. If it returns false, send the outputs and
+    /// call it again (after a wake-up, if `is_waiting`).
     pub(crate) fn flush(&mut self, now_ms: i64) -> Result<bool, StreamsError> {
         self.cx.now_ms = now_ms;
         loop {
@@ -395,13 +393,13 @@ impl Task {
         }
     }
 
-    /// The task has calls of `map_async` under way, and nothing else to finish.
+    /// Whether the only remaining work is in-flight `map_async` calls.
     pub(crate) fn is_waiting(&self) -> bool {
         let mut firsts = self.calls.iter().filter_map(|calls| calls.running.front()).peekable();
         self.cx.deferred.is_empty() && firsts.peek().is_some() && firsts.all(|call| !call.handle.is_finished())
     }
 
-    /// What the task has written. The owner sends it and clears it.
+    /// Returns the output buffer, which the owner must send and clear.
     pub(crate) fn outputs(&mut self) -> &mut Outputs {
         &mut self.cx.outputs
     }
@@ -417,7 +415,7 @@ impl Task {
         self.cx.handle(Stage::Production, None, &error)
     }
 
-    /// Something has happened since the last `take_writes`.
+    /// Whether the task has made progress since the last `take_writes`.
     pub(crate) fn needs_commit(&self) -> bool {
         self.changed
     }
@@ -431,7 +429,7 @@ impl Task {
         let numbers: Vec<_> = registers.collect();
         let offset = |(at, input): (usize, &Input)| {
             let offset = input.queue.first().map(|(record, _)| record.offset).or(input.position)?;
-            // A task that has not run yet has not taken its missing times from its stores.
+            // Missing stream times are recovered from the stores only once the task has started.
             let has_times = self.started || self.cx.knows_times;
             let metadata = if has_times { offset_metadata::encode(input.time, &numbers) } else { String::new() };
             Some(Offset { input: at, offset, metadata })
@@ -449,7 +447,7 @@ impl Task {
         self.cx.state.take_writes()
     }
 
-    /// About how much memory the write buffer takes. The owner commits early if it is too much.
+    /// Estimates the write buffer's size, so that the owner can commit early if it grows large.
     pub(crate) fn written_bytes(&self) -> usize {
         self.cx.state.written_bytes
     }
@@ -475,7 +473,7 @@ impl Task {
         self.cx.deferred.iter().any(|deferred| deferred.blocks_commit) || self.calls.iter().any(|calls| !calls.running.is_empty())
     }
 
-    /// The input whose first record is the oldest, unless an empty input may have an older one.
+    /// Picks the input with the oldest head record. `None` while waiting for an empty input.
     fn choose(&mut self, plan: &Plan) -> Option<usize> {
         if let [only] = &self.inputs[..] {
             return (!only.queue.is_empty()).then_some(0);
@@ -490,7 +488,8 @@ impl Task {
                     let (topic, headers) = (Arc::clone(&input.topic), input.queue.first_headers());
                     let context = RecordContext { topic, partition: self.cx.partition, offset, timestamp, headers };
                     let read = std::panic::AssertUnwindSafe(|| read(&context, key, value));
-                    // A record without a time goes first, and fails there.
+                    // If timestamp extraction fails, sort the record first; processing reports the
+                    // error.
                     std::panic::catch_unwind(read).ok().and_then(Result::ok).unwrap_or(-1)
                 });
                 oldest = Some(oldest.map_or((time, at), |oldest: (i64, usize)| oldest.min((time, at))));
@@ -534,7 +533,7 @@ impl Task {
         input.time = input.time.max(self.cx.arrived);
         self.cx.source.unset();
         if input.queue.is_front_used_up() {
-            // The queue can use its buffer again only if nobody shares it.
+            // Drop this reference, so that the queue can reuse its buffer.
             self.cx.source = SourceBytes::default();
             input.trim();
         }
@@ -564,7 +563,7 @@ impl Task {
         if self.cx.calls.is_empty() && self.calls.is_empty() { Ok(()) } else { self.start_calls() }
     }
 
-    /// Starts the calls that the step has made, now that nothing can undo it.
+    /// Starts the step's `map_async` calls, now that it can no longer be rolled back.
     #[inline(never)]
     fn start_calls(&mut self) -> Result<(), StreamsError> {
         for call in self.cx.calls.drain(..) {
@@ -644,7 +643,7 @@ impl Task {
         Ok(())
     }
 
-    /// Logs and forwards the changes that the cache holds. Those may fill the cache of another store.
+    /// Logs and forwards the cached changes, which may in turn fill downstream caches.
     fn flush_cache(&mut self) -> Result<(), StreamsError> {
         let plan = self.plan.clone();
         while self.cx.state.has_cached_changes() {
@@ -671,7 +670,7 @@ impl Task {
 }
 
 fn check_key_partition(cx: &mut Cx, key: &[u8], partitions: usize) {
-    // A windowed key is placed without its last 8 or 16 bytes.
+    // Windowed keys are partitioned without their 8- or 16-byte window suffix.
     let fits = |ignored: usize| key.len() >= ignored && partition_for_key(&key[..key.len() - ignored], partitions) == cx.partition;
     if ![0, 8, 16].into_iter().any(fits) {
         cx.counters.misplaced += 1;

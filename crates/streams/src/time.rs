@@ -54,7 +54,7 @@ impl TimeUnits for u64 {
     }
 }
 
-/// Whole milliseconds. The limit of 36 million years lets operators add a few durations freely.
+/// Converts to milliseconds, capped at 36 million years so that sums cannot overflow.
 pub(crate) const fn millis(duration: Duration) -> i64 {
     const MAX: i64 = i64::MAX / 8;
     if duration.as_millis() > MAX as u128 { MAX } else { duration.as_millis() as i64 }

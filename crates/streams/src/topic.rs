@@ -1,4 +1,4 @@
-//! Topics and stores as values: a name, with the types and formats of its keys and values.
+//! Typed topic and store definitions: a name plus key and value formats.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -12,7 +12,7 @@ use crate::partitioner::{AnyPartitioner, Partitioner};
 use crate::record::RecordContext;
 use crate::time::millis;
 
-/// Returns `None` if it needs the key, and the record has none.
+/// A timestamp extractor. Returns `None` if it needs the key and the key is null.
 pub(crate) type Extractor<K, V> = Arc<dyn Fn(Option<&K>, Option<&V>, &RecordContext) -> Result<Option<i64>, BoxError> + Send + Sync>;
 pub(crate) type RawTimestampExtractor = Arc<dyn Fn(Option<&[u8]>, Option<&[u8]>, &RecordContext) -> i64 + Send + Sync>;
 
@@ -45,14 +45,14 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { name, key: None, value: None, shape, extractor: None, preview: None, partitioner: None, is_pattern: false }
     }
 
-    /// As [`new`](Self::new), for a name that is known only at run time.
+    /// Like [`new`](Self::new), for a name that is known only at run time.
     pub fn named(name: impl Into<String>) -> Topic<K, V> {
         Topic { name: Cow::Owned(name.into()), ..Topic::new("") }
     }
 
-    /// All topics whose whole names match a regular expression in Java's syntax, including those
-    /// that are created later. Only a stream can read them. Their numbers of partitions may differ,
-    /// so the first operator that needs the key repartitions.
+    /// Subscribes to all current and future topics that fully match a Java-syntax regex. Valid only
+    /// for streams. Their partition counts may differ, so the first key-based operator
+    /// repartitions.
     pub fn pattern(expression: impl Into<String>) -> Topic<K, V> {
         Topic { is_pattern: true, ..Topic::named(expression) }
     }
@@ -62,12 +62,12 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic::named(name).key_format(key).value_format(value)
     }
 
-    /// Gives the keys this format instead of their type's.
+    /// Overrides the key type's default format.
     pub fn key_format(self, format: Format<K>) -> Topic<K, V> {
         Topic { key: Some(format), ..self }
     }
 
-    /// Gives the values this format instead of their type's.
+    /// Overrides the value type's default format.
     pub fn value_format(self, format: Format<V>) -> Topic<K, V> {
         Topic { value: Some(format), ..self }
     }
@@ -77,8 +77,7 @@ impl<K: Data, V: Data> Topic<K, V> {
         Topic { partitioner: Some(partitioner.untyped.clone()), ..self }
     }
 
-    /// Takes the timestamp of each record that is read from its content. An error or a negative
-    /// timestamp goes to the deserialization handler.
+    /// Sets a timestamp extractor. Errors and negative results go to the deserialization handler.
     #[doc(alias = "TimestampExtractor")]
     pub fn timestamps(self, time: impl Fn(&K, Option<&V>, &RecordContext) -> Result<i64, BoxError> + Send + Sync + 'static) -> Topic<K, V> {
         Topic { extractor: Some(Arc::new(move |key, value, record| key.map(|key| time(key, value, record)).transpose())), ..self }
@@ -99,7 +98,7 @@ impl<K: Data, V: Data> Topic<K, V> {
         &self.name
     }
 
-    /// The formats. `shape` is that of the keys which are written, for a topic that names none.
+    /// Returns the key and value formats. `shape` is the key windowing if the topic sets none.
     pub(crate) fn formats(&self, shape: KeyWindowing) -> (Option<Format<K>>, Option<Format<V>>) {
         let shape = if self.shape == KeyWindowing::Plain { shape } else { self.shape };
         (self.key.clone().or_else(|| K::format_with(shape)), self.value.clone().or_else(V::format))
@@ -112,7 +111,7 @@ impl<K: Data, V: Data> Topic<Windowed<K>, V> {
         Topic::shaped(name, KeyWindowing::Time(millis(size)))
     }
 
-    /// A topic with keys in sessions.
+    /// A topic with session-windowed keys.
     pub const fn sessions(name: &'static str) -> Self {
         Topic::shaped(name, KeyWindowing::Session)
     }
@@ -139,7 +138,7 @@ impl<K, V> fmt::Debug for Topic<K, V> {
     }
 }
 
-/// The name and options of a store. Where one is expected, a name is enough.
+/// A store's name and options. Methods that take a store also accept a plain name.
 ///
 /// The name is part of the changelog's name, so a store that is renamed starts empty.
 #[doc(alias = "Materialized")]
@@ -157,7 +156,7 @@ pub(crate) struct StoreOptions {
     pub uncached: bool,
     pub if_needed: bool,
     pub source_as_changelog: bool,
-    /// Whether a row is kept when a downstream operator fails, as a restore would bring it back.
+    /// Whether to keep a row when a downstream operator fails, since a restore would re-add it.
     pub keeps_rows: bool,
 }
 
@@ -167,17 +166,17 @@ impl<K, V> Store<K, V> {
         Store { name: name.into(), key: None, value: None, options: StoreOptions::default() }
     }
 
-    /// Gives the keys this format, in the store and in its changelog.
+    /// Sets the key format for the store and its changelog.
     pub fn key_format(self, format: Format<K>) -> Store<K, V> {
         Store { key: Some(format), ..self }
     }
 
-    /// Gives the values this format, in the store and in its changelog.
+    /// Sets the value format for the store and its changelog.
     pub fn value_format(self, format: Format<V>) -> Store<K, V> {
         Store { value: Some(format), ..self }
     }
 
-    /// Keeps windows for queries this long after their start, and sessions after their end.
+    /// Sets how long windows stay queryable, counted from their start (for sessions, their end).
     pub fn retention(mut self, retention: Duration) -> Store<K, V> {
         self.options.retention_ms = Some(millis(retention));
         self
@@ -190,28 +189,28 @@ impl<K, V> Store<K, V> {
         self
     }
 
-    /// Forwards every change, whatever the size of the cache.
+    /// Disables caching, so that every change is forwarded.
     #[doc(alias = "withCachingDisabled")]
     pub fn uncached(mut self) -> Store<K, V> {
         self.options.uncached = true;
         self
     }
 
-    /// Leaves a table's store out unless a later operator needs its rows.
+    /// Materializes the table only if a downstream operator needs it.
     pub fn if_needed(mut self) -> Store<K, V> {
         self.options.if_needed = true;
         self
     }
 
-    /// Restores the table from the topic that it reads, which must be compacted, and writes no
-    /// changelog. Java does so with `topology.optimization=all`. A row stays in the table even if the
-    /// processing handler skips what follows from it, so that a restore gives the same rows.
+    /// Uses the table's compacted source topic as its changelog, like Java's
+    /// `topology.optimization=all`. A row is kept even if a downstream error is skipped, so that
+    /// the table matches what a restore would produce.
     pub fn source_as_changelog(mut self) -> Store<K, V> {
         self.options.source_as_changelog = true;
         self
     }
 
-    /// The store's name, by which queries find it.
+    /// Returns the store's name, which is used in queries.
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -16,7 +16,7 @@ use crate::description::{
 use crate::error::StreamsError;
 use crate::plan::{EntryPoints, Plan, Source, StoreHooks, Timer, BufferingHook};
 
-/// A switch that an operator further down may turn on while the topology is built.
+/// A flag that downstream operators can set while the topology is being built.
 #[derive(Clone, Default)]
 pub(crate) struct Flag(Arc<AtomicBool>);
 
@@ -38,16 +38,14 @@ impl Flag {
     }
 }
 
-/// An operator.
 #[derive(Default)]
 pub(crate) struct Node {
-    /// The upstream operators.
     parents: Vec<usize>,
-    /// The operators that write the repartition topic which this one reads.
+    /// The operators that write this operator's input repartition topic.
     pub writers: Vec<usize>,
     /// A union-find link towards the first operator of its sub-topology.
     leader: usize,
-    /// A left or outer join further down has a use for null keys.
+    /// Set if a downstream left or outer join needs null-key records.
     pub keeps_null_keys: Flag,
     uncached: bool,
 }
@@ -84,8 +82,8 @@ pub(crate) struct Builder {
     problem: Option<String>,
 }
 
-/// The graph of an application's operators. A function that takes `&Topology` says what the
-/// application reads, computes and writes; it runs once, before the first record.
+/// An application's operator graph. It is defined by a function that takes `&Topology`, which runs
+/// once before processing starts.
 #[doc(alias = "StreamsBuilder")]
 pub struct Topology(Rc<RefCell<Builder>>);
 
@@ -121,7 +119,7 @@ impl fmt::Debug for Topology {
 }
 
 impl Builder {
-    /// Notes why the topology cannot run. The first reason is reported.
+    /// Records a topology error. Only the first is reported.
     pub(crate) fn refuse(&mut self, problem: String) {
         self.problem.get_or_insert(problem);
     }
@@ -163,8 +161,8 @@ impl Builder {
         found
     }
 
-    /// Turns off the caches above a table that a join looks into. With them the join would see a row
-    /// before its change, and its results would depend on the moment of each commit.
+    /// Disables caches upstream of a joined table. Otherwise the join could read a row before
+    /// receiving its change event, making results depend on commit timing.
     pub(crate) fn disable_upstream_caches(&mut self, node: usize) {
         self.ancestors(node, false).into_iter().for_each(|node| self.nodes[node].uncached = true);
     }
@@ -211,7 +209,7 @@ impl Builder {
         self.stores.len() - 1
     }
 
-    /// The input for a topic. A user's topic may be read more than once.
+    /// Returns the input index for a topic. External topics may have several readers.
     pub(crate) fn input(&mut self, topic: TopicDescription, global: bool) -> usize {
         if let Some(at) = self.inputs.iter().position(|input| input.topic.name == topic.name) {
             if topic.internal || self.inputs[at].topic.internal {
@@ -295,13 +293,13 @@ impl Builder {
 }
 
 impl TopologyDescription {
-    /// The topics that the application reads by name, and does not create.
+    /// Returns the external input topics, excluding patterns.
     pub fn source_topics(&self) -> Vec<&str> {
         let inputs = self.0.subtopologies.iter().flat_map(|subtopology| &subtopology.inputs);
         distinct(inputs.filter(|topic| !topic.internal && topic.is_fixed()).map(|topic| &*topic.name))
     }
 
-    /// The topics that the application writes by name, and does not create.
+    /// Returns the external output topics, excluding dynamically routed ones.
     pub fn sink_topics(&self) -> Vec<&str> {
         distinct(self.0.sinks.iter().filter(|topic| !topic.internal && topic.is_fixed()).map(|topic| &*topic.name))
     }

@@ -6,7 +6,7 @@ fn prefixed_acl(right: Permission) -> AclCreation {
     AclCreation { resource_pattern_type: PatternType::Prefixed.code(), ..acl(right) }
 }
 
-/// The resource of each ACL that matches. A prefix ends with `+`.
+/// Returns the resource names of the matching ACLs. Prefixed patterns get a trailing `+`.
 fn matching_resources(admin: &mut Connection, pattern_type: PatternType, name: Option<&str>) -> Vec<String> {
     let request = request!(DescribeAclsRequest {
         resource_type_filter = ANY, pattern_type_filter = pattern_type.code(), resource_name_filter = name.map(str::to_owned),

@@ -16,7 +16,7 @@ const T: Resource = Resource { resource_type: ResourceType::Topic, name: "t" };
 const G: Resource = Resource { resource_type: ResourceType::Group, name: "g" };
 const X: Resource = Resource { resource_type: ResourceType::TransactionalId, name: "x" };
 
-/// Sends the request in a version, and returns the errors of the response.
+/// Sends the request at the given API version, and returns the response's error codes.
 type SendRequest = Box<dyn Fn(&mut Connection, i16) -> Vec<ErrorCode>>;
 
 pub(super) struct Case {
@@ -49,7 +49,7 @@ fn case<R: Request + 'static>(rights: &[Permission], request: R) -> Case {
     Case { key: R::API, versions: api.min..=api.max, is_on_brokers: api.is_on_brokers(), rights: rights.to_vec(), denial: None, call }
 }
 
-/// `id` is the id of the topic `t`.
+/// Returns the test cases for all APIs. `id` is the topic id of `t`.
 pub(super) fn all(id: Uuid) -> Vec<Case> {
     [no_acl_cases(), inter_node_cases(id), admin_cases(), config_cases(), topic_cases(id), group_cases(id), transaction_cases(id)]
         .into_iter()

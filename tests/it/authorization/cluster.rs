@@ -1,4 +1,4 @@
-//! Requests that a broker forwards, and controllers that have not loaded the ACLs yet.
+//! Authorization tests for forwarded requests, and for controllers that have not loaded ACLs yet.
 
 use test_support::wait::wait_until;
 
@@ -6,12 +6,12 @@ use super::*;
 
 const BROKER: &str = "process.roles=broker\nnode.id=2\nlisteners=CLIENTS://127.0.0.1:0\n";
 
-/// A node that is only a controller, and a super user.
+/// Creates a controller-only node that authenticates as a super user.
 fn controller(address: SocketAddr, properties: &str) -> Node {
     Node::new_unstarted(address, "admin", &format!("{AUTHORIZER}process.roles=controller\nlisteners=CONTROLLER://{address}\n{properties}")).run()
 }
 
-/// The broker is a super user and has no authorizer, so only the controller can refuse.
+/// The broker is a super user and has no authorizer, so only the controller can deny the request.
 #[test]
 fn a_forwarded_request_is_authorized_as_its_original_principal() {
     let controller = controller(free_address(), "");
@@ -23,7 +23,7 @@ fn a_forwarded_request_is_authorized_as_its_original_principal() {
     assert_eq!(alice.errors(&new_topic("here"), 4), []);
     assert_eq!(alice.errors(&new_topic("there"), 4), [TOPIC_DENIED]);
     assert_eq!(alice.errors(&request!(MetadataRequest { topics[{ name: "auto" }] }), 12), [ErrorCode::UnknownTopicOrPartition]);
-    // The broker may answer before the controller has decided.
+    // The broker may respond before the controller has authorized the request.
     let denial = "User:alice is Denied operation = CREATE from host = 127.0.0.1 on resource = Topic:LITERAL:auto";
     wait_until("the controller logs the denial", || controller.log().contains(denial));
 }

@@ -1,4 +1,4 @@
-//! What one decision of the authorizer costs.
+//! Measures the cost of one authorization check.
 
 use ottla::common::uuid::Uuid;
 use ottla::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};

@@ -1,4 +1,4 @@
-//! Groups, and the topics that a client could reach or see through them.
+//! Authorization tests for groups, and for topics exposed through group APIs.
 
 use test_support::wait::wait_until;
 

@@ -34,7 +34,7 @@ const AUTHORIZER: &str = "authorizer.class.name=org.apache.kafka.metadata.author
 const TOPIC_DENIED: ErrorCode = ErrorCode::TopicAuthorizationFailed;
 const GROUP_DENIED: ErrorCode = ErrorCode::GroupAuthorizationFailed;
 const CLUSTER_DENIED: ErrorCode = ErrorCode::ClusterAuthorizationFailed;
-/// The code of ANY in all parts of a filter.
+/// The wire value of ANY in every ACL filter field.
 const ANY: i8 = 1;
 
 type Permission = (AclOperation, Resource<'static>);
@@ -47,7 +47,7 @@ struct Node {
 }
 
 impl Node {
-    /// A node that is not started yet. It logs in to other nodes as `user`.
+    /// Creates a node without starting it. It authenticates to other nodes as `user`.
     fn new_unstarted(controller: SocketAddr, user: &str, properties: &str) -> Node {
         let dir = tempfile::tempdir().expect("a directory");
         let jaas = format!(
@@ -77,7 +77,7 @@ impl Node {
         self.dir.path().join("server.properties").display().to_string()
     }
 
-    /// Starts the process, after killing the one before.
+    /// Starts the node's process, killing the previous process if there is one.
     fn run(mut self) -> Node {
         self.process = None;
         let log = File::create(self.dir.path().join("log")).expect("a file");
@@ -85,7 +85,7 @@ impl Node {
         self
     }
 
-    /// A sole node that is not a super user, with its coordinators and the topics `t` and `u`.
+    /// Starts a single node (not a super user) with its coordinators and the topics `t` and `u`.
     fn start(properties: &str) -> Node {
         let node = Node::new_unstarted(free_address(), "node", properties).run();
         let mut admin = node.connect("admin");
@@ -117,7 +117,7 @@ impl Node {
         self.connect("admin").call(&request, 12).topics[0].topic_id
     }
 
-    /// Gives `alice` these rights and no others.
+    /// Replaces `alice`'s ACLs with exactly these permissions.
     fn allow(&self, rights: &[Permission]) {
         let hers = DeleteAclsFilter { principal_filter: Some("User:alice".to_owned()), ..any_acl() };
         assert_eq!(self.connect("admin").errors(&request!(DeleteAclsRequest { filters = vec![hers] }), 3), []);
@@ -129,7 +129,7 @@ impl Node {
     }
 }
 
-/// A node on which `alice` has these rights, and her connection.
+/// Starts a node, grants `alice` these permissions, and connects as her.
 fn start_with_alice_acls(rights: &[Permission]) -> (Node, Connection) {
     let node = Node::start(AUTHORIZER);
     node.allow(rights);
@@ -144,7 +144,6 @@ fn log_in(address: SocketAddr, user: &str) -> Connection {
     connection
 }
 
-/// Returns the ACL that grants `alice` a permission.
 fn acl((operation, resource): Permission) -> AclCreation {
     request!(AclCreation {
         resource_type = resource.resource_type.code(), resource_name: resource.name, resource_pattern_type = PatternType::Literal.code(),

@@ -1,4 +1,4 @@
-//! Writes a request in one line, without the types of its parts.
+//! A macro for building requests concisely, without naming their nested types.
 
 /// `f: "text"` sets a string, `f[{ .. }]` adds list items, and `f = value` sets anything else.
 macro_rules! request {
@@ -35,7 +35,7 @@ impl StringField for String {
     }
 }
 
-/// A list gets the words of the text.
+/// Sets a string list from space-separated words.
 impl StringField for Vec<String> {
     fn set(&mut self, text: &str) {
         *self = text.split(' ').map(str::to_owned).collect();

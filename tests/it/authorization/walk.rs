@@ -8,7 +8,7 @@ use super::*;
 
 const TXN_ID_DENIED: ErrorCode = ErrorCode::TransactionalIdAuthorizationFailed;
 
-/// Sends the request as `alice`, and returns the different errors.
+/// Sends the request as `alice`, and returns the distinct error codes.
 fn response_errors(node: &Node, case: &Case, version: i16) -> Vec<ErrorCode> {
     let mut alice = if case.is_on_brokers { node.connect("alice") } else { log_in(node.controller, "alice") };
     let mut errors = (case.call)(&mut alice, version);
@@ -28,7 +28,7 @@ fn assert_denied(node: &Node, case: &Case, missing: Permission) {
     }
 }
 
-/// Sends each request to a node after `prepare`, and to one without an authorizer.
+/// Asserts that after `prepare`, each request behaves as on a node without an authorizer.
 fn assert_served_as_without_authorizer(node: &Node, prepare: impl Fn(&Case)) {
     let open = Node::start("");
     for (case, same) in cases::all(node.topic_id("t")).iter().zip(cases::all(open.topic_id("t"))) {
@@ -44,7 +44,7 @@ fn assert_served_as_without_authorizer(node: &Node, prepare: impl Fn(&Case)) {
     }
 }
 
-/// The end of the metadata log, the sizes of all other logs, and the records of `t`.
+/// Captures the metadata log's end offset, the sizes of all other logs, and the records of `t`.
 fn state(node: &Node) -> impl PartialEq + std::fmt::Debug + use<> {
     let mut admin = node.connect("admin");
     let quorum = admin.call(&request!(DescribeQuorumRequest { topics[{ topic_name: "__cluster_metadata", partitions[{}] }] }), 2);
@@ -82,7 +82,7 @@ fn the_listed_acls_are_necessary_and_sufficient() {
     let node = Node::start(AUTHORIZER);
     assert_served_as_without_authorizer(&node, |case| {
         for &missing in &case.rights {
-            // The describe permission, which most others imply, must not substitute for them.
+            // Describe is implied by most other operations, but must not be enough to perform them.
             let weaker = match missing.0 {
                 Describe | ClusterAction | AlterConfigs => DescribeConfigs,
                 _ => Describe,

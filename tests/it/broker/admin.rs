@@ -42,7 +42,7 @@ fn create(connection: &mut Connection, topic: CreatableTopic, version: i16) -> (
     (code(result.error_code), result.error_message.unwrap_or_default())
 }
 
-/// Changes one config: 0 sets it, 1 unsets it, 2 appends, 3 subtracts.
+/// Alters one config. The operation is 0 (set), 1 (delete), 2 (append) or 3 (subtract).
 pub(super) fn alter(
     connection: &mut Connection,
     resource: (i8, &str),
@@ -79,7 +79,7 @@ fn config(connection: &mut Connection, resource: (i8, &str), name: &str) -> Desc
     result.configs.into_iter().find(|config| config.name == name).unwrap_or_else(|| panic!("no {name}"))
 }
 
-/// The value of a config and where it comes from.
+/// Returns a config's value and its config source.
 fn value(connection: &mut Connection, resource: (i8, &str), name: &str) -> (String, i8) {
     let config = config(connection, resource, name);
     (config.value.unwrap_or_default(), config.config_source)
@@ -258,7 +258,7 @@ fn producer_expiration_uses_the_current_config() {
         assert_eq!(producer.error_code, 0);
         let mut builder = BatchBuilder::new(Compression::None);
         builder.set_producer(producer.producer_id, producer.producer_epoch, 0);
-        // The time of its last record counts, and the default is a day.
+        // Expiry is based on the last record's timestamp, and defaults to one day.
         let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a time after 1970");
         let now_ms = i64::try_from(since_1970.as_millis()).expect("a time of this age");
         builder.append(now_ms, None, Some(b"a"), &[]).expect("a small record");

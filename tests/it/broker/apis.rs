@@ -42,7 +42,7 @@ fn api_versions_is_the_table_of_served_apis() {
         let response = connection.call(&request, version);
         assert_eq!(code(response.error_code), ErrorCode::None);
         let announced: BTreeSet<_> = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
-        // Produce is announced from version 0 on for the sake of old librdkafka.
+        // Produce is advertised from version 0, for compatibility with old librdkafka.
         let first = |api: &dispatch::ServedApi| if api.api == Api::Produce { 0 } else { api.min };
         let needs_subscription = [Api::GetTelemetrySubscriptions, Api::PushTelemetry];
         let is_announced = |api: &&dispatch::ServedApi| api.is_on_brokers() && !needs_subscription.contains(&api.api);
@@ -52,7 +52,7 @@ fn api_versions_is_the_table_of_served_apis() {
             assert!(response.finalized_features.iter().any(|feature| feature.name == "metadata.version"));
             assert!(response.finalized_features_epoch >= 0);
         }
-        // Up to version 3 no feature may begin at level 0.
+        // ApiVersions v3 and earlier must not list features with a minimum level of 0.
         assert!(version >= 4 || response.supported_features.iter().all(|feature| feature.min_version > 0));
     }
     assert_eq!(code(connection.call(&ApiVersionsRequest::default(), 4).error_code), ErrorCode::InvalidRequest);
@@ -109,7 +109,7 @@ fn metadata_describes_topics_at_every_version() {
     assert_eq!(connection.call(&by_id(id), 12).topics[0].name.as_deref(), Some("described"));
     let unknown = connection.call(&by_id(Uuid::from_u128(12345)), 12).topics.remove(0);
     assert_eq!((code(unknown.error_code), unknown.name), (ErrorCode::UnknownTopicId, None));
-    // An empty list is no topic from version 1 on.
+    // Since version 1, an empty topic list requests no topics.
     assert_eq!(connection.call(&MetadataRequest { topics: Some(Vec::new()), ..Default::default() }, 1).topics.len(), 0);
 }
 
@@ -147,7 +147,7 @@ fn produce_and_fetch_work_at_every_version() {
         }
     }
     connection.send(&produce_request("t", 0, batch(&["silent"]), 0), 9);
-    // There is no response to acks=0: the next frame answers the next request.
+    // acks=0 gets no response, so the next frame must belong to the next request.
     assert_eq!(connection.produce("t", 0, batch(&["loud"]), 1).base_offset, offset + 1);
     for version in 4..=18 {
         let mut request = fetch_request("t", 0, offset);
@@ -179,7 +179,7 @@ fn produce_returns_per_partition_errors() {
     assert_eq!(refused(&mut connection, "t", 0, batch(&[&"x".repeat(300)]), 1), ErrorCode::MessageTooLarge);
     let unknown = connection.call(&produce_request("t", 0, good.clone(), 1), 13).responses.remove(0);
     assert_eq!(code(unknown.partition_responses[0].error_code), ErrorCode::UnknownTopicId);
-    // One refused partition does not touch the others.
+    // An error in one partition does not affect the other partitions.
     let mut request = produce_request("t", 0, good.clone(), 1);
     request.topic_data.insert(0, produce_request("nowhere", 7, good, 1).topic_data.remove(0));
     let response = connection.call(&request, 9);
@@ -201,7 +201,7 @@ fn a_refused_batch_is_answered_as_by_kafka() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     let good = batch(&["x"]);
-    // For two batches, Kafka returns no error message and has not looked at the log.
+    // Like Kafka, reject two batches before accessing the log, and without an error message.
     let twice = connection.produce("t", 0, [&good[..], &good[..]].concat().into(), 1);
     assert_eq!((code(twice.error_code), twice.error_message, twice.log_start_offset), (ErrorCode::InvalidRecord, None, -1));
     let mut old = good.to_vec();
@@ -211,7 +211,7 @@ fn a_refused_batch_is_answered_as_by_kafka() {
         (code(corrupt.error_code), corrupt.error_message.as_deref()),
         (ErrorCode::CorruptMessage, Some("Invalid magic found in record: 9"))
     );
-    // A topic without partitions is not answered, and an internal one that does not exist is unknown.
+    // A topic with no partitions gets no response entry, and a missing internal topic is unknown.
     let mut request = produce_request("t", 0, good.clone(), 1);
     request.topic_data[0].partition_data.clear();
     assert_eq!(connection.call(&request, 9).responses.len(), 0);
@@ -295,7 +295,7 @@ fn a_long_poll_ends_when_data_arrives() {
     let response = reader.receive::<FetchRequest>(12).expect("a response");
     assert_eq!(values(&only_partition(response)), [(1, "one".to_owned()), (2, "two".to_owned())]);
 
-    // A deleted topic ends it too.
+    // Deleting the topic also completes a waiting fetch.
     request.topics[0].partitions[0].fetch_offset = 3;
     reader.send(&request, 12);
     let delete = DeleteTopicsRequest { topic_names: vec!["t".to_owned()], timeout_ms: 30_000, ..Default::default() };
@@ -386,7 +386,7 @@ fn a_fetch_session_returns_only_changed_partitions() {
     next.session_epoch = 2;
     let told = connection.call(&next, 12);
     assert_eq!((told.session_id, told.responses[0].partitions.len(), told.responses[0].partitions[0].partition_index), (session_id, 1, 1));
-    // The same epoch again.
+    // Reusing a fetch session epoch is an error.
     assert_eq!(code(connection.call(&next, 12).error_code), ErrorCode::InvalidFetchSessionEpoch);
     next.session_epoch = 3;
     next.forgotten_topics_data = vec![ForgottenTopic { topic: "t".to_owned(), partitions: vec![1], ..Default::default() }];

@@ -22,7 +22,7 @@ use super::*;
 const PADDING: usize = 9_000;
 const RECORDS: i64 = 180;
 
-/// A directory with a log `t-0` of two segments, left by a broker that was killed.
+/// Returns the data directory of a killed broker whose log `t-0` has two segments.
 fn killed_broker() -> (tempfile::TempDir, PathBuf) {
     let (keep, dir) = data_dir();
     let broker = Broker::start_in(&dir);
@@ -39,7 +39,6 @@ fn value(n: i64) -> String {
     format!("{n} ") + &format!("{n:010}").repeat(PADDING / 10)
 }
 
-/// Every file below a directory, with its content.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(dir).expect("listed") {
@@ -59,7 +58,7 @@ fn partition_files(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     found
 }
 
-/// Where each batch of a segment lies, and the offset after it.
+/// Returns the byte range and next offset of each batch in a segment.
 fn batches(log: &Path) -> Vec<(Range<u64>, i64)> {
     let (bytes, mut position) = (fs::read(log).expect("read"), 0);
     let batches = Batches::new(&bytes).map_while(Result::ok).map(|batch| {
@@ -119,7 +118,7 @@ fn a_torn_or_zeroed_log_is_served_up_to_the_corruption() {
         let mut content = fs::read(&log).expect("read");
         match seed % 4 {
             0 => content.truncate(position as usize),
-            // The length had reached the disk, the content had not.
+            // Simulate a crash in which the file size reached the disk but the data did not.
             1 => content[position as usize..].fill(0),
             2 => content.iter_mut().skip(position as usize).take(512).for_each(|byte| *byte = 0),
             _ => content[position as usize] ^= 1 << random.below(8),
@@ -186,7 +185,7 @@ fn aborted_records_stay_aborted_without_the_transaction_index() {
     };
     drop(connection);
     assert_eq!(broker.terminate(), Some(0));
-    // A transaction and its abort, as a log has them.
+    // Write a transactional batch and its abort marker directly to the log.
     let log = partition_files(&dir, ".log").remove(0);
     let mut content = fs::read(&log).expect("read");
     let mut control = BatchBuilder::new(Compression::None).producer(7, 0, -1).transactional(true).control(true);
@@ -223,11 +222,11 @@ fn a_corrupt_metadata_log_is_truncated_only_on_request_and_strays_are_kept() {
             let mut torn = content[..cut].to_vec();
             torn.resize(if zeroed { content.len() } else { cut }, 0);
             fs::write(damaged.join("__cluster_metadata-0/00000000000000000000.log"), torn).expect("written");
-            // A snapshot that was being written.
+            // Simulate a partially written snapshot.
             fs::write(damaged.join("__cluster_metadata-0/00000000000000000009-0000000001.checkpoint.part"), b"half").expect("written");
             let error = expect_startup_error(&damaged);
             assert!(error.contains("delete its file committed-offset"), "{error}");
-            // Without that file the log looks as if the batch had been torn before its sync.
+            // Without `committed-offset`, the corruption looks like a torn write before the fsync.
             fs::remove_file(damaged.join("__cluster_metadata-0/committed-offset")).expect("removed");
             let broker = Broker::start_in(&damaged);
             let mut connection = broker.connect();

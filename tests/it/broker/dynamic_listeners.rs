@@ -1,4 +1,4 @@
-//! Listeners that are opened and closed while the broker runs.
+//! Tests of adding and removing listeners at runtime.
 
 use std::net::TcpStream;
 
@@ -16,7 +16,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const BROKER: i8 = 4;
 
-/// Changes configs of broker 1 and returns what it says: the error code and its text.
+/// Alters broker 1's configs, and returns the error code and message.
 fn alter(connection: &mut Connection, changes: &[(&str, i8, Option<&str>)]) -> (ErrorCode, Option<String>) {
     let configs = changes.iter().map(|&(name, config_operation, value)| AlterableConfig {
         name: name.to_owned(),
@@ -31,7 +31,6 @@ fn alter(connection: &mut Connection, changes: &[(&str, i8, Option<&str>)]) -> (
     (ErrorCode::from_code(answer.error_code), answer.error_message)
 }
 
-/// Returns the broker ports that are advertised on this connection.
 fn advertised_ports(connection: &mut Connection) -> Vec<i32> {
     connection.call(&MetadataRequest::default(), 12).brokers.iter().map(|broker| broker.port).collect()
 }

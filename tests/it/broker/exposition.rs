@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Default)]
 pub(super) struct Scrape {
     pub(super) samples: BTreeMap<String, f64>,
-    /// Type by family.
+    /// Maps each metric family name to its type.
     pub(super) families: BTreeMap<String, String>,
 }
 
@@ -24,7 +24,7 @@ fn is_name(text: &str) -> bool {
     !text.starts_with(|c: char| c.is_ascii_digit()) && !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
 }
 
-/// `a="1",b="x\"y"` as sorted pairs; names occur once.
+/// Parses labels such as `a="1",b="x\"y"`. Label names must be unique.
 fn parse_labels(mut text: &str) -> BTreeMap<&str, String> {
     let mut labels = BTreeMap::new();
     while !text.is_empty() {

@@ -11,7 +11,7 @@ use test_support::wait::TIMEOUT;
 
 use super::*;
 
-/// Reads the response to an earlier request than the last.
+/// Reads the response to a pipelined Produce request with this correlation id.
 fn read_produce_response(connection: &mut Connection, correlation_id: i32) -> PartitionProduceResponse {
     let last = std::mem::replace(&mut connection.correlation_id, correlation_id);
     let mut response: ProduceResponse = connection.receive::<ProduceRequest>(9).expect("a response");
@@ -37,7 +37,7 @@ fn requests_that_share_syncs_keep_their_order() {
         expected.extend((acks != 0).then_some((connection.correlation_id, offset)));
         appended.extend((topic == "synced").then(|| (offset, number.to_string())));
     }
-    // It must find every record committed, although it was sent before any answer.
+    // The fetch must see all records as committed, although it is sent before any response.
     connection.send(&fetch_request("synced", 0, 0), 12);
     for (correlation_id, offset) in expected {
         assert_eq!(read_produce_response(&mut connection, correlation_id).base_offset, offset);
@@ -59,7 +59,7 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
     assert_eq!(broker.terminate(), Some(0));
     let broker = start();
     let mut connection = broker.connect();
-    // The first sync after a start opens partition.metadata, and waits there if that is a pipe.
+    // The first fsync after startup opens partition.metadata, so making it a FIFO blocks the sync.
     let partition_dir = [first, second].map(|dir| dir.join("t-0")).into_iter().find(|dir| dir.exists()).expect("the partition");
     let (pipe, log) = (partition_dir.join("partition.metadata"), partition_dir.join("00000000000000000000.log"));
     std::fs::remove_file(&pipe).expect("removed");
@@ -76,7 +76,7 @@ fn a_sync_that_hangs_and_fails_acknowledges_none_of_the_requests_behind_it() {
     let mut other = broker.connect();
     assert_eq!(other.fetch("t", 0, 0).high_watermark, 1);
     assert_eq!(other.produce("t", 1, batch(&["on the other disk"]), -1).error_code, 0);
-    // Opening the pipe lets the sync go on, and a pipe cannot be synced.
+    // Opening the FIFO unblocks the sync, which then fails because FIFOs do not support fsync.
     let _writer = std::fs::OpenOptions::new().write(true).open(&pipe).expect("opened");
     for correlation_id in 1..=5 {
         let error = ErrorCode::from_code(read_produce_response(&mut connection, correlation_id).error_code);

@@ -32,11 +32,11 @@ fn malformed_frames_close_the_connection() {
         &[0x16, 0x03, 0x01, 0x02, 0x00, 0x01, 0x00, 0x01, 0xfc, 0x03, 0x03],
         b"SSH-2.0-OpenSSH_9.6\r\n",
         &[0xff; 64],
-        // Lengths: negative, the largest, just above the limit.
+        // Invalid frame lengths: negative, `i32::MAX`, and just above the limit.
         &[0x80, 0, 0, 0],
         &[0x7f, 0xff, 0xff, 0xff],
         &104_857_601_u32.to_be_bytes(),
-        // A frame of nothing, of one byte, of half a header.
+        // Truncated frames: empty, one byte, and half a header.
         &[0, 0, 0, 0],
         &frame_of(&[0]),
         &frame_of(&[0, 3, 0, 1, 0, 0]),
@@ -44,7 +44,7 @@ fn malformed_frames_close_the_connection() {
         &frame_of(&[0x7f, 0x00, 0, 0, 0, 0, 0, 1, 0xff, 0xff]),
         // Metadata version 99.
         &frame_of(&[0, 3, 0, 99, 0, 0, 0, 1, 0xff, 0xff]),
-        // Metadata version 1 with two thousand million topics.
+        // Metadata version 1 that claims two billion topics.
         &frame_of(&[0, 3, 0, 1, 0, 0, 0, 1, 0xff, 0xff, 0x7f, 0xff, 0xff, 0xff]),
     ] {
         assert_only_sender_closed(&broker, bytes);
@@ -80,7 +80,7 @@ fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     assert_eq!(response.error_code, ErrorCode::UnsupportedVersion.code());
     let own: Vec<_> = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
     assert_eq!(own, [(ApiVersionsRequest::KEY.code(), 0, 5)]);
-    // The connection goes on: the client tries again with what it learned.
+    // The connection stays open, so the client can retry with a supported version.
     let request =
         ApiVersionsRequest { client_software_name: "test".to_owned(), client_software_version: "1".to_owned(), ..Default::default() };
     assert_eq!(connection.call(&request, 4).error_code, 0);
@@ -106,7 +106,7 @@ fn fragmented_requests_are_reassembled() {
         frame::encode_request(id, Some("test"), &request, 9).expect("a valid request").to_bytes()
     });
     let requests: Vec<u8> = requests.collect();
-    // Byte by byte, in pieces that end anywhere, and all at once.
+    // Send the requests byte by byte, in unaligned chunks, and all at once.
     for sizes in [&[1, 1, 1, 1, 1, 200, 3, 70_000, 5000][..], &[4099, 2], &[usize::MAX]] {
         let (mut connection, mut rest) = (broker.connect(), &requests[..]);
         for &size in sizes.iter().cycle() {
@@ -151,7 +151,7 @@ fn a_compressed_batch_with_wrong_offsets_is_refused_unless_producers_are_trusted
         let mut connection = broker.connect();
         connection.create_topic("t", 1);
         for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {
-            // The larger one is streamed.
+            // The 2 MiB value exercises the streaming path.
             for value in [vec![7; 10], vec![7; 2 << 20]] {
                 let mut produce = |second_offset| {
                     let mut builder = BatchBuilder::new(codec);

@@ -20,8 +20,8 @@ use super::metrics;
 
 const NEVER_MS: u32 = 3_600_000;
 
-/// Runs `mkfifo`, because rustix has no call for that on macOS. It waits while a node is writing a
-/// temporary file of that name.
+/// Creates a FIFO with `mkfifo`, because rustix lacks that call on macOS. Retries while a node has
+/// a temporary file with the same name.
 pub(crate) fn make_pipe(path: &Path) {
     wait_until("the pipe's name is free", || {
         let output = std::process::Command::new("mkfifo").arg(path).env("LC_ALL", "C").output().expect("it runs");
@@ -30,7 +30,7 @@ pub(crate) fn make_pipe(path: &Path) {
     });
 }
 
-/// Returns the file that the first append of a leader epoch writes, with all its locks held.
+/// Returns the file that the first append in a leader epoch writes while holding its locks.
 pub(crate) fn epoch_file(partition_dir: &Path) -> PathBuf {
     partition_dir.join("leader-epoch-checkpoint.tmp")
 }
@@ -43,7 +43,7 @@ fn unblock_fifo(pipe: &Path) -> File {
     File::options().read(true).custom_flags(rustix::fs::OFlags::NONBLOCK.bits().cast_signed()).open(aside).expect("opened")
 }
 
-/// A node with one thread for its requests, and a disk of its own for the metadata.
+/// A node with a single request thread and a separate disk for the metadata log.
 struct Node {
     broker: Broker,
     endpoint: String,
@@ -70,7 +70,6 @@ impl Node {
         self.root.path().join(name)
     }
 
-    /// Returns those of the topic's partitions that are on a disk.
     fn partitions_on(&self, disk: &str, topic: &str) -> Vec<i32> {
         (0..8).filter(|index| self.path(&format!("{disk}/{topic}-{index}")).exists()).collect()
     }
@@ -94,7 +93,7 @@ impl Node {
     }
 }
 
-/// Waits for a node to end by itself, and returns the last line of its log.
+/// Waits for the node to exit, and returns the last line of its log.
 pub(crate) fn last_log_line(mut broker: Broker, log: &Path) -> String {
     wait_until("the node ends", || broker.process.try_wait().expect("a child").is_some());
     assert_eq!(broker.process.wait().expect("ended").code(), Some(1));
@@ -134,10 +133,10 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
     assert_eq!((node.partitions_on("b", "old"), node.partitions_on("b", "new")), (vec![], vec![0, 1]));
 
     let _ends: Vec<File> = held_up.iter().map(|(_, pipe)| unblock_fifo(pipe)).collect();
-    // One that came after the stall was noticed may have been refused.
+    // Requests that arrived after the hang was detected may have been rejected.
     let answers: Vec<i16> = held_up.iter_mut().map(|(connection, _)| read_error_code(connection)).collect();
     assert!(answers.contains(&0) && answers.iter().all(|code| [0, ErrorCode::KafkaStorageError.code()].contains(code)), "{answers:?}");
-    // A refusal would have closed this connection.
+    // Rejecting the acks=0 request would have closed this connection.
     assert_eq!(unacknowledged.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
     wait_until("the deletion is made up for", || node.partitions_on("a", "old").is_empty());
     wait_until("the disk takes records again", || client.produce("t", hung[0], batch(&["later"]), -1).error_code == 0);
@@ -223,7 +222,7 @@ fn a_node_exits_when_its_last_disk_fails() {
 
 #[test]
 fn an_idle_broker_notices_that_a_directory_has_vanished() {
-    // The first checkpoints would notice it too.
+    // Disable checkpoints, which would also detect the hung disk.
     let no_checkpoints = ["replica.high.watermark.checkpoint.interval.ms=3600000", "log.initial.task.delay.ms=3600000"];
     let node = Node::start(&["a", "b"], NEVER_MS, &no_checkpoints);
     std::fs::rename(node.path("a"), node.path("elsewhere")).expect("renamed");

@@ -1,4 +1,4 @@
-//! Several log directories: replicas that move between them while clients go on.
+//! Tests of moving replicas between log directories while clients are active.
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
@@ -72,7 +72,7 @@ fn a_new_replica_uses_the_log_dir_requested_in_advance() {
     let mut connection = broker.connect();
     connection.create_topic("t", 1);
     let here = replica_locations(&mut connection)[0].0.clone();
-    // Without this, new partitions would alternate between the two directories.
+    // Set the preferred directory, or new partitions would alternate between the two.
     assert_eq!(move_to(&mut connection, &here, &[1, 3]), [ErrorCode::UnknownTopicOrPartition; 2]);
     let topics = vec![CreatePartitionsTopic { name: "t".to_owned(), count: 4, assignments: None, ..Default::default() }];
     let request = CreatePartitionsRequest { topics, timeout_ms: 30_000, ..Default::default() };
@@ -118,7 +118,7 @@ fn a_node_starts_beside_a_disk_that_returns_only_errors() {
     let start = || Broker::start_command(&mut command(&["--listen", "127.0.0.1:0", "--override", &dirs]));
     assert_eq!(start().terminate(), Some(0));
     std::fs::remove_dir_all(&dead).expect("removed");
-    // Every use of a link to itself fails, and not with "no such file".
+    // A symlink loop makes every access fail with an error other than "no such file".
     std::os::unix::fs::symlink(&dead, &dead).expect("linked");
     let broker = start();
     let mut connection = broker.connect();
@@ -143,7 +143,7 @@ fn the_move_throttle_applies_to_large_records() {
         let response = connection.call(&DescribeLogDirsRequest { topics: None, ..Default::default() }, 4);
         response.results.iter().filter(|dir| dir.log_dir == *to).flat_map(|dir| &dir.topics).any(|it| it.partitions[0].partition_size > 0)
     });
-    // The controller answers in order, so it would have heard of the new directory by now.
+    // The controller handles requests in order, so it would know the new directory by now.
     ["u", "v", "w"].into_iter().for_each(|topic| connection.create_topic(topic, 1));
     assert!(replica_locations(&mut connection).contains(&(to.clone(), 0, true)));
 }

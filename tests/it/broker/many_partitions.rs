@@ -20,7 +20,7 @@ const PARTITIONS: i32 = 100;
 const FD_LIMIT: usize = 200;
 
 fn start_with_few_descriptors(dir: &Path) -> Broker {
-    // The test records' timestamps are older than the default retention.
+    // Disable retention, because the test records have old timestamps.
     let keep = ["--override", "log.retention.ms=-1"];
     let serve = command(&[&["--data", &dir.display().to_string(), "--listen", "127.0.0.1:0"], &keep[..]].concat());
     let mut limited = Command::new("sh");
@@ -61,7 +61,7 @@ fn write_all(connection: &mut Connection, round: i64) {
     }
 }
 
-/// Every partition holds what `rounds` rounds have written.
+/// Asserts that every partition contains the records from `rounds` calls of `write_all`.
 fn read_all(connection: &mut Connection, rounds: i64) {
     for topic in 0..TOPICS {
         let mut expected: BTreeMap<i32, Vec<(i64, String)>> =
@@ -124,7 +124,7 @@ fn connections_leave_the_logs_enough_descriptors() {
     let broker = start_with_few_descriptors(&dir);
     let mut connection = broker.connect();
     connection.create_topic("t", PARTITIONS);
-    // Connect until the broker closes a connection in place of an answer.
+    // Open connections until the broker closes one instead of responding.
     let mut others = Vec::new();
     while others.len() < FD_LIMIT {
         let mut other = broker.connect();

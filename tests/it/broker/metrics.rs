@@ -14,7 +14,7 @@ use test_support::wait::{TIMEOUT, wait_until};
 
 use super::exposition::Scrape;
 
-/// A broker with the `host:port` of its endpoint.
+/// Starts a broker, and returns it with the `host:port` of its metrics endpoint.
 fn start() -> (Broker, String) {
     start_with(&[])
 }
@@ -27,12 +27,12 @@ pub(crate) fn start_with(args: &[&str]) -> (Broker, String) {
     let mut lines = log.lines().map(|line| line.expect("UTF-8"));
     let line = lines.find(|line| line.contains("metrics on http://")).expect("the address of the endpoint");
     let address = line.split("http://").nth(1).and_then(|rest| rest.split('/').next()).expect("an address").to_owned();
-    // The broker must never wait for somebody to read its log.
+    // Drain the log pipe, so that the broker never blocks on it.
     std::thread::spawn(move || lines.for_each(drop));
     (broker, address)
 }
 
-/// The head and the body of the answer to `request`, such as `GET /metrics`.
+/// Sends `request`, such as `GET /metrics`, and returns the response headers and body.
 fn http(address: &str, request: &str, header: Option<&str>) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("the endpoint listens");
     stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
@@ -44,7 +44,7 @@ fn http(address: &str, request: &str, header: Option<&str>) -> (String, String) 
     (head.to_owned(), body.to_owned())
 }
 
-/// The status line and the body.
+/// Sends `request` and returns the status line and body.
 pub(crate) fn get(address: &str, request: &str) -> (String, String) {
     let (head, body) = http(address, request, None);
     (head.lines().next().unwrap_or_default().to_owned(), body)
@@ -66,7 +66,6 @@ fn metrics(address: &str) -> Scrape {
     Scrape::parse(&body, false)
 }
 
-/// The value of one series at the endpoint with this address.
 pub(crate) fn value(address: &str, series: &str) -> f64 {
     metrics(address).value(series)
 }
@@ -196,7 +195,7 @@ fn dashboards_find_their_metrics() {
     assert_eq!(client.produce("metered", 0, batch(&["a", "b", "c"]), 1).error_code, 0);
     commit(&mut client, "readers", "metered", 1);
     let page = Scrape::parse(&page_with_quorum(&address), false);
-    // A node that is its whole cluster holds no election.
+    // A single-node cluster holds no elections, so it has no election metrics.
     let wanted = include_str!("../../monitoring/wanted.txt").lines().filter(|line| !line.starts_with('#') && !line.contains("election_"));
     for line in wanted {
         let words: Vec<&str> = line.split(' ').collect();

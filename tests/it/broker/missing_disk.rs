@@ -11,7 +11,7 @@ use test_support::broker::{Broker, command};
 use test_support::programs::program;
 use test_support::records::batch;
 
-/// A user's home, and a disk with the data in `disk/data`.
+/// A simulated machine: a home directory, and a disk with the data directory `disk/data`.
 struct Machine(TempDir);
 
 const CONFIG_FILE_ARGS: &[&str] = &["--config", "server.properties"];
@@ -44,7 +44,7 @@ impl Machine {
         Broker::start_command(&mut self.serve(options))
     }
 
-    /// Runs a node until it is ready or refused, and returns whether it was ready and its warnings.
+    /// Runs a node until it is ready or exits. Returns whether it started, and its warnings.
     fn try_start(&self, options: &[&str]) -> (bool, String) {
         let mut node = self.serve(options);
         let log = fs::File::create(self.path("log")).expect("a file");
@@ -137,7 +137,7 @@ fn a_node_starts_without_a_usable_home_for_its_marker() {
     fs::remove_dir_all(machine.path("home")).expect("removed");
     machine.start(CLI_OPTION_ARGS).kill();
     assert!(!machine.path("home").exists());
-    // The user of Debian's package has the data directory for a home.
+    // In the Debian package, the service user's home is the data directory.
     machine.start(&["--data", "home"]).kill();
     machine.start(&["--data", "home"]).kill();
     assert!(!machine.path("home/.local").exists());

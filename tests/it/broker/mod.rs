@@ -1,4 +1,4 @@
-//! The broker over the wire: a real process, real sockets, frames made by `protocol`.
+//! Wire-level broker tests, using a real process, real sockets and raw protocol frames.
 
 mod admin;
 mod apis;

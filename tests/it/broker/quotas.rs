@@ -116,9 +116,8 @@ fn a_producer_over_its_quota_is_answered_at_once_and_told_to_wait() {
     // Over a ten-second window, the delay is (bytes / 10 - 1000) / 1000 * 10 seconds.
     assert_eq!(response.throttle_time_ms, bytes as i32 - 10_000);
     assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "what was sent is appended all the same");
-    // Other clients are not throttled.
     assert_eq!(admin.call(&request, 9).throttle_time_ms, 0);
-    // Without the quota nobody waits any more.
+    // Removing the quota stops the throttling.
     assert_eq!(alter(&mut admin, &[("client-id", Some("greedy"))], &[("producer_byte_rate", None)]).0, ErrorCode::None);
     let mut freed = broker.connect();
     freed.client_id = "greedy";
@@ -161,7 +160,7 @@ fn the_controller_mutation_quota_rejects_in_strict_versions() {
         let response = broker.connect().call(&request, version);
         (ErrorCode::from_code(response.topics[0].error_code), response.throttle_time_ms)
     };
-    // A burst of eleven windows may be overdrawn once.
+    // One request may exceed the burst allowance of eleven quota windows.
     assert_eq!(create("a", 31, 7), (ErrorCode::None, 0));
     let (code, throttle_ms) = create("b", 1, 7);
     assert_eq!(code, ErrorCode::ThrottlingQuotaExceeded);
@@ -194,7 +193,7 @@ fn auto_created_topics_count_toward_the_mutation_quota() {
     };
     let names: Vec<String> = (0..200).map(|number| format!("t{number:03}")).collect();
     let created = ask(&names);
-    // A burst of eleven windows, and what a slow machine adds to it.
+    // Expect the burst of eleven quota windows, plus any refill on a slow machine.
     assert!((11..100).contains(&created), "{created}");
 }
 
@@ -239,7 +238,7 @@ fn a_request_waits_until_another_releases_memory() {
     drop(greedy);
     let mut response = connection.receive::<ProduceRequest>(9).expect("a response");
     assert_eq!(response.responses.remove(0).partition_responses[0].error_code, 0);
-    // The memory of a request that was answered is free again.
+    // A request's memory returns to the pool once its response is sent.
     for _ in 0..3 {
         assert_eq!(connection.produce("t", 0, batch(&[&large]), 1).error_code, 0);
     }

@@ -1,4 +1,4 @@
-//! `max.decompressed.message.bytes`, which limits each record of a compressed batch.
+//! Tests `max.decompressed.message.bytes`, which limits each record in a compressed batch.
 
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
@@ -14,7 +14,7 @@ const BROKER: i8 = 4;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
-/// Sends two records with values of this size.
+/// Produces two records with values of this size, and returns whether they were accepted.
 fn is_accepted(client: &mut Connection, topic: &str, codec: Compression, value_bytes: usize) -> bool {
     let mut builder = BatchBuilder::new(codec);
     for _ in 0..2 {
@@ -32,7 +32,7 @@ fn is_accepted(client: &mut Connection, topic: &str, codec: Compression, value_b
 fn the_limit_is_exact_with_every_codec_even_if_producers_are_trusted() {
     let broker = Broker::start_with(&["--ephemeral", "--override", "log.trust.compressed.batches=true"]);
     let mut client = broker.connect();
-    // A record's length field does not count, and grows at 64 bytes. The last batch is streamed.
+    // The limit excludes the length varint, which grows at 64 bytes. The last batch is streamed.
     for (limit, largest_value) in [("63", 57), ("64", 58), ("1000", 993), ("600000", 599_992)] {
         client.create_topic_with(limit, 1, &[(LIMIT, limit)]);
         for codec in [Compression::Gzip, Compression::Snappy, Compression::Lz4, Compression::Zstd] {

@@ -34,7 +34,7 @@ impl Node {
         node
     }
 
-    /// The properties file, with these lines at its end.
+    /// Writes the properties file with the `more` lines appended.
     pub(super) fn config(&self, more: &[&str]) -> String {
         let path = self.root.path().join("server.properties");
         let lines: Vec<&str> = self.properties.iter().map(String::as_str).chain(more.iter().copied()).collect();
@@ -46,7 +46,7 @@ impl Node {
         self.root.path().join(name)
     }
 
-    /// Adds records to the metadata log in `a`, as a release of the future would.
+    /// Appends a record to the metadata log in `a`, to simulate a future release.
     pub(super) fn append(&self, record: impl Into<MetadataRecord>) {
         self.append_batch(|offset, epoch| {
             let value = VersionedRecord::new(record, 0).to_value().expect("a record");
@@ -85,7 +85,6 @@ pub(super) fn check(words: &[&str]) -> (Option<i32>, String) {
     (output.status.code(), String::from_utf8(output.stdout).expect("text"))
 }
 
-/// Every file and directory with its content and when it was last changed.
 pub(super) fn snapshot_files(dir: &Path) -> BTreeMap<PathBuf, (std::time::SystemTime, Vec<u8>)> {
     let mut found = BTreeMap::new();
     let mut left = vec![dir.to_owned()];
@@ -228,7 +227,7 @@ fn directories_that_do_not_belong_together_are_refused() {
     std::fs::remove_file(&b).expect("removed");
     assert_eq!(node.refuses(&[]), "DIR/b is not formatted, but other log directories are; is a disk not mounted?");
     std::fs::write(&b, of_b).expect("written");
-    // The voter is known by the ID of its directory.
+    // A voter is identified by its directory id.
     std::fs::write(&a, of_a.replace(&id, "Ag6enxK0Mem8InHHPBxIlQ")).expect("written");
     assert_eq!(
         node.refuses(&[]),
@@ -250,7 +249,7 @@ fn a_damaged_snapshot_is_refused() {
     let mut bytes = std::fs::read(&path).expect("the snapshot");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    // Snapshots are read-only.
+    // Remove the snapshot before rewriting it, because snapshot files are read-only.
     std::fs::remove_file(&path).expect("removed");
     std::fs::write(&path, bytes).expect("written");
     let refusal = node.refuses(&[]);

@@ -1,4 +1,4 @@
-//! The broker's log says why it has rejected records.
+//! Tests that the broker logs why it rejected records.
 
 use test_support::broker::{Broker, command};
 use test_support::records::batch;

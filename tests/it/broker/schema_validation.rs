@@ -52,13 +52,13 @@ impl Cluster {
         Cluster { client: broker.connect(), broker, registry, metrics }
     }
 
-    /// Repeats a batch for as long as the registry is too slow for the broker.
+    /// Produces a batch, retrying while the broker's registry lookup times out.
     fn send(&mut self, topic: &str, records: &Bytes) -> PartitionProduceResponse {
         let mut attempt = || Some(self.client.produce(topic, 0, records.clone(), -1));
         eventually("the registry answers", || attempt().filter(|response| code(response) != ErrorCode::NotEnoughReplicas))
     }
 
-    /// Returns the index and the reason of each record that is refused.
+    /// Produces a batch, and returns the index and error message of each rejected record.
     fn faults(&mut self, topic: &str, records: &Bytes) -> Vec<(i32, String)> {
         let response = self.send(topic, records);
         assert_eq!(code(&response), if response.record_errors.is_empty() { ErrorCode::None } else { ErrorCode::InvalidRecord });
@@ -137,7 +137,7 @@ fn keys_and_guids_in_headers_are_checked() {
         let guid = cluster.registry.get(&format!("/subjects/{subject}/versions/1"))["guid"].as_str().expect("a GUID").replace('-', "");
         let value = [&[1][..], &u128::from_str_radix(&guid, 16).expect("hexadecimal").to_be_bytes()].concat();
         let header = RecordHeader { key: "__key_schema_id".into(), value: Some(value.into()) };
-        // A reader believes the header, and not what the data begins with.
+        // A schema id in a header takes precedence over the id prefix, as it does for consumers.
         builder.append(-1, Some(&framed(id, b"")), Some(b"unchecked"), &[header]).expect("a record");
     }
     let faults = cluster.faults("t", &builder.finish().expect("a batch"));
@@ -205,7 +205,7 @@ fn full_mode_validates_the_payload() {
         }
     }
 
-    // The broker streams a batch that inflates to more than a mebibyte.
+    // A batch that decompresses to more than 1 MiB takes the streaming path.
     let id = cluster.registry.register("AVRO-value", "AVRO", ORDER);
     let mut values = vec![framed(id, &[&b"\x80\x80\x01"[..], &[b'a'; 8192]].concat()); 200];
     assert_eq!(cluster.faults("AVRO", &batch_from_values(Compression::Zstd, &values)), []);

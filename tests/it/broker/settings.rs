@@ -8,7 +8,7 @@ use test_support::programs::program;
 
 use super::*;
 
-/// Runs a node with these properties in `dir` until it is ready or has ended. Returns whether it started, and its log.
+/// Runs a node in `dir` until it is ready or exits. Returns whether it started, and its log.
 fn run(dir: &Path, properties: &str, log: &str) -> (bool, String) {
     std::fs::write(dir.join("server.properties"), format!("listeners=PLAINTEXT://127.0.0.1:0\nlog.dirs=data\n{properties}"))
         .expect("written");

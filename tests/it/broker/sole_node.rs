@@ -10,11 +10,9 @@ use test_support::ports::free_address;
 use super::refusals::{Node, voter};
 use super::*;
 
-/// Separates the cause from the hint in a startup error.
 const HINT_SEPARATOR: &str = "; ";
 const QUORUM_STATE: &str = "a/__cluster_metadata-0/quorum-state";
 
-/// Extracts the cause from a startup error.
 fn error_cause(said: &str) -> &str {
     said.split_once(HINT_SEPARATOR).unwrap_or_else(|| panic!("{said}")).0
 }
@@ -83,7 +81,7 @@ fn directories_formatted_for_several_controllers_are_refused() {
     format(&node, 1, None, id);
     let said = "DIR/a was formatted without controllers, to join those of a cluster";
     assert_eq!(error_cause(&node.refuses(&[])), said);
-    // Kafka leaves this directory after waiting in vain for the other controllers.
+    // Kafka leaves this directory behind if it never reaches the other controllers.
     std::fs::create_dir(node.path("a/__cluster_metadata-0")).expect("created");
     let waiting = r#"{"clusterId":"","leaderId":-1,"leaderEpoch":0,"votedId":-1,"appliedOffset":0,"currentVoters":[],"data_version":0}"#;
     std::fs::write(node.path(QUORUM_STATE), waiting).expect("written");

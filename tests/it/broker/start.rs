@@ -1,4 +1,4 @@
-//! Starting `ottla serve`, and what it says when it cannot.
+//! Tests of `ottla serve` startup and its error messages.
 
 use std::process::Output;
 
@@ -8,7 +8,6 @@ use test_support::ports::free_address;
 #[cfg(target_os = "linux")]
 use test_support::records::batch;
 
-/// Runs `ottla serve` where it must fail, and gives what it said.
 fn expect_startup_error(options: &[&str]) -> String {
     let Output { status, stdout, stderr } = command(options).env("KAFKA_LOG", "off").output().expect("it runs");
     let stderr = String::from_utf8(stderr).expect("text");

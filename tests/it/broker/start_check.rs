@@ -12,7 +12,7 @@ use super::*;
 
 const ANY_PORT: &str = "listeners=PLAINTEXT://127.0.0.1:0";
 
-/// Returns whether the node gets ready, and what it has logged until then.
+/// Starts a node. Returns whether it became ready, and its startup log.
 fn start(config: &str) -> (bool, String) {
     let log = tempfile::NamedTempFile::new().expect("a file");
     let mut command = command(&["--config", config]);

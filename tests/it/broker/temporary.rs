@@ -1,4 +1,4 @@
-//! The broker inside a test. The examples of docs/rust/client.md use it too.
+//! Tests of the in-process test broker, which the examples in docs/rust/client.md also use.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;

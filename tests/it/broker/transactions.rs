@@ -30,14 +30,13 @@ fn batch_with_current_time(mut builder: BatchBuilder, value: &str) -> Bytes {
     builder.finish().expect("a batch")
 }
 
-/// A minimal transactional producer that sends raw requests.
 pub(crate) struct Producer<'a> {
     connection: &'a mut Connection,
     id: &'static str,
     pub(crate) producer_id: i64,
     pub(crate) epoch: i16,
     sequence: i32,
-    /// With transaction.version 2.
+    /// Whether each transaction bumps the producer epoch, as in transaction.version 2.
     bumps_epoch: bool,
 }
 
@@ -77,12 +76,12 @@ impl<'a> Producer<'a> {
         results.iter().flat_map(|topic| &topic.results_by_partition).map(|it| ErrorCode::from_code(it.partition_error_code)).collect()
     }
 
-    /// Produces one record, again while the transaction before is being completed.
+    /// Produces one record, retrying while the previous transaction is still completing.
     pub(crate) fn send(&mut self, topic: &str, partition: i32, value: &str) -> ErrorCode {
         self.send_built(topic, partition, &|builder| batch_with_current_time(builder, value))
     }
 
-    /// Does as [`Producer::send`] with the batch that `fill` gives its one record.
+    /// Like [`Producer::send`], but `fill` builds the single-record batch.
     pub(crate) fn send_built(&mut self, topic: &str, partition: i32, fill: &dyn Fn(BatchBuilder) -> Bytes) -> ErrorCode {
         let builder = BatchBuilder::new(Compression::None).producer(self.producer_id, self.epoch, self.sequence).transactional(true);
         let mut request = produce_request(topic, partition, fill(builder), -1);
@@ -109,7 +108,7 @@ impl<'a> Producer<'a> {
         self.connection.call(&request, if self.bumps_epoch { 5 } else { 4 })
     }
 
-    /// Ends the transaction and takes over the next epoch.
+    /// Commits or aborts the transaction, and adopts the new producer epoch.
     pub(crate) fn finish(&mut self, commit: bool) {
         let response = self.end(commit);
         assert_eq!(ErrorCode::from_code(response.error_code), ErrorCode::None);
@@ -183,7 +182,6 @@ fn latest_offset(connection: &mut Connection, topic: &str, isolation_level: i8) 
     connection.call(&request, 7).topics[0].partitions[0].offset
 }
 
-/// Returns a group's committed offset for partition 0.
 fn committed_offset(connection: &mut Connection, group: &str, topic: &str, require_stable: bool) -> Result<i64, ErrorCode> {
     let topics = vec![OffsetFetchRequestTopics { name: topic.to_owned(), partition_indexes: vec![0], ..Default::default() }];
     let groups = vec![OffsetFetchRequestGroup { group_id: group.to_owned(), topics: Some(topics), ..Default::default() }];
@@ -256,7 +254,7 @@ fn records_outside_of_any_transaction_are_kept_out() {
     assert_eq!(producer.add("t", &[0]), [ErrorCode::None]);
     assert_eq!(producer.send("t", 0, "added"), ErrorCode::None);
     assert_eq!(producer.send("t", 1, "not added"), ErrorCode::TransactionAbortable);
-    // A broker that asks on behalf of another gets one answer a partition.
+    // The broker-to-broker form of the request gets one result per partition.
     let transaction = AddPartitionsToTxnTransaction {
         transactional_id: "id".to_owned(),
         producer_id: producer.producer_id,
@@ -269,7 +267,7 @@ fn records_outside_of_any_transaction_are_kept_out() {
     let results = producer.connection.call(&request, 5).results_by_transaction.remove(0).topic_results.remove(0);
     let errors: Vec<i16> = results.results_by_partition.iter().map(|it| it.partition_error_code).collect();
     assert_eq!(errors, [0, ErrorCode::TransactionAbortable.code()]);
-    // Without a transactional id nobody may write transactional records.
+    // Transactional records are rejected if the request has no transactional id.
     let builder = BatchBuilder::new(Compression::None).producer(producer.producer_id, producer.epoch, 1).transactional(true);
     let refused = producer.connection.produce("t", 0, batch_with_current_time(builder, "x"), -1);
     assert_eq!(refused.error_code, ErrorCode::TransactionalIdAuthorizationFailed.code());
@@ -348,7 +346,7 @@ fn prepared_transactions_complete_after_a_crash() {
         assert_eq!(producer.send("t", 0, &n.to_string()), ErrorCode::None);
         producer.finish(n % 2 == 0);
     }
-    // The markers of the last one may or may not be written.
+    // The last transaction's markers may or may not be written before the kill.
     broker.kill();
 
     let broker = Broker::start_in(&dir);
@@ -382,7 +380,7 @@ fn a_transaction_times_out() {
     producer.init(500).expect("another epoch");
     assert_eq!(producer.init(0), Err(ErrorCode::InvalidTransactionTimeout));
     assert_eq!(producer.init(900_001), Err(ErrorCode::InvalidTransactionTimeout));
-    // On a very slow machine it may be too late already.
+    // Ignore the result: on a slow machine the transaction may already have timed out.
     let _ = producer.send("t", 0, "late");
     producer.wait_for("CompleteAbort");
     assert_eq!(producer.end(true).error_code, ErrorCode::InvalidTxnState.code());

@@ -1,4 +1,4 @@
-//! Administrative calls: partial success, retries, pages.
+//! Tests of the admin client: partial success, retries and pagination.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -89,7 +89,8 @@ async fn finding_the_controller_is_part_of_a_call() {
     let broker = bound
         .on::<MetadataRequest>(move |request, _| {
             asked += 1;
-            // The first broker is the controller. The first two responses list a dead one there.
+            // The first broker listed is the controller. In the first two responses, it is the dead
+            // one.
             let brokers = if asked <= 2 { [(0, dead), (1, port)] } else { [(1, port), (2, dead)] };
             metadata_for(&request, metadata(&brokers, &[], 0))
         })
@@ -224,7 +225,7 @@ async fn topics_are_described_page_by_page() {
     let broker = bound
         .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
         .on::<DescribeTopicPartitionsRequest>(|request, _| {
-            // Two partitions a page, of a topic with three; then the next topic.
+            // Return a three-partition topic two partitions per page, followed by the next topic.
             let (name, first) = match &request.cursor {
                 None => ("a".to_owned(), 0),
                 Some(cursor) => (cursor.topic_name.clone(), cursor.partition_index),

@@ -1,4 +1,4 @@
-//! A cluster: bootstrap, leaders, coordinators.
+//! Tests of client bootstrapping, and of leader and coordinator discovery.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -218,7 +218,7 @@ async fn a_metadata_timeout_triggers_a_rebootstrap_unless_disabled() {
     for (strategy, starts_over) in [("rebootstrap", true), ("none", false)] {
         let (first, second) = (FakeBrokerBuilder::new().await, FakeBrokerBuilder::new().await);
         let first = start_redirecting_broker(first, second.port());
-        // It can be connected to, and then hangs.
+        // The second broker accepts connections but never responds.
         let _second = second.on::<MetadataRequest>(|_, _| Action::Silence).start();
         let config = ClientConfig::builder(ClientKind::Admin)
             .flag("bootstrap.servers", first.servers())
@@ -238,7 +238,7 @@ async fn dns_failures_are_retried_until_the_resolve_timeout() {
         let builder = ClientConfig::builder(ClientKind::Admin).flag("bootstrap.servers", servers);
         builder.property("bootstrap.resolve.timeout.ms", "300").build().expect("valid")
     };
-    // The resolver refuses an empty label without asking a server.
+    // A host name with an empty label fails to resolve without any DNS query.
     let start = std::time::Instant::now();
     let error = Cluster::connect(&config("a..b:1".to_owned()), "test").await.map(drop).expect_err("no address");
     assert!(start.elapsed() >= Duration::from_millis(300) && error.to_string().contains("cannot be resolved"), "{error}");

@@ -14,7 +14,6 @@ use super::fake_broker::{Action, FakeBroker, Gate, metadata, metadata_for};
 
 const MANUAL_COMMIT_CONFIG: [(&str, &str); 2] = [("group.id", "g"), ("enable.auto.commit", "false")];
 
-/// Starts a fake coordinator that handles commits with `script`.
 async fn start_coordinator(script: impl FnMut(OffsetCommitRequest, i16) -> Action<OffsetCommitResponse> + Send + 'static) -> FakeBroker {
     coordinator(vec![vec![0]], |_| ErrorCode::None).await.on::<OffsetCommitRequest>(script).start()
 }
@@ -119,7 +118,8 @@ async fn a_commit_keeps_the_generation_in_which_it_was_issued() {
     consumer.subscribe(["t"]).expect("a group");
     read(&consumer, 5).await;
     let rebalanced = async {
-        // The first join only brought the member's id, the second the first generation.
+        // The first JoinGroup only assigns the member id, and the second starts the first
+        // generation.
         broker.wait_for::<JoinGroupRequest>(3).await;
         joined.store(true, Ordering::SeqCst);
     };
@@ -157,7 +157,7 @@ async fn a_commit_for_a_topic_that_was_created_again_fails() {
     });
     let broker = bound.start();
     let consumer = reader(&broker, 5).await;
-    // The topic is known once it has been fetched from.
+    // Wait for a fetch, which proves that the client has the topic's metadata.
     broker.wait_for::<ottla::protocol::messages::FetchRequest>(1).await;
     let outcome = consumer.commit_sync().await;
     assert_eq!(outcome.map_err(|error| error.code()), Err(Some(ErrorCode::UnknownTopicId)));

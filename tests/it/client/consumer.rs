@@ -29,7 +29,7 @@ use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, 
 
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A batch of one-digit values, one a record.
+/// Builds a batch with one record per value.
 pub(super) fn batch(base_offset: i64, values: &[&'static str]) -> Bytes {
     let mut builder = BatchBuilder::new(Compression::None).base_offset(base_offset).partition_leader_epoch(0);
     for value in values {
@@ -53,7 +53,6 @@ fn marker(offset: i64, producer_id: i64, committed: bool) -> Bytes {
     builder.finish().expect("a batch")
 }
 
-/// An answer to a fetch of partition 0 of `t`.
 pub(super) fn fetch_response(request: &FetchRequest, data: impl Fn(i64) -> PartitionData) -> Action<FetchResponse> {
     let responses = request.topics.iter().map(|topic| FetchableTopicResponse {
         topic: topic.topic.clone(),
@@ -72,7 +71,7 @@ pub(super) fn from_log(log: &[(i64, i64, Bytes)], offset: i64) -> PartitionData 
     PartitionData { high_watermark: end, last_stable_offset: end, records: Some(records.into()), ..Default::default() }
 }
 
-/// A leader's answer to ListOffsets; `offset` finds the one for a timestamp.
+/// Builds a ListOffsets response. `offset` maps a timestamp to its offset.
 pub(super) fn list_offsets_response(request: &ListOffsetsRequest, offset: impl Fn(i64) -> i64) -> Action<ListOffsetsResponse> {
     let topics = request.topics.iter().map(|topic| ListOffsetsTopicResponse {
         name: topic.name.clone(),
@@ -105,7 +104,6 @@ fn values(records: &[ConsumerRecord]) -> Vec<(i64, String)> {
     records.iter().map(|record| (record.offset, text(record))).collect()
 }
 
-/// Polls until `count` records have arrived.
 pub(super) async fn read(consumer: &Consumer, count: usize) -> Vec<(i64, String)> {
     let mut all = Vec::new();
     while all.len() < count {
@@ -174,7 +172,7 @@ async fn a_seek_clears_a_pending_no_offset_error() {
     let broker = broker_with_log().await.start();
     let consumer = consumer(&broker, &[("auto.offset.reset", "none")]).await;
     consumer.assign([partition()]);
-    // The driver looks at the partition in the meantime.
+    // Give the consumer's background task time to process the partition.
     tokio::time::sleep(Duration::from_millis(50)).await;
     consumer.seek(&partition(), 1).expect("assigned");
     assert_eq!(values(&consumer.poll(LONG_TIMEOUT).await.expect("records"))[0], (1, "b".to_owned()));
@@ -304,7 +302,6 @@ pub(super) async fn coordinator(
     bound.on::<OffsetCommitRequest>(|request, _| commit_response(&request, ErrorCode::None))
 }
 
-/// The same answer for all partitions of a commit.
 pub(super) fn commit_response(request: &OffsetCommitRequest, code: ErrorCode) -> Action<OffsetCommitResponse> {
     let partition = |partition_index: i32| OffsetCommitResponsePartition { partition_index, error_code: code.code(), ..Default::default() };
     let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
@@ -333,7 +330,6 @@ pub(super) fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
     numbers.iter().map(|number| TopicPartition::new("t", *number)).collect()
 }
 
-/// Polls until the rebalance listener has received `count` events.
 pub(super) async fn await_events(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     let polling = async {
         while events.lock().expect("no panic").len() < count {
@@ -356,7 +352,7 @@ pub(super) fn rebalancing_heartbeats(generations: i32) -> impl FnMut(&HeartbeatR
     }
 }
 
-/// Returns a member whose group rebalances only after its first event, which would else be lost.
+/// Starts a member whose group rebalances only after its first event, so the event is not lost.
 async fn rebalancing_member(assignments: Vec<Vec<i32>>, assignor: &str) -> (FakeBroker, Consumer, Events) {
     let is_due = Arc::new(AtomicBool::new(false));
     let (has_heard, mut told) = (Arc::clone(&is_due), rebalancing_heartbeats(1));
@@ -397,8 +393,8 @@ async fn a_cooperative_member_revokes_only_moved_partitions_and_rejoins() {
     assert_eq!(consumer.assignment(), partitions(&[1, 2]));
 }
 
-/// Returns a member's first three events, and how often it has joined without an id. One heartbeat gets
-/// the error, but only after the first event: an earlier one would cancel that assignment unheard.
+/// Fails one heartbeat with `error`. Returns the member's first three events and the number of
+/// joins without a member id. The error waits for the first event, which it would otherwise cancel.
 async fn after_heartbeat_error(error: ErrorCode) -> (Vec<RebalanceEvent>, usize) {
     let is_due = Arc::new(AtomicBool::new(false));
     let takes_turn = Arc::clone(&is_due);

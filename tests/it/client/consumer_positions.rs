@@ -16,7 +16,7 @@ use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataReques
 use super::consumer::{LONG_TIMEOUT, batch, consumer, fetch_response, from_log, list_offsets_response, partition, read, broker_with_log};
 use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
-/// Looks up a timestamp in a log of offsets 0 to 4, where offset 2 has the highest one, 100.
+/// Maps a timestamp to an offset in a fake log (0 to 4), whose maximum timestamp 100 is at 2.
 fn offset(timestamp: i64) -> i64 {
     match timestamp {
         -1 => 5,
@@ -122,7 +122,7 @@ async fn a_topic_that_was_created_again_is_read_from_where_the_reset_policy_says
     assert_eq!(values, expected.map(|(offset, value)| (offset, value.to_owned())));
 }
 
-/// A message of the format before Kafka 0.11, without a key.
+/// Builds a keyless message in the pre-0.11 format.
 fn old_message(offset: i64, attributes: u8, value: &[u8]) -> Vec<u8> {
     let mut body = vec![1, attributes];
     body.extend(7i64.to_be_bytes());

@@ -1,4 +1,4 @@
-//! Membership by KIP-848 against a scripted coordinator.
+//! Tests of KIP-848 group membership against a scripted coordinator.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -104,7 +104,6 @@ fn partitions(numbers: &[i32]) -> Vec<TopicPartition> {
     numbers.iter().map(|number| TopicPartition::new("t", *number)).collect()
 }
 
-/// Polls until the rebalance listener has received `count` events.
 async fn await_events(consumer: &Consumer, events: &Events, count: usize) -> Vec<RebalanceEvent> {
     while events.lock().expect("no panic").len() < count {
         consumer.poll(Duration::from_millis(5)).await.expect("no error");
@@ -205,7 +204,7 @@ async fn a_fenced_member_keeps_its_old_epoch_and_stays_out_until_it_polls() {
     while events.lock().expect("no panic").len() < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    // Leave time for a premature rejoin.
+    // Wait, so that an incorrect early rejoin would be detected.
     tokio::time::sleep(Duration::from_millis(200)).await;
     assert_eq!(consumer.group_metadata(), Ok(before));
     assert_eq!(consumer.commit_sync().await, Err(ConsumerError::CommitFailed));
@@ -245,7 +244,7 @@ async fn the_coordinator_resolves_regex_subscriptions() {
     let broker = broker.await;
     let (consumer, events) = consumer(&broker, &[("group.remote.assignor", "range")]).await;
     consumer.subscribe_server_pattern("t.*").expect("a group");
-    // The topic's name is asked for by its id.
+    // The consumer must resolve the assigned topic id to a name.
     assert_eq!(await_events(&consumer, &events, 1).await, [RebalanceEvent::Assigned(partitions(&[2]))]);
     let (_, join) = broker.requests::<ConsumerGroupHeartbeatRequest>().remove(0);
     assert_eq!((join.subscribed_topic_regex.as_deref(), join.server_assignor.as_deref()), (Some("t.*"), Some("range")));

@@ -1,4 +1,4 @@
-//! A scripted broker: answers chosen APIs from closures and records what it was asked.
+//! A fake broker that handles selected APIs with closures, and records the requests it receives.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,14 +17,14 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 
-/// What a script does about a request.
+/// The fake broker's scripted reaction to a request.
 pub(crate) enum Action<M> {
     Answer(M),
     /// Like `Answer`, but only once the gate opens. Later responses wait too.
     AnswerAfter(Gate, M),
     Silence,
     Close,
-    /// Bytes as they are, instead of a frame.
+    /// Sends these raw bytes instead of a response frame.
     Raw(Bytes),
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct ReceivedRequest {
     pub(crate) api: Api,
     pub(crate) key: ApiKey,
     pub(crate) version: i16,
-    /// Connections are counted from 0.
+    /// The zero-based index of the connection that received the request.
     pub(crate) connection: usize,
     body: Bytes,
 }
@@ -66,7 +66,7 @@ struct State {
     seen: Vec<ReceivedRequest>,
 }
 
-/// A broker that is bound and not yet serving, so that its port can go into others' scripts.
+/// A fake broker that is bound but not yet serving, so other brokers' scripts can use its port.
 pub(crate) struct FakeBrokerBuilder {
     listener: TcpListener,
     state: State,
@@ -98,7 +98,8 @@ impl FakeBrokerBuilder {
         i32::from(self.listener.local_addr().expect("bound").port())
     }
 
-    /// Answers an API, at all of its versions unless [`FakeBrokerBuilder::versions`] says otherwise.
+    /// Sets an API's handler. All versions are supported unless [`FakeBrokerBuilder::versions`] is
+    /// set.
     pub(crate) fn on<R: Request>(mut self, mut script: impl FnMut(R, i16) -> Action<R::Response> + Send + 'static) -> FakeBrokerBuilder {
         let script: Script = Box::new(move |version, correlation_id, body| {
             let request = R::from_bytes(body, version).expect("a well-formed request");
@@ -121,13 +122,11 @@ impl FakeBrokerBuilder {
         self
     }
 
-    /// Announces a finalized feature level.
     pub(crate) fn feature(mut self, name: &'static str, level: i16) -> FakeBrokerBuilder {
         self.state.features.push((name, level));
         self
     }
 
-    /// Knows ApiVersions up to this version only.
     pub(crate) fn api_versions_up_to(mut self, max: i16) -> FakeBrokerBuilder {
         self.state.api_versions_max = max;
         self
@@ -143,7 +142,6 @@ impl FakeBrokerBuilder {
 }
 
 impl FakeBroker {
-    /// `host:port`, for `bootstrap.servers`.
     pub(crate) fn servers(&self) -> String {
         self.address.to_string()
     }
@@ -152,7 +150,6 @@ impl FakeBroker {
         self.state.lock().expect("no panic").seen.clone()
     }
 
-    /// The requests of one API, with their versions.
     pub(crate) fn requests<R: Request>(&self) -> Vec<(i16, R)> {
         let seen = self.seen().into_iter().filter(|seen| seen.api == R::API);
         seen.map(|seen| (seen.version, R::from_bytes(seen.body, seen.version).expect("well-formed"))).collect()
@@ -234,7 +231,7 @@ fn api_versions(state: &State, correlation_id: i32, version: i16) -> Bytes {
         ..Default::default()
     };
     if version > state.api_versions_max {
-        // As brokers before Kafka 2.4: no hint which versions there are.
+        // Like brokers before Kafka 2.4, do not list the supported versions.
         let response = ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), ..Default::default() };
         return encode_response(correlation_id, ApiKey::ApiVersions, &response, 0).expect("encodes").to_bytes();
     }
@@ -282,7 +279,7 @@ pub(crate) fn metadata(brokers: &[(i32, i32)], topics: &[(&str, &[i32])], leader
     }
 }
 
-/// Answers Metadata with those of `topics` that were asked for, and with errors for others.
+/// Filters `all` to the requested topics, and returns errors for unknown topics.
 pub(crate) fn metadata_for(request: &MetadataRequest, mut all: MetadataResponse) -> Action<MetadataResponse> {
     if let Some(wanted) = &request.topics {
         let wanted: Vec<String> = wanted.iter().filter_map(|topic| topic.name.clone()).collect();
@@ -301,7 +298,7 @@ pub(crate) fn metadata_for(request: &MetadataRequest, mut all: MetadataResponse)
     Action::Answer(all)
 }
 
-/// Returns a port on which nobody listens, and which no other test gets meanwhile.
+/// Returns a port that refuses connections and is reserved against reuse by other tests.
 pub(crate) async fn closed_port() -> i32 {
     i32::from(test_support::ports::free_address().port())
 }

@@ -1,4 +1,4 @@
-//! The consumer's fetch sessions, as a scripted broker sees them.
+//! Tests of the consumer's fetch sessions against a fake broker.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metada
 
 const SESSION: i32 = 9;
 
-/// Partitions 0 and 1 of `t`. Each fetch of partition 0 brings a record, up to offset 3; partition 1 is empty. The session is forgotten
-/// once, at the epoch `forget_at`.
+/// Starts a broker for `t`. Each fetch of partition 0 returns one record, up to offset 3, and
+/// partition 1 is empty. The fetch session is evicted once, at epoch `forget_at`.
 async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
@@ -57,7 +57,7 @@ async fn broker(mut forget_at: Option<i32>) -> FakeBroker {
     bound.start()
 }
 
-/// Reads all three records; gives session id, epoch and partitions of each fetch.
+/// Consumes all three records, and returns each fetch's session id, epoch and partitions.
 async fn fetches(broker: &FakeBroker) -> Vec<(i32, i32, Vec<(i32, i64)>)> {
     let builder = ClientConfig::builder(ClientKind::Consumer).flag("bootstrap.servers", broker.servers());
     let config = builder.property("max.poll.records", "1").build().expect("valid");

@@ -84,7 +84,7 @@ struct RunningWorker {
 
 impl RunningWorker {
     async fn start(broker: &Broker, name: &'static str, protocols: &'static [&'static str]) -> RunningWorker {
-        // Only a LeaveGroup can end a session this long before the test gives up.
+        // Use a session timeout beyond the test's timeout, so only LeaveGroup can remove a member.
         let settings = GroupSettings::new("g".to_owned(), Duration::from_millis(20), 10 * LONG_TIMEOUT, 10 * LONG_TIMEOUT);
         let mut group = Group::new(connect(broker).await, settings);
         let ((told, events), (stop, stopped)) = (mpsc::unbounded_channel(), oneshot::channel());

@@ -1,4 +1,4 @@
-//! An address at which another node answers, of the same cluster or of another one (KIP-1242).
+//! Tests of connections that reach the wrong node or the wrong cluster (KIP-1242).
 
 use std::sync::{Arc, Mutex};
 
@@ -31,7 +31,7 @@ impl SharedMetadata {
         self.0.lock().expect("no panic").brokers = metadata(brokers, &[], 0).brokers;
     }
 
-    /// A fake broker panics at any other request, such as one that changes something.
+    /// Serves this metadata from a fake broker, which panics on any unscripted request.
     fn on(&self, bound: FakeBrokerBuilder) -> FakeBrokerBuilder {
         let view = self.clone();
         bound.on::<MetadataRequest>(move |_, _| Action::Answer(view.0.lock().expect("no panic").clone()))
@@ -67,7 +67,7 @@ async fn refreshed_id(cluster: &Cluster) -> Result<String, ClientError> {
     Ok(cluster.refresh(Topics::None, AutoCreate::Never).await?.cluster_id.expect("an id"))
 }
 
-/// Makes a proxy lead to another broker, and waits until the client has lost its old connection.
+/// Points the proxy at another broker, and waits until the client's old connection is closed.
 async fn redirect(proxy: &Proxy, cluster: &Cluster, target: Option<&FakeBroker>) {
     let connection = cluster.connection(1, Use::General).await.expect("connects");
     proxy.turn(ProxyMode::Close);

@@ -27,7 +27,7 @@ struct StoredBatch {
     values: Vec<String>,
 }
 
-/// A log that checks sequences as a leader does.
+/// A fake log that validates producer sequence numbers like a partition leader.
 #[derive(Default)]
 struct FakeLog {
     taken: Vec<StoredBatch>,
@@ -39,7 +39,7 @@ impl FakeLog {
         self.taken.iter().flat_map(|batch| batch.values.clone()).collect()
     }
 
-    /// Appends a batch, or finds why not.
+    /// Validates and appends a batch. Returns the error code and base offset.
     fn append(&mut self, header: &BatchHeader, values: Vec<String>) -> (ErrorCode, i64) {
         let end = self.values().len() as i64;
         if header.has_producer_id() {
@@ -71,7 +71,7 @@ fn refuse(code: ErrorCode) -> Option<PartitionProduceResponse> {
     Some(PartitionProduceResponse { error_code: code.code(), base_offset: -1, log_start_offset: -1, ..Default::default() })
 }
 
-/// Answers a produce request for partitions of topic `t`, all of which are one log.
+/// Handles a Produce request for topic `t`. All its partitions share one fake log.
 fn produce(log: &Mutex<FakeLog>, request: &ProduceRequest, refusal: &mut RejectFn) -> ProduceResponse {
     let mut log = log.lock().expect("no panic");
     let number = log.requests;
@@ -100,7 +100,7 @@ struct Fixture {
     log: Arc<Mutex<FakeLog>>,
 }
 
-/// Topic ids are left out (Produce up to version 12), as on brokers before Kafka 4.1.
+/// Starts a fake broker without topic ids in Produce (up to v12), as before Kafka 4.1.
 async fn broker(leaders: &'static [i32], mut refusal: RejectFn) -> Fixture {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, bound) = (Arc::clone(&log), FakeBrokerBuilder::new().await);
@@ -139,7 +139,7 @@ async fn send(producer: &Producer, value: &str) -> Delivery {
     producer.send(record).await.expect("accepted")
 }
 
-/// Sends values one batch each: the batch size is too small for two.
+/// Sends `count` values, each in its own batch because the batch size fits only one.
 async fn send_all(producer: &Producer, count: usize) -> Vec<Delivery> {
     let mut deliveries = Vec::new();
     for number in 0..count {
@@ -325,7 +325,7 @@ async fn a_recreated_topic_uses_its_new_leader() {
         let delivery = send(&producer, "x").await;
         old.wait_for::<ProduceRequest>(1).await;
         is_replaced.store(true, Ordering::SeqCst);
-        // The old leader's connection is held up, so the new one must be asked.
+        // The connection to the old leader is blocked, so requests must go to the new leader.
         cluster.connection(2, Use::General).await.expect("connects");
         cluster.refresh(Topics::All, AutoCreate::Never).await.expect("answered");
         answer_is_due.open();
@@ -538,7 +538,6 @@ async fn the_delivery_timeout_holds_while_a_request_is_under_way() {
     assert!(error.to_string().starts_with("Expiring 1 record(s) for t-0"), "{error}");
 }
 
-/// Stores the batch of a request as a healthy leader does.
 fn store(log: &Mutex<FakeLog>, request: &ProduceRequest) -> ProduceResponse {
     produce(log, request, &mut (Box::new(|_, _: &BatchHeader| None) as RejectFn))
 }
@@ -607,7 +606,8 @@ async fn requests_that_arrive_after_a_batch_has_expired_do_not_duplicate_the_nex
     assert!(values.iter().filter(|value| *value == "younger").count() < 2, "{values:?}");
 }
 
-/// A leader that stores `older` but reports an error for it, which it does only after the next request has come. It refuses `invalid`.
+/// Starts a leader that appends the value `older` but returns an error for it, delayed until the
+/// next request arrives. It rejects the value `invalid`.
 async fn with_ambiguous_first_write() -> (Fixture, Producer) {
     let log = Arc::new(Mutex::new(FakeLog::default()));
     let (appending, gate, mut has_doubted) = (Arc::clone(&log), Gate::new(), false);
@@ -715,7 +715,7 @@ async fn a_new_leader_still_remembers_the_batch_that_the_old_one_did_not_answer(
         deliveries.push(send(&producer, value).await);
     }
     new.wait_for::<ProduceRequest>(4).await;
-    // Leave time for the producer to send the rest prematurely.
+    // Wait, so that sending the remaining records too early would be detected.
     tokio::time::sleep(Duration::from_millis(200)).await;
     hang_up(&producer, 1).await;
     assert_eq!(offsets(deliveries).await.len(), 10);

@@ -15,11 +15,11 @@ use tokio::task::AbortHandle;
 
 use super::fake_broker::closed_port;
 
-/// What the proxy does with connections, those that are open too.
+/// How the proxy handles connections. A mode change also affects open connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ProxyMode {
     Forward,
-    /// As `Forward`, and keeps the requests for [`Proxy::take_requests`].
+    /// Like `Forward`, but also records the requests for [`Proxy::take_requests`].
     Record,
     /// Accepts connections and closes them.
     Close,
@@ -29,7 +29,6 @@ pub(crate) enum ProxyMode {
     Cut(u64),
 }
 
-/// A request that came in: the code of its API, its version, and what follows the header.
 pub(crate) struct RecordedRequest {
     pub(crate) api_key: i16,
     pub(crate) version: i16,
@@ -50,7 +49,7 @@ impl Drop for Proxy {
 }
 
 impl Proxy {
-    /// A proxy in front of a broker of its own, which announces the proxy's address.
+    /// Starts a proxy and a broker behind it that advertises the proxy's address.
     pub(crate) async fn with_broker(options: &[&str]) -> (Proxy, Broker) {
         let proxy = Proxy::start().await;
         let own = format!("127.0.0.1:{}", closed_port().await);
@@ -61,7 +60,7 @@ impl Proxy {
         (proxy, broker)
     }
 
-    /// Listens, and closes all connections until [`Proxy::forward_to`].
+    /// Starts the proxy. It closes every connection until [`Proxy::forward_to`] is called.
     pub(crate) async fn start() -> Proxy {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await.expect("a free port");
         let address = listener.local_addr().expect("bound");
@@ -94,7 +93,6 @@ impl Proxy {
         self.mood.send_modify(|state| state.0 = mood);
     }
 
-    /// The requests since the last call.
     pub(crate) fn take_requests(&self) -> Vec<RecordedRequest> {
         std::mem::take(&mut *self.requests.lock().expect("no panic"))
     }
@@ -128,7 +126,7 @@ async fn serve(mut client: TcpStream, (mood, broker): (ProxyMode, Option<SocketA
     }
 }
 
-/// Keeps each request, then forwards it.
+/// Records each request and then forwards it.
 async fn record(
     from: &mut (impl AsyncRead + Unpin),
     to: &mut (impl AsyncWrite + Unpin),

@@ -1,4 +1,4 @@
-//! The partitions that a producer with `partitioner.rack.aware` chooses.
+//! Tests of producer partitioning with `partitioner.rack.aware`.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ async fn records_without_a_key_stay_in_the_rack_if_it_has_a_leader() {
             for _ in 0..10 {
                 chosen.insert(producer.send(record(None)).await.expect("accepted").partition());
             }
-            // Once every partition has a queue, the choice goes by the lengths of the queues.
+            // Once every partition has a queue, the partitioner chooses by queue length.
             drop(producer.send(record(Some(0))).await.expect("accepted"));
             producer.flush().await;
         }

@@ -1,4 +1,4 @@
-//! The hook that takes part in rebalances: when it runs, and what it can do then.
+//! Tests of the consumer's rebalance hook: when it runs, and which operations it may use.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ const SHORT_WAIT: Duration = Duration::from_millis(5);
 /// A hook that fails its first call for each event, after a few heartbeats. It seeks to offset 3.
 struct FailOnceHook<'a> {
     broker: &'a FakeBroker,
-    /// Each call, with the number of joins and the assignment at its end.
+    /// For each call: the event, and the JoinGroup count and assignment when the call returned.
     calls: Vec<(RebalanceEvent, usize, Vec<TopicPartition>)>,
 }
 
@@ -93,7 +93,7 @@ async fn each_step_of_a_rebalance_waits_until_the_hook_has_succeeded() {
         changes.store(true, Ordering::SeqCst);
         hook.until(&consumer, 6).await;
         let own = || vec![partition()];
-        // The first join only brought the member's id.
+        // The first JoinGroup only assigns the member id.
         let gone = if is_thrown_out { (RebalanceEvent::Lost(own()), 2, Vec::new()) } else { (RebalanceEvent::Revoked(own()), 2, own()) };
         let expected = [(RebalanceEvent::Assigned(own()), 2, own()), gone, (RebalanceEvent::Assigned(own()), 3, own())];
         assert_eq!(hook.calls, expected.map(|call| [call.clone(), call]).concat());
@@ -177,7 +177,7 @@ async fn hand_over_in_a_transaction(protocol: (&'static str, &'static str)) {
     assert_eq!(second_hook.starts, ends);
     assert!(!polling.is_finished(), "the first member has read something again, or has failed");
     polling.abort();
-    // The markers of the transaction reach the partitions one by one.
+    // Poll, because commit markers are written to each partition separately.
     while committed_output(&servers).await.len() < 30 {
         tokio::time::sleep(SHORT_WAIT).await;
     }
@@ -192,7 +192,7 @@ async fn the_next_member_resumes_after_the_hooks_transaction() {
     }
 }
 
-/// Notes how many partitions each rebalance has added.
+/// Records the number of partitions added by each rebalance.
 #[derive(Default)]
 struct AddedCounts(Vec<usize>);
 
@@ -222,7 +222,7 @@ async fn the_hook_is_called_for_an_empty_assignment() {
         let builder = ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", broker.address.to_string());
         let config = builder.property("group.id", value).property("allow.auto.create.topics", "false").property(key, value).build();
         let (consumer, mut ends) = (Consumer::new(&config.expect("valid")).await.expect("connects"), AddedCounts::default());
-        // The member joins with nothing, gets a partition, and only gives it up.
+        // The member joins with no partitions, gains one, and then loses it without gaining any.
         for (topic, added) in [("none", 0), ("t", 1), ("none", 0)] {
             consumer.subscribe([topic]).expect("a group");
             let polling = async {

@@ -1,4 +1,4 @@
-//! When a member of a classic group joins again, and when it must not.
+//! Tests of when a classic group member must and must not rejoin.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,7 @@ async fn a_member_that_was_thrown_out_keeps_its_old_generation_and_stays_out_unt
         while events.lock().expect("no panic").len() < 2 {
             sleep(Duration::from_millis(5)).await;
         }
-        // Leave time for a premature rejoin.
+        // Wait, so that an incorrect early rejoin would be detected.
         sleep(Duration::from_millis(200)).await;
         assert_eq!(broker.requests::<JoinGroupRequest>().len(), joins);
         assert_eq!(consumer.group_metadata(), Ok(before), "a coordinator does not check a commit without a generation");

@@ -25,7 +25,7 @@ async fn send(producer: &Producer, text: &str) {
     producer.send(record).await.expect("accepted").wait().await.expect("delivered");
 }
 
-/// Polls until both texts have come, in whatever order.
+/// Polls until both values have been received, in any order.
 async fn read(consumer: &Consumer, name: &str, texts: [&str; 2]) {
     let mut missing = BTreeSet::from(texts);
     while !missing.is_empty() {

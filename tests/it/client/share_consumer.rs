@@ -1,4 +1,4 @@
-//! The share consumer against a broker.
+//! Tests of the share consumer against a real broker.
 
 use std::collections::BTreeSet;
 use std::sync::mpsc;
@@ -13,12 +13,11 @@ use test_support::records::batch;
 
 use super::consumer::LONG_TIMEOUT;
 
-/// A broker that assigns the partitions of share groups at once.
+/// Starts a broker that assigns share group partitions without delay.
 pub(crate) fn start() -> Broker {
     Broker::start_with(&["--ephemeral", "--override", "group.share.assignment.interval.ms=0"])
 }
 
-/// Makes a share group begin with the first record of its topics.
 pub(crate) async fn set_reset_to_earliest(broker: &Broker, group: &str) {
     let config = ClientConfig::with_servers(ClientKind::Admin, &broker.address.to_string()).expect("valid");
     let admin = Admin::connect(&config).await.expect("a broker");
@@ -74,7 +73,7 @@ async fn records_are_accepted_by_the_next_poll_or_commit() {
     assert_eq!(first.commit_sync(LONG_TIMEOUT).await, [].into(), "there is nothing left to commit");
     assert_eq!(broker.connect().produce("t", 0, batch(&["d"]), -1).error_code, 0);
     assert_eq!(delivery_counts(&first.poll(LONG_TIMEOUT).await.expect("records")), [(3, 1)]);
-    // Closing gives back what no poll or commit has accepted.
+    // Closing releases the records that no poll or commit has acknowledged.
     first.close(CLOSE_TIMEOUT).await;
     let second = consumer(&broker, &[]).await;
     assert_eq!(delivery_counts(&second.poll(LONG_TIMEOUT).await.expect("records")), [(3, 2)]);

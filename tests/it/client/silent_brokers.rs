@@ -1,4 +1,4 @@
-//! Brokers that freeze: their connections stay open, and nothing is answered.
+//! Tests with frozen brokers, which keep connections open but never respond.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

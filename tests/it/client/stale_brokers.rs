@@ -39,7 +39,7 @@ async fn every_broker_in_use_is_asked_for_metadata_until_the_cluster_drops_it() 
         healthy.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&brokers[1..], &[("t", &[2])], 1))).start();
     let cluster = connect(&stale).await;
     cluster.connection(2, Use::Fetch).await.expect("connects");
-    // Each request goes to the healthy broker with a chance of one half.
+    // Repeat, because each request has only a 50% chance of reaching the healthy broker.
     for _ in 0..64 {
         refresh(&cluster).await;
     }

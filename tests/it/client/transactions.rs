@@ -43,7 +43,7 @@ impl Script {
     }
 }
 
-/// Leads `t-0` and `t-1` and coordinates everything, with this level of `transaction.version`.
+/// Starts a fake leader of `t-0` and `t-1` and coordinator, at this `transaction.version` level.
 async fn broker(level: i16, script: Script) -> FakeBroker {
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
@@ -323,7 +323,7 @@ async fn a_refused_record_makes_the_commit_fail_and_the_abort_possible() {
         producer.commit_transaction().await.expect("committed");
         let ends: Vec<bool> = broker.requests::<EndTxnRequest>().iter().map(|(_, end)| end.committed).collect();
         assert_eq!(ends, [false, true]);
-        // Before transaction.version 2 the client itself asks for the new epoch.
+        // Before transaction.version 2, the client bumps its epoch with another InitProducerId.
         assert_eq!(broker.requests::<InitProducerIdRequest>().len(), if level == 1 { 2 } else { 1 });
         assert_eq!(produced_batches(&broker).last().map(|(_, epoch, sequence, _)| (*epoch, *sequence)), Some((1, 0)));
     }

@@ -1,5 +1,5 @@
-//! The balancer of the active controller. The crate `balance` tests the plans and the guards against a
-//! model, and the controller's tests what a step may overwrite.
+//! End-to-end tests of the controller's balancer. The `balance` crate tests planning and guards
+//! against a model, and the controller's tests cover which state a step may overwrite.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -20,7 +20,6 @@ use crate::broker::metrics::get;
 const SET: &str = "kafka-configs --alter --entity-type brokers --entity-default --add-config";
 const STATUS: &str = "ottla cluster balancer status --output json";
 
-/// Waits until the balancer's status satisfies `holds`, and returns it.
 fn wait_for_status(cluster: &Cluster, holds: impl Fn(&Value) -> bool) -> Value {
     let found = std::cell::RefCell::new(Value::Null);
     await_output(cluster, STATUS, |said| {
@@ -169,7 +168,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
         fill(&cluster, topic, 1).await;
     }
     cluster.take(2).kill();
-    // Broker 3 becomes the only one with these records.
+    // Make broker 3 the only broker that has these records.
     for topic in ["lost", "trimmed"] {
         run_ok(
             &cluster,
@@ -179,7 +178,7 @@ async fn strays_are_deleted_only_if_enabled_and_never_the_last_copy() {
         fill(&cluster, topic, 1).await;
     }
     cluster.take(3).kill();
-    // The epochs and the last record stay the leader's, as they do after a hole or a compaction.
+    // Keep the epochs and last record equal to the leader's, as after a gap or compaction.
     change_first_record(&cluster.dir.path().join("data-3/differs-0/00000000000000000000.log"));
     cluster.start_nodes(&[2]);
     set(&cluster, "balancer.mode=heal,balancer.broker.failure.ms=1000");
@@ -223,7 +222,7 @@ async fn begin_comparison(meanwhile: impl AsyncFnOnce(&Cluster)) -> Cluster {
     let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
     for id in 1..=3 {
         cluster.nodes[id - 1].add_properties("balancer.mode=off");
-        // Only the tests delete records.
+        // Delay retention, so that records are deleted only by the test itself.
         cluster.nodes[id - 1].add_properties("log.initial.task.delay.ms=3600000\nlog.retention.check.interval.ms=3600000");
     }
     (1..=3).for_each(|id| cluster.format(id));
@@ -247,7 +246,7 @@ async fn delete_first_piece(cluster: &Cluster) {
     assert!(deleted.values().all(Result::is_ok), "{deleted:?}");
 }
 
-/// Lets the comparison end, and waits until the status names the stray as one that stays.
+/// Lets the comparison finish, and waits until the status reports that the stray is kept.
 fn await_kept_stray(cluster: &Cluster) {
     set(cluster, "balancer.throttle.bytes.per.second=1000000000");
     wait_for_status(cluster, |it| it["notes"][0].as_str().is_some_and(|note| note.starts_with("broker 3 has 2.")));
@@ -294,7 +293,7 @@ async fn a_comparison_stops_when_the_controllers_file_turns_the_balancer_off() {
     let cluster = begin_comparison(async |_| {}).await;
     run_ok(&cluster, "kafka-configs --alter --entity-type brokers --entity-default --delete-config balancer.mode");
     wait_for_status(&cluster, |it| it["state"] == "off");
-    // A comparison that went on would now end, and delete the stray.
+    // Lift the throttle. If the comparison were still running, it would now delete the stray.
     set(&cluster, "balancer.throttle.bytes.per.second=1000000000");
     tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     delete_first_piece(&cluster).await;

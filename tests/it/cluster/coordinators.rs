@@ -1,4 +1,4 @@
-//! Groups and transactions go on while the brokers that coordinate them die.
+//! Tests that groups and transactions survive the failure of their coordinators.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use super::*;
 use crate::broker::transactions;
 use crate::exactly_once::{CrashCountdown, run_application, committed_output, create_topics, expected_output, wait_until_copied, write_input};
 
-/// Kills the coordinator of a group and that of a transaction while an application copies records.
+/// Kills the group and transaction coordinators while an application copies records.
 async fn assert_exactly_once(group: Vec<(&'static str, &'static str)>) {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();
@@ -49,7 +49,7 @@ async fn each_record_counts_once_with_a_consumer_group() {
     assert_exactly_once(vec![("group.protocol", "consumer")]).await;
 }
 
-/// Such a coordinator may have a successor, where the producer has a newer transaction or epoch.
+/// A stale coordinator's successor may already have a newer transaction or producer epoch.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
     const STATE: &str = "__transaction_state";
@@ -83,7 +83,6 @@ async fn a_stale_coordinator_does_not_fence_a_newer_producer() {
     }
 }
 
-/// Sends numbers to all partitions of a topic in turn.
 async fn produce_numbers(cluster: &Cluster, topic: &str, partitions: i32, numbers: std::ops::Range<i32>) {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");
     for number in numbers {
@@ -115,7 +114,7 @@ async fn a_share_group_keeps_its_place_when_a_broker_is_killed() {
             }
         }
         if round == 0 {
-            // The states of the partitions lie on all brokers.
+            // The share partition states are spread across all brokers.
             assert!(consumer.commit_sync(TIMEOUT).await.values().all(Result::is_ok));
             let leaders = cluster.whole("__share_group_state").await;
             cluster.take(leaders[&0]).kill();

@@ -1,4 +1,4 @@
-//! `ottla copy` while a leader of both topics dies.
+//! Tests `ottla copy` when a leader of both the source and target topics fails.
 
 use std::process::Stdio;
 

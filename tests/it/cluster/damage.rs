@@ -29,7 +29,6 @@ pub(super) fn overwrite(path: &Path, position: u64, bytes: &[u8]) {
     std::fs::OpenOptions::new().write(true).open(path).and_then(|file| file.write_all_at(bytes, position)).expect("written");
 }
 
-/// Runs a tool, and returns its exit code and JSON output.
 async fn run_tool_json(line: &str) -> (Option<i32>, Value) {
     let output = call(&format!("{line} --output json")).output().await;
     (output.status.code(), serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}")))
@@ -56,7 +55,7 @@ async fn a_reader_gets_what_the_leader_has_lost_and_a_scrub_repairs_the_follower
     let cluster = start_with_records().await;
     let servers = cluster.bootstrap();
     let first = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(0);
-    // Two nodes have lost the same block, and the leader another one too.
+    // Corrupt the same block on two nodes, and a second block on the leader.
     for (id, position) in [(1, 0), (2, 0), (1, 400_000)] {
         overwrite(&first(id), position, &[0; 4096]);
     }
@@ -106,7 +105,7 @@ async fn a_coordinator_loads_after_its_log_is_repaired() {
     }
     let partition = ottla::coordinator::java_hash::partition_for("readers", 3);
     let leader = cluster.whole("__consumer_offsets").await[&partition];
-    // Each follower has another byte wrong, so whichever leads needs the other.
+    // Corrupt a different byte on each follower, so the new leader needs the other's copy.
     for (id, is_first) in (1..=3).filter(|id| *id != leader).zip([true, false]) {
         let path = segment_paths(&cluster.dir.path().join(format!("data-{id}/__consumer_offsets-{partition}"))).swap_remove(0);
         let names = || -> Vec<u64> {

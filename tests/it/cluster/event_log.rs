@@ -20,7 +20,6 @@ fn log_file(cluster: &Cluster, id: i32) -> PathBuf {
     cluster.nodes[id as usize - 1].properties.with_extension("log")
 }
 
-/// Returns the command for a node that appends its log to a file.
 fn logging_command(node: &Node) -> std::process::Command {
     let log = File::options().create(true).append(true).open(node.properties.with_extension("log")).expect("opened");
     let mut command = node.command();
@@ -32,7 +31,6 @@ fn logs(cluster: &Cluster, ids: &[i32]) -> String {
     ids.iter().map(|&id| std::fs::read_to_string(log_file(cluster, id)).expect("a log")).collect()
 }
 
-/// Waits until one of these nodes has logged a line with all the `parts`.
 #[track_caller]
 fn wait_for_log_line(cluster: &Cluster, ids: &[i32], parts: &[&str]) {
     let what = std::fmt::from_fn(|f| write!(f, "a line with {parts:?} in\n{}", logs(cluster, ids)));

@@ -15,7 +15,7 @@ use super::*;
 
 const PARTITIONS: i32 = 3;
 
-/// Writes numbers to every partition until it is told to stop. Returns how many each has.
+/// Produces numbers to every partition until `is_over`. Returns the count per partition.
 async fn write(cluster: &Cluster, topic: &str, written: &AtomicU32, is_over: &AtomicBool) -> u32 {
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[("linger.ms", "0")])).await.expect("connects");
     let mut number = 0;
@@ -38,7 +38,6 @@ async fn wait_for_count(written: &AtomicU32, rounds: u32) {
     }
 }
 
-/// Reads a partition to its end.
 async fn values(cluster: &Cluster, topic: &str, partition: i32, count: u32) -> Vec<String> {
     let consumer = Consumer::new(&cluster.config(ClientKind::Consumer, &[])).await.expect("connects");
     let partition = TopicPartition::new(topic, partition);
@@ -107,7 +106,7 @@ async fn a_rolling_restart_loses_nothing() {
     cluster.stop_and_compare(&["t", "round-1", "round-2", "round-3"]);
 }
 
-/// Writes numbers to these partitions of `t`, to all at once, until it is told to stop.
+/// Produces numbers to these partitions of `t` concurrently until `is_over` is set.
 async fn write_concurrently(config: &ClientConfig, partitions: &[i32], written: &AtomicU32, is_over: &AtomicBool) {
     let producer = Producer::connect(config).await.expect("connects");
     while !is_over.load(Ordering::SeqCst) {
@@ -133,7 +132,7 @@ async fn a_rolling_restart_with_many_partitions_loses_nothing() {
     cluster.whole("t").await;
     let busy: Vec<i32> = (0..MANY_PARTITIONS).step_by(20).collect();
     let (written, is_over) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicBool::new(false)));
-    // On a thread of its own, because to stop or start a node blocks this one.
+    // Write from a separate thread, because stopping or starting a node blocks this thread.
     let writer = {
         let (runtime, config) = (tokio::runtime::Handle::current(), cluster.config(ClientKind::Producer, &[]));
         let (busy, written, is_over) = (busy.clone(), Arc::clone(&written), Arc::clone(&is_over));

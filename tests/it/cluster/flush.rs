@@ -1,4 +1,4 @@
-//! What a produce request with `acks=all` waits for: the followers' copies, and their syncs.
+//! Tests that `acks=all` waits for the followers to replicate and fsync.
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::describe_configs_request::DescribeConfigsResource;
@@ -57,7 +57,7 @@ async fn a_record_is_not_acknowledged_while_a_follower_syncs() {
     let (mut cluster, leader) = stable_isr_cluster().await;
     let follower = leader % 3 + 1;
     send(&Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects"), "t", 0, "copied").await;
-    // A log's first sync opens this file, and waits there if it is a pipe.
+    // A log's first fsync opens this file, so making it a FIFO blocks the sync.
     let pipe = cluster.dir.path().join(format!("data-{follower}/t-0/partition.metadata"));
     std::fs::remove_file(&pipe).expect("removed");
     crate::broker::hung_disks::make_pipe(&pipe);

@@ -49,7 +49,7 @@ async fn health_reports_the_loss_of_a_node_and_of_the_quorum() {
     cluster.start_nodes(&[3]);
     assert_eq!(health(&cluster, "--can-stop 2 --wait 60s").await, (Some(0), Vec::new()));
 
-    // Nodes 1 and 2 both lead a partition, and nobody is left to elect other leaders.
+    // Nodes 1 and 2 each lead a partition, and no quorum remains to elect new leaders.
     cluster.take(2).kill();
     cluster.take(3).kill();
     await_problems(&cluster, "--timeout 1500", &["brokerUnreachable", "noQuorumLeader", "offline", "underMinIsr"]).await;
@@ -60,7 +60,7 @@ async fn a_replica_that_a_move_adds_is_not_a_problem() {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();
     tool("kafka-topics", &["--bootstrap-server", &servers, "--create", "--topic", "t", "--replica-assignment", "1:2"]);
-    // The new replica is on a dead broker, so the move cannot end.
+    // The new replica is on a dead broker, so the reassignment cannot complete.
     cluster.take(3).kill();
     await_problems(&cluster, "--quiet", &["brokerFenced", "voterSilent"]).await;
     let partition = ottla::client::TopicPartition::new("t", 0);
@@ -86,7 +86,7 @@ async fn one_brokers_config_does_not_make_another_safe_to_stop() {
     text.push_str("min.insync.replicas=3\n");
     std::fs::write(&cluster.nodes[0].properties, text).expect("written");
     for node in &cluster.nodes {
-        // With ELR, one value of min.insync.replicas would hold for all brokers.
+        // Disable ELR, which would force one min.insync.replicas value on all brokers.
         let (file, feature) = (node.properties.display().to_string(), "eligible.leader.replicas.version=0");
         tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file, "--feature", feature]);
     }

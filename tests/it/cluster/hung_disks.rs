@@ -16,7 +16,6 @@ fn started_with(settings: impl Fn(&Path, u16) -> String) -> Cluster {
     cluster.started()
 }
 
-/// Returns the leader and the sorted ISR of each partition of `t`.
 fn leaders_and_isrs(broker: &Broker) -> BTreeMap<i32, (i32, Vec<i32>)> {
     let topics = broker.connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
     let partitions = topics.into_iter().filter(|topic| topic.name.as_deref() == Some("t")).flat_map(|topic| topic.partitions);
@@ -49,7 +48,7 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
         connection.send(&ProduceRequest { timeout_ms: i32::MAX, ..produce_request("t", partition, batch(&["held up"]), -1) }, 9);
         connection
     });
-    // Every replica must copy these, because none leaves an ISR for its lag.
+    // All replicas must replicate these records, because lag cannot shrink the ISR here.
     wait_until("the sound disk works beside the hung one", || is_acknowledged(&first, 1) && is_acknowledged(&second, 3));
     wait_until("the hung disk is given up", || leaders_and_isrs(&second)[&0] == (2, vec![2, 3]) && leaders_and_isrs(&second)[&2] == (2, vec![2, 3]));
     assert_eq!(held_up[1].receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code, 0);
@@ -58,7 +57,6 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     assert_eq!(first.terminate(), Some(0));
 }
 
-/// Starts node 1 again, and returns it with its log.
 fn restart_node_1_with_log(cluster: &mut Cluster) -> (Broker, PathBuf) {
     assert_eq!(cluster.take(1).terminate(), Some(0));
     let log = cluster.dir.path().join("log");
@@ -71,7 +69,7 @@ fn a_node_exits_when_its_metadata_disk_times_out() {
     let mut cluster = started_with(|dir, id| format!("metadata.log.dir={}/metadata-{id}\nlog.dir.hang.timeout.ms=5000\n", dir.display()));
     let (first, log) = restart_node_1_with_log(&mut cluster);
     make_pipe(&cluster.dir.path().join("metadata-1/__cluster_metadata-0/quorum-state.tmp"));
-    // The next election has node 1 write that file.
+    // Force an election, which makes node 1 write the blocked file.
     [2, 3].into_iter().for_each(|id| cluster.take(id).kill());
     cluster.start_nodes(&[2, 3]);
     let line = last_log_line(first, &log);

@@ -1,4 +1,4 @@
-//! Clusters of three nodes: real processes on loopback.
+//! Tests of three-node clusters, using real processes on loopback.
 
 mod balancer;
 mod coordinators;

@@ -1,4 +1,4 @@
-//! Adding, draining and decommissioning a broker, and writes during a throttled move.
+//! Tests adding, draining and decommissioning brokers, and writes during a throttled reassignment.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -38,7 +38,6 @@ pub(super) fn assert_fails(cluster: &Cluster, line: &str, words: &str) {
     assert!(!said.0 && said.2.contains(words), "{line}: {said:?}");
 }
 
-/// An `ottla cluster` command that runs in the background until the test ends.
 pub(super) struct BackgroundCommand(Process);
 
 impl BackgroundCommand {
@@ -65,7 +64,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     let mut cluster = Cluster::start();
     create(&cluster, "large", "1:2,2:1,1:2");
     fill(&cluster, "large", 3).await;
-    // Throttles that the operator has set, as opposed to the tool.
+    // Set throttles manually, as an operator would, rather than through the tool.
     run_ok(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     run_ok(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
     await_output(&cluster, "kafka-configs --describe --broker 1", |said| said.contains("throttled.rate"));
@@ -168,7 +167,7 @@ async fn no_throttled_replicas_stay_if_the_broker_dies_while_it_is_decommissione
     await_output(&cluster, "kafka-configs --describe --topic large", has_no_throttle);
 }
 
-/// Starts a cluster whose nodes with these ids have more properties.
+/// Starts a cluster, applying `edit` to the properties of the nodes in `ids`.
 fn start_with(ids: &[u16], edit: &dyn Fn(String) -> String) -> Cluster {
     let mut cluster = Cluster::new_unformatted();
     for node in &cluster.nodes {
@@ -208,7 +207,7 @@ fn a_broker_without_the_listener_is_not_treated_as_gone() {
 #[test]
 fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
     let authorizer = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true\n";
-    // Without a super user, several voters would refuse each other until the ACLs are loaded.
+    // Without a super user, the voters would deny each other's requests until the ACLs are loaded.
     let mut cluster = start_with(&[1, 2, 3], &|text: String| {
         let first = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.split(',').next()).expect("a value").to_owned();
         let role =
@@ -218,7 +217,7 @@ fn a_dead_broker_does_not_count_as_empty_if_topics_are_hidden() {
     create(&cluster, "hidden", "3");
     run_ok(&cluster, "kafka-acls --add --allow-principal User:other --operation Describe --topic *");
     cluster.take(3).kill();
-    // A broker that knows of the fencing knows the ACL too.
+    // Metadata is applied in order, so a broker that sees the fencing also has the ACL.
     for node in &cluster.nodes[..2] {
         let (server, end) = (format!("127.0.0.1:{}", node.port), Instant::now() + TIMEOUT);
         while tool("kafka-cluster", &["list-endpoints", "--bootstrap-server", &server]).lines().count() != 3 {
@@ -262,7 +261,7 @@ async fn in_sync_replicas_are_not_throttled() {
     let said = run_tool(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --dry-run");
     assert!(said.0 && said.2.contains("large-0 will reject acks=all"), "{said:?}");
     run_ok(&cluster, "kafka-reassign-partitions --execute --topic large --to-brokers 2 --throttle 1k --yes");
-    // With its first fetch, broker 2 uses up its limit for longer than replica.lag.time.max.ms.
+    // Broker 2's first fetch exhausts its throttle for longer than replica.lag.time.max.ms.
     let (admin, end) = (cluster.admin().await, Instant::now() + TIMEOUT);
     loop {
         let directories = admin.describe_log_dirs(&[2], None).await.remove(&2).expect("an outcome").expect("described");
@@ -272,7 +271,8 @@ async fn in_sync_replicas_are_not_throttled() {
         assert!(Instant::now() < end, "nothing is copied");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // This begins a leader epoch. If broker 2 were throttled now, it would drop out of the ISR.
+    // The reassignment bumps the leader epoch. If broker 2 were throttled now, it would leave the
+    // ISR.
     run_ok(&cluster, "kafka-reassign-partitions --execute --topic busy --remove-broker 3 --replication-factor 2 --additional --yes");
     await_output(&cluster, "kafka-topics --describe --topic busy", |said| said.contains("Replicas: 1,2\t"));
     let once = [("acks", "all"), ("retries", "0"), ("enable.idempotence", "false")];

@@ -14,9 +14,9 @@ fn start_in_two_racks() -> Cluster {
     cluster.started()
 }
 
-/// Runs a tool against node 1. Returns whether it has succeeded, its output and its errors.
+/// Runs a tool against node 1. Returns whether it succeeded, its stdout and its stderr.
 pub(super) fn run_tool(cluster: &Cluster, line: &str) -> (bool, String, String) {
-    // The tool may connect to any broker.
+    // Sync all brokers first, because the tool may connect to any of them.
     cluster.sync_metadata();
     let line = format!("{line} --bootstrap-server 127.0.0.1:{}", cluster.nodes[0].port);
     let words: Vec<&str> = line.split(' ').collect();
@@ -39,7 +39,6 @@ pub(super) fn create(cluster: &Cluster, topic: &str, assignment: &str) {
     await_output(cluster, "kafka-topics --list", |said| said.contains(topic));
 }
 
-/// Returns the proposed replicas of each partition.
 fn proposal(cluster: &Cluster, flags: &str) -> Value {
     let said = run_tool(cluster, &format!("kafka-reassign-partitions --generate --output json {flags}"));
     let plan: Value = serde_json::from_str(&said.1).unwrap_or_else(|_| panic!("{said:?}"));

@@ -1,4 +1,4 @@
-//! What probes, dashboards and the log say about the nodes of a cluster.
+//! Tests of health probes, dashboard metrics and logs in a cluster.
 
 use std::io::{BufRead, BufReader};
 use std::net::TcpStream;
@@ -12,7 +12,6 @@ use test_support::wait::TIMEOUT;
 use super::*;
 use crate::broker::metrics::{get, page_with_quorum};
 
-/// Gives a node an endpoint for metrics, and returns its address.
 pub(super) fn enable_metrics(node: &Node) -> String {
     let address = free_address().to_string();
     node.add_properties(&format!("metrics.listener={address}"));
@@ -28,7 +27,7 @@ fn a_node_that_waits_for_the_others_says_so_to_probes_and_in_its_log() {
     let mut first = command(&["--config", &file]);
     let mut first = Process::spawn(first.env("KAFKA_LOG", "warn").stdout(Stdio::piped()).stderr(Stdio::piped()));
 
-    // Without the others the node ends after a minute, and so does its log.
+    // Without a quorum the node exits after a minute, so reading its log cannot hang.
     let properties = ottla::common::properties::parse(&std::fs::read_to_string(&file).expect("read")).expect("properties");
     let mut unnamed: Vec<&str> = properties["controller.quorum.voters"].split(',').skip(1).map(|voter| &voter[2..]).collect();
     let mut log = BufReader::new(first.stderr.take().expect("piped")).lines();
@@ -60,7 +59,7 @@ async fn the_lag_covers_the_partitions_of_all_leaders() {
     let endpoints: Vec<String> = cluster.nodes.iter().map(enable_metrics).collect();
     cluster.start_nodes(&[1, 2, 3]);
     let servers = cluster.bootstrap();
-    // The coordinator has no replica of two of them.
+    // Two of the three partitions have no replica on the group coordinator.
     let assignment = ["--replica-assignment", "1,2,3", "--config", "min.insync.replicas=1"];
     tool("kafka-topics", &[&["--bootstrap-server", &servers, "--create", "--topic", "t"][..], &assignment].concat());
     let producer = Producer::connect(&cluster.config(ClientKind::Producer, &[])).await.expect("connects");

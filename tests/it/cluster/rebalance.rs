@@ -1,5 +1,5 @@
-//! `ottla cluster rebalance`, and the check `balance` of `ottla health`. The crate `balance` tests the
-//! plans and the guards against a model.
+//! Tests `ottla cluster rebalance` and the `balance` check of `ottla health`. The `balance` crate
+//! tests planning and guards against a model.
 
 use serde_json::{Value, json};
 use test_support::cluster::Cluster;
@@ -7,7 +7,6 @@ use test_support::cluster::Cluster;
 use super::moves::{BackgroundCommand, run_ok, fill, assert_fails};
 use super::placement::{run_tool, await_output, create};
 
-/// Returns the kinds of the findings of `balance` in a report of `ottla health`.
 fn balance_findings(report: &str) -> Vec<String> {
     let report: Value = serde_json::from_str(report).expect("JSON");
     let check = report["checks"].as_array().and_then(|checks| checks.last()).filter(|check| check["name"] == "balance");
@@ -26,7 +25,7 @@ async fn skew_is_detected_and_rebalanced_despite_an_interruption() {
     create(&cluster, "large", "1:2,1:2,1:2");
     fill(&cluster, "large", 3).await;
     await_output(&cluster, "ottla health --output json", |said| balance_findings(said) == ["leaderSkew", "byteSkew"]);
-    // Throttles that the operator has set, as opposed to the tool.
+    // Set throttles manually, as an operator would, rather than through the tool.
     run_ok(&cluster, "kafka-configs --alter --topic large --add-config follower.replication.throttled.replicas=0:9");
     run_ok(&cluster, "kafka-configs --alter --broker 1 --add-config leader.replication.throttled.rate=1g");
 

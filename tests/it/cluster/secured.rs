@@ -11,7 +11,7 @@ fn start(controllers: &str) -> Cluster {
     start_with(controllers, |_| String::new())
 }
 
-/// Also writes `renewal.pem`.
+/// Like `start`, but also writes the result of `renewal` to `renewal.pem`.
 fn start_with(controllers: &str, renewal: impl FnOnce(&Authority) -> String) -> Cluster {
     let mut cluster = Cluster::new_unformatted();
     let authority = Authority::new("CN=ca", Validity::days(1)).expect("an authority");
@@ -80,16 +80,16 @@ async fn a_renewed_certificate_with_another_name_is_not_used_between_nodes() {
     let mut cluster =
         start_with("SSL", |authority| authority.issue("CN=stranger", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore());
     let [file, renewal, old] = ["node.pem", "renewal.pem", "old.pem"].map(|name| cluster.dir.path().join(name));
-    // The node that restarts needs a file of its own.
+    // Copy the file, because the restarting node needs its own version.
     std::fs::copy(&file, &old).expect("copied");
     let properties = std::fs::read_to_string(&cluster.nodes[0].properties).expect("read");
     std::fs::write(&cluster.nodes[0].properties, properties.replace("node.pem", "old.pem")).expect("written");
     std::fs::rename(renewal, file).expect("renamed");
-    // Exceeds the certificate reload interval. A shorter wait could only hide a failure.
+    // Wait longer than the certificate reload interval. Too short a wait cannot fail the test.
     tokio::time::sleep(Duration::from_secs(6)).await;
     cluster.take(1).kill();
     cluster.start_nodes(&[1]);
-    // Only the restarted node and its new connections make a majority now.
+    // After this kill, a majority requires the restarted node and its new connections.
     cluster.take(2).kill();
     let topic = NewTopic { name: "t".to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
     cluster.admin().await.create_topics(&[topic], false).await.remove("t").expect("an outcome").expect("created");

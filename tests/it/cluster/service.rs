@@ -26,7 +26,7 @@ fn metadata(topic: &str, allow_auto_topic_creation: bool) -> MetadataRequest {
     MetadataRequest { topics, allow_auto_topic_creation, ..Default::default() }
 }
 
-/// Creates a topic with one partition on these brokers, and returns its id when the first node has it.
+/// Creates a one-partition topic on `replicas`, waits until node 1 sees it, and returns its id.
 fn create(cluster: &Cluster, connection: &mut Connection, topic: &str, replicas: &str) -> Uuid {
     let servers = cluster.bootstrap();
     let words = ["--bootstrap-server", &servers, "--create", "--topic", topic, "--replica-assignment", replicas];
@@ -57,7 +57,7 @@ fn no_request_of_a_producer_or_consumer_waits_for_an_absent_controller() {
     create(&cluster, &mut connection, "t", "1");
     create(&cluster, &mut connection, "__transaction_state", "1");
     wait_until("a producer id is given", || init_producer_id(&mut connection, Some("known")) == ErrorCode::None);
-    // The broker has no block of producer ids after a restart.
+    // Restart the broker, so that it has no producer id block.
     assert_eq!(cluster.take(1).terminate(), Some(0));
     cluster.start_nodes(&[1]);
     let mut connection = cluster.nodes[0].process.as_ref().expect("it runs").connect();
@@ -83,13 +83,13 @@ fn no_request_of_a_producer_or_consumer_waits_for_an_absent_controller() {
     wait_until("producer ids arrive", || init_producer_id(&mut connection, None) == ErrorCode::None);
 }
 
-/// Writes to each coordinator: an offset, a member of two kinds of groups, a producer's epoch and the
-/// start of a share partition. Returns the error codes.
+/// Sends a write to each coordinator: an offset commit, joins for two group types, a producer epoch
+/// bump and a share partition start offset. Returns the error codes.
 fn write_everywhere(connection: &mut Connection, topic_id: Uuid, round: i32) -> [i16; 5] {
     let partitions = vec![OffsetCommitRequestPartition { committed_offset: round.into(), ..Default::default() }];
     let topics = vec![OffsetCommitRequestTopic { name: "t".to_owned(), partitions, ..Default::default() }];
     let commit = OffsetCommitRequest { group_id: "offsets".to_owned(), topics, ..Default::default() };
-    // Nobody reads this topic, so no group has to be assigned anything.
+    // Subscribe to an unused topic, so that no group needs an assignment.
     let (member_id, topics) = (format!("member-{round}"), Some(vec!["other".to_owned()]));
     let consume = ConsumerGroupHeartbeatRequest {
         group_id: "consumers".to_owned(),
@@ -121,7 +121,6 @@ fn offsets_of(group_id: &str) -> OffsetFetchRequestGroup {
     OffsetFetchRequestGroup { group_id: group_id.to_owned(), topics: None, ..Default::default() }
 }
 
-/// Returns the response to each request that reads a coordinator.
 fn read_everything(connection: &mut Connection, topic_id: Uuid) -> Vec<String> {
     use describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
     use read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};

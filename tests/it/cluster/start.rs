@@ -54,7 +54,7 @@ fn a_node_that_waits_for_the_others_can_be_stopped() {
         std::thread::sleep(Duration::from_millis(10));
     }
     rustix::process::kill_process(rustix::process::Pid::from_child(&waiting), rustix::process::Signal::TERM).expect("signalled");
-    // Without an answer from the others, the start itself would fail after a minute.
+    // If the node kept waiting for the other nodes, startup would fail after a minute.
     assert_eq!(waiting.wait().expect("ended").code(), Some(0));
     assert_eq!(std::fs::read_to_string(&clean_stop).expect("still there"), r#"{"version":0,"brokerEpoch":7}"#);
 }

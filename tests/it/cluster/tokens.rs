@@ -1,4 +1,4 @@
-//! Delegation tokens in a cluster, whose brokers forward the requests to the active controller.
+//! Tests of delegation token requests, which brokers forward to the active controller.
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::*;

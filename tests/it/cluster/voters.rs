@@ -1,4 +1,4 @@
-//! A static quorum becomes a dynamic one, and then changes its members with the tools.
+//! Tests upgrading a static quorum to a dynamic quorum, and then changing its voters.
 
 use test_support::cluster::Cluster;
 use test_support::programs::{run, tool};
@@ -6,14 +6,12 @@ use test_support::wait::{eventually, wait_until};
 
 use super::*;
 
-/// Runs a tool until it succeeds, and returns what it prints.
 fn tool_when_ready(name: &str, words: &[&str]) -> String {
     let last_output = std::fmt::from_fn(|f| write!(f, "{name} {words:?} succeeds: {:?}", run(name, words)));
     let output = eventually(last_output, || Some(run(name, words)).filter(|output| output.status.success()));
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Runs `remove-controller`, which must fail, and returns its error.
 fn refused_removal(servers: &str, id: &str, directory: &str, more: &[&str]) -> String {
     let words = [&["--bootstrap-server", servers, "remove-controller", "-i", id, "-d", directory][..], more].concat();
     let output = run("kafka-metadata-quorum", &words);
@@ -41,13 +39,13 @@ async fn an_upgraded_quorum_changes_its_members_but_keeps_its_majority() {
     tool("kafka-metadata-quorum", &[&remove[..], &[living.as_str(), "-d", &living_directory, "--dry-run", "--force"][..]].concat());
     tool("kafka-metadata-quorum", &[&remove[..], &[dead.as_str(), "-d", &dead_directory][..]].concat());
 
-    // The node comes back with all three in its controller.quorum.voters, and has no vote.
+    // The restarted node still lists all three in controller.quorum.voters, but is not a voter.
     let id: u16 = dead.parse().expect("a small id");
     cluster.start_nodes(&[id]);
     assert_eq!(cluster.admin().await.describe_metadata_quorum().await.expect("described").voters.len(), 2);
     let file = cluster.nodes[usize::from(id) - 1].properties.display().to_string();
     tool_when_ready("kafka-metadata-quorum", &["--bootstrap-server", &servers, "--command-config", &file, "add-controller"]);
-    // Its vote counts: the other one that is left could not elect a leader alone.
+    // Prove that the new voter counts: the other survivor cannot elect a leader alone.
     cluster.take(quorum.leader_id).kill();
     let new = NewTopic { name: "t".to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
     cluster.admin().await.create_topics(&[new], false).await.remove("t").expect("an outcome").expect("created");
@@ -76,7 +74,7 @@ async fn feature_upgrades_wait_for_all_voters_and_allow_unregistering_one() {
         wait_until("the controllers are listed", || listed() == count);
     };
     wait_for_controllers(3);
-    // A controller that runs registers again.
+    // A running controller re-registers after it is unregistered.
     tool("kafka-cluster", &["unregister-controller", "--id", &id, "--bootstrap-server", &servers]);
     cluster.sync_metadata();
     wait_for_controllers(3);

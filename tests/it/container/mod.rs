@@ -1,4 +1,4 @@
-//! Tests of the two commands that the image's scripts run. `tests/interop/containers` runs it.
+//! Tests the two commands used by the image's scripts. `tests/interop/containers` tests the image.
 
 mod clusters;
 mod secured;
@@ -12,7 +12,7 @@ use test_support::wait::wait_until;
 
 const DEFAULTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/image/server.properties");
 
-/// A container: its files, its variables, and two free ports.
+/// A simulated container: its files, environment variables and two free ports.
 struct Container {
     dir: TempDir,
     variables: Vec<(String, String)>,
@@ -27,7 +27,7 @@ impl Container {
         container.with("KAFKA_LOG_DIRS={dir}/data KAFKA_MOUNTED_CONF_DIR={dir}/bitnami")
     }
 
-    /// A container that is told its roles and its listeners, but not its quorum.
+    /// Creates a container with roles and listeners configured, but no quorum.
     fn with_roles(id: usize) -> Container {
         Container::new().with(&format!("KAFKA_NODE_ID={id}")).with(
             "KAFKA_PROCESS_ROLES=broker,controller KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER \
@@ -35,7 +35,6 @@ impl Container {
         )
     }
 
-    /// Adds variables, with blanks between them.
     fn with(self, assignments: &str) -> Container {
         assignments
             .split_whitespace()
@@ -68,7 +67,7 @@ impl Container {
         command
     }
 
-    /// Does what the script `configure` does, and returns the properties.
+    /// Emulates the image's `configure` script, and returns the generated properties.
     fn configure(&self) -> Result<String, String> {
         let Output { status, stdout, stderr } = self.ottla(&["environment", DEFAULTS, "mounted.properties"]).output().expect("runs");
         std::fs::write(self.dir.path().join("server.properties"), &stdout).expect("written");
@@ -97,7 +96,7 @@ impl Container {
         assert!(error.contains(words) && !self.dir.path().join("data").exists(), "{:?}\n{error}", self.variables);
     }
 
-    /// The check runs without the node's variables.
+    /// Runs the container health check, without the node's environment variables.
     fn is_healthy(&self) -> bool {
         self.ottla(&["container", "health", "server.properties"]).env_clear().output().expect("runs").status.success()
     }
@@ -177,7 +176,7 @@ fn an_unsupported_variable_is_rejected() {
 fn one_variable_configures_tiered_storage() {
     let container = Container::with_roles(1).with("KAFKA_CONTROLLER_QUORUM_VOTERS=1@{controller} OTTLA_REMOTE={dir}/store");
     let node = container.start();
-    // The records of `batch` are older than the default retention.
+    // Disable retention, because `batch` uses old timestamps.
     node.connect().create_topic_with("t", 1, &[("internal.segment.bytes", "1500"), ("retention.ms", "-1")]);
     for _ in 0..2 {
         assert_eq!(node.connect().produce("t", 0, test_support::records::batch(&[&"x".repeat(1000)]), -1).error_code, 0);

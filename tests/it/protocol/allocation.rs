@@ -8,7 +8,7 @@ use ottla::protocol::messages::registry::MESSAGES;
 use ottla::protocol::registry::Entry;
 use serde_json::Value;
 
-/// A structure of many fields takes one byte a field on the wire and up to 24 in memory, and a growing vector holds two copies.
+/// Each wire byte can become a 24-byte field, and a growing vector briefly holds two copies.
 const MAX_ALLOCATION_FACTOR: u64 = 64;
 
 fn peak_decode_bytes(entry: &Entry, version: i16, bytes: &Bytes) -> u64 {

@@ -20,7 +20,7 @@ fn generated_files_are_fresh() {
     for (name, text) in &files {
         let committed = std::fs::read_to_string(root.join(name)).unwrap_or_default();
         let mut words: [Vec<u8>; 2] = [strip_formatting(text).into_bytes(), strip_formatting(&committed).into_bytes()];
-        // Formatting sorts imports and `pub use` lines.
+        // Ignore order, because rustfmt sorts imports and `pub use` lines.
         words.iter_mut().for_each(|bytes| bytes.sort_unstable());
         if words[0] != words[1] {
             stale.push(name);

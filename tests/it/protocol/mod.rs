@@ -1,4 +1,4 @@
-//! The protocol layer against bytes made by Apache Kafka's own serializers.
+//! Tests the protocol layer against bytes produced by Apache Kafka's serializers.
 
 mod allocation;
 mod generated;

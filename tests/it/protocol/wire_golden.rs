@@ -1,5 +1,6 @@
-//! Every message at every version, as Apache Kafka 4.4 serializes it: `tests/golden/wire/messages.jsonl` holds one sample each, made by
-//! `tests/interop/kafka wire-golden`. `WIRE_GOLDEN=FILE` checks a file of more of them.
+//! Tests every message version against Apache Kafka 4.4's serialization. The samples in
+//! `tests/golden/wire/messages.jsonl` come from `tests/interop/kafka wire-golden`. Set
+//! `WIRE_GOLDEN=FILE` to check a larger sample file.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -14,7 +15,7 @@ fn unhex(text: &str) -> Bytes {
     text.as_bytes().chunks(2).map(|pair| digit(pair[0]) << 4 | digit(pair[1])).collect()
 }
 
-/// Kafka's JSON writes integers and floats as JSON numbers; 1.0 and 1 are the same.
+/// Compares JSON values, treating numbers such as 1.0 and 1 as equal.
 fn is_same_json(ours: &Value, theirs: &Value) -> bool {
     match (ours, theirs) {
         (Value::Number(a), Value::Number(b)) => a == b || a.as_f64() == b.as_f64(),
@@ -24,7 +25,7 @@ fn is_same_json(ours: &Value, theirs: &Value) -> bool {
     }
 }
 
-/// The fields that have `as=` in their definitions: the message, our name and Kafka's.
+/// The fields renamed with `as=` in their definitions: (message, our name, Kafka's name).
 const RENAMED_FIELDS: [(&str, &str, &str); 3] = [
     ("StreamsGroupHeartbeatResponse", "acceptableRecoveryLag", "acceptableRecoveryLagLegacy"),
     ("StreamsGroupHeartbeatResponse", "acceptableRecoveryLagV1", "acceptableRecoveryLag"),
@@ -40,7 +41,7 @@ fn with_kafkas_names(mut json: Value, message: &str) -> Value {
     json
 }
 
-/// Decodes, compares with the JSON form, encodes, compares with the bytes.
+/// Checks that a sample decodes to its expected JSON and re-encodes to the same bytes.
 fn check(entries: &BTreeMap<&str, &Entry>, sample: &Value) -> Result<(), String> {
     let name = sample["name"].as_str().ok_or("a name")?;
     let version = sample["version"].as_i64().ok_or("a version")? as i16;

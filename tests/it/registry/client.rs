@@ -1,4 +1,4 @@
-//! The client of a registry, against servers that fail or answer oddly.
+//! Tests the registry client against servers that fail or send unusual responses.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use ottla::serdes::internal::{Reference, Registry, RegistryConfig};
 use ottla::serdes::{Deserializer, RegistryClient};
 use serde_json::{Value, json};
 
-/// A server that answers each request without a body by its method and path.
+/// A mock HTTP server for bodiless requests. It responds based on the method and path.
 struct Mock {
     url: String,
     requests: Arc<Mutex<Vec<String>>>,

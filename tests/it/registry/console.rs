@@ -1,4 +1,4 @@
-//! The console consumers and the console producer with schemas, and Confluent's tools.
+//! Tests schema support in the console consumers, console producer and Confluent-style tools.
 
 use serde_json::{Value, json};
 use test_support::broker::Broker;
@@ -13,12 +13,10 @@ const ORDER: &str =
 const PROTO: &str = "syntax = \"proto3\";\nmessage First { bool on = 1; }\nmessage Item { string item_name = 1; }\n";
 pub(super) const ALL: &str = "--from-beginning --exit-at-end --quiet";
 
-/// Returns a call of `kafka-LINE` with the broker's address.
 pub(super) fn tool(broker: &Broker, line: &str) -> Call {
     call(&format!("kafka-{line} --bootstrap-server {}", broker.address))
 }
 
-/// Returns the exit code, standard output and standard error.
 pub(super) async fn run(mut call: Call) -> (Option<i32>, String, String) {
     let output = call.output().await;
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned(), String::from_utf8_lossy(&output.stderr).into_owned())
@@ -102,7 +100,7 @@ async fn no_group_loses_records_to_a_registry_that_is_down() {
     produce_orders(&broker, &registry).await;
     set_reset_to_earliest(&broker, "workers").await;
     let down = format!("http://{}", free_address());
-    // A share group gives a record up after five deliveries.
+    // A share group stops redelivering a record after five attempts.
     for (reader, runs, stop) in [
         ("console-consumer --group g --from-beginning", 1, "stopped before offset 0 of t-0"),
         ("console-share-consumer --group workers", 6, "stopped before the first record"),

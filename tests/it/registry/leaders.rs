@@ -1,4 +1,4 @@
-//! Several instances on one topic, while they and their broker are killed and frozen.
+//! Tests several registry instances on one topic while they and the broker are killed or paused.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -123,7 +123,7 @@ fn the_broker_drops_a_write_that_arrives_after_the_next_leader_has_written() {
     let bytes = fetched.records.as_ref().and_then(Records::as_bytes).expect("records");
     let last = Batches::new(bytes).last().expect("a batch").expect("valid");
     let header = last.header();
-    // The old leader's next write would have had these numbers.
+    // Forge a late write with the epoch and sequence that the old leader would have used next.
     let mut late = BatchBuilder::new(Compression::None).producer(header.producer_id, header.producer_epoch, header.last_sequence() + 1);
     assert_eq!(old.terminate(), Some(0));
 

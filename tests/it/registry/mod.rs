@@ -1,4 +1,4 @@
-//! The Schema Registry and its tools, as real processes. This file has what the tests share.
+//! End-to-end tests of the Schema Registry and its tools. This file has the shared fixtures.
 
 mod client;
 mod console;
@@ -17,7 +17,6 @@ use test_support::http::http;
 use test_support::process::Process;
 use test_support::programs::program;
 
-/// Starts a broker, and a registry on it. Both are killed when they are dropped.
 pub(crate) fn start() -> (Broker, Registry) {
     let broker = Broker::start();
     let registry = Registry::start(&broker, &[]);
@@ -35,7 +34,7 @@ impl Registry {
         Registry::start_command(&mut command(&broker.address.to_string(), properties))
     }
 
-    /// Runs a command, and waits for the line that says that its registry is ready.
+    /// Runs `command` and waits until it reports that the registry is ready.
     pub(crate) fn start_command(command: &mut Command) -> Registry {
         let (process, url) = Process::start(command, "schema-registry ready on ");
         Registry { process, url }
@@ -46,7 +45,6 @@ impl Registry {
         http(&self.url, method, path, &[], body).expect("a response")
     }
 
-    /// Returns the body of a response that must have the status 200.
     pub(crate) fn get(&self, path: &str) -> Value {
         let (status, body) = self.call("GET", path, None);
         assert_eq!(status, 200, "GET {path}: {body}");
@@ -65,13 +63,12 @@ impl Registry {
         self.process.signal(signal);
     }
 
-    /// Sends SIGTERM, and returns the exit code.
     pub(crate) fn terminate(mut self) -> Option<i32> {
         self.process.end(Signal::TERM)
     }
 }
 
-/// Returns `ottla schema-registry` on a free port with these properties, quiet on standard error.
+/// Builds an `ottla schema-registry` command on a free port, with stderr silenced.
 pub(crate) fn command(bootstrap_server: &str, properties: &[&str]) -> Command {
     let mut command = program("ottla");
     command.args(["schema-registry", "--bootstrap-server", bootstrap_server, "--listeners", "http://127.0.0.1:0"]);

@@ -1,5 +1,5 @@
-//! Writers refuse the rules of data contracts, which ottla does not run, and readers name them.
-//! Connect's converters, SQL and the web console have such tests of their own.
+//! Tests that writers reject data contract rules, which ottla does not run, and that readers warn
+//! about them. Connect's converters, SQL and the web console have their own tests for this.
 
 use ottla::serdes::{Deserializer, RegistryClient, Schema, SchemaChoice, Serializer};
 use ottla_service::loggers::capture_warnings;
@@ -28,14 +28,14 @@ async fn no_producer_skips_a_data_contract_rule_from_any_source() -> anyhow::Res
     let file = dir.path().join("text.avsc");
     std::fs::write(&file, TEXT)?;
     let (file, url) = (file.display(), &registry.url);
-    // The global config comes last, because it holds for the other topics too.
+    // Test the global config last, because it also affects the other topics.
     for (topic, method, path, body) in [
         ("own", "POST", "/subjects/own-value/versions", json!({"schema": TEXT, "ruleSet": encryption_rules()})),
         ("default", "PUT", "/config/default-value", json!({"defaultRuleSet": encryption_rules()})),
         ("global", "PUT", "/config", json!({"overrideRuleSet": encryption_rules()})),
     ] {
         broker.connect().create_topic(topic, 1);
-        // This version has no rule, and a look-up of the text finds it.
+        // Register a version without rules, which a lookup by schema text will find.
         let id = registry.register(&format!("{topic}-value"), "AVRO", TEXT);
         call_ok(&registry, method, path, body);
         let write = |line: &str| tool(&broker, &format!("{line} --topic {topic} --schema-registry {url}")).input(b"\"SECRET\"\n");

@@ -17,7 +17,6 @@ use test_support::wait::{TIMEOUT, eventually};
 use super::{Registry, command, start};
 use test_support::broker;
 
-/// Returns the one line with which a command fails.
 fn expect_error_line(command: &mut Command) -> String {
     let output = command.env("KAFKA_LOG", "off").stderr(Stdio::piped()).output().expect("it runs");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();

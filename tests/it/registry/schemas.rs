@@ -8,7 +8,7 @@ use test_support::programs::program;
 
 use super::{Registry, start};
 
-/// A user's folder, and the registry in that user's environment.
+/// A simulated user: a working directory, and an environment that points to the registry.
 struct User {
     folder: TempDir,
     url: String,
@@ -53,7 +53,7 @@ impl User {
     }
 }
 
-/// Returns a record of strings. A name that ends in `?` has a default.
+/// Builds a record schema with string fields. A trailing `?` gives a field a default.
 fn order(names: &[&str]) -> String {
     let field = |name: &&str| match name.strip_suffix('?') {
         Some(name) => json!({"name": name, "type": "string", "default": ""}),
@@ -233,12 +233,12 @@ fn a_json_import_gets_one_subject_and_keeps_the_one_that_it_has() {
     user.run("register top.json --subject top", 0);
     user.says("register top.json --subject top", 0, "already");
     assert_eq!(registry.get("/subjects"), json!(["a/id.json", "a/x.json", "b/id.json", "b/x.json", "top"]));
-    // The registry must read the references as the tool does.
+    // The registry must resolve the references the same way as the tool.
     user.write("b/id.json", r#"{"type": "string"}"#);
     let found = user.json("diff top top.json", 0)["incompatibilities"].clone();
     assert!(found[0]["field"].as_str().unwrap().starts_with("b."), "{found}");
 
-    // An earlier release, or another client, has used the `$ref` as the subject.
+    // Simulate an earlier release or another client that used the `$ref` as the subject.
     let common = |length: u8| json!({"$id": "https://shop.example/common.json", "type": "string", "maxLength": length}).to_string();
     registry.register("common.json", "JSON", &common(1));
     let schema = properties("common.json", "common.json");

@@ -1,4 +1,4 @@
-//! The serializers of Rust programs, against a real registry.
+//! Tests the Rust serializers against a real registry.
 
 use ottla::serdes::prost::Message;
 use ottla::serdes::prost_reflect::prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorProto};

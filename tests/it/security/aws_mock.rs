@@ -33,7 +33,7 @@ pub(super) fn fields(query: &str) -> Fields {
     query.split('&').filter_map(|field| field.split_once('=')).map(|(name, value)| (name.to_owned(), decode(value))).collect()
 }
 
-/// Returns `ID REGION` if `signature` is that of the canonical request.
+/// Verifies `signature` against the canonical request. Returns `ID REGION` if it is valid.
 fn verify(canonical: &str, credential: &str, time: &str, token: &str, service: &str, signature: &str) -> Option<String> {
     let [id, date, region, named, "aws4_request"] = credential.split('/').collect::<Vec<_>>()[..] else { return None };
     let mac = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes());
@@ -45,7 +45,7 @@ fn verify(canonical: &str, credential: &str, time: &str, token: &str, service: &
     (is_in_form && has_token && hex(mac(signing_key.as_ref(), &text)) == signature).then(|| format!("{id} {region}"))
 }
 
-/// `fields` have the names of the JSON of AWS_MSK_IAM.
+/// Verifies a signed login. `fields` uses the key names of the AWS_MSK_IAM JSON payload.
 fn verify_connect(host: &str, fields: &Fields) -> Option<String> {
     let field = |name: &str| fields.get(&name.to_lowercase()).map_or("", String::as_str);
     let encode = |text: &str| ESCAPES.iter().fold(text.to_owned(), |text, (plain, escape)| text.replace(plain, escape));
@@ -70,7 +70,7 @@ fn verify_connect(host: &str, fields: &Fields) -> Option<String> {
     )
 }
 
-/// Returns `ID REGION` if the first message of either mechanism is valid at the broker `host`.
+/// Verifies the first SASL message of either mechanism for `host`. Returns `ID REGION` if valid.
 pub(super) fn verify_login(host: &str, message: &[u8]) -> Option<String> {
     let Some(token) = str::from_utf8(message).ok()?.strip_prefix("n,,\x01auth=Bearer ") else {
         let fields: Fields = serde_json::from_slice(message).ok()?;
@@ -88,7 +88,7 @@ pub(super) struct Msk {
 }
 
 impl Msk {
-    /// Calls `at_login` before each answer to a login.
+    /// Starts the mock MSK broker. `at_login` runs before each authentication response.
     pub(super) async fn start(session_lifetime_ms: i64, at_login: impl Fn() + Send + 'static) -> Msk {
         let (bound, logins) = (FakeBrokerBuilder::new().await, Arc::new(Mutex::new(Vec::new())));
         let (port, seen) = (bound.port(), Arc::clone(&logins));
@@ -112,7 +112,7 @@ impl Msk {
         Msk { broker: bound.start(), logins }
     }
 
-    /// Returns who has logged in since the last call, without repetitions.
+    /// Returns the distinct identities that have authenticated since the last call.
     pub(super) fn take(&self) -> Vec<String> {
         let mut logins = std::mem::take(&mut *self.logins.lock().expect("not poisoned"));
         logins.dedup();

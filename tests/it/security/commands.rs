@@ -68,7 +68,7 @@ async fn the_tui_releases_the_terminal_for_a_password_prompt() {
     let mut screen = Screen::start(node.tool("SASL_PLAINTEXT", &login, "ottla browse"));
     screen.shows(&[" t 1 1 "]).await;
     std::fs::write(script.dir.path().join("ask"), "").expect("written");
-    // Records are fetched on a connection of their own.
+    // Fetching records opens a separate connection, which prompts for the passphrase.
     screen.keys("\r").until("the prompt", |screen| is_normal(screen) && text(screen).contains("Passphrase:")).await;
     screen.keys("quite quiet\r").shows(&[" 0 0 - hello "]).await.keys("q");
     assert_eq!(screen.ends().await, Some(0));
@@ -165,7 +165,7 @@ async fn credential_commands_cannot_be_set_remotely() {
     let output = call(&format!("ottla schema-registry {file}")).output().await;
     assert!(!output.status.success() && format!("{output:?}").contains("this program runs no commands"), "{output:?}");
 
-    // A program that allows commands may embed a node.
+    // Simulate an application that enables credential commands and also embeds a node.
     allow_commands();
     let properties = [("sasl.username", "alice".to_owned()), ("listener.name.x.sasl.password.command", script.command())];
     let settings = properties.into_iter().collect::<ottla::security::settings::Settings>().of_listener("X");
@@ -178,6 +178,6 @@ async fn credential_commands_cannot_be_set_remotely() {
     let built = ClientConfig::builder(ClientKind::Admin).file(ottla::common::properties::parse(&properties).expect("properties")).build();
     assert!(built.expect_err("refused").to_string().contains("commands cannot come from a config provider"));
     assert_eq!(script.runs(), 0);
-    // The variables of a shell are not references.
+    // Shell variables must not be treated as config provider references.
     run_ok(node.tool("SASL_SSL", &login("sh -c 'echo ${WORD}'"), "kafka-topics --list").variable("WORD", "s3cret-a")).await;
 }

@@ -7,7 +7,7 @@ use test_support::programs::program;
 
 use super::*;
 
-/// Lists the topics over a listener, with these options in a variable.
+/// Runs a topic listing over `protocol`, with JVM `options` set in the environment `variable`.
 fn list(node: &SecuredBroker, protocol: &str, more: &str, variable: &str, options: &str) -> Output {
     let file = node.write("client.properties", &node.properties(protocol, more));
     let mut tool = program("ottla");
@@ -66,7 +66,7 @@ fn a_tool_applies_the_supported_options() {
         ("SSL", "", "-Dcom.sun.net.ssl.checkRevocation=false -Djava.security.egd=file:/dev/urandom", ""),
         ("SSL", "", "-Djdk.tls.client.protocols=TLSv1.2", "ssl.enabled.protocols"),
         ("SSL", "", "-Djdk.tls.client.cipherSuites=TLS_NONE", "-Djdk.tls.client.cipherSuites"),
-        // The listener has this key exchange only for clients that have no other.
+        // The listener offers this key exchange only as a last resort.
         ("SSL", "", "-Djdk.tls.namedGroups=secp384r1", ""),
         ("SSL", "", "-Djdk.tls.namedGroups=x448", "-Djdk.tls.namedGroups"),
         ("SASL_SSL", token, "-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls=file:other", "does not allow it"),

@@ -1,4 +1,4 @@
-//! Listeners that cannot be secured, or end up less secured than their operator meant.
+//! Tests of listener configs that cannot be secured, or are less secure than intended.
 
 use super::*;
 
@@ -17,7 +17,7 @@ fn a_listener_that_cannot_be_secured_fails_startup() {
     }
 }
 
-/// Former releases, which had no TLS, started with such properties too.
+/// Backward compatibility: releases without TLS support accepted these properties.
 #[test]
 fn a_sole_node_starts_without_the_keys_of_its_controllers_listener() {
     let node = SecuredBroker::start(
@@ -48,7 +48,7 @@ async fn an_added_listener_opens_once_its_settings_are_fixed() {
     node.configs("--alter --broker 1 --add-config listeners=[PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0]").await.expect("added");
     node.logged("listener SASL_SSL stays closed");
     node.configs("--alter --broker 1 --add-config listener.name.sasl_ssl.sasl.enabled.mechanisms=PLAIN").await.expect("mended");
-    // The log names the port before it takes connections.
+    // The port is logged before the listener accepts connections.
     node.logged("listener SASL_SSL is open on port");
     node.connect("SASL_SSL", ALICE).await.expect("open");
 }

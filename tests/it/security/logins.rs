@@ -145,7 +145,7 @@ fn a_session_that_ends_gets_the_answers_to_its_earlier_requests() {
     assert_eq!(plain.produce("t", 0, batch(&["before"]), -1).error_code, 0);
     assert_eq!(node.broker.terminate(), Some(0));
     let node = SecuredBroker { broker: serve(&node.dir), ..node };
-    // The first sync after a start opens partition.metadata, and waits there if that is a pipe.
+    // The first fsync after startup opens partition.metadata, so making it a FIFO blocks the sync.
     let pipe = node.dir.path().join("data/t-0/partition.metadata");
     std::fs::remove_file(&pipe).expect("removed");
     crate::broker::hung_disks::make_pipe(&pipe);
@@ -177,7 +177,7 @@ async fn clients_renew_their_sessions_until_their_user_is_deleted() {
         producer.send(record).await.expect("accepted").wait().await.expect("delivered");
     }
     node.configs("--alter --user carol --delete-config SCRAM-SHA-256").await.expect("deleted");
-    // The session of the idle admin client is older than those that the producer has renewed.
+    // The idle admin client's session has expired: it is older than those the producer renewed.
     let error = admin.describe_topics(&["t".to_owned()]).await.remove("t").expect("an outcome").expect_err("refused");
     assert!(error.authentication().is_some(), "{error}");
 }
@@ -205,7 +205,7 @@ fn only_the_first_message_of_a_login_has_a_short_time_limit() {
     let node = SecuredBroker::start("connection.first.message.timeout.ms=2000");
     let mut slow = Connection::open(node.address("SASL_PLAINTEXT"));
     assert_eq!(handshake(&mut slow, "PLAIN", 1), ErrorCode::None);
-    // This connection is younger, so the limit has passed for the other when it is closed.
+    // Once this newer connection times out, the timeout has also passed for the older connection.
     assert!(Connection::open(node.address("SASL_PLAINTEXT")).is_closed());
     let auth_bytes = Bytes::from_static(b"\0alice\0s3cret-a");
     assert_eq!(slow.call(&SaslAuthenticateRequest { auth_bytes, ..Default::default() }, 2).error_code, 0);

@@ -33,16 +33,15 @@ const SECRET: &str = "s3cret";
 
 const ALICE: &str = "sasl.mechanism=PLAIN\nsasl.username=alice\nsasl.password=s3cret-a";
 
-/// A broker with a listener for each protocol, named as the protocol. PLAIN knows alice and bob.
+/// A broker with one listener named after each security protocol. PLAIN users: alice and bob.
 struct SecuredBroker {
-    /// Its address is that of the listener PLAINTEXT.
+    /// The broker process. Its default address is the PLAINTEXT listener.
     broker: Broker,
     authority: Authority,
     dir: TempDir,
 }
 
 impl SecuredBroker {
-    /// `more` are further lines of its properties.
     fn start(more: &str) -> SecuredBroker {
         SecuredBroker::with_certificate(more, |authority| server_certificate(authority, Validity::days(90)))
     }
@@ -70,14 +69,13 @@ impl SecuredBroker {
         SecuredBroker { broker: serve(&self.dir), ..self }
     }
 
-    /// Writes a file beside the broker's, and returns its path.
     fn write(&self, name: &str, text: &str) -> String {
         let path = self.dir.path().join(name);
         std::fs::write(&path, text).expect("written");
         path.display().to_string()
     }
 
-    /// Waits for a line of the log with this text, and returns the rest of the line.
+    /// Waits for a log line that contains `text`, and returns the rest of that line.
     fn logged(&self, text: &str) -> String {
         let end = Instant::now() + TIMEOUT;
         loop {
@@ -115,7 +113,7 @@ impl SecuredBroker {
         Admin::connect(&self.config(ClientKind::Admin, protocol, more)).await
     }
 
-    /// Asserts that a client is refused, and what it and the broker's log say.
+    /// Asserts that a client is rejected with the error `told`, and that the broker logs `logged`.
     async fn refuses(&self, protocol: &str, more: &str, told: &str, logged: &str) {
         let error = self.connect(protocol, more).await.map(drop).expect_err("refused").to_string();
         assert!(error.contains(told) && !error.contains(SECRET), "{error}");
@@ -126,7 +124,7 @@ impl SecuredBroker {
         call(&format!("{line} --command-config {}", self.write("client.properties", &self.properties(protocol, more))))
     }
 
-    /// Runs `kafka-configs` on the listener PLAINTEXT, and returns what it prints or its error.
+    /// Runs `kafka-configs` over the PLAINTEXT listener, and returns its output or error.
     async fn configs(&self, words: &str) -> Result<String, String> {
         let output = self.tool("PLAINTEXT", "", &format!("kafka-configs {words}")).output().await;
         let text = |bytes| String::from_utf8(bytes).expect("text");
@@ -138,14 +136,13 @@ impl SecuredBroker {
     }
 }
 
-/// Runs a call that must succeed, and returns its standard output.
 async fn run_ok(mut call: Call) -> String {
     let output = call.output().await;
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).expect("text")
 }
 
-/// Runs a call that must fail with these words in its one line, and with no secret.
+/// Asserts that the command fails with a one-line error that contains `words` and no secret.
 async fn assert_fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);

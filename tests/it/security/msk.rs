@@ -64,7 +64,7 @@ impl User {
         variables.iter().fold(call, |call, (name, value)| call.variable(name, value))
     }
 
-    /// Returns who has signed each request to STS, and its body.
+    /// Returns the signer and body of each STS request.
     fn asked(&self) -> Vec<String> {
         let line = |asked: HttpRequest| format!("{} {}", aws_mock::verify_request(&asked).unwrap_or_default(), asked.body);
         self.sts
@@ -165,7 +165,7 @@ async fn a_connection_logs_in_again_with_new_keys() {
     let mut user = User::new().await;
     let file = user.home.path().join(".aws/credentials");
     let rotate = move || std::fs::write(&file, "[default]\naws_access_key_id=new\naws_secret_access_key=s3cret/new").expect("written");
-    // Each session has ended before its first request.
+    // With a 1 ms lifetime, each session expires before its first request.
     user.msk = Msk::start(1, rotate).await;
     assert_eq!(run_ok(user.list(IAM, "", &[])).await, "orders\n");
     assert_eq!(user.msk.take(), ["default eu-west-1", "new eu-west-1"]);
@@ -188,7 +188,7 @@ fn the_signer_gives_the_signatures_that_aws_publishes() {
         headers: vec![("host", "example.amazonaws.com".to_owned())],
         body: b"",
     };
-    // The cases get-vanilla, post-vanilla and get-vanilla-query-order-key-case of the test suite.
+    // Cases from AWS's SigV4 suite: get-vanilla, post-vanilla and get-vanilla-query-order-key-case.
     let unordered = [("Param2", "value2"), ("Param1", "value1")];
     for (signed, signature) in [
         (signer.sign(request("GET", &[])), "5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31"),

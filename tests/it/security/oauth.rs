@@ -44,7 +44,7 @@ impl Issuer {
         socket.read_to_end(&mut Vec::new())
     }
 
-    /// Starts a broker on which only the user `orders` has rights.
+    /// Starts a broker on which only the user `orders` has permissions.
     pub(super) fn broker(&self) -> SecuredBroker {
         SecuredBroker::start(&format!(
             "listener.name.sasl_ssl.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.oauthbearer.jwks.endpoint.url={}/keys\n\
@@ -81,7 +81,6 @@ pub(super) fn sign_token(key: u8, claims: &Value) -> String {
     format!("{signed}.{}", encode(key_pair(key).sign(signed.as_bytes())))
 }
 
-/// The properties of a client that has `token` in a file.
 pub(super) fn with_token_file(secured: &SecuredBroker, token: &str) -> String {
     format!("sasl.mechanism=OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url=file:{}", secured.write("token", token))
 }

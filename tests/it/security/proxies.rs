@@ -10,7 +10,7 @@ use super::oauth::Issuer;
 use super::web::MockHttpServer;
 use super::{assert_fails, run_ok};
 
-/// Starts a proxy that wants a login, and leads every tunnel to `target`.
+/// Starts a proxy that requires authentication and connects every tunnel to `target`.
 fn proxy(target: String) -> MockHttpServer {
     MockHttpServer::serve(move |asked, mut client| {
         if asked.header("proxy-authorization") != format!("Basic {}", BASE64_STANDARD.encode("ann:s3cret@")) {
@@ -29,7 +29,7 @@ fn proxy(target: String) -> MockHttpServer {
 async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_where_it_can() {
     let issuer = Issuer::start();
     let (node, address) = (issuer.broker(), issuer.url.trim_start_matches("http://"));
-    // The broker's listener stands for a server that the client does not trust.
+    // The broker's TLS listener acts as an untrusted server.
     let (to_stranger, proxy) = (proxy(node.address("SSL").to_string()), proxy(address.to_owned()));
     // Nothing listens there, so the port refuses connections, as a firewall would.
     let closed = test_support::ports::free_address().to_string();
@@ -42,14 +42,14 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
     let tunnels = || proxy.take().into_iter().map(|asked| asked.line).collect::<Vec<_>>();
     let url = format!("http://ann:s3cret%40@{}/", proxy.address);
 
-    // Only the handshake at the other end of the tunnel gives this advice.
+    // This hint comes from the TLS handshake, so it proves that the tunnel was established.
     assert_fails(by_variable(&url.replace(&proxy.address, &to_stranger.address)), "ssl.* options for this URL").await;
     assert_fails(by_variable(&proxy.address), "through the proxy of HTTPS_PROXY: the proxy answered 407: give it a user").await;
     assert_eq!(tunnels()[0], format!("CONNECT {closed}"));
     assert_fails(by_variable("socks5://s3cret@127.0.0.1:0"), "SOCKS and TLS to a proxy are not supported").await;
     assert_fails(list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url), "refused").await;
     assert_fails(by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
-    // No variable sends a secret through a proxy without TLS.
+    // Proxy variables must never cause a secret to be sent through a proxy without TLS.
     assert_fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
 
     let options = format!("-Dhttp.proxyHost={} -Dhttp.proxyUser=ann", proxy.address.replace(':', " -Dhttp.proxyPort="));

@@ -1,4 +1,4 @@
-//! Config providers in a request work, but cannot show the node's files.
+//! Tests that config provider references in requests work, but cannot expose the node's files.
 
 use super::*;
 
@@ -64,7 +64,7 @@ async fn dynamic_config_providers_respect_the_nodes_limits_and_persist() {
     set(&node, &configs).await.expect("set");
     node.logged("listener SSL uses its new certificates");
 
-    // A number can be stored only while the node has a limited provider of its own.
+    // A reference in a numeric config is accepted only if the node has its own restricted provider.
     let properties = std::fs::read_to_string(format!("{dir}/server.properties")).expect("read");
     let restart = |node: SecuredBroker, allowed: &str| {
         node.write("server.properties", &format!("{properties}\n{provider}\nconfig.providers.x.param.allowed.paths={allowed}"));

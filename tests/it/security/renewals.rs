@@ -14,7 +14,7 @@ const INTER_NODE_CONFIG: &str = "inter.broker.listener.name=SSL\nssl.client.auth
 const PROVIDER: &str = "config.providers=dir\nconfig.providers.dir.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
 const EXPIRY_METRIC: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
 
-/// Keystores with which other nodes could not work, each with a part of the reason.
+/// Returns keystores that other nodes would reject, each with part of the expected error.
 fn bad_keystores(authority: &Authority) -> Vec<(String, &'static str)> {
     let (hosts, valid) = (["127.0.0.1"], Validity::days(200));
     let issue = |subject, hosts: &[&str], validity| authority.issue(subject, hosts, validity).expect("issued").keystore();
@@ -156,7 +156,7 @@ async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && said.contains("no longer has the list of \"CN=other ca\""), "{said}");
 
-    // A CA that has left the truststore needs no CRL, and the hint works for one that remains.
+    // A CA removed from the truststore needs no CRL. For a remaining CA, the suggested fix works.
     let note = dir.path().join(said.trim_end().rsplit(' ').next().expect("a file"));
     let noted = std::fs::read_to_string(&note).expect("the note");
     std::fs::write(dir.path().join("ca.pem"), authority.certificate()).expect("written");
@@ -199,7 +199,7 @@ fn a_node_does_not_start_if_peers_would_reject_its_certificate() {
         );
         write("server.properties", &properties);
         test_support::programs::tool("kafka-storage", &["format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", &file]);
-        // A node may start under a new name.
+        // At startup, a node may use a certificate with a different name.
         for (keystore, reason) in
             bad_keystores(&authority).into_iter().filter(|(_, reason)| !reason.contains("is for") && !reason.contains("lacks"))
         {

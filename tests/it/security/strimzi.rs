@@ -1,4 +1,4 @@
-//! The options of Strimzi's handlers, on a client and on the broker.
+//! Tests of Strimzi's OAuth handler options, on the client and the broker.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::UNIX_EPOCH;

@@ -5,13 +5,12 @@ use test_support::wait::wait_until;
 
 use super::*;
 
-/// January 2020 and January 2200.
+/// Validity periods in the past (January 2020) and in the future (January 2200).
 const PAST: Validity = Validity { from_ms: 1_577_836_800_000, to_ms: 1_580_000_000_000 };
 const FUTURE: Validity = Validity { from_ms: 7_258_118_400_000, to_ms: 7_260_000_000_000 };
 
 const EXPIRY_METRIC: &str = "kafka_server_certificate_expiry_days{listener=\"SSL\",store=\"keystore\",subject=\"CN=broker\"}";
 
-/// The properties of a client with a certificate.
 fn with_client_cert(node: &SecuredBroker, authority: &Authority, subject: &str, validity: Validity) -> String {
     let keystore = node.write("client.pem", &authority.issue(subject, &[], validity).expect("issued").keystore());
     format!("ssl.keystore.type=PEM\nssl.keystore.location={keystore}")
@@ -120,7 +119,7 @@ async fn the_brokers_listener_takes_no_certificate_that_other_brokers_would_refu
 
 #[tokio::test]
 async fn clients_that_stall_hold_up_nobody_and_are_closed() {
-    // All the memory for requests is less than what the stalled logins announce.
+    // The stalled logins announce more bytes than the whole request memory pool holds.
     let node = SecuredBroker::start("socket.request.max.bytes=100000\nqueued.max.request.bytes=100000");
     let beginnings: [(&str, &[u8]); 3] = [("SSL", b""), ("SSL", &[0x16, 3, 1, 2, 0, 1]), ("SASL_PLAINTEXT", &[0, 1, 0x80, 0, 0])];
     let stall = |(protocol, bytes): &(&str, &[u8])| {

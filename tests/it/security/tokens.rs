@@ -1,4 +1,4 @@
-//! Delegation tokens, managed by `kafka-delegation-tokens` and used to log in.
+//! Tests managing delegation tokens with `kafka-delegation-tokens`, and logging in with them.
 
 use serde_json::{Value, json};
 
@@ -7,7 +7,7 @@ use super::{ALICE, SecuredBroker};
 const KEY: &str = "delegation.token.secret.key=s3cret-key";
 const BOB: &str = "sasl.mechanism=PLAIN\nsasl.username=bob\nsasl.password=s3cret-b";
 
-/// The properties of a client that has this token. The tool prints a token as a list of one.
+/// Returns client properties for `token`, which is the tool's output: a one-element list.
 fn login(token: &Value) -> String {
     format!(
         "sasl.mechanism=SCRAM-SHA-256\n\
@@ -21,7 +21,6 @@ fn hmac(token: &Value) -> &str {
 }
 
 impl SecuredBroker {
-    /// Runs the tool, and returns its JSON or its error.
     async fn tokens(&self, login: &str, words: &str) -> Result<Value, String> {
         let protocol = if login.is_empty() { "SSL" } else { "SASL_SSL" };
         let output = self.tool(protocol, login, &format!("kafka-delegation-tokens {words} --output json")).output().await;
@@ -98,7 +97,7 @@ async fn acls_guard_the_tokens_of_others() {
     secured.allow("User:bob --operation DescribeTokens --user-principal User:carol").await;
     assert_eq!(secured.tokens(BOB, "--describe --owner-principal User:carol").await, Ok(carols.clone()));
 
-    // A token has the rights of its owner, not those of its creator.
+    // A token has its owner's permissions, not its creator's.
     secured.allow("User:carol --operation Create --cluster").await;
     for (token, may) in [(own, false), (carols, true)] {
         let output = secured.tool("SASL_SSL", &login(&token), "kafka-topics --create --topic t").output().await;

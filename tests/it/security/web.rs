@@ -1,4 +1,4 @@
-//! An HTTP server on loopback that answers from a closure and keeps the requests.
+//! A mock HTTP server on loopback that responds using a closure and records the requests.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -7,9 +7,9 @@ use std::sync::{Arc, Mutex};
 
 #[derive(Clone, Debug)]
 pub(super) struct HttpRequest {
-    /// The method and the target.
+    /// The request line's method and target.
     pub(super) line: String,
-    /// The names are in lower case.
+    /// The request headers, keyed by lowercase name.
     pub(super) headers: BTreeMap<String, String>,
     pub(super) body: String,
 }
@@ -57,7 +57,6 @@ impl MockHttpServer {
         web
     }
 
-    /// Returns the requests since the last call.
     pub(super) fn take(&self) -> Vec<HttpRequest> {
         std::mem::take(&mut self.asked.lock().expect("not poisoned"))
     }

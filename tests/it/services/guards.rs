@@ -8,7 +8,7 @@ use test_support::wait::{TIMEOUT, eventually};
 
 use super::{Node, basic_auth_header};
 
-/// Each port, and a request that it answers with 200.
+/// The name of each HTTP port, and a request for which it returns 200.
 const PORTS: [(&str, &str); 5] = [
     ("schema-registry", "GET /subjects"),
     ("connect", "GET /connectors"),
@@ -58,7 +58,7 @@ fn no_port_reads_a_body_or_a_head_above_its_limit() {
     for (name, request) in PORTS {
         assert_eq!(node.status(name, "POST /a", &["Content-Length: 9999999999"]), 413, "{name}");
         node.logs(&[&format!("{name}: refused"), "POST /a", "larger than"]);
-        // The server may close the connection before the client has read its refusal.
+        // The server may close the connection before the client reads the 431 response.
         assert!(node.ask(name, request, &[&long]).is_none_or(|(status, _)| status == 431), "{name}");
     }
 }

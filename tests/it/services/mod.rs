@@ -1,4 +1,4 @@
-//! The services of `ottla serve --with`, as real processes. This file has what the tests share.
+//! End-to-end tests of the `ottla serve --with` services. This file has the shared fixtures.
 
 mod guards;
 #[cfg(target_os = "linux")]
@@ -26,7 +26,7 @@ const SERVICES: [&str; 4] = ["schema-registry", "connect", "sql", "ui"];
 struct Node {
     process: Process,
     dir: tempfile::TempDir,
-    /// The URL from each `NAME ready on URL` line, by name, plus that of `metrics`.
+    /// Service URLs by name, parsed from the `NAME ready on URL` lines, plus the `metrics` URL.
     urls: BTreeMap<String, String>,
 }
 
@@ -70,7 +70,6 @@ impl Node {
         self.read("log")
     }
 
-    /// Waits for a line of the log that has all the parts.
     fn logs(&self, parts: &[&str]) {
         eventually(format!("the log has {parts:?}"), || self.log().lines().find(|line| parts.iter().all(|it| line.contains(it))).map(drop));
     }
@@ -105,7 +104,6 @@ impl Node {
     }
 }
 
-/// Returns the value of `Authorization` for `USER:PASSWORD`.
 fn basic_auth_header(login: &str) -> String {
     format!("Basic {}", STANDARD.encode(login))
 }

@@ -17,7 +17,7 @@ fn read_proc_file(id: u32, file: &str) -> String {
     String::from_utf8_lossy(&std::fs::read(format!("/proc/{id}/{file}")).unwrap_or_default()).into_owned()
 }
 
-/// Returns a field of `stat`, counted from the state.
+/// Returns a field of the process's `stat` file, counting from the state field.
 fn stat(id: u32, field: usize) -> String {
     read_proc_file(id, "stat").rsplit(") ").next().and_then(|rest| rest.split(' ').nth(field)).unwrap_or_default().to_owned()
 }
@@ -40,7 +40,6 @@ impl Node {
         })
     }
 
-    /// Waits until `ottla health` has a finding of this kind about the service.
     fn wait_for_finding(&self, kind: &str, name: &str) {
         eventually(format!("health finds {kind} for {name}"), || {
             let report: Value = serde_json::from_slice(&self.tool(&["health", "--output", "json"]).stdout).ok()?;
@@ -160,7 +159,7 @@ fn no_write_fails_while_each_service_is_flooded_overloaded_frozen_and_killed() {
     let harm = |name: &str| {
         let flood: Vec<TcpStream> = (0..1500).map(|_| TcpStream::connect(node.address(name)).expect("connected")).collect();
         writes_go_on();
-        // These bodies are more than the process may hold, and none of them ends.
+        // Send incomplete bodies whose total size exceeds the process's memory limit.
         let unfinished = format!("POST /ksql HTTP/1.1\r\nContent-Length: 16000000\r\n\r\n{}", " ".repeat(15_000_000));
         let send = |_| TcpStream::connect(node.address(name)).inspect(|mut stream| drop(stream.write_all(unfinished.as_bytes())));
         let load: Vec<_> = (0..80).map(send).collect();

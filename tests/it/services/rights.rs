@@ -31,7 +31,7 @@ impl SecuredNode {
         SecuredNode { admin: format!("admin:{password}"), node, client, runtime: tokio::runtime::Runtime::new().expect("a runtime") }
     }
 
-    /// Starts a node on which ann is a user of SCRAM without any ACL.
+    /// Starts a node with a SCRAM user `ann` who has no ACLs.
     fn with_ann() -> SecuredNode {
         let secured = SecuredNode::start(&[]);
         secured.tool("configs --alter --entity-type users --entity-name ann --add-config SCRAM-SHA-256=[password=ann-secret]");
@@ -63,7 +63,7 @@ impl SecuredNode {
         (response.status().as_u16(), String::from_utf8_lossy(response.body()).into_owned())
     }
 
-    /// Waits until the service has learnt of a new ACL, or has elected its leader.
+    /// Retries a request until it succeeds, to allow for ACL propagation and leader election.
     fn succeeds(&self, login: &str, name: &str, request: &str) -> String {
         eventually(request, || Some(self.ask(login, name, request)).filter(|(status, _)| *status < 300)).1
     }
@@ -163,7 +163,7 @@ fn a_statement_needs_the_rights_on_its_topics() {
         &sql(&[&declare("orders"), &declare("pay"), totals, "INSERT INTO orders VALUES ('a', 1);"].concat()),
     );
     let look_up = sql("SELECT * FROM totals WHERE k = 'a';");
-    // This caches the pull query's plan for all users.
+    // Run the pull query as admin first, which caches its plan for all users.
     secured.succeeds(&secured.admin, "sql", &look_up);
     secured.allow("--operation Read --topic orders");
     secured.allow("--operation Create --operation Write --topic own");

@@ -9,14 +9,14 @@ use test_support::programs::program;
 
 use super::Node;
 
-/// The command of each server, the prefix of its variables, its variable for Java, and a path.
+/// For each server: its command, environment prefix, JVM options variable and a path to request.
 const SERVERS: [(&[&str], &str, &str, &str); 3] = [
     (&["schema-registry"], "SCHEMA_REGISTRY_", "SCHEMA_REGISTRY_OPTS", "/subjects"),
     (&["connect"], "CONNECT_", "KAFKA_OPTS", "/connectors"),
     (&["sql", "server"], "KSQL_", "KSQL_OPTS", "/info"),
 ];
 
-/// Returns the status of a request without a login, or the reason why the server does not start.
+/// Returns the HTTP status of an unauthenticated request, or the server's startup error.
 fn anonymous_status(command: &mut Command, path: &str) -> Result<u16, String> {
     let mut child =
         command.env("KAFKA_LOG", "off").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it runs");

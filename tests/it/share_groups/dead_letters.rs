@@ -1,4 +1,4 @@
-//! Dead letter queues of share groups, also when they are missing or refuse a record.
+//! Tests of share group dead-letter queues, including queues that are missing or reject records.
 
 use ottla::protocol::batch::{BatchBuilder, Batches};
 use ottla::protocol::compression::Compression;
@@ -16,7 +16,7 @@ const NAME: &str = "errors.deadletterqueue.topic.name";
 const COPY: &str = "errors.deadletterqueue.copy.record.enable";
 const DLQ_TOPIC_CONFIG: (&str, &str) = ("errors.deadletterqueue.group.enable", "true");
 
-/// A broker whose group names the queue `dlq.g`, which does not exist yet.
+/// A broker whose share group uses the dead-letter topic `dlq.g`, which does not exist yet.
 struct Fixture {
     broker: Broker,
     connection: Connection,
@@ -58,7 +58,7 @@ impl Fixture {
         set_group_config(&mut self.connection, name, value);
     }
 
-    /// Lets a member reject all records up to this offset, and leave.
+    /// Joins the group, rejects all records up to `last_offset`, and leaves.
     fn reject(&self, last_offset: i64) {
         let mut member = Member::join(&self.broker, "a");
         while member.fetch(2000).last().expect("records").1 < last_offset {}
@@ -231,7 +231,7 @@ async fn a_queue_that_would_get_nothing_is_refused_or_reported() {
         let output = test_support::call::call(&line).output().await;
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains(reason), "{output:?}");
     }
-    // A node of Kafka 4.3 would never archive an archiving record.
+    // A Kafka 4.3 node would leave a record in the archiving state forever.
     it.reject(0);
     assert_eq!(it.lag(), 0);
 }

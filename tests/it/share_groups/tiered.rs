@@ -1,4 +1,4 @@
-//! A share group whose records only the bucket has.
+//! Tests a share group that reads records available only in remote storage.
 
 use test_support::records::values;
 use test_support::wait::wait_until;

@@ -1,6 +1,6 @@
 //! Generates the tables of docs/reference/broker-configs.md, and fails if the page is out of date.
 //!
-//! Descriptions are edited on the page and kept. So are the other cells of a setting without a `Definition`.
+//! Descriptions, and all cells of settings without a `Definition`, are hand-edited and preserved.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,12 +35,11 @@ fn definition(name: &str) -> Option<&'static Definition> {
     config::broker().get(name).or_else(|| config::dynamic_broker().get(name))
 }
 
-/// Returns the position and the heading of a setting's section.
 fn section(name: &str) -> (usize, &'static str) {
     match definition(name).map_or(Effect::Applied, |definition| definition.effect) {
         Effect::Refused { .. } => (SECTIONS.len(), "Java plug-ins that prevent startup"),
         Effect::Ignored(_) => (SECTIONS.len() + 1, "No effect, with a warning"),
-        // The quorum applies this one, although it is defined as harmless.
+        // The quorum does apply this setting, although it is classified as harmless.
         Effect::Harmless(_) if name != "metadata.max.idle.interval.ms" => (SECTIONS.len() + 2, "No effect, without a warning"),
         _ => {
             let longest = |index: &usize| SECTIONS[*index].1.split(' ').filter(|prefix| name.starts_with(prefix)).map(str::len).max();
@@ -50,14 +49,14 @@ fn section(name: &str) -> (usize, &'static str) {
     }
 }
 
-/// Returns whether the broker recognizes a setting: only then does it reject an unresolved variable in the value.
+/// Returns whether the broker knows a setting, by testing if it rejects an unresolved variable.
 fn is_recognized(name: &str) -> bool {
     // The invalid node id stops the parser before its slow search for similar names.
     let properties = [(name, "${UNSET}"), ("node.id", "invalid")].map(|(name, value)| (name.to_owned(), value.to_owned()));
     BrokerConfig::from_properties(&properties.into()).is_err_and(|error| !error.to_string().contains("node.id"))
 }
 
-/// Returns the dotted string literals outside tests. Most of ottla's own settings are in no table, so they are found this way.
+/// Returns the dotted string literals outside tests, to find settings that are in no table.
 fn names_in_source() -> BTreeSet<String> {
     let literal = Regex::new(r#""([a-z]+(?:\.[a-z0-9]+)+)""#).expect("valid");
     let mut names = BTreeSet::new();
@@ -71,7 +70,7 @@ fn names_in_source() -> BTreeSet<String> {
     names
 }
 
-/// Returns the cells after a setting's name, given those that the page has now.
+/// Returns the table cells that follow a setting's name. `current` is the page's existing text.
 fn cells(name: &str, current: Option<&str>) -> String {
     let Some(definition) = definition(name) else { return current.unwrap_or("? | ? | ? | ?").to_owned() };
     let default = match definition.default {

@@ -1,10 +1,9 @@
-//! Which file of a crate uses which, and the cycles in that.
+//! Builds a crate's file dependency graph and finds import cycles.
 //!
-//! A file uses another when a `use` or a path in its code leads there, also through `pub use`. A macro that picks a module
-//! by its name (`handlers::$handler::handle`) uses all of them. Tests may use everything and are left out.
+//! A file depends on another if a `use` or path resolves to it, including through `pub use`. A
+//! macro path such as `handlers::$handler::handle` depends on all candidates. Tests are ignored.
 //!
-//! A module and the modules in it are one thing in several files, so they make no cycle by themselves. One that goes on
-//! without the module that holds them all does count.
+//! A cycle among a module and its submodules counts only if it remains without the parent module.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,18 +14,17 @@ use regex::Regex;
 /// The path of a module in its crate: `["broker", "net"]`; empty for the crate itself.
 type Module = Vec<String>;
 
-/// The names that a file has imported, and the paths that they stand for.
+/// Maps each name that a file imports to its full path.
 type Scope = BTreeMap<String, Vec<String>>;
 
-/// The code of one file.
 struct Source {
     text: String,
     scope: Scope,
-    /// Paths that end in `::*`, without that.
+    /// The paths of glob imports, without the trailing `::*`.
     globs: Vec<Vec<String>>,
 }
 
-/// Returns the cycles of a crate, each as the paths of its files below `src` without `.rs` and `/mod.rs`, in alphabetical order.
+/// Returns a crate's import cycles as sorted `src`-relative paths, without `.rs` or `/mod.rs`.
 pub(crate) fn cycles(src: &Path, files: &[PathBuf]) -> Vec<Vec<String>> {
     let sources = read(src, files);
     let edges: BTreeMap<&Module, BTreeSet<&Module>> =
@@ -65,7 +63,7 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
         let (module, text) = (module_of(file), std::fs::read_to_string(file).expect("a readable file"));
         for found in test_module.captures_iter(&text) {
             tests.insert(match found.get(1) {
-                // The path is relative to the folder of the file.
+                // A `#[path]` attribute is relative to the file's directory.
                 Some(path) => module_of(&file.with_file_name(format!("{}.rs", path.as_str()))),
                 None => [module.as_slice(), &[found[2].to_owned()]].concat(),
             });
@@ -82,7 +80,7 @@ fn read(src: &Path, files: &[PathBuf]) -> BTreeMap<Module, Source> {
     texts.iter().map(|(module, text)| (module.clone(), source(text))).collect()
 }
 
-/// Returns the names that the `use` declarations of a file bring in, and the modules of which they bring in everything.
+/// Returns a file's named imports and glob imports.
 fn imports(text: &str) -> (Scope, Vec<Vec<String>>) {
     let (mut scope, mut globs) = (Scope::new(), Vec::new());
     static DECLARATION: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"(?m)^\s*(?:pub(?:\([a-z]+\))? )?use ([^;]+);").expect("valid"));
@@ -126,7 +124,6 @@ fn expand_use_tree(tree: &str) -> Vec<String> {
     parts.flat_map(expand_use_tree).map(|part| format!("{}{part}", before.trim())).collect()
 }
 
-/// Returns the files that a file uses.
 fn used_modules<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, source: &Source) -> BTreeSet<&'a Module> {
     static IN_CODE: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b[a-z_]\w*(?:::\w+)+").expect("valid"));
     static CHOSEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"((?:\w+::)+)\$").expect("valid"));
@@ -143,9 +140,9 @@ fn used_modules<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, sour
     used
 }
 
-/// Returns the file that a path seen from `module` leads to; `None` when that is in another crate.
+/// Resolves a path used in `module` to its file. Returns `None` if it is in another crate.
 fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[String], depth: usize) -> Option<&'a Module> {
-    // A name that stands for itself would lead round for ever.
+    // Limit the depth, because a self-referential import would recurse forever.
     const MAX_DEPTH: usize = 16;
     let (first, mut rest) = path.split_first().filter(|_| depth < MAX_DEPTH)?;
     let mut at = module.clone();
@@ -180,9 +177,9 @@ fn resolve<'a>(sources: &'a BTreeMap<Module, Source>, module: &Module, path: &[S
     sources.get_key_value(&at).map(|(module, _)| module)
 }
 
-/// Returns the sets of modules in which each uses every other, if only by way of others.
+/// Returns the strongly connected components of the module graph.
 fn strongly_connected<'a>(edges: &BTreeMap<&'a Module, BTreeSet<&'a Module>>, modules: &BTreeSet<&'a Module>) -> Vec<BTreeSet<&'a Module>> {
-    // Few enough files for the simple way: what a file reaches, and which of these reach it.
+    // The graph is small, so a naive mutual reachability check is fast enough.
     let reaches = |from: &'a Module| {
         let (mut seen, mut next) = (BTreeSet::new(), vec![from]);
         while let Some(module) = next.pop() {

@@ -1,4 +1,4 @@
-//! Checks that a reader can reach every page of the manual, and that its links lead somewhere.
+//! Checks that every manual page is reachable and has no broken links.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,7 +7,7 @@ use regex::Regex;
 
 use super::{files_below, root};
 
-/// Returns the lines of a page that are not in a block of code.
+/// Returns a page's lines outside code blocks.
 fn prose(page: &Path) -> Vec<String> {
     let text = std::fs::read_to_string(page).unwrap_or_else(|error| panic!("{}: {error}", page.display()));
     let mut is_code = false;

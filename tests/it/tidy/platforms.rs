@@ -1,10 +1,10 @@
-//! What compiles for macOS and would still go wrong there. `docs/start/platforms.md` tells users what differs.
+//! Checks for code that compiles on macOS but misbehaves there. See `docs/start/platforms.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{files_below, root};
 
-/// The files that may name a path which only Linux has, and what happens without it. A folder stands for all in it.
+/// The files and directories allowed to use Linux-only paths, each with its fallback behavior.
 const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/base/resource-limits/src/limits.rs", "only the process's own limits count"),
     ("crates/base/resource-limits/src/threads.rs", "there is no evidence against a job"),
@@ -27,7 +27,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("tests/support/broker.rs", "only tests for Linux call these functions"),
 ];
 
-/// The files of the product that may call `current_exe`, which on macOS can be a link with a tool's name.
+/// The files allowed to call `current_exe`, which on macOS can return a tool's symlink.
 const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
     ("crates/simulator", "it is built only for Linux"),
     ("crates/tools/commands/src/quickstart", "it was started as ottla"),
@@ -35,7 +35,7 @@ const MAY_CALL_CURRENT_EXE: &[(&str, &str)] = &[
     ("src/launcher.rs", "it follows the link itself, because it has no library"),
 ];
 
-/// Checks that the files whose text passes the test are exactly those of the list.
+/// Asserts that exactly the files in `list` have content that satisfies `is_found`.
 fn assert_only_listed(list: &[(&str, &str)], folders: &[&str], is_found: impl Fn(&str) -> bool, advice: &str) {
     let (mut unused, mut unlisted) = (BTreeSet::from_iter(list.iter().map(|(place, _)| *place)), Vec::new());
     for file in folders.iter().flat_map(|folder| files_below(&root().join(folder), "rs")) {

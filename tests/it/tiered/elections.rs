@@ -128,7 +128,7 @@ fn an_unclean_leader_applies_missed_deletions_but_keeps_its_own_records() {
     tiered.produce("t", 15..45);
     tiered.await_offset("t", EARLIEST_LOCAL, 40);
 
-    // The stored start is above these offsets, but of an earlier epoch.
+    // The stored log start offset is above these offsets, but belongs to an earlier epoch.
     stop(&mut tiered, 2);
     std::fs::remove_dir_all(tiered.data(2).join("t-0")).expect("removed");
     tiered.start_node(2);
@@ -362,7 +362,7 @@ fn a_fully_offloaded_replica_resumes_at_the_remote_end_offset() {
 #[test]
 fn neither_a_restart_nor_the_bucket_brings_the_lost_history_of_an_emptied_log_back() {
     let mut tiered = TieredCluster::start(3, &[DELAY, "remote.backup.enable=true", "remote.backup.interval.ms=200"]);
-    // The first upload makes a topic that needs all brokers.
+    // The first upload creates the remote log metadata topic, which needs all brokers to be up.
     tiered.fill("first", "1");
     tiered.create("t", "2:3", &[UNCLEAN, KEEPS_ALL]);
     tiered.produce("t", 0..3);

@@ -1,4 +1,4 @@
-//! Uploads, retention over both tiers, elections, switching off and deleted topics.
+//! Tests uploads, retention across both tiers, elections, disabling tiering and topic deletion.
 
 use ottla::protocol::error_code::ErrorCode;
 use rustix::process::Signal;
@@ -39,7 +39,8 @@ fn kafka_16073_the_log_start_moves_first_and_objects_go_after_their_grace_time()
 #[test]
 fn objects_stay_until_the_replicas_in_sync_know_the_new_start() {
     let mut tiered = TieredCluster::formatted(2, &["broker.session.timeout.ms=600000", "replica.lag.time.max.ms=600000"]);
-    // Broker 1 alone has the topics of tiering, so they work while broker 2 is paused.
+    // Keep the remote log metadata on broker 1 only, so it stays available while broker 2 is
+    // paused.
     tiered.configure(1, &["rlmm.config.remote.log.metadata.topic.replication.factor=1"]);
     (0..=1).for_each(|id| tiered.start_node(id));
     tiered.fill("alone", "1");

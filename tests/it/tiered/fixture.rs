@@ -1,4 +1,4 @@
-//! Real nodes whose store is a directory, with short intervals and no grace times.
+//! A test cluster with a directory as its remote store, short intervals and no grace periods.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ pub(crate) const EARLIEST: i64 = -2;
 pub(crate) const EARLIEST_LOCAL: i64 = -4;
 pub(crate) const LATEST_TIERED: i64 = -5;
 
-/// A segment holds ten records of [`TieredCluster::produce`], and leaves the disk when it is uploaded.
+/// Topic configs for ten-record segments that are deleted locally as soon as they are uploaded.
 const TOPIC: [&str; 4] = ["remote.storage.enable=true", "internal.segment.bytes=11000", "local.retention.bytes=1", "retention.ms=-1"];
 
 const NODE: &str = "controller.listener.names=CONTROLLER
@@ -52,13 +52,12 @@ pub(crate) struct TieredCluster {
     pub(crate) dir: TempDir,
 }
 
-/// Returns the value that [`TieredCluster::produce`] writes for a number.
 pub(crate) fn value(number: i64) -> String {
     format!("{number:01000}")
 }
 
 impl TieredCluster {
-    /// `settings` are lines of properties, which replace the fixture's.
+    /// Starts the cluster. `settings` are property lines that override the fixture's defaults.
     pub(crate) fn start(brokers: usize, settings: &[&str]) -> TieredCluster {
         let mut tiered = TieredCluster::formatted(brokers, settings);
         (usize::from(brokers == 1)..=brokers).for_each(|id| tiered.start_node(id));
@@ -113,7 +112,7 @@ impl TieredCluster {
         self.processes[id] = Some(Broker::start_command(&mut command));
     }
 
-    /// Returns a node's process, to kill, pause or stop it. The other methods no longer ask it.
+    /// Removes a node's process from the fixture, so that the caller can kill, pause or stop it.
     pub(crate) fn take(&mut self, id: usize) -> Broker {
         self.processes[id].take().expect("it runs")
     }
@@ -134,14 +133,13 @@ impl TieredCluster {
         self.any_broker().address.to_string()
     }
 
-    /// Runs a tool's command line against this cluster.
     pub(crate) fn try_tool(&self, line: &str) -> Output {
         let mut words = line.split_whitespace();
         let name = words.next().expect("a tool");
         program(name).args(words).args(["--bootstrap-server", &self.bootstrap()]).output().expect("runs")
     }
 
-    /// As [`TieredCluster::try_tool`], for a tool that must succeed. Returns what it prints.
+    /// Runs a tool that must succeed, and returns its output.
     pub(crate) fn tool(&self, line: &str) -> String {
         let output = self.try_tool(line);
         assert!(output.status.success(), "{line}: {output:?}");
@@ -154,7 +152,6 @@ impl TieredCluster {
         self.tool(&format!("kafka-topics --create --topic {topic} --replica-assignment {assignment} --config {configs}"));
     }
 
-    /// Sets comma-separated topic configs.
     pub(crate) fn alter(&self, topic: &str, configs: &str) {
         self.tool(&format!("kafka-configs --alter --topic {topic} --add-config {configs}"));
     }
@@ -163,7 +160,7 @@ impl TieredCluster {
         self.tool(&format!("kafka-configs --alter --broker-defaults --add-config {configs}"));
     }
 
-    /// Creates a topic with 35 records, and waits until the first 30 have left the leader's disk.
+    /// Creates a topic with 35 records, and waits until the leader has offloaded the first 30.
     pub(crate) fn fill(&self, topic: &str, assignment: &str) {
         self.create(topic, assignment, &[]);
         self.produce(topic, 0..35);
@@ -188,7 +185,6 @@ impl TieredCluster {
         wait_until(format!("the store has {first_offsets:?} of {topic}"), has_them);
     }
 
-    /// Returns the metadata of partition 0.
     pub(crate) fn partition(&self, topic: &str) -> Option<MetadataResponsePartition> {
         let topics = self.any_broker().connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
         topics.into_iter().find(|it| it.name.as_deref() == Some(topic))?.partitions.into_iter().find(|it| it.partition_index == 0)
@@ -210,7 +206,6 @@ impl TieredCluster {
         }
     }
 
-    /// Returns the leader's answer to ListOffsets for partition 0.
     pub(crate) fn offset(&self, topic: &str, timestamp: i64) -> i64 {
         eventually("an offset", || list_offset(&mut self.leader(topic), topic, timestamp))
     }
@@ -240,18 +235,18 @@ impl TieredCluster {
         assert_eq!(self.read(topic, offsets.clone()), Vec::from_iter(offsets));
     }
 
-    /// Returns the objects of all topics of this name, sorted.
+    /// Returns the sorted remote objects of every topic that has had this name.
     pub(crate) fn objects(&self, topic: &str) -> Vec<PathBuf> {
         let prefix = format!("{}/{topic}-", self.store().display());
         files(&self.store()).into_iter().filter(|path| path.to_string_lossy().starts_with(&prefix)).collect()
     }
 
-    /// Returns the first offsets of the topic's segments in the store.
+    /// Returns the base offsets of the topic's remote segments.
     pub(crate) fn remote_segments(&self, topic: &str) -> Vec<i64> {
         base_offsets(&self.objects(topic))
     }
 
-    /// Returns the first offsets of the segments of partition 0 on a node's disk.
+    /// Returns the base offsets of partition 0's local segments on a node.
     pub(crate) fn local_segments(&self, id: usize, topic: &str) -> Vec<i64> {
         base_offsets(&files(&self.data(id).join(format!("{topic}-0"))))
     }
@@ -276,12 +271,12 @@ pub(crate) fn list_offset(broker: &mut Connection, topic: &str, timestamp: i64) 
     (found.error_code == 0).then_some(found.offset)
 }
 
-/// Returns the `KEY=VALUE` of `new`, and those of `old` that have other keys.
+/// Merges `KEY=VALUE` lists. Entries in `new` override entries in `old`.
 fn merge_properties<'a>(old: impl Iterator<Item = &'a str>, new: &[&'a str]) -> Vec<&'a str> {
     old.filter(|old| new.iter().all(|new| new.split('=').next() != old.split('=').next())).chain(new.iter().copied()).collect()
 }
 
-/// Returns the files below a directory that a node may be changing, sorted.
+/// Lists a directory's files recursively in sorted order, tolerating concurrent changes.
 pub(crate) fn files(dir: &Path) -> Vec<PathBuf> {
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut found: Vec<PathBuf> = paths.flat_map(|path| if path.is_file() { vec![path] } else { files(&path) }).collect();

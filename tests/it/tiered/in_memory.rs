@@ -1,4 +1,4 @@
-//! A node in the test's own process, whose store is in memory and fails or hangs on demand.
+//! An in-process node with an in-memory remote store that can be made to fail or hang.
 
 use std::ops::Range;
 
@@ -44,7 +44,6 @@ impl Node {
         Connection::open(self.broker.address().parse().expect("an address"))
     }
 
-    /// Returns the exit code of a tool's command line, and all that it prints.
     pub(super) fn run(&self, line: &str) -> (Option<i32>, String) {
         let mut words = line.split_whitespace();
         let name = words.next().expect("a tool");
@@ -72,7 +71,7 @@ impl Node {
         numbers.for_each(|number| assert_eq!(connection.produce("t", partition, batch(&[&value(number)]), -1).error_code, 0));
     }
 
-    /// Tiers `t`, and waits until these partitions have nothing below `offset` on the disk.
+    /// Enables tiering for `t`, and waits until these partitions have no local data below `offset`.
     pub(super) fn offload(&self, partitions: Range<i32>, offset: i64) {
         self.alter("remote.storage.enable=true,local.retention.bytes=1");
         for partition in partitions {

@@ -1,4 +1,4 @@
-//! Records that only one of the two tiers has, although both should.
+//! Tests cases where records that should be in both tiers survive in only one.
 
 use ottla::protocol::error_code::ErrorCode;
 use test_support::wait::wait_until;

@@ -1,4 +1,4 @@
-//! A tiered log on its disk, without a node or a store.
+//! Tests the local files of a tiered log, without a node or remote store.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use proptest::prelude::*;
 use test_support::records::{batch, batch_of};
 
 const PRODUCER: i64 = 7;
-/// The history of [`Disks::with_records`], which has a segment for each epoch.
+/// The (leader epoch, start offset) pairs of [`Disks::with_records`], one segment each.
 const EPOCHS: [(i32, i64); 4] = [(0, 0), (1, 3), (2, 6), (3, 9)];
 /// The aborted transaction, whose marker is at offset 10.
 const ABORTED: [AbortedTransaction; 1] = [AbortedTransaction { producer_id: PRODUCER, first_offset: 1 }];
@@ -69,7 +69,7 @@ impl Disks {
             producer_id_expiration_ms: i64::MAX,
             progress: Arc::default(),
         };
-        // A child that another test is starting can hold the last lock for a moment.
+        // Retry, because a process forked by another test can briefly inherit the directory lock.
         let dirs = test_support::wait::eventually("the directories open", || LogDirs::open(options.clone()).ok());
         dirs.load(&|_| Arc::default());
         dirs
@@ -82,7 +82,7 @@ impl Disks {
         (dirs, log)
     }
 
-    /// Returns a log of 12 offsets, of which those from `local_start` on are on the disk.
+    /// Creates a log of 12 offsets, with local data starting at `local_start`.
     fn with_records(local_start: i64) -> (Disks, LogDirs, Arc<Log>) {
         let disks = Disks::new();
         let (dirs, log) = disks.start();
@@ -174,7 +174,7 @@ fn kafka_15351_and_16146_no_restart_raises_the_log_start() {
 
 #[test]
 fn recovery_without_the_first_snapshot_keeps_a_transaction_that_began_in_the_store() {
-    // The transaction's start comes from the index in case one, and from the next snapshot in two.
+    // The transaction's start is recovered from the index or, if that is lost, the next snapshot.
     for (local_start, loses_index) in [(9, false), (6, true)] {
         let (disks, ..) = Disks::with_records(local_start);
         std::fs::write(disks.segment(local_start, "snapshot"), "torn").expect("written");
@@ -208,7 +208,7 @@ fn lost_epochs_leave_the_log_start_and_can_be_completed() {
     let (disks, dirs, log) = Disks::with_records(6);
     drop((dirs, log));
     std::fs::remove_file(disks.path("a/t-0").join(LEADER_EPOCH_CHECKPOINT)).expect("removed");
-    // Neither file says where the log starts, and the first start is killed.
+    // Neither file records the log start offset. Simulate a crash during the first startup.
     drop(disks.load());
     let (_dirs, log) = disks.start();
     assert_eq!((log_offsets(&log), log.history().is_complete()), ((0, 6, 12), false));
@@ -258,7 +258,7 @@ fn kafka_16711_a_move_between_disks_keeps_all_that_is_known_of_the_store() {
             (dirs, log) = disks.start();
             log.update_high_watermark(12);
         }
-        // Local retention overtakes the copy.
+        // Local retention deletes segments that have not been copied yet.
         let local_start = if restarts || loses_snapshot { 3 } else { 6 };
         offload(&log, local_start);
         assert!((0..100).any(|_| dirs.copy_to_future(&name(), 1000).expect("copied") == 0));
@@ -294,7 +294,7 @@ fn a_rebuilt_log_knows_the_epochs_producers_and_open_transactions() {
 #[test]
 fn a_rebuild_that_fails_halfway_leaves_no_log_without_its_epochs() {
     let (_leader_disks, _leader_dirs, leader) = Disks::with_records(0);
-    // The old epochs go before the log start moves.
+    // Old leader epochs must be removed before the log start offset advances.
     for (blocked, start) in [("leader-epoch-checkpoint.tmp", 0), ("00000000000000000006.snapshot.tmp", 2), ("00000000000000000006.log", 2)]
     {
         let disks = Disks::new();

@@ -157,7 +157,7 @@ fn brokers_log_in_as_themselves_or_as_the_configured_client() {
         tiered.configure(2, &[&format!("rlmm.config.remote.log.metadata.common.client.{setting}")]);
     }
     (0..=2).for_each(|id| tiered.start_node(id));
-    // The first upload needs all partitions, and each broker leads some.
+    // The first upload needs every metadata partition, and each broker leads some of them.
     tiered.fill("t", "1");
     tiered.await_log(2, "may not use the topic __remote_log_metadata");
     tiered.tool(&format!("kafka-acls --add --allow-principal User:list --operation Read --operation Write --topic {METADATA_TOPIC}"));

@@ -1,4 +1,4 @@
-//! Tiered storage on real nodes.
+//! End-to-end tests of tiered storage.
 
 mod buckets;
 mod elections;

@@ -1,4 +1,4 @@
-//! Brokers with the wrong store, and clusters that share one.
+//! Tests of brokers configured with the wrong remote store, and of clusters that share a store.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -18,7 +18,7 @@ fn start_sharing_store(other: &TieredCluster) -> TieredCluster {
     TieredCluster::formatted(1, &[&format!("rsm.config.storage.url={}", other.store().display())])
 }
 
-/// Gives a cluster something to upload and to delete, and asserts that it leaves the store alone.
+/// Gives `loser` segments to upload and delete, and asserts that it does not modify the store.
 fn assert_fenced(loser: &TieredCluster, owner: &TieredCluster, reason: &str) {
     let objects = owner.objects("t");
     loser.delete_records("t", 20);
@@ -190,7 +190,7 @@ fn no_record_is_lost_while_an_encryption_key_is_missing() {
     tiered.assert_has("t", 0..25);
 }
 
-/// Copies the node's directory, lets the node go on, and then starts the copy in its place.
+/// Copies the node's data directory, runs `go_on`, and then restarts from the outdated copy.
 fn start_old_copy(tiered: &mut TieredCluster, go_on: impl Fn(&TieredCluster)) {
     tiered.take(1).terminate();
     let copy = tiered.dir.path().join("copy");
@@ -203,7 +203,7 @@ fn start_old_copy(tiered: &mut TieredCluster, go_on: impl Fn(&TieredCluster)) {
     tiered.await_log(1, "such as a clone");
 }
 
-/// Sets the config that the log advises.
+/// Takes over the store by setting the config that the log message suggests.
 pub(super) fn take_over(tiered: &TieredCluster) {
     tiered.await_log(1, "remote.log.storage.takeover=");
     let log = tiered.log(1);
@@ -232,7 +232,7 @@ fn an_old_copy_cannot_take_over_a_store_that_its_original_has_continued() {
 
 #[test]
 fn an_old_copy_cannot_take_over_the_newer_backup_of_a_compacted_topic() {
-    // The copy is shorter than the backup, or longer with other records.
+    // The copy is either shorter than the backup, or longer with divergent records.
     for (own, offset) in [(0..0, 6), (100..120, 12)] {
         let mut tiered = TieredCluster::start(1, &[&BACKUP[..], &[RENEWS_SOON]].concat());
         tiered.fill("first", "1");
@@ -294,7 +294,7 @@ fn a_disk_image_at_the_same_path_is_fenced_by_an_idle_original() {
     tiered.start_node(1);
     await_renewal(&tiered);
     tiered.take(1).terminate();
-    // The directory itself stays, and so keeps its time of creation.
+    // Keep the directory itself, so that its creation time is unchanged.
     for entry in std::fs::read_dir(tiered.data(1)).expect("listed").map(|entry| entry.expect("an entry").path()) {
         if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) }.expect("removed");
     }
@@ -311,7 +311,7 @@ fn records_can_be_deleted_before_the_first_upload_has_made_the_store() {
     wait_until("the deletion is confirmed", || tiered.delete_records("t", 3) == ErrorCode::None);
 }
 
-/// Stops the brokers 1 and 2, and starts them without their logs.
+/// Stops brokers 1 and 2, and restarts them without their logs.
 fn lose_all_logs(tiered: &mut TieredCluster, meanwhile: impl Fn(&mut TieredCluster)) {
     for id in [1, 2] {
         tiered.take(id).terminate();
@@ -353,7 +353,7 @@ fn empty_brokers_with_an_old_controller_reuse_no_offset() {
         tiered.start_node(0);
     });
     take_over(&tiered);
-    // The epoch of the last upload decides whether the takeover or the leader notices it.
+    // Either the takeover or the leader detects the conflict, depending on the last upload's epoch.
     wait_until("a refusal", || ["does not know yet", "has continued t-0"].iter().any(|text| tiered.log(1).contains(text)));
     assert_eq!(tiered.node(1).connect().fetch("t", 0, 0).error_code, ErrorCode::NotLeaderOrFollower.code());
     assert!(!tiered.log(1).contains("give its records up"));

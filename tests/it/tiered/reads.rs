@@ -22,7 +22,7 @@ use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster, val
 use super::in_memory::Node;
 use crate::broker::transactions::Producer;
 
-/// So long that a fetch always returns its records, however loaded the machine is.
+/// A fetch wait long enough that remote reads always complete, even on a loaded machine.
 const LONG_FETCH_WAIT: (&str, &str) = ("remote.fetch.max.wait.ms", "600000");
 const SHORT_FETCH_WAIT: (&str, &str) = ("remote.fetch.max.wait.ms", "20");
 /// A chunk size that is smaller than a batch.
@@ -118,8 +118,8 @@ fn with_aiven_manifests_the_marker_decides_a_transactions_outcome() {
     }
 }
 
-/// EndTxn is answered before its transaction is complete. A coordinator that stops in between writes the
-/// markers again at its next start.
+/// Waits until transactions are complete, which happens after the EndTxn response. A coordinator
+/// that is stopped earlier writes the markers again when it restarts.
 fn await_complete_transactions(tiered: &TieredCluster, count: usize) {
     wait_until("the transactions are complete", || {
         let listed = tiered.node(1).connect().call(&ListTransactionsRequest::default(), 1).transaction_states;
@@ -181,7 +181,7 @@ fn kafka_15388_gaps_from_former_compaction_read_as_on_disk() {
     let node = Node::start(&[LONG_FETCH_WAIT, SMALL_CHUNKS, ("log.cleaner.backoff.ms", "50")]);
     node.create(1);
     let mut connection = node.connect();
-    // Each segment loses its middle and its end, and one loses all.
+    // Compaction removes the middle and end of each segment, and one segment entirely.
     for number in 0..55 {
         let key = if [0, 4].contains(&(number % 10)) && number / 10 != 2 { number.to_string() } else { "same".to_owned() };
         assert_eq!(connection.produce("t", 0, one_record(1000, &key), -1).error_code, 0);
@@ -239,7 +239,6 @@ fn a_search_that_the_store_does_not_answer_fails_and_does_not_skip_to_the_disk()
     assert_eq!([0, 50].map(|timeout_ms| node.list(0, 0, timeout_ms)), [Err(ErrorCode::RequestTimedOut); 2]);
 }
 
-/// Waits until a fetch brings records or an error.
 fn wait_for_fetch_result(connection: &mut Connection, offset: i64) -> Result<Vec<(i64, String)>, ErrorCode> {
     let data =
         eventually("an outcome", || Some(connection.fetch("t", 0, offset)).filter(|it| it.error_code != 0 || !values(it).is_empty()));
@@ -284,7 +283,8 @@ fn a_gap_in_the_segment_metadata_is_an_error_and_is_not_skipped() {
     tiered.produce("t", 0..35);
     tiered.await_offset("t", EARLIEST_LOCAL, 30);
     tiered.take(1).terminate();
-    // The leader rebuilds its segment metadata from the objects, of which the middle ones are gone.
+    // The leader rebuilds its segment metadata from the store, where the middle segments are
+    // missing.
     for partition in 0..3 {
         for file in std::fs::read_dir(tiered.data(1).join(format!("__remote_log_metadata-{partition}"))).expect("listed").flatten() {
             if file.file_name() != "partition.metadata" {
@@ -325,7 +325,6 @@ fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers()
     assert!((3..=9).contains(&gets.len()) && gets.values().all(|count| *count == 1), "{gets:?}");
 }
 
-/// Returns a fetch of the partitions of `t` at these offsets.
 fn fetch_all(offsets: &[i64], max_bytes: i32) -> FetchRequest {
     let mut request = FetchRequest { max_bytes, ..fetch_request("t", 0, 0) };
     let wanted = |(partition, offset): (i32, &i64)| FetchPartition {
@@ -350,7 +349,7 @@ fn records_from_the_disk_overtake_a_remote_read_only_twice() {
     let node = Node::start_with_records(2, &[LONG_FETCH_WAIT]);
     node.inject_fault(Operation::Get, ".log", Fault::Delay(Duration::from_secs(1)));
     let mut connection = node.connect();
-    // A read that ends while the third response is made goes with the fourth.
+    // A remote read that completes during the third response is returned in the fourth.
     let mut responses = (0..4).map(|_| connection.call(&fetch_all(&[0, 30], 1 << 20), 12));
     assert!(responses.any(|response| !values(&response.responses[0].partitions[0]).is_empty()));
 }
@@ -359,7 +358,7 @@ fn records_from_the_disk_overtake_a_remote_read_only_twice() {
 fn kafka_19462_both_tiers_share_fetch_max_bytes_and_a_broken_partition_starves_none() {
     let node = Node::start_with_records(4, &[SHORT_FETCH_WAIT]);
     node.inject_fault(Operation::Get, "/0/", HANG);
-    // Partition 1 stays at its offset on the disk, so it always has enough to fill the response.
+    // Partition 1 keeps fetching the same local offset, so it can always fill the response.
     let (mut connection, mut offsets, mut session) = (node.connect(), [0, 30, 0, 0], (0, 0));
     wait_until("the remote partitions are read", || {
         let response = connection.call(&FetchRequest { session_id: session.0, session_epoch: session.1, ..fetch_all(&offsets, 5000) }, 12);

@@ -1,4 +1,4 @@
-//! The replicas of tiered partitions: rebuilds, early rolls, repairs, and brokers without the store.
+//! Tests tiered replicas: rebuilds, early segment rolls, repairs and brokers without store access.
 
 use ottla::protocol::error_code::ErrorCode;
 use test_support::programs::program;
@@ -7,7 +7,7 @@ use test_support::wait::wait_until;
 use super::fixture::{EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, TieredCluster};
 
 pub(super) const KEEPS_ALL: &str = "local.retention.bytes=-2";
-/// A follower waits for the store for a part of this time, and then copies from its leader.
+/// A follower waits a fraction of this lag time for the store before copying from its leader.
 pub(super) const ALWAYS_SKIPS: &str = "replica.lag.time.max.ms=600000";
 
 pub(super) fn await_isr(tiered: &TieredCluster, topic: &str, isr: &[i32]) {
@@ -41,7 +41,7 @@ fn a_new_replica_continues_at_the_leaders_local_start_and_then_serves_all_epochs
     let mut tiered = TieredCluster::start(2, &["follower.fetch.last.tiered.offset.enable=false"]);
     tiered.create("t", "1", &["local.retention.bytes=15000"]);
     tiered.produce("t", 0..20);
-    // The local start will be the first offset of an epoch.
+    // Restart, so that the local log start offset falls on a leader epoch boundary.
     restart(&mut tiered, 1, &[]);
     tiered.produce("t", 20..35);
     tiered.await_offset("t", LATEST_TIERED, 29);
@@ -153,7 +153,7 @@ fn the_only_replica_waits_for_the_store_after_it_has_lost_its_log() {
     tiered.start_node(1);
     tiered.produce("empty", 0..1);
     tiered.await_log(1, "the leader may lack its last records");
-    // OFFSET_OUT_OF_RANGE would reset the consumer.
+    // The error must not be OFFSET_OUT_OF_RANGE, which would reset the consumer's position.
     assert_eq!(tiered.node(1).connect().fetch("t", 0, 20).error_code, ErrorCode::NotLeaderOrFollower.code());
     tiered.alter("given-up", "remote.storage.enable=false,remote.log.delete.on.disable=true");
     assert_eq!(tiered.offset("given-up", -1), 0);
@@ -258,7 +258,7 @@ fn a_start_without_the_store_leaves_a_tiered_log_as_it_is() {
     let check = program("ottla").args(["check", "--config", &tiered.properties(1)]).output();
     let check = check.expect("runs");
     assert!(!check.status.success() && String::from_utf8_lossy(&check.stdout).contains("its replicas would be offline"), "{check:?}");
-    // This shows that retention has run.
+    // The untiered topic is a control that shows when retention has run.
     tiered.produce("plain", 0..11);
     tiered.await_offset("plain", EARLIEST, 10);
     restart(&mut tiered, 1, &["remote.log.storage.system.enable=true", "log.retention.bytes=-1"]);

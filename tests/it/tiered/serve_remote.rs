@@ -1,4 +1,4 @@
-//! `ottla serve --remote`, with a directory as the store.
+//! Tests `ottla serve --remote` with a directory as the remote store.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -85,7 +85,7 @@ fn remote_storage_can_be_added_and_removed() {
 
 const SHORT_INTERVALS: &str = "--override remote.backup.interval.ms=100 --override log.remote.upload.interval.ms=1000";
 
-/// Returns both outputs of a tool, with one space between words.
+/// Returns a tool's stdout and stderr, with white space collapsed.
 fn tool_output(dir: &Path, line: &str) -> String {
     let output = program("ottla").args(line.split(' ')).current_dir(dir).output().unwrap();
     String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).split_whitespace().collect::<Vec<_>>().join(" ")

@@ -1,4 +1,4 @@
-//! What a broker asks of a store in memory that counts requests and fails on demand.
+//! Tests a broker's store requests, using an in-memory store that counts them and injects faults.
 
 use std::ops::Range;
 
@@ -55,7 +55,7 @@ fn kafka_17062_failed_uploads_lose_nothing_and_failed_deletes_block_no_upload() 
     wait_until("the failed uploads are deleted", || objects() == 3 * 3);
     assert_eq!(list_offset(&mut broker, "t", EARLIEST), Some(0));
 
-    // The writes arrive late, and the next leader has nothing else to do.
+    // The old leader's writes land late, while the next leader is otherwise idle.
     drop(node);
     all.into_iter().filter(|(key, _)| key.starts_with("t-")).for_each(|(key, bytes)| store.insert(&key, bytes));
     let _node = start("failing", &[dirs, ("remote.log.sweep.interval.ms", "20")]);
@@ -93,7 +93,7 @@ fn an_idle_partition_causes_no_request_not_even_at_a_start() {
     let before = requests();
     let (_node, mut broker) = start("idle", &settings);
     wait_until("the list is loaded", || list_offset(&mut broker, "t", LATEST_TIERED) == Some(29));
-    // Twenty intervals. A slow machine can only hide a request.
+    // Wait twenty task intervals. A slow machine cannot cause a false failure here.
     std::thread::sleep(std::time::Duration::from_millis(400));
     assert_eq!(requests(), before);
 }

@@ -1,4 +1,4 @@
-//! What the metrics, `ottla health` and the tools say about a tiered topic.
+//! Tests how metrics, `ottla health` and the tools report on tiered topics.
 
 use std::time::Duration;
 

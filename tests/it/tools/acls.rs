@@ -1,4 +1,4 @@
-//! `kafka-acls` against a fake broker that keeps ACLs, and against ours.
+//! Tests `kafka-acls` against a fake broker that stores ACLs, and against a real broker.
 
 use std::sync::{Arc, Mutex};
 
@@ -15,7 +15,6 @@ use test_support::call::call;
 use super::session;
 use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
 
-/// A binding as a deletion reports it.
 type Binding = DeleteAclsMatchingAcl;
 
 /// Returns whether a filter selects the binding, by equality instead of pattern matching.
@@ -28,7 +27,6 @@ fn filter_matches(resource: (i8, &Option<String>), entry: (&Option<String>, i8),
         && (entry.1 == ANY || entry.1 == binding.operation)
 }
 
-/// Starts a fake broker that stores ACLs.
 async fn broker() -> FakeBroker {
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();

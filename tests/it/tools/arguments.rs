@@ -1,4 +1,4 @@
-//! Arguments that need no cluster: help, versions, mistakes.
+//! Tests argument handling that needs no cluster: help, version and usage errors.
 
 use test_support::call::call;
 
@@ -185,7 +185,7 @@ async fn commands_that_write_files_explain_themselves_and_write_none() {
     let dir = tempfile::tempdir().expect("a directory");
     for command in ["links", "generate", "completion", "quickstart", "check", "certificates"] {
         for line in [format!("ottla {command} --help"), format!("ottla {command} -h"), format!("ottla help {command}")] {
-            // Here -h is the beginning of --help.
+            // For these tools, -h is parsed as an abbreviation of --help.
             let said = call(&line).within(dir.path()).transcript().await;
             assert!(said.contains(&format!("Usage: ottla {command}")) && !said.contains("exit code"), "{said}");
         }

@@ -1,4 +1,4 @@
-//! `ottla browse` on a pseudo-terminal: what it shows, and what its keys do.
+//! Tests the display and key bindings of `ottla browse` on a pseudo-terminal.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,7 @@ use crate::client::proxy::{ProxyMode, Proxy};
 
 /// 2026-01-01T00:00:00Z.
 const NEW_YEAR: i64 = 1_767_225_600_000;
-/// Retention would delete records of that age.
+/// Disables retention, which would delete the test's old records.
 const UNLIMITED_RETENTION: &[(&str, &str)] = &[("retention.ms", "-1")];
 
 /// Writes records that are given as the console producer's JSON lines.
@@ -89,7 +89,7 @@ async fn wait_for_page(screen: &Screen, newest: i64) {
 
 #[tokio::test]
 async fn paging_both_ways_neither_skips_nor_repeats_a_record() {
-    // These are more than the browser keeps in memory.
+    // More records than `ottla browse` keeps in memory.
     const COUNT: i64 = 2400;
     let broker = Broker::start();
     orders(&broker, COUNT).await;
@@ -127,7 +127,7 @@ async fn transactions_are_shown_by_the_isolation_level() {
         if value == "aborted" { producer.abort_transaction().await } else { producer.commit_transaction().await }.expect("ends");
     }
     Screen::start(call_at(&broker, "ottla browse|t")).shows(&[" 0 4 - last ", " 0 2 - aborted ", " 0 0 - first "]).await;
-    // Following waits for the last marker, which the broker writes after its answer.
+    // Follow mode waits for the last marker, which is written after the EndTxn response.
     let screen = Screen::start(call_at(&broker, "ottla browse|t|--isolation-level|read_committed"));
     screen.shows(&["VALUE"]).await.keys("f").shows(&[" last ", " first "]).await.lacks("aborted").await;
 }
@@ -302,7 +302,7 @@ async fn a_denied_topic_shows_an_error_until_it_is_allowed() {
     run_ok(allow("Describe")).await;
     let screen = Screen::start(call_at(&broker, "ottla browse|t"));
     screen.shows(&["the ACLs do not let you read topic 't'"]).await;
-    // The search cannot end, so there is time to stop it and to go on.
+    // The search cannot finish, so the test can reliably stop and resume it.
     screen.keys("/sec\r").shows(&["0% 0 found"]).await.keys(ESC).shows(&["Stopped"]).await.lacks("ACLs").await;
     screen.keys(DOWN).shows(&["0% 0 found", "ACLs"]).await;
     run_ok(allow("Read")).await;
@@ -345,7 +345,7 @@ async fn any_text_stays_text_on_a_screen_of_any_size() {
         }
         screen.shows(&[title]).await;
     }
-    // Pasted text is not taken for keys.
+    // Pasted text must not be interpreted as key commands.
     screen.keys("\x1b[200~q\n\x1b[201~").shows(&["Filter: q "]).await.keys("\x03");
     assert_eq!(screen.ends().await, Some(130));
     let all = String::from_utf8(screen.bytes()).expect("UTF-8");

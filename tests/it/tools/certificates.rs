@@ -1,4 +1,4 @@
-//! `ottla certificates`, and the files that it makes.
+//! Tests `ottla certificates` and the files that it generates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! `ottla check` on directories that a broker left, whole and damaged.
+//! Tests `ottla check` on intact and corrupt data directories.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -52,7 +52,6 @@ pub(super) fn damage(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
     fs::write(path, content).expect("written");
 }
 
-/// Where each batch begins.
 pub(super) fn positions(log: &[u8]) -> Vec<usize> {
     let mut positions = vec![0];
     while let Some(length) = log.get(positions[positions.len() - 1] + 8..).and_then(|rest| rest.first_chunk()) {

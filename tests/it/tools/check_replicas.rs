@@ -1,4 +1,4 @@
-//! `ottla check` on the directories of several nodes.
+//! Tests `ottla check` on the data directories of several nodes.
 
 use std::fs;
 use std::path::PathBuf;

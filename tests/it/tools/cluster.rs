@@ -1,4 +1,4 @@
-//! `kafka-cluster` against a node that is broker and controller.
+//! Tests `kafka-cluster` against a combined broker and controller.
 
 use test_support::broker::Broker;
 use test_support::call::call;

@@ -17,12 +17,11 @@ use super::session;
 
 const CASES: &str = include_str!("../../golden/completion.json");
 
-/// Returns those of the shells that are installed.
 pub(super) fn installed_shells(shells: &[&'static str]) -> Vec<&'static str> {
     let is_installed = |shell: &&str| {
         let runs = std::process::Command::new(shell).arg("--version").stdout(Stdio::null()).status().is_ok();
         if !runs {
-            // The test harness hides what the macros print.
+            // Write to stderr directly, because the test harness captures `eprintln!`.
             let _ = writeln!(std::io::stderr(), "skipped: {shell} is not installed");
         }
         runs
@@ -34,7 +33,7 @@ fn golden<T: serde::de::DeserializeOwned>(key: &str) -> T {
     serde_json::from_value(serde_json::from_str::<serde_json::Value>(CASES).expect("JSON")[key].take()).expect("of this type")
 }
 
-/// A broker with the topic `orders` and the groups of [`CASES`], and a home that knows it.
+/// A broker with the topic `orders` and the groups of [`CASES`], and a home configured for it.
 struct User {
     broker: Broker,
     home: TempDir,
@@ -67,7 +66,7 @@ impl User {
         command
     }
 
-    /// Returns what a second Tab lists, with the broker as the cluster unless the line names another.
+    /// Returns the completions listed by a double Tab. The test broker is the default cluster.
     async fn listed(&self, line: &str) -> String {
         let mut command = self.program("ottla");
         command.args(["complete", "bash"]).env("OTTLA_COMPLETE_LINE", line).env("OTTLA_COMPLETE_TYPE", "63");
@@ -80,7 +79,7 @@ impl User {
     async fn expect(&self, cases: &[(&str, &str)]) {
         for (line, expected) in cases {
             let mut listed = self.listed(line).await;
-            // On a busy machine the broker may miss the time limit.
+            // Retry, because completion can time out on a busy machine.
             for _ in 0..10 {
                 if listed.is_empty() && !expected.is_empty() {
                     listed = self.listed(line).await;
@@ -202,10 +201,10 @@ async fn browse_and_copy_get_the_names_of_the_cluster_that_they_belong_to() {
 async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
     let user = User::new().await;
     assert!(user.program("mkfifo").arg("pipe").status().await.expect("runs").success());
-    // This accepts connections and never answers.
+    // A server that accepts connections but never responds.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let to_silent = format!("ottla consume -b {} ", silent.local_addr().expect("an address"));
-    // This comes first, because later the cache would answer without a login.
+    // Test this case first, because cached completions would skip authentication.
     let login = "-X security.protocol=SASL_PLAINTEXT -X sasl.mechanism=PLAIN -X sasl.username=a -X 'sasl.password.command=touch ran'";
     user.expect(&[(&format!("ottla consume {login} "), "")]).await;
     user.expect(&[
@@ -231,11 +230,11 @@ async fn an_address_that_is_not_known_gets_no_names_of_another_cluster() {
 #[tokio::test]
 async fn tab_inserts_a_name_and_runs_nothing() {
     let user = User::new().await;
-    // A completion waits only briefly for a busy machine, and then uses the cache that this fills.
+    // Warm the cache, which completion falls back to if it times out on a busy machine.
     user.expect(&[("ottla consume ", "orders"), ("ottla lag ni", "night shift"), ("ottla consume orders -p ", "0")]).await;
     let cases = [golden::<Vec<(String, String)>>("released"), golden("cases")].concat();
     for name in installed_shells(&["bash"]) {
-        // Each program only notes its last argument. The variables are not exported.
+        // Stub each program to record its last argument. The variables are not exported.
         let setup = format!(
             "source <(ottla completion bash)\nBROKERS={}\nOPTIONS='--describe --profile production'\n\
              note() {{ printf '%s\\n' \"${{@: -1}}\" >> got; }}\n\

@@ -1,4 +1,4 @@
-//! `connect-internal-topics`, and a worker that may not create its topics.
+//! Tests `connect-internal-topics`, and a worker that is not allowed to create its topics.
 
 use test_support::broker::Broker;
 use test_support::call::call;

@@ -1,4 +1,4 @@
-//! `--connect-to`, and the diagnosis of advertised addresses that the client cannot reach.
+//! Tests `--connect-to`, and the diagnostics for unreachable advertised addresses.
 
 use ottla::protocol::messages::MetadataRequest;
 use test_support::broker::{Broker, command};

@@ -284,7 +284,6 @@ async fn compat_restores_kafkas_streams_and_exit_codes() {
     assert!(unknown.contains("\nABCDEFGH\n") && !unknown.contains("exit code"), "{unknown}");
 }
 
-/// A consumer that goes on running, and its lines.
 struct RunningConsumer {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
@@ -422,7 +421,7 @@ async fn an_interrupt_commits_what_was_printed() {
     );
 }
 
-/// Waits until this many members share three partitions; a member has one or none.
+/// Waits until `members` members share the three partitions, with at most one each.
 async fn wait_for_members(broker: &Broker, members: usize) {
     let describe = async |what: &str| {
         let line =

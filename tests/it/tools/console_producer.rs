@@ -9,7 +9,7 @@ use test_support::broker::Broker;
 use test_support::call::call;
 use tokio::io::AsyncWriteExt;
 
-/// A call with this input; the broker's address is left out of the transcript.
+/// Runs the producer with `input` on stdin. Returns the transcript without the broker's address.
 async fn send(broker: &Broker, arguments: &[&str], input: &[u8]) -> String {
     let address = broker.address.to_string();
     let mut call = call(&format!("kafka-console-producer --bootstrap-server {address}"));
@@ -194,7 +194,7 @@ async fn a_topic_copy_completes_or_does_not_start() {
     connection.create_topic("one", 1);
     let record = |topic: &str, partition: i32| format!("{{\"topic\":\"{topic}\",\"partition\":{partition},\"value\":\"x\"}}\n");
     let copied = [record("three", 0), record("three", 2)].concat();
-    // A new topic is made like the one that the records come from.
+    // A missing topic is created to match the records' source topic.
     let notice =
         |topic: &str| format!("! kafka-console-producer: created topic '{topic}' with 3 partitions, to match the input records\n");
     assert_eq!(printed(&send(&broker, &["--input=json", "--topic=copy"], copied.as_bytes()).await), notice("copy"));

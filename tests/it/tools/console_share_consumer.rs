@@ -32,7 +32,7 @@ async fn records_are_accepted_rejected_or_released() {
         "Offset:0\tDelivery:1\ta\nOffset:1\tDelivery:1\tb\n! Processed a total of 2 messages\n",
         "",
         "a\n! Processed a total of 1 messages\n",
-        // The second record was delivered with the first, and given back when the tool ended.
+        // The second record was fetched with the first, and released when the tool exited.
         "Offset:1\tDelivery:1\tb\n! Processed a total of 1 messages\n",
         "a\n",
         "{\"topic\":\"t\",\"partition\":0,\"offset\":0,\"timestamp\":0,\"timestampType\":\"CreateTime\",\"leaderEpoch\":0,\"deliveryCount\":2,\

@@ -1,4 +1,4 @@
-//! The consumer's `--verbose` and `--latest`, and its notices.
+//! Tests the console consumer's `--verbose` and `--latest` flags, and its notices.
 
 use ottla::client::producer::{Producer, ProducerRecord};
 use ottla::client::{ClientConfig, ClientKind};

@@ -27,19 +27,19 @@ const MOVE_COOLDOWN: Duration = Duration::from_secs(6 * 3600);
 const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to wait for a requested change to appear in the metadata.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time for which a partition is left alone after its move has failed.
+/// How long to wait before moving a partition again after a failed move.
 const FAILED_MOVE_BACKOFF: Duration = Duration::from_secs(60);
 /// How long planned moves wait for disk space or for a replica to catch up, while nothing else
-/// moves. A broker deletes a replica's files a minute after it has left.
+/// moves. Brokers delete a moved replica's files only after a minute.
 const BLOCKED_TIMEOUT: Duration = Duration::from_secs(120);
 /// A running plan is recomputed after this time, or when the brokers change.
 const PLAN_TTL: Duration = Duration::from_secs(300);
-/// A plan none of whose moves can start is recomputed after this time.
+/// How long to wait before replanning when all planned moves are blocked.
 const BLOCKED_PLAN_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A new plan was made, with this many moves and bytes.
+    /// A new plan was computed. Carries its move count and total bytes.
     Planned {
         moves: usize,
         bytes: u64,
@@ -47,12 +47,12 @@ pub enum Event {
     Done(Move),
     /// The move was cancelled, or will not begin.
     GivenUp(Move, Cause),
-    /// The move makes no progress. Its brokers must copy more than `needs` bytes per second.
+    /// The move is stalled. To catch up, replication must exceed `needs` bytes per second.
     Stalled {
         name: PartitionName,
         needs: u64,
     },
-    /// A problem cannot be fixed. Reported once while it lasts.
+    /// The plan cannot fix a problem. Reported once per occurrence.
     Hindered(PlanProblem),
 }
 
@@ -68,7 +68,7 @@ pub struct RoundOutput {
     /// The partitions whose preferred leaders to elect.
     pub elect: Vec<PartitionName>,
     pub events: Vec<Event>,
-    /// Whether reassignments by others are in progress, which may rely on the throttle rates.
+    /// Whether external reassignments are running, which may rely on the throttle rates.
     pub has_other_moves: bool,
 }
 
@@ -122,7 +122,7 @@ pub struct Balancer {
     queue: Vec<Move>,
     blocked_since: Option<Duration>,
     running: BTreeMap<PartitionName, RunningMove>,
-    /// The final replicas of just-ended moves, and until when differing metadata counts as stale.
+    /// The final replicas of recently finished moves, and how long to treat a mismatch as stale.
     ended: BTreeMap<PartitionName, (Vec<i32>, Duration)>,
     cooldown_until: BTreeMap<PartitionName, Duration>,
     /// The running brokers that had no replica in the last round.
@@ -135,7 +135,7 @@ pub struct Balancer {
 }
 
 impl Balancer {
-    /// Returns a balancer that makes its own plans.
+    /// Creates a balancer that replans continuously.
     pub fn continuous(timers: ActionDelays, is_leaders_only: bool) -> Balancer {
         Balancer { timers: Some(timers), is_leaders_only, ..Balancer::default() }
     }
@@ -172,7 +172,7 @@ impl Balancer {
         }
     }
 
-    /// Returns whether no move runs or waits.
+    /// Returns whether there are no running or queued moves.
     pub fn is_idle(&self) -> bool {
         self.queue.is_empty() && self.running.is_empty()
     }
@@ -211,7 +211,7 @@ impl Balancer {
         &self.queue
     }
 
-    /// Notes that a move of the last round could not begin.
+    /// Records that the cluster rejected a move from the last round.
     pub fn refused(&mut self, now: Duration, name: &PartitionName) {
         if let Some(running) = self.running.remove(name) {
             self.refusing.extend(running.one.copies.iter().map(|copy| (name.clone(), copy.broker)));
@@ -219,7 +219,7 @@ impl Balancer {
         }
     }
 
-    /// Backs off after a failed move, or the next plan could repeat it and fail the same way.
+    /// Backs off after a failed move, so that the next plan does not immediately retry it.
     fn back_off(&mut self, now: Duration, one: &Move) {
         self.backoff_until.insert(one.name.clone(), (now + FAILED_MOVE_BACKOFF, one.reason.is_replica_repair()));
     }
@@ -231,7 +231,7 @@ impl Balancer {
         self.basis = None;
     }
 
-    /// Resets the timers after the cluster was unreachable, as a broker may have been back.
+    /// Resets the timers after losing contact with the cluster, as brokers may have recovered.
     pub fn reset_timers(&mut self) {
         self.due_at.clear();
         self.skewed_since.clear();
@@ -251,7 +251,7 @@ impl Balancer {
             losses.into_iter().for_each(|loss| _ = self.due_at.entry(loss).or_insert(now.saturating_add(timers.heal_after)));
         }
         self.ended.retain(|_, (_, until)| *until > now);
-        // A new broker must get its share of all partitions, also of those that have just moved.
+        // A new broker needs its share of all partitions, including recently moved ones.
         let was_empty = std::mem::replace(&mut self.empty, cluster.empty_brokers());
         let has_newcomer = !self.empty.is_subset(&was_empty);
         self.cooldown_until.retain(|_, until| *until > now && !has_newcomer);
@@ -325,9 +325,10 @@ impl Balancer {
                 MoveStage::Electing if waited > METADATA_TIMEOUT => ended = Some(Cause::NotElected),
                 MoveStage::Electing => round.elect.extend(may_act.then(|| name.clone())),
                 MoveStage::Missing(cause) => {
-                    // The controller lists reassignments, so another target cannot be stale.
+                    // Reassignments are listed by the controller, so a different target is never
+                    // stale data.
                     let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
-                    // A broker may be late with a move between its directories.
+                    // A broker may be slow to report a log directory move.
                     let is_certain = cluster.is_current && partition.replicas != it.one.to;
                     ended =
                         (waited > METADATA_TIMEOUT || is_back || is_certain || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
@@ -339,7 +340,7 @@ impl Balancer {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
                     } else if partition.target.is_none() {
-                        // A move between directories ends sooner without its throttle.
+                        // Removing its throttle lets a log directory move finish sooner.
                         ended = self.yields_to_repair(now, cluster, at, &it.one, false);
                     }
                     if may_act && matches!(cause, Some(Cause::Full(_))) {
@@ -387,14 +388,14 @@ impl Balancer {
         }
         round.events.push(Event::GivenUp(one, cause));
         self.basis = None;
-        // An operator who cancels a move does not want the rest of the plan either.
+        // If an operator cancels a move, abandon the rest of the plan too.
         if cause == Cause::Changed {
             round.events.extend(self.queue.drain(..).map(|one| Event::GivenUp(one, Cause::Stopped)));
             self.skewed_since.clear();
         }
     }
 
-    /// Returns the total produce rate of the moves that share a throttle with this one.
+    /// Returns the total produce rate of all moves that share a throttle with partition `name`.
     fn needs(&self, cluster: &Cluster, name: &PartitionName) -> u64 {
         let (mut rates, mut own) = (BTreeMap::<(i32, bool), u64>::new(), Vec::new());
         for it in self.running.values().filter(|it| it.stage == MoveStage::Copying) {

@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use crate::reasons::LoadMetric;
 
-/// The weight of one replica or leader, so that a mean of counts needs no fractions.
+/// The fixed-point weight of one replica or leader, which keeps mean counts in integers.
 pub(crate) const UNIT_WEIGHT: i64 = 1000;
 
-/// A partition of at most this many bytes is as good as empty.
+/// Partitions up to this size are treated as empty.
 pub(crate) const TINY_BYTES: i64 = 64 << 10;
 
 /// The deviation from the mean load at which balancing starts.
@@ -44,16 +44,15 @@ impl Threshold {
         (load - mean).abs() > (mean / self.part()).max(self.floor(measure))
     }
 
-    /// Returns whether a broker is skewed and a plan improves it by more than noise. Otherwise,
-    /// where large partitions cause permanent skew, each change of their size would move small
-    /// ones.
+    /// Returns whether a broker is skewed and the plan improves it significantly. This stops small
+    /// partitions from moving whenever a large, permanently skewed partition changes size.
     pub(crate) fn is_worth_balancing(self, measure: LoadMetric, mean: i64, before: i64, after: i64) -> bool {
         let gain = (before - mean).abs() - (after - mean).abs();
         self.is_skewed(measure, mean, before) && gain >= (mean.max(before) / self.part() / 2).max(self.floor(measure))
     }
 }
 
-/// The loads within 5 % of the mean.
+/// The tolerance band: loads within 5 % of the mean count as balanced.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BalancedRange {
     pub(crate) mean: i64,
@@ -69,8 +68,8 @@ impl BalancedRange {
         BalancedRange { mean, low: mean - slack, high: mean + slack }
     }
 
-    /// Returns whether load should go from one broker to another. Racks or small disks can keep both
-    /// on the same side of the band, so they must also differ.
+    /// Returns whether to move load from `fuller` to `emptier`. The loads must also differ from
+    /// each other, since racks or small disks can keep both above or below the tolerance band.
     pub(crate) fn is_uneven(&self, fuller: i64, emptier: i64) -> bool {
         fuller - emptier > self.high - self.mean && (fuller > self.high || emptier < self.low)
     }
@@ -87,14 +86,14 @@ impl BalancedRange {
         }
     }
 
-    /// Returns whether moving this weight leaves the two brokers at least as balanced.
+    /// Returns whether moving `weight` keeps the two brokers at least as balanced as before.
     pub(crate) fn stays_balanced(&self, from: i64, to: i64, weight: i64) -> bool {
         let allowed = self.low.min(from).min(to)..=self.high.max(from).max(to);
         allowed.contains(&(from - weight)) && allowed.contains(&(to + weight))
     }
 }
 
-/// Returns the maximum weight to move for a load difference. More would nearly reverse it.
+/// Returns the maximum weight to move for a load gap. Moving more would mostly reverse the skew.
 pub(crate) fn max_transfer(gap: i64) -> i64 {
     gap / 4 * 3
 }

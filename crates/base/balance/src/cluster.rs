@@ -24,11 +24,11 @@ pub struct Partition {
     pub name: PartitionName,
     /// The replicas, excluding those being added. The first is the preferred leader.
     pub replicas: Vec<i32>,
-    /// The replicas at the end of the reassignment under way.
+    /// The target replicas of the ongoing reassignment, if any.
     pub target: Option<Vec<i32>>,
     pub leader: Option<i32>,
     pub isr: Vec<i32>,
-    /// The replicas that a running broker cannot serve.
+    /// The offline replicas on live brokers.
     pub offline: Vec<i32>,
     /// Whether the throttle configs mark the running reassignment as the balancer's own.
     pub is_marked: bool,
@@ -39,7 +39,7 @@ pub struct Partition {
     pub is_excluded: bool,
     /// The local size of the largest replica in bytes, without data that is only in tiered storage.
     pub size: u64,
-    /// The bytes that producers write in a second.
+    /// The produce rate in bytes per second.
     pub rate: u64,
 }
 
@@ -47,7 +47,8 @@ pub struct Partition {
 pub struct Broker {
     pub rack: Option<String>,
     pub is_running: bool,
-    /// Whether the metadata marks all its log directories as cordoned, even if it does not respond.
+    /// Whether all log directories are cordoned. Comes from metadata, so the broker need not
+    /// respond.
     pub is_cordoned: bool,
     /// `None` if the broker has not described its log directories.
     pub directories: Option<Vec<Directory>>,
@@ -56,7 +57,7 @@ pub struct Broker {
 #[derive(Clone, Debug, Default)]
 pub struct Directory {
     pub path: String,
-    /// The total and the usable bytes of its volume. Kafka before 3.3 does not report them.
+    /// The volume's total and usable bytes. Not reported by Kafka before 3.3.
     pub space: Option<(u64, u64)>,
     pub is_offline: bool,
     pub is_cordoned: bool,
@@ -69,7 +70,7 @@ pub struct StoredReplica {
     /// The partition's index; see [`Cluster::position`].
     pub partition: usize,
     pub size: u64,
-    /// Whether it is a copy that will replace the replica in another directory.
+    /// Whether this is a future replica, created by a log directory move.
     pub is_future: bool,
 }
 
@@ -77,9 +78,9 @@ pub struct StoredReplica {
 pub struct Cluster {
     /// Sorted by name.
     pub(crate) partitions: Vec<Partition>,
-    /// Includes those that are not registered, but have a replica.
+    /// All brokers by id, including unregistered brokers that still have replicas.
     pub(crate) brokers: BTreeMap<i32, Broker>,
-    /// Whether the metadata has every change that the balancer has made. A broker's may lag.
+    /// Whether the metadata reflects all of the balancer's changes. Broker metadata may lag.
     pub is_current: bool,
 }
 
@@ -95,7 +96,7 @@ impl Cluster {
         cluster
     }
 
-    /// Adds a broker, and takes the sizes of partitions from its directories.
+    /// Adds a broker and updates partition sizes from its log directories.
     pub fn add(&mut self, id: i32, broker: Broker) {
         for stored in broker.directories.iter().flatten().flat_map(|directory| &directory.replicas) {
             let partition = &mut self.partitions[stored.partition];
@@ -141,12 +142,12 @@ impl Cluster {
         self.brokers.keys().copied().filter(|id| is_open(id) && self.directories(*id).iter().all(|it| it.replicas.is_empty())).collect()
     }
 
-    /// Returns why a replica is lost, if it is.
+    /// Returns why the replica on broker `id` is lost, or `None` if it is not.
     pub(crate) fn loss(&self, partition: &Partition, id: i32) -> Option<Reason> {
         if self.is_running(id) { partition.offline.contains(&id).then_some(Reason::DiskFailed(id)) } else { Some(Reason::BrokerDown(id)) }
     }
 
-    /// Returns the reasons for which replicas are lost.
+    /// Returns the broker and disk failures that have caused lost replicas.
     pub(crate) fn losses(&self) -> BTreeSet<Reason> {
         let are_all_running = self.brokers.values().all(|broker| broker.is_running);
         let suspects = self.partitions.iter().filter(|it| !are_all_running || !it.offline.is_empty());

@@ -14,7 +14,7 @@ pub(crate) struct ConvergedState {
     brokers: Vec<(i32, Option<usize>, Option<Cause>)>,
     /// The number of partitions that may not be copied.
     barred: usize,
-    /// Each load, and the absolute change that is always ignored.
+    /// Pairs of a load value and its absolute noise tolerance.
     loads: Vec<(i64, i64)>,
 }
 

@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use crate::planner::{Destination, Move};
 use crate::reasons::PlanProblem;
 
-/// The tagged field of ListPartitionReassignments that asks for the status of the controller's
-/// balancer, and that has it in the response. Apache Kafka ignores it.
+/// The ListPartitionReassignments tagged field used to request and return the status of the
+/// controller's balancer. Apache Kafka ignores it.
 pub const STATUS_TAG: u32 = 10_021;
 
 pub fn move_to_json(one: &Move) -> Value {

@@ -17,7 +17,7 @@ const MAX_LOAD: u64 = 1 << 43;
 /// The constraints on what a plan may change.
 #[derive(Clone, Debug, Default)]
 pub struct PlanScope {
-    /// Whether it may only reorder replicas and elect leaders.
+    /// Whether the plan is limited to reordering replicas and electing leaders.
     pub(crate) is_leaders_only: bool,
     pub(crate) disk_limit: DiskLimit,
     /// The broker and disk failures that have lasted long enough to replace their replicas.
@@ -29,11 +29,11 @@ pub struct PlanScope {
     pub(crate) cooling_down: BTreeSet<PartitionName>,
     /// Partitions that are backing off after a failed move.
     pub(crate) barred: BTreeSet<PartitionName>,
-    /// The brokers to which the cluster has refused to move a partition. Others are tried first.
+    /// (partition, destination broker) pairs that the cluster rejected. These are tried last.
     pub(crate) refusing: BTreeSet<(PartitionName, i32)>,
-    /// Brokers on which freeing disk space has started, and continues below the start threshold.
+    /// Brokers already freeing disk space, which continue even below the trigger threshold.
     pub(crate) freeing_space: BTreeSet<i32>,
-    /// The bytes of replicas that have left, and that are not deleted yet, by broker and directory.
+    /// The bytes of moved replicas awaiting deletion, by broker and log directory.
     pub(crate) undeleted: BTreeMap<(i32, String), u64>,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Node {
 pub(crate) struct VolumeState<'a> {
     pub(crate) node: usize,
     pub(crate) directories: Vec<&'a Directory>,
-    /// Zero if it is not known.
+    /// The volume's size in bytes, or 0 if unknown.
     pub(crate) capacity: i64,
     pub(crate) free: i64,
     /// The part of `free` that running moves have not released yet.
@@ -87,7 +87,7 @@ impl VolumeState<'_> {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PartitionState {
-    /// Where its replicas begin and end in `slots`.
+    /// The index range of the partition's replicas in `slots`.
     start: usize,
     end: usize,
     pub(crate) size: i64,
@@ -109,7 +109,7 @@ pub(crate) struct Layout<'a> {
     pub(crate) spaces: Vec<VolumeState<'a>>,
     pub(crate) parts: Vec<PartitionState>,
     slots: Vec<usize>,
-    /// `slots` before the plan.
+    /// The original replica placement: a copy of `slots` from before planning.
     origin: Rc<[usize]>,
     /// The size up to which a partition is cheap to move, and is used to balance replica counts.
     pub(crate) small: i64,
@@ -143,7 +143,7 @@ fn build_nodes_and_volumes(cluster: &Cluster) -> (Vec<Node>, Vec<VolumeState<'_>
         } else if directories.iter().any(|it| it.is_offline) {
             Some(Cause::Failed(id))
         } else {
-            // A broker without a rack could be in any, so rack awareness could not be guaranteed.
+            // Exclude a broker without a rack, since rack awareness cannot be guaranteed for it.
             (broker.rack.is_none() && !racks.is_empty()).then_some(Cause::NoRack(id))
         };
         let volumes = if spaces.len() == first { vec![node] } else { (first..spaces.len()).collect() };
@@ -288,7 +288,6 @@ impl<'a> Layout<'a> {
         &self.origin[self.parts[at].start..self.parts[at].end]
     }
 
-    /// Returns the brokers of a partition's replicas.
     pub(crate) fn replica_brokers(&self, at: usize) -> impl Iterator<Item = usize> {
         self.places(at).iter().map(|volume| self.spaces[*volume].node)
     }
@@ -305,7 +304,7 @@ impl<'a> Layout<'a> {
         self.spaces[self.slots[self.parts[at].start]].node
     }
 
-    /// Returns the weight of a replica or, for the measures of leaders, of a leader.
+    /// Returns the load that one replica (or the leader, for leader metrics) contributes.
     pub(crate) fn weight(&self, at: usize, measure: LoadMetric) -> i64 {
         match measure {
             LoadMetric::Bytes | LoadMetric::Directories => self.parts[at].size,
@@ -333,28 +332,28 @@ impl<'a> Layout<'a> {
         *loads = [loads[0] + sign * size, loads[1] + sign * rate, loads[2] + sign * UNIT_WEIGHT];
     }
 
-    /// Returns why a partition's lost replica may not be replaced.
+    /// Returns what blocks replacing the partition's lost replica, if anything.
     pub(crate) fn repair_blocker(&self, at: usize) -> Option<Cause> {
         self.parts[at].fixed.or(self.cluster.partitions[at].unthrottled)
     }
 
-    /// Returns why a partition may not get another leader.
+    /// Returns what blocks changing the partition's leader, if anything.
     pub(crate) fn reorder_blocker(&self, at: usize) -> Option<Cause> {
         self.parts[at].fixed.or((self.parts[at].out_of_sync > 0).then_some(Cause::OutOfSync))
     }
 
-    /// Returns why a replica may not go to another directory of its broker.
+    /// Returns what blocks a log directory move of the partition, if anything.
     pub(crate) fn dir_move_blocker(&self, at: usize) -> Option<Cause> {
         self.reorder_blocker(at).or(self.repair_blocker(at))
     }
 
-    /// Returns why a replica may not go to another broker. A new replica counts towards
-    /// `min.insync.replicas` before it is in sync, so a partition with fewer would refuse `acks=all`.
+    /// Returns what blocks an inter-broker move, if anything. Adding a replica can raise the
+    /// effective `min.insync.replicas` before it is in sync, which would fail `acks=all` writes.
     pub(crate) fn move_blocker(&self, at: usize) -> Option<Cause> {
         self.dir_move_blocker(at).or((self.places(at).len() < self.cluster.partitions[at].min_isr).then_some(Cause::MinIsr))
     }
 
-    /// Returns how many replicas of a partition are in a rack, without the one on `except`.
+    /// Counts the partition's replicas in `rack`, excluding broker `except`.
     pub(crate) fn rack_count(&self, at: usize, except: usize, rack: Option<usize>) -> usize {
         if rack.is_none() { 0 } else { self.replica_brokers(at).filter(|node| *node != except && self.nodes[*node].rack == rack).count() }
     }
@@ -396,7 +395,6 @@ impl<'a> Layout<'a> {
         self.changes += 1;
     }
 
-    /// Makes a replica the preferred leader.
     pub(crate) fn set_preferred_leader(&mut self, at: usize, node: usize, measure: LoadMetric) {
         let Some(slot) = self.slot(at, node) else { return };
         self.slots.swap(self.parts[at].start, slot);

@@ -12,14 +12,13 @@ use crate::band::{BalancedRange, UNIT_WEIGHT, find_best_swap, max_transfer};
 use crate::layout::Layout;
 use crate::reasons::{Cause, LoadMetric};
 
-/// How many partitions of each broker are considered for one exchange.
+/// The maximum number of partitions per broker considered for a leader swap.
 const MAX_SWAP_CANDIDATES: usize = 32;
 
 /// The maximum number of leadership transfer chains per call. Each scans all partitions, and only
 /// small clusters need any.
 const MAX_TRANSFER_CHAINS: usize = 32;
 
-/// Returns whether the plan chooses the partition's leader.
 pub(crate) fn can_change_leader(layout: &Layout<'_>, at: usize) -> bool {
     let is_barred = layout.reorder_blocker(at).is_some() || layout.parts[at].exemption == Some(Cause::Excluded);
     !is_barred && layout.nodes[layout.preferred(at)].obstacle.is_none()
@@ -30,8 +29,8 @@ fn current_leader(layout: &Layout<'_>, at: usize) -> Option<usize> {
     Some(layout.node(id)).filter(|node| layout.nodes.get(*node).is_some_and(|node| node.id == id))
 }
 
-/// Returns the broker that leads a partition after the plan. `elects` says whether the plan has all
-/// preferred leaders elected, and not only those of its moves.
+/// Returns the partition's leader after the plan. If `elects` is set, the plan elects the preferred
+/// leaders of all partitions rather than only of moved ones.
 fn planned_leader(layout: &Layout<'_>, at: usize, elects: bool) -> Option<usize> {
     let (partition, preferred) = (&layout.cluster.partitions[at], layout.preferred(at));
     let moves = layout.reorder_blocker(at) == Some(Cause::Moving) || layout.places(at) != layout.volumes_before(at);
@@ -45,12 +44,11 @@ fn sum_leader_loads(layout: &Layout<'_>, measure: LoadMetric, leader: impl Fn(us
     loads
 }
 
-/// Returns each broker's current leader load.
 pub(crate) fn current_loads(layout: &Layout<'_>, measure: LoadMetric) -> Vec<i64> {
     sum_leader_loads(layout, measure, |at| current_leader(layout, at))
 }
 
-/// Returns the load of each broker as a leader after the plan.
+/// Returns each broker's leader load after the plan.
 pub(crate) fn loads(layout: &Layout<'_>, measure: LoadMetric, elects: bool) -> Vec<i64> {
     sum_leader_loads(layout, measure, |at| planned_leader(layout, at, elects))
 }
@@ -66,7 +64,7 @@ struct LeaderCounts {
     leaders: Vec<Option<usize>>,
     is_free: Vec<bool>,
     totals: Vec<i64>,
-    /// The counts of the topic that is being visited.
+    /// The per-broker leader counts for the current topic.
     of_topic: Vec<i64>,
 }
 
@@ -84,7 +82,7 @@ impl LeaderCounts {
         LeaderCounts { topics: topics.collect(), leaders, is_free, totals, of_topic: vec![0; layout.nodes.len()] }
     }
 
-    /// Visits each partition whose leader may change, while `of_topic` has the counts of its topic.
+    /// Visits each partition whose leader may change, with `of_topic` set up for its topic.
     fn for_each_movable(&mut self, mut visit: impl FnMut(&mut LeaderCounts, usize, usize)) {
         for topic in 0..self.topics.len() {
             let range = self.topics[topic].clone();
@@ -107,7 +105,7 @@ impl LeaderCounts {
         layout.set_preferred_leader(at, to, measure);
     }
 
-    /// Transfers each leadership where that improves the balance of its topic or broker.
+    /// Transfers leadership wherever that improves per-topic or per-broker leader balance.
     fn settle(&mut self, layout: &mut Layout<'_>) {
         loop {
             let before = layout.changes;
@@ -139,7 +137,7 @@ impl LeaderCounts {
         self.for_each_movable(|tally, at, from| {
             links[from].extend(leader_candidates(layout, at).filter(|to| tally.of_topic[from] > tally.of_topic[*to]).map(|to| (to, at)));
         });
-        // Brokers searched in vain from a more loaded broker need not be searched again.
+        // Skip brokers already visited by a failed search from a more loaded broker.
         let mut is_seen = vec![false; layout.nodes.len()];
         let mut came_by = vec![None; layout.nodes.len()];
         for first in peers {
@@ -173,13 +171,13 @@ pub(crate) fn balance_counts(layout: &mut Layout<'_>) {
     }
 }
 
-/// Exchanges the leaders of busy and quiet partitions, which leaves the counts as even as they are.
+/// Swaps the leaders of high- and low-traffic partitions without unbalancing leader counts.
 pub(crate) fn balance_traffic(layout: &mut Layout<'_>) {
     let loads = loads(layout, LoadMetric::LeaderTraffic, true);
     let band = BalancedRange::from_loads(LoadMetric::LeaderTraffic, layout.peers().map(|node| loads[node]));
     let mut tally = LeaderCounts::new(layout);
     let mut of_topics: BTreeMap<(usize, usize), i64> = BTreeMap::new();
-    // The partitions that one broker could hand to another, each with its rate and its topic.
+    // The candidate leadership transfers for each broker pair, with their rates and topics.
     let mut offers = BTreeMap::<(usize, usize), Vec<(i64, usize, usize)>>::new();
     for (topic, at) in tally.topics.iter().enumerate().flat_map(|(topic, range)| range.clone().map(move |at| (topic, at))) {
         let Some(from) = tally.leaders[at] else { continue };

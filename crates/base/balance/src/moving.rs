@@ -8,14 +8,14 @@ use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
 use crate::volume::{self, MAX_USAGE_PERCENT};
 
-/// The limit on concurrent moves, which keeps throttled replica lists within the config size.
+/// The limit on concurrent moves, so that throttled replica lists fit in a config value.
 const MAX_MOVES: usize = 500;
 
 /// The concurrency slots that a move uses. A move of at most `SMALL_MOVE_BYTES` bytes uses only one.
 const SLOTS_PER_MOVE: usize = 20;
 const SMALL_MOVE_BYTES: u64 = 1 << 20;
 
-/// A copy is cancelled when its volume is fuller than this, in percent.
+/// A move is cancelled when its destination volume exceeds this usage.
 const CANCEL_DISK_USAGE_PERCENT: i64 = 97;
 
 /// Limits the number of concurrent moves per sending and receiving broker.
@@ -43,7 +43,7 @@ impl MoveSlots {
         self.moves < MAX_MOVES && MoveSlots::brokers(one, leader).all(|id| self.taken.get(&id).is_none_or(|taken| *taken < self.of_broker))
     }
 
-    /// `size` is `None` if it is not known.
+    /// Reserves slots for a move. `size` is `None` if the partition size is unknown.
     pub(crate) fn take(&mut self, one: &Move, leader: Option<i32>, size: Option<u64>) {
         self.moves += 1;
         for id in MoveSlots::brokers(one, leader) {
@@ -57,7 +57,7 @@ pub(crate) enum Blocker {
     Permanent(Cause),
 }
 
-/// Returns the volumes that a planned move will fill, or why it may not begin now.
+/// Returns a planned move's destination volumes, or why it cannot start yet.
 pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Vec<usize>, Blocker> {
     let (cluster, partition) = (layout.cluster, &layout.cluster.partitions[at]);
     if partition.replicas != one.from || partition.target.is_some() {
@@ -110,12 +110,11 @@ fn find_destination_replica<'a>(cluster: &'a Cluster, at: usize, one: &Move, cop
     directories.find_map(|it| Some((it, it.replicas.iter().find(|stored| stored.partition == at)?)))
 }
 
-/// Returns the bytes copied so far to each destination of a move.
 pub(crate) fn bytes_copied(cluster: &Cluster, at: usize, one: &Move) -> Vec<u64> {
     one.copies.iter().map(|copy| find_destination_replica(cluster, at, one, copy).map_or(0, |(_, stored)| stored.size)).collect()
 }
 
-/// Returns whether a reassignment is under way whose cancellation leaves a replica that is in sync.
+/// Returns whether a reassignment is running and cancelling it would leave an in-sync replica.
 pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
     partition.target.is_some() && partition.isr.iter().any(|id| partition.replicas.contains(id) && cluster.loss(partition, *id).is_none())
 }
@@ -132,7 +131,7 @@ pub(crate) fn source_dirs(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Part
     shifts.filter_map(way_back).collect()
 }
 
-/// Returns why a move under way has failed or is not needed any more.
+/// Returns the reason to cancel a running move, if it has failed or is no longer needed.
 pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<Cause> {
     let partition = &cluster.partitions[at];
     let is_new = |copy: &Destination| !one.from.contains(&copy.broker);
@@ -155,7 +154,7 @@ pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MoveStage {
     Copying,
-    /// The replicas are in place, and the preferred one does not lead yet.
+    /// The replicas are in place, and the preferred leader election is pending.
     Electing,
     Done,
     /// The move is neither running nor done, possibly because the metadata is stale.

@@ -1,7 +1,7 @@
 //! Tracks the disk space of moved replicas whose files are not deleted yet.
 //!
-//! A broker deletes them a minute later. A planner that trusted the reported usage would keep
-//! moving replicas off the volume until the broker is empty.
+//! Brokers delete a moved replica's files after a minute. Relying on reported disk usage alone
+//! would keep moving replicas off the volume until the broker is empty.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,14 +15,14 @@ use crate::volume::{self, DiskLimit, Volume};
 /// How long after a broker's last outgoing move its old files may remain.
 const DELETION_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A broker and the first directory of one of its volumes.
+/// Identifies a volume by broker id and first log directory.
 pub(crate) type VolumeKey = (i32, String);
 
 #[derive(Debug)]
 struct MovedBytes {
-    /// The bytes on the volume that belonged to no replica before the first move.
+    /// The volume's non-replica disk usage before the first move.
     other: u64,
-    /// The bytes that have left, or are leaving.
+    /// The total size of finished and running moves off the volume.
     moved: u64,
     until: Duration,
 }

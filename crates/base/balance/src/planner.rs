@@ -27,11 +27,11 @@ pub struct Move {
     pub copies: Vec<Destination>,
     pub reason: Reason,
     pub size: u64,
-    /// The brokers whose lost replicas it replaces.
+    /// The brokers whose lost replicas this move replaces.
     pub(crate) lost: Vec<i32>,
 }
 
-/// Where a copy goes. A broker that has a replica already moves it to this directory.
+/// A move's destination. If the broker already hosts the replica, it is a log directory move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {
     pub broker: i32,
@@ -68,7 +68,7 @@ pub struct BrokerLoad {
 }
 
 impl BrokerLoad {
-    /// Returns the load before and after, in bytes, bytes a second or as a count.
+    /// Returns the load before and after the plan, in the metric's unit.
     pub fn load(&self, measure: LoadMetric) -> [u64; 2] {
         self.loads.get(&measure).copied().unwrap_or_default().map(|load| (load / metric_scale(measure)).unsigned_abs())
     }
@@ -80,7 +80,7 @@ fn metric_scale(measure: LoadMetric) -> i64 {
 
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// The most urgent come first.
+    /// The planned moves, most urgent first.
     pub moves: Vec<Move>,
     pub problems: Vec<PlanProblem>,
     /// Each broker's load before and after the plan. Both treat running moves as done.
@@ -90,7 +90,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Returns the mean of a measure, and the brokers that are far from it and that the plan helps.
+    /// Returns a metric's mean, and the skewed brokers that the plan improves.
     pub fn skewed(&self, measure: LoadMetric) -> (f64, Vec<&BrokerLoad>) {
         let peers = || self.shares.iter().filter(|it| it.is_peer).filter_map(|it| Some((it, *it.loads.get(&measure)?)));
         let mean = BalancedRange::from_loads(measure, peers().map(|(_, [before, _])| before)).mean;
@@ -166,7 +166,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             let [bytes, traffic, replicas] = &mut gates;
             rebalance(layout, LoadMetric::Bytes, bytes);
             rebalance(layout, LoadMetric::Traffic, traffic);
-            // Otherwise a new broker with its share of bytes would get none of the small topics.
+            // Balance replica counts along with bytes, or a new broker would get no small topics.
             if (*bytes, *replicas) == (Threshold::Active, Threshold::High) {
                 *replicas = Threshold::Low;
             }
@@ -184,7 +184,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
             }
         }
     }
-    // Leaders are planned last, on the replicas as they will be, although they change first.
+    // Leader changes execute first, but are planned last, against the final replica placement.
     let elects = !is_paused && scope.threshold_for(LoadMetric::Leaders) != Threshold::Off;
     if elects {
         let mut threshold_for = scope.threshold_for(LoadMetric::LeaderTraffic);
@@ -226,7 +226,8 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
     for space in places.iter().filter(|volume| !before.contains(volume)).map(|volume| &layout.spaces[*volume]) {
         let node = &layout.nodes[space.node];
         let open: Vec<&str> = space.directories.iter().filter(|it| !it.is_cordoned).map(|it| it.path.as_str()).collect();
-        // Left to itself, a broker chooses by the number of partitions, and may take a full volume.
+        // Pick the directory explicitly: brokers choose by partition count and may pick a full
+        // volume.
         let directory = open.get(at % open.len().max(1)).filter(|_| node.volumes.len() > 1).map(|path| (*path).to_owned());
         if directory.is_some() || !partition.replicas.contains(&node.id) {
             copies.push(Destination { broker: node.id, directory });

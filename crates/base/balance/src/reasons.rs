@@ -6,10 +6,10 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LoadMetric {
     Leaders,
-    /// The writes to the partitions that a broker leads.
+    /// The produce rate of the partitions that a broker leads.
     LeaderTraffic,
     Bytes,
-    /// The writes to all replicas of a broker.
+    /// The produce rate of all replicas on a broker.
     Traffic,
     Replicas,
     /// The disk usage of one broker's volumes.
@@ -29,7 +29,7 @@ impl fmt::Display for LoadMetric {
     }
 }
 
-/// Why a partition moves. The most urgent comes first.
+/// The reason for a partition move, ordered from most to least urgent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
     BrokerDown(i32),
@@ -38,7 +38,7 @@ pub enum Reason {
     Racks,
     Election,
     Skew(LoadMetric),
-    /// An earlier run has begun the move, and the cluster does not say why.
+    /// An earlier run started the move, and the original reason is unknown.
     Resumed,
 }
 
@@ -204,7 +204,7 @@ pub enum ProblemKind {
     Unfixed(Reason),
     /// Rack, leader and load balancing were skipped.
     Paused,
-    /// A broker gets no share of the load.
+    /// A broker is excluded from balancing.
     LeftOut,
 }
 
@@ -218,7 +218,7 @@ impl ProblemKind {
         }
     }
 
-    /// Returns whether it is more than an uneven load.
+    /// Returns whether the problem is more serious than load skew.
     pub fn is_serious(self) -> bool {
         !matches!(self, ProblemKind::Unfixed(Reason::Skew(_)) | ProblemKind::LeftOut)
     }
@@ -229,7 +229,7 @@ impl ProblemKind {
 pub struct PlanProblem {
     pub trouble: ProblemKind,
     pub cause: Cause,
-    /// The number of partitions to which the cause applies, and the first of them.
+    /// The number of affected partitions, and the name of the first.
     pub partitions: Option<(usize, String)>,
 }
 

@@ -14,7 +14,7 @@ use crate::volume::MAX_USAGE_PERCENT;
 /// Each unfixed problem, its cause, and the affected partition, if any.
 pub(crate) type UnfixedProblems = Vec<(Reason, Cause, Option<usize>)>;
 
-/// Returns the load by which a broker is chosen for a partition.
+/// Returns the load used to rank a broker as a destination for the partition.
 fn load(layout: &Layout<'_>, at: usize, node: usize) -> i64 {
     layout.load_of(node, if layout.parts[at].size > layout.small { LoadMetric::Bytes } else { LoadMetric::Replicas })
 }
@@ -84,7 +84,7 @@ fn other_broker_volume(layout: &Layout<'_>, at: usize, from: usize, most: usize)
     best.map(|(.., volume)| volume).ok_or(cause)
 }
 
-/// Moves replicas off the volumes that are too full: first to other volumes of the same broker.
+/// Moves replicas off overfull volumes, preferring other volumes of the same broker.
 pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> UnfixedProblems {
     let mut left = UnfixedProblems::new();
     for volume in 0..layout.spaces.len() {
@@ -129,7 +129,7 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
     left
 }
 
-/// Moves replicas until no rack has two more of a partition than a rack that could take one.
+/// Moves replicas until each partition's counts across usable racks differ by at most one.
 pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
     let racks: BTreeSet<usize> = layout.peers().filter_map(|node| layout.nodes[node].rack).collect();
     let mut left = UnfixedProblems::new();

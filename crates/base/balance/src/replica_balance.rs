@@ -1,9 +1,9 @@
 //! Balances bytes, traffic or replica counts by moving replicas between brokers.
 //!
-//! It aims for the edge of the tolerance band rather than the mean, and prefers moves that help
-//! both brokers, so it copies little more than the minimum.
+//! To minimize copying, balancing aims for the edge of the tolerance band rather than the mean, and
+//! prefers moves that help both brokers.
 //!
-//! Invariant: balancing traffic never unbalances bytes, and balancing counts unbalances neither.
+//! Invariant: balancing one metric never unbalances an earlier one (bytes, traffic, counts).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +46,6 @@ struct BalancePass {
     reaches: BTreeMap<(usize, Option<usize>), bool>,
 }
 
-/// Returns whether moving this partition can help to balance the metric.
 fn affects_metric(layout: &Layout<'_>, at: usize, measure: LoadMetric) -> bool {
     match measure {
         LoadMetric::Traffic => layout.parts[at].rate > 0,
@@ -76,9 +75,10 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     }
     let mut shelves = candidates_by_broker(layout, measure, |at| affects_metric(layout, at, measure));
     for (node, shelf) in shelves.iter_mut().enumerate() {
-        // A replica that the plan copies anyway goes elsewhere for free. The others are shuffled, so
-        // that a new broker gets some of every topic. Each broker has its own order, or new brokers
-        // would share partitions only with each other, and could not trade leaders with the old ones.
+        // Prefer replicas that are already being moved, since redirecting them is free. Shuffle the
+        // rest so that a new broker gets part of every topic. Shuffle differently per broker, or
+        // new brokers would share partitions only with each other and could not swap leaders with
+        // old ones.
         let stride = 0x9e37_79b9_7f4a_7c15_u64.wrapping_mul(node as u64 + 1);
         shelf.shared_sort_by_cached_key(|it| {
             let is_old = layout.volumes_before(it.at).iter().any(|volume| layout.spaces[*volume].node == node);

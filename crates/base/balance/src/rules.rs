@@ -18,10 +18,10 @@ impl Default for ActionDelays {
 }
 
 impl ActionDelays {
-    /// The time between two rounds while partitions move.
+    /// The interval between balancer rounds while moves are running.
     pub const BUSY_ROUND_INTERVAL: Duration = Duration::from_secs(1);
 
-    /// Returns the time between two rounds while nothing moves.
+    /// Returns the interval between balancer rounds while no moves are running.
     pub fn idle_interval(&self) -> Duration {
         (self.heal_after.min(self.even_after) / 4).clamp(ActionDelays::BUSY_ROUND_INTERVAL, Duration::from_secs(30))
     }
@@ -29,7 +29,7 @@ impl ActionDelays {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Only finishes the moves that it has already started.
+    /// Starts no new moves, but finishes running ones.
     Off,
     /// Plans as in `Balance`, but starts no moves.
     Advise,

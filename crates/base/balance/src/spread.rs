@@ -5,46 +5,46 @@
 //! brokers, those in the rack with the fewest replicas of the partition are chosen first, and then
 //! the one with the lowest load.
 //!
-//! Load has two measures. Partitions with a tenth of the average size or less are spread by their
-//! number, because they may grow and cost almost nothing to move. All others are spread by bytes.
+//! Partitions up to a tenth of the average size are balanced by count, because they may grow and
+//! are cheap to move. All others are balanced by bytes.
 //!
 //! Invariants:
-//! - No rack has two replicas of a partition more than a rack that could take another one.
-//! - Only an open broker gets replicas, and only as many bytes as it has room for.
-//! - The cost grows with the number of partitions times that of the brokers.
+//! - A partition's replica counts across usable racks differ by at most one.
+//! - Only `Open` brokers receive replicas, and only up to their free space.
+//! - The running time is O(partitions * brokers).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The brokers that have replicas of each partition. The first one is the preferred leader.
+/// The replica list of each partition, preferred leader first.
 pub type Assignment<K> = BTreeMap<K, Vec<i32>>;
 
-/// The error for a partition that only `usable` brokers can hold.
+/// The error when too few brokers are eligible to host a partition's replicas.
 #[derive(Debug)]
 pub struct TooFewBrokers<K> {
     pub partition: K,
     pub count: usize,
     pub usable: usize,
-    /// Why one of the other brokers cannot hold it.
+    /// An example of why a broker is ineligible.
     pub obstacle: Option<String>,
 }
 
 /// Whether a broker may receive replicas and leaders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum State {
-    /// It may get replicas and leaders.
+    /// The broker may receive replicas and leaders.
     #[default]
     Open,
-    /// It may become the leader of its replicas, but gets no new ones.
+    /// The broker may lead its existing replicas, but receives no new ones.
     Settled,
-    /// All its directories are cordoned or offline.
+    /// All of the broker's log directories are cordoned or offline.
     Cordoned,
     Full,
     Down,
 }
 
 impl State {
-    /// Returns the reason why a broker in this state gets nothing.
+    /// Returns why a broker in this state cannot receive replicas.
     pub fn obstacle(self) -> Option<&'static str> {
         match self {
             State::Open | State::Settled => None,
@@ -76,7 +76,7 @@ pub struct PlacementGoal {
     pub is_even: bool,
 }
 
-/// The measure by which a partition is spread.
+/// Whether a partition is balanced by count or by bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Measure {
     Number,
@@ -95,15 +95,15 @@ impl Partition {
     }
 }
 
-/// A broker, and what the plan has put on it so far.
+/// A broker's planned load so far.
 struct BrokerLoad {
-    /// The same number for all brokers of a rack.
+    /// A numeric id for the broker's rack.
     rack: Option<usize>,
     state: State,
     room: u64,
-    /// The weight of its replicas, by measure.
+    /// The broker's total replica weight for each `Measure`.
     weights: [u64; 2],
-    /// The number of partitions of which it is the preferred leader.
+    /// The number of partitions with this broker as preferred leader.
     leader_count: usize,
 }
 
@@ -125,14 +125,14 @@ enum StepLimit {
 /// The maximum number of passes over the brokers per step limit. Later passes gain little.
 const MAX_PASSES: usize = 8;
 
-/// Brokers whose bytes differ by less than the mean divided by this count as balanced.
+/// Brokers count as balanced if their bytes differ by less than `mean / TOLERANCE_DIVISOR`.
 const TOLERANCE_DIVISOR: u64 = 20;
 
 struct Planner {
     loads: BTreeMap<i32, BrokerLoad>,
 }
 
-/// Returns the new replicas of `partitions`. The cluster's `others` only count as load.
+/// Computes a new assignment for `partitions`. `others` add to broker load but never move.
 pub fn spread<K: Clone + Ord>(
     partitions: &Assignment<K>,
     others: &Assignment<K>,
@@ -183,7 +183,7 @@ pub fn spread<K: Clone + Ord>(
             }
         }
     }
-    // Unless the load is to be even, a preferred leader changes only if its replica has to go.
+    // Unless balancing load, change the preferred leader only if its replica was moved.
     let has_lost_leader = |new: &Partition, old: &[i32]| new.replicas.first() != old.first();
     let free = all.iter_mut().zip(partitions.values()).filter(|(new, old)| wish.is_even || has_lost_leader(new, old));
     planner.balance_leaders(free.map(|(new, _)| new).collect());
@@ -250,7 +250,7 @@ impl Planner {
         places.iter().flatten().filter(|other| **other != id && self.rack(**other) == Some(rack)).count()
     }
 
-    /// Returns how many brokers can hold the partition, and why the first of the others cannot.
+    /// Returns the number of eligible brokers, and the reason for the first ineligible broker.
     fn count_eligible_brokers(&self, partition: &Partition) -> (usize, Option<String>) {
         let unusable: Vec<_> =
             self.loads.iter().filter(|(id, load)| !partition.replicas.contains(id) && !load.can_accept(partition.size)).collect();
@@ -283,9 +283,8 @@ impl Planner {
             return Vec::new();
         }
         let mut places: Vec<Option<i32>> = partition.replicas.iter().map(|id| self.loads.contains_key(id).then_some(*id)).collect();
-        // If there are too many replicas, those that are down are removed first, because they may
-        // lack records. Then come those without a broker, those in the fullest rack, and the last
-        // ones.
+        // Drop surplus replicas in this order: replicas that are down (they may lack records),
+        // unfilled positions, replicas in the fullest rack, then from the end of the list.
         while places.len() > count {
             let spare = |at: &usize| places[*at].map_or((false, usize::MAX), |id| (self.is_down(id), self.rack_count(&places, id)));
             let gone = (0..places.len()).max_by_key(spare).unwrap_or_default();
@@ -296,7 +295,7 @@ impl Planner {
             let Some(best_broker) = self.best_broker(partition, &places, at) else { return Vec::new() };
             places[at] = Some(best_broker);
         }
-        // Each round moves one replica to an emptier rack, so the rounds come to an end.
+        // The loop terminates because each iteration moves a replica to an emptier rack.
         loop {
             let moves = (0..count).filter_map(|at| {
                 let from = places[at].filter(|id| self.rack_count(&places, *id) > 0)?;
@@ -313,8 +312,7 @@ impl Planner {
         }
     }
 
-    /// Returns whether `to` can replace `from`. It cannot if the partition would then be spread
-    /// less evenly over the racks.
+    /// Returns whether broker `to` can replace `from` without worsening the rack spread.
     fn can_replace(&self, partition: &Partition, from: i32, to: i32) -> bool {
         #[cfg(test)]
         crate::tests::count_visit();
@@ -373,8 +371,8 @@ impl Planner {
         has_moved
     }
 
-    /// Reorders replicas, which moves no data, until no preferred leader has two partitions more
-    /// than another replica of its partition that may lead.
+    /// Balances preferred leaders by reordering replicas, until each leader's broker leads at most
+    /// one more partition than any eligible follower's broker.
     fn balance_leaders(&mut self, mut partitions: Vec<&mut Partition>) {
         // The first rounds close only wide gaps, so that few partitions change their leader twice.
         let mut gap = partitions.len().max(2);

@@ -21,7 +21,7 @@ pub struct ThrottleSide {
 pub const LEADER: ThrottleSide = ThrottleSide { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
 pub const FOLLOWER: ThrottleSide =
     ThrottleSide { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
-/// This rate applies to all log directory moves, so the replica list only stores the markers.
+/// The log directory throttle. Its rate applies to all replicas, so the list only holds markers.
 pub const DIRECTORY: ThrottleSide = ThrottleSide { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
 pub const SIDES: [ThrottleSide; 3] = [LEADER, FOLLOWER, DIRECTORY];
 
@@ -33,7 +33,7 @@ pub const RESIZE_MARK: &str = "0";
 pub const REBALANCE_MARK: &str = "00";
 pub const CONTROLLER_MARK: &str = "000";
 
-/// Returns the leading zeros of a number.
+/// Returns a number's leading zeros, which identify the throttle's owner.
 pub fn owner_marker(number: &str) -> &str {
     &number[..number.len().saturating_sub(number.trim_start_matches('0').len().max(1))]
 }
@@ -42,7 +42,7 @@ pub fn has_marker(owner: &str, entry: &str) -> bool {
     entry.split_once(':').is_some_and(|(partition, _)| owner_marker(partition) == owner)
 }
 
-/// Returns the partition and the broker of an entry.
+/// Parses a `partition:broker` entry of a throttled replica list.
 pub fn parse_entry(entry: &str) -> Option<(i32, i32)> {
     let (partition, broker) = entry.split_once(':')?;
     partition.parse().ok().zip(broker.parse().ok())

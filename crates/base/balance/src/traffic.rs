@@ -1,5 +1,5 @@
-//! Estimates how fast partitions are written: the growth of the end offset times the mean size of a
-//! record. That needs no metrics, so it works with every broker.
+//! Estimates each partition's produce rate as end offset growth times mean record size. No metrics
+//! are required, so this works with any broker.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -15,7 +15,7 @@ struct RateSample {
     first_at: Duration,
     at: Duration,
     end: i64,
-    /// In bytes a second.
+    /// The estimated produce rate in bytes per second.
     rate: f64,
 }
 
@@ -40,12 +40,12 @@ impl ProduceRateMeter {
         }
     }
 
-    /// Forgets the partitions that were not observed for a while, such as those of deleted topics.
+    /// Drops partitions without recent samples, such as those of deleted topics.
     pub fn expire(&mut self, now: Duration) {
         self.0.retain(|_, seen| now.saturating_sub(seen.at) <= RATE_WINDOW);
     }
 
-    /// Returns the bytes a second, or 0 before the second observation.
+    /// Returns the produce rate in bytes per second, or 0 until there are two samples.
     pub fn rate(&self, name: &PartitionName) -> u64 {
         self.0.get(name).map_or(0, |seen| seen.rate.round() as u64)
     }

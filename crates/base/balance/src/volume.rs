@@ -1,4 +1,4 @@
-//! How full a broker's volumes are.
+//! Disk usage calculations for a broker's volumes.
 
 use crate::cluster::Directory;
 
@@ -13,7 +13,7 @@ impl Default for DiskLimit {
 }
 
 impl DiskLimit {
-    /// Replicas leave a volume that is fuller than this.
+    /// The usage in percent above which replicas are moved off a volume.
     pub(crate) fn full(self) -> i64 {
         i64::from(self.0)
     }

@@ -14,14 +14,14 @@ const SEQUENCE: u8 = 0x30;
 pub(crate) const APPLICATION: u8 = 0x60;
 const CONTEXT: u8 = 0xa0;
 
-/// 9999-12-31T23:59:59Z, the last time that has four digits for its year.
+/// 9999-12-31T23:59:59Z, the latest time with a four-digit year.
 const MAX_TIME_SECS: i64 = 253_402_300_799;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Value<'a> {
     pub(crate) tag: u8,
     pub(crate) content: &'a [u8],
-    /// The tag, the length and the content.
+    /// The value's full encoding: tag, length and content.
     pub(crate) encoded: &'a [u8],
 }
 
@@ -50,7 +50,7 @@ impl<'a> Value<'a> {
         Some(items)
     }
 
-    /// Reads a sequence of numbered fields. Their numbers must rise, so none can come twice.
+    /// Reads a sequence of tagged fields. Tags must be increasing, which rules out duplicates.
     pub(crate) fn fields(self) -> Option<Fields<'a>> {
         let mut fields = Fields([None; 13]);
         let mut next = CONTEXT;
@@ -76,7 +76,7 @@ impl<'a> Value<'a> {
         Some(digits[1..].iter().fold(i64::from(digits[0] as i8), |sum, digit| sum << 8 | i64::from(*digit)))
     }
 
-    /// Reads 32 bits. Some implementations write the upper half of the range as negative numbers.
+    /// Reads a `u32`, accepting the negative encoding that some implementations use.
     pub(crate) fn uint(self) -> Option<u32> {
         self.int().filter(|number| (i64::from(i32::MIN)..=i64::from(u32::MAX)).contains(number)).map(|number| number as u32)
     }
@@ -90,12 +90,12 @@ impl<'a> Value<'a> {
         self.content_of(GENERAL_STRING)
     }
 
-    /// Refuses what is not UTF-8, because a lossy reading would give two users one name.
+    /// Reads a string. Rejects invalid UTF-8, since lossy decoding could conflate two users.
     pub(crate) fn string(self) -> Option<String> {
         str::from_utf8(self.raw_string()?).ok().map(str::to_owned)
     }
 
-    /// Returns seconds since 1970.
+    /// Reads a `KerberosTime` as Unix seconds.
     pub(crate) fn time(self) -> Option<i64> {
         GeneralizedTime::from_der(self.encoded).ok().map(|time| time.to_unix_duration().as_secs() as i64)
     }

@@ -8,7 +8,7 @@ use std::path::Path;
 pub(crate) const MAX_FILE_BYTES: usize = 64 << 20;
 
 pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
-    // Opening a pipe would wait for a writer, and its content could not be read a second time.
+    // Reject FIFOs: opening one can block, and it cannot be reread.
     if std::os::unix::fs::FileTypeExt::is_fifo(&path.metadata()?.file_type()) {
         return Err(io::Error::other("it is a pipe, not a file"));
     }
@@ -19,7 +19,7 @@ pub(crate) fn read_file(path: &Path, max_bytes: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// The bytes that are left. Every method returns `None` if they are too few.
+/// A reader over the remaining input. Every method returns `None` if the input is too short.
 pub(crate) struct Cursor<'a>(pub(crate) &'a [u8]);
 
 impl<'a> Cursor<'a> {
@@ -39,20 +39,17 @@ impl<'a> Cursor<'a> {
         self.take(4)?.try_into().ok().map(u32::from_be_bytes)
     }
 
-    /// Reads bytes with a 16-bit length prefix.
     pub(crate) fn read_u16_prefixed(&mut self) -> Option<&'a [u8]> {
         let len = self.u16()?;
         self.take(len.into())
     }
 
-    /// Reads bytes with a 32-bit length prefix.
     pub(crate) fn read_u32_prefixed(&mut self) -> Option<&'a [u8]> {
         let len = self.u32()?;
         self.take(len as usize)
     }
 }
 
-/// Adds a 32-bit length prefix to `bytes`.
 pub(crate) fn with_u32_length(bytes: &[u8]) -> Vec<u8> {
     [&(bytes.len() as u32).to_be_bytes(), bytes].concat()
 }

@@ -1,4 +1,4 @@
-//! A ticket as its client holds it.
+//! A client's Kerberos credential: a ticket and its session key.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -27,7 +27,7 @@ impl Credential {
         &self.service
     }
 
-    /// Returns whether a renewal would make the ticket last longer.
+    /// Returns whether renewing the ticket would extend its lifetime.
     pub(crate) fn is_renewable(&self) -> bool {
         self.flags & RENEWABLE != 0 && self.times.renew_till > self.times.end
     }

@@ -1,4 +1,4 @@
-//! The crate's one error: a line with the cause and the next step.
+//! The Kerberos error type.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use ottla_wire::common::escape;
 /// Error messages contain peer-supplied names, so they are truncated to prevent log flooding.
 const MAX_CHARS: usize = 1000;
 
-/// One line with the cause and the next step. It holds no key, and a peer's text is escaped.
+/// A one-line error with the cause and a suggested fix. Contains no keys; peer input is escaped.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
@@ -15,7 +15,7 @@ pub struct Error {
     pub(crate) kind: Kind,
 }
 
-/// What a caller may do about an error.
+/// The error category, which determines how the caller can recover.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) enum Kind {
     /// A transient failure, which a retry may resolve.
@@ -42,13 +42,13 @@ impl Error {
         Error { message, kind }
     }
 
-    /// Returns whether another attempt may succeed as things are, as when no KDC answered.
+    /// Returns whether the error is transient, such as a KDC timeout.
     pub fn is_retriable(&self) -> bool {
         self.kind == Kind::Transient
     }
 }
 
-/// Returns seconds since 1970 as a date for a message.
+/// Formats Unix seconds as a date for error messages.
 pub(crate) fn date(secs: i64) -> String {
     let date = u64::try_from(secs).ok().and_then(|secs| der::DateTime::from_unix_duration(Duration::from_secs(secs)).ok());
     date.map_or_else(|| format!("second {secs}"), |date| date.to_string())
@@ -60,7 +60,6 @@ pub(crate) fn clock_skew(peer: &str, ahead_secs: i64) -> Error {
     Error::new(format!("clock skew too great: the clock of {peer} is {secs} seconds {direction} this machine's; set both clocks by NTP"))
 }
 
-/// Formats the first few items for an error message.
 pub(crate) fn format_first_items(items: &[String]) -> String {
     match items.split_at_checked(5) {
         _ if items.is_empty() => "nothing".to_owned(),

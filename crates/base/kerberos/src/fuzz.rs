@@ -1,5 +1,5 @@
-//! Hands bytes to every parser of the crate, for the fuzz target and for a property test. The
-//! parsers of what is encrypted get them directly, because a fuzzer cannot forge the encryption.
+//! Feeds input to every parser in the crate, for fuzzing and a property test. Parsers of encrypted
+//! parts are called directly, because a fuzzer cannot produce valid ciphertext.
 
 use crate::binary::Cursor;
 use crate::config::Config;
@@ -21,7 +21,7 @@ pub fn fuzz(bytes: &[u8]) {
     gss::fuzz(bytes);
     let text = String::from_utf8_lossy(bytes);
     let _ = Principal::parse(&text, Some("A"));
-    // An include would open whatever file the bytes name.
+    // Strip `include` directives, which would open arbitrary files.
     if let Ok(config) = Config::parse(&text.replace("include", "")) {
         let _ = (config.enctypes("default_tkt_enctypes"), config.default_cache(), config.realm_of_host("a.b"));
     }

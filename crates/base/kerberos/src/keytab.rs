@@ -29,7 +29,7 @@ pub(crate) struct Entry {
     pub(crate) key: Key,
 }
 
-/// An entry as the file has it, whose key may be of any type.
+/// A raw keytab entry, whose encryption type may be unsupported.
 pub(crate) struct RawEntry<'a> {
     principal: Principal,
     version: u32,
@@ -38,7 +38,7 @@ pub(crate) struct RawEntry<'a> {
 }
 
 impl Keytab {
-    /// Reads the file that `name` stands for: a path, with or without `FILE:`.
+    /// Opens the keytab at path `name`, which may have a `FILE:` prefix.
     pub fn open(name: &str) -> Result<Keytab, Error> {
         let path = ["FILE:", "WRFILE:", "file:"].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name);
         let keytab = Keytab { path: path.into(), principals: Arc::default() };
@@ -46,12 +46,12 @@ impl Keytab {
         Ok(Keytab { principals, ..keytab })
     }
 
-    /// Returns each principal that the file had when it was opened, once and in the file's order.
+    /// Returns the distinct principals in file order, as of when the keytab was opened.
     pub fn principals(&self) -> Vec<Principal> {
         self.principals.to_vec()
     }
 
-    /// Fails unless the file has a usable key of `principal`, and then names what it has.
+    /// Checks that the keytab has a usable key for `principal`. The error lists its contents.
     pub fn check(&self, principal: &Principal) -> Result<(), Error> {
         self.keys(Some(principal)).map(drop)
     }
@@ -120,7 +120,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<RawEntry<'_>>> {
     let mut entries = Vec::new();
     // Like MIT and Java, tolerate a trailing newline added by a shell or a secret store.
     while !matches!(file.0, [] | b"\n" | b"\r\n") {
-        // A negative size marks the hole that a removed entry leaves, and zero the end.
+        // A negative size marks a deleted entry, and zero marks the end of the file.
         let size = file.u32()? as i32;
         let record = file.take(size.unsigned_abs() as usize)?;
         match size {
@@ -161,7 +161,7 @@ mod tests {
     #[test]
     fn deleted_and_weak_keys_are_skipped_and_newest_comes_first() {
         let hole = [&(-3i32).to_be_bytes()[..], &[9; 3]].concat();
-        // An old program writes only the 8 bits of a version.
+        // Old tools write only the 8-bit key version.
         let mut short = entry("ann", 258, 17);
         short.truncate(short.len() - 4);
         short[3] -= 4;

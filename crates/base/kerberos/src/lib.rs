@@ -1,12 +1,12 @@
 //! The parts of Kerberos 5 and its GSS-API mechanism that SASL needs. Not public API.
 //!
 //! A client makes a [`Login`] from a [`Config`] and its [`Source`]s, gets a [`Credential`] for a
-//! service, and starts an [`Initiator`] with it. A service hands that token to its [`Acceptor`].
-//! Both end with a [`Context`].
+//! service, and starts an [`Initiator`] with it. A server passes the resulting token to its
+//! [`Acceptor`]. Both sides end up with a [`Context`].
 //!
-//! Invariant: it writes no file, and links no Kerberos library.
-//! Invariant: no key or password appears in an error or in `Debug`.
-//! Invariant: it knows only the AES types, so no peer or setting can choose a weak one.
+//! Invariant: this crate writes no files and links no Kerberos library.
+//! Invariant: no key or password appears in an error or in `Debug` output.
+//! Invariant: only AES is supported, so no peer or setting can select a weak cipher.
 
 mod asn1;
 mod binary;

@@ -1,5 +1,5 @@
-//! The messages of RFC 4120, section 5, with the fields that a client or a service uses. The
-//! numbers are those of the fields there. A reader returns `None` for malformed input.
+//! Kerberos messages (RFC 4120, section 5), limited to the fields that clients and services use.
+//! Field numbers match the RFC. Parsers return `None` for malformed input.
 
 use crate::asn1::{self, Fields, Value};
 use crate::crypto::{Enctype, Key, Usage};
@@ -30,7 +30,7 @@ pub(crate) const fn flag(number: u32) -> u32 {
     1 << (31 - number)
 }
 
-/// Flags of tickets. The options of a request have the same number for `RENEWABLE`.
+/// Ticket flags. `RENEWABLE` has the same value as a KDC request option.
 pub(crate) const INVALID: u32 = flag(7);
 pub(crate) const RENEWABLE: u32 = flag(8);
 
@@ -42,7 +42,7 @@ pub(crate) struct TypedData {
 }
 
 impl TypedData {
-    /// Pre-authentication data numbers its fields from 1, and all others from 0.
+    /// `first` is the first field tag: 1 for pre-authentication data, otherwise 0.
     fn read_from(value: Value<'_>, first: usize) -> Option<TypedData> {
         let fields = value.fields()?;
         Some(TypedData { kind: fields.get(first)?.int()?, bytes: fields.get(first + 1)?.octets()?.to_vec() })
@@ -87,7 +87,7 @@ pub(crate) fn read_name(fields: &Fields<'_>, realm: usize, name: usize) -> Optio
     (!components.is_empty()).then_some(Principal { components, realm: fields.get(realm)?.string()? })
 }
 
-/// Writes a name without its realm, as that of a user.
+/// Encodes a principal name with the user name type, without its realm.
 pub(crate) fn write_name(name: &Principal) -> Vec<u8> {
     write_typed_name(name, 1)
 }
@@ -251,7 +251,7 @@ impl EncKdcReplyPart {
     }
 }
 
-/// How the KDC has made a key from a password.
+/// The KDC's parameters for deriving a key from a password.
 pub(crate) struct EtypeInfo {
     pub(crate) enctype: i64,
     pub(crate) salt: Option<Vec<u8>>,
@@ -259,7 +259,7 @@ pub(crate) struct EtypeInfo {
 }
 
 impl EtypeInfo {
-    /// Returns the entries that can be read, in the order that the KDC prefers.
+    /// Returns the parsable entries in the KDC's order of preference.
     pub(crate) fn find_all(padata: &[TypedData]) -> Vec<EtypeInfo> {
         let lists = padata.iter().filter(|data| data.kind == PA_ETYPE_INFO2).filter_map(|data| Value::read(&data.bytes)?.items());
         lists.flatten().filter_map(EtypeInfo::read).collect()
@@ -289,7 +289,8 @@ impl KrbError {
             code: fields.get(6)?.int()?,
             server_time: fields.get(4)?.time()?,
             text: fields.get(11).and_then(Value::string),
-            // What this field holds depends on the code and on the KDC's maker.
+            // This field's format depends on the error code and the KDC vendor, so ignore parse
+            // errors.
             padata: fields.get(12).and_then(|data| TypedData::read_padata(Value::read(data.octets()?)?)).unwrap_or_default(),
         })
     }
@@ -377,7 +378,7 @@ impl Authenticator {
     }
 }
 
-/// A service's proof that it could read the authenticator.
+/// An AP-REP, which proves that the service decrypted the authenticator.
 pub(crate) struct ApReply {
     pub(crate) time: Timestamp,
     pub(crate) subkey: Option<TypedData>,

@@ -1,14 +1,14 @@
-//! The name of a user or a service, and its text form (RFC 1964, 2.1.1).
+//! Kerberos principal names and their string form (RFC 1964, 2.1.1).
 
 use std::fmt::{self, Write};
 
 use crate::error::Error;
 
-/// The characters that the text form writes as a backslash and a letter.
+/// The backslash escapes in a principal's string form.
 const ESCAPES: [(char, char); 4] = [('\n', 'n'), ('\t', 't'), ('\x08', 'b'), ('\0', '0')];
 
-/// A name such as `kafka/broker1.example.com@EXAMPLE.COM`. It has no name type, because RFC 4120
-/// makes that a hint which never tells two names apart.
+/// A name such as `kafka/broker1.example.com@EXAMPLE.COM`. The name type is omitted, because RFC
+/// 4120 defines it as a hint that does not affect equality.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Principal {
     pub(crate) components: Vec<String>,
@@ -62,7 +62,7 @@ impl Principal {
         &self.realm
     }
 
-    /// Returns the realm whose KDC takes tickets for this name, if it is a ticket-granting service.
+    /// Returns `REALM` if this is a `krbtgt/REALM` principal.
     pub(crate) fn granted_realm(&self) -> Option<&str> {
         match &self.components[..] {
             [service, realm] if service == "krbtgt" => Some(realm),

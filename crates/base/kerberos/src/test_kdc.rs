@@ -23,7 +23,7 @@ use crate::principal::Principal;
 const ENCTYPE: Enctype = Enctype::Aes256Sha1;
 const LIFETIME_SECS: i64 = 36_000;
 
-/// One realm, on a thread and a loopback port of its own, until it is dropped.
+/// A single-realm KDC that runs on its own thread and loopback port until dropped.
 pub struct TestKdc {
     pub(crate) address: SocketAddr,
     realm: Arc<Mutex<Realm>>,
@@ -34,9 +34,9 @@ pub(crate) struct Realm {
     /// The key version and key of each principal.
     pub(crate) accounts: HashMap<Principal, (u32, Key)>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The realm to which it refers for a service that it does not know.
+    /// The referral realm for unknown services.
     pub(crate) refers_to: Option<String>,
-    /// The salt that it announces in place of the default.
+    /// A custom salt to announce instead of the default.
     pub(crate) salt: Option<String>,
     pub(crate) requests: usize,
 }
@@ -70,7 +70,7 @@ impl TestKdc {
         Principal::parse(name, Some(&self.realm().name)).expect("a principal")
     }
 
-    /// Adds `name` (without the realm). A second call gives it the next key version.
+    /// Adds the principal `name` (without a realm). Adding it again bumps its key version.
     pub fn add(&self, name: &str, password: &str) -> Principal {
         let (principal, mut realm) = (self.principal(name), self.realm());
         let salt = realm.salt.clone().map_or_else(|| principal.default_salt(), String::into_bytes);
@@ -79,7 +79,7 @@ impl TestKdc {
         principal
     }
 
-    /// Returns the text of a krb5.conf for this KDC, with which nothing asks DNS.
+    /// Returns a krb5.conf for this KDC, with DNS lookups disabled.
     pub fn krb5_conf(&self) -> String {
         let (realm, address) = (&self.realm().name, self.address);
         format!(
@@ -149,7 +149,7 @@ impl Realm {
         asn1::message(KRB_ERROR, &[(0, asn1::int(VERSION)), (1, number), (4, now), (6, asn1::int(code)), (12, asn1::octets(&padata))])
     }
 
-    /// The error is a code of RFC 4120, 7.5.9.
+    /// Handles a KDC request. Errors are KDC error codes (RFC 4120, 7.5.9).
     fn reply(&self, request: &[u8]) -> Result<Vec<u8>, i64> {
         let number = if request.first() == Some(&(asn1::APPLICATION + AS_REQ)) { AS_REQ } else { TGS_REQ };
         let fields = Value::read(request).and_then(|request| request.message(number)).ok_or(60)?;

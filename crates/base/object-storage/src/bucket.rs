@@ -15,7 +15,7 @@ use crate::upload::Upload;
 const PROBE_KEY_PREFIX: &str = ".ottla-probe-";
 /// Probe attempts. Some stores reject all conditional writes, but one rejection may be transient.
 const PROBE_ATTEMPTS: usize = 3;
-/// Longer than the time limits of a probe's requests.
+/// The age at which a probe object is stale. It exceeds a probe's request timeouts.
 const PROBE_LIFE_MS: i64 = 3_600_000;
 
 /// A handle to the objects under a prefix. Clones share connections, and requests are retried. Keys
@@ -53,7 +53,7 @@ impl Bucket {
         self.store.check(&self.full_prefix("")?).await.map_err(self.failed("list", ""))
     }
 
-    /// An object of more than `max_bytes` is [`ErrorKind::Corrupt`].
+    /// Reads a whole object. Fails with [`ErrorKind::Corrupt`] if it exceeds `max_bytes`.
     pub async fn get(&self, key: &str, max_bytes: u64) -> Result<Bytes, Error> {
         Ok(self.get_versioned(key, max_bytes).await?.0)
     }
@@ -62,7 +62,7 @@ impl Bucket {
         self.store.get(&self.whole(key)?, max_bytes).await.map_err(self.failed("read", key))
     }
 
-    /// An object that ends before the range does is [`ErrorKind::Corrupt`].
+    /// Reads a byte range. Fails with [`ErrorKind::Corrupt`] if the object is too short.
     pub async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         let (start, wanted) = (range.start, range.end.saturating_sub(range.start));
         let data = self.get_partial_range(key, range).await?;
@@ -73,7 +73,7 @@ impl Bucket {
         Err(Error::new(ErrorKind::Corrupt, cause).about("read", &self.url_of(key)))
     }
 
-    /// Returns as much of the range as the object has. An empty range needs no request.
+    /// Reads a byte range, truncated to the object's size. An empty range sends no request.
     pub async fn get_partial_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error> {
         if range.is_empty() {
             return Ok(Bytes::new());
@@ -91,7 +91,7 @@ impl Bucket {
         self.store.put(&self.whole(key)?, data, None).await.map(drop).map_err(self.failed("write", key))
     }
 
-    /// Some stores ignore the condition: see [`Bucket::honours_conditions`].
+    /// Writes conditionally. Some stores ignore the condition; see [`Bucket::honours_conditions`].
     pub async fn put_if(&self, key: &str, data: Bytes, condition: Condition) -> Result<Version, Error> {
         self.store.put(&self.whole(key)?, data, Some(condition)).await.map_err(self.failed("write", key))
     }
@@ -161,7 +161,7 @@ impl Bucket {
         Ok(false)
     }
 
-    /// Also deletes the objects that earlier probes have left, because of a crash or a late write.
+    /// Deletes this probe's object, and stale ones left by a crash or a delayed write.
     async fn remove_probes(&self, own: &str) -> Result<()> {
         let all = self.store.list(&self.full_prefix(PROBE_KEY_PREFIX)?).await.unwrap_or_default();
         self.delete(own).await?;
@@ -180,7 +180,7 @@ impl Bucket {
         self.put_if(key, "2".into(), first.clone()).await?;
         for outdated in [Condition::Absent, first] {
             match self.put_if(key, "3".into(), outdated).await {
-                // A store that refuses the second attempt would also have refused the first.
+                // Accept an ambiguous conflict: the store would have rejected both attempts.
                 Err(error) if error.kind == ErrorKind::Conflict || error.reason() == AMBIGUOUS_CONFLICT_ERROR => {}
                 other => return other.map(|_| false),
             }
@@ -194,7 +194,7 @@ impl Bucket {
         Ok(whole)
     }
 
-    /// A prefix is valid if a key can begin with it.
+    /// Returns the full key prefix, after checking that a valid key could start with it.
     pub(crate) fn full_prefix(&self, prefix: &str) -> Result<String> {
         let whole = format!("{}{prefix}", self.prefix);
         check_key(&format!("{whole}x")).map_err(self.failed("use", prefix))?;

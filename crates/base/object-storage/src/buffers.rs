@@ -72,7 +72,7 @@ impl Drop for Buffer {
     }
 }
 
-/// Frees unused buffers. It ends when none is left, so an idle process has no timer.
+/// Frees idle buffers, and exits once the pool is empty so that an idle process has no timer.
 fn expire() {
     loop {
         std::thread::sleep(IDLE_TIMEOUT);
@@ -86,7 +86,7 @@ fn expire() {
 }
 
 struct BufferPool {
-    /// Each with the time of its last use, from the oldest.
+    /// The free buffers with their last use time, oldest first.
     buffers: VecDeque<(Vec<u8>, Instant)>,
     bytes: usize,
     has_thread: bool,

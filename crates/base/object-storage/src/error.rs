@@ -12,11 +12,11 @@ pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
-    /// The store is there, and says that it has no such object.
+    /// The store exists, but the object does not.
     NotFound,
-    /// The condition of a write does not hold, and nothing was written.
+    /// A conditional write's precondition failed, and nothing was written.
     Conflict,
-    /// The object is shorter or longer than it must be.
+    /// The object has an unexpected size.
     Corrupt,
     /// There are no credentials, or the store refuses them.
     Denied,
@@ -30,7 +30,7 @@ pub enum ErrorKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ErrorResponse {
     pub status: u16,
-    /// A word such as `NoSuchKey`, or nothing.
+    /// The error code, such as `NoSuchKey`; may be empty.
     pub code: String,
 }
 
@@ -61,7 +61,7 @@ impl Error {
         self.answer.as_ref()
     }
 
-    /// Returns the message without the object, for a caller that names it.
+    /// Returns the error message without the object's name.
     pub fn reason(&self) -> &str {
         &self.cause
     }
@@ -95,7 +95,7 @@ pub(crate) fn too_large(max_bytes: u64) -> Error {
     Error::new(ErrorKind::Corrupt, format!("it has more than the {max_bytes} bytes that were expected; check who else writes there"))
 }
 
-/// Returns the beginning of a server's text. Its further lines may repeat the request.
+/// Returns the start of a server's error message. Later lines may echo the request.
 pub(crate) fn excerpt(text: &str) -> String {
     let beginning: String = text.trim().lines().next().unwrap_or_default().chars().take(MAX_EXCERPT_CHARS).collect();
     escape::line(&beginning).into_owned()

@@ -6,10 +6,10 @@
 //! | Which store it is | `open` reads a URL or the `settings` of Aiven's plug-in |
 //! | The stores | `cloud`, `directory`, and [`Memory`] for tests. Each implements the trait of `store` |
 //!
-//! Invariant: "not found" and an empty list come only from a store that is there. A missing bucket
-//! or directory is [`ErrorKind::Unavailable`].
-//! Invariant: every request has a time limit, and no error contains a secret.
-//! Invariant: no metadata service is asked unless a setting asks for a role.
+//! Invariant: a missing bucket or directory is [`ErrorKind::Unavailable`], never "not found" or an
+//! empty list.
+//! Invariant: every request has a timeout, and no error contains a secret.
+//! Invariant: the instance metadata service is queried only if role credentials are enabled.
 //!
 //! This crate has no API: any release may change it.
 
@@ -38,7 +38,6 @@ fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }
 
-/// Returns a unique suffix for a name.
 fn unique_suffix() -> String {
     format!("{:016x}", ottla_wire::common::random::Random::from_entropy().next_u64())
 }

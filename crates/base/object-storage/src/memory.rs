@@ -28,9 +28,9 @@ pub enum Operation {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The request has no effect.
+    /// The request fails without being applied.
     Fail(ErrorKind),
-    /// The request has its effect, and then fails.
+    /// The request is applied, but returns an error.
     LoseAnswer,
     Delay(Duration),
     /// Half of the bytes are returned or stored, or half of the keys are listed.
@@ -42,7 +42,7 @@ pub enum Fault {
     IgnoreCondition,
 }
 
-/// Clones share their objects.
+/// An in-memory store. Clones share the same objects.
 #[derive(Clone, Default)]
 pub struct Memory(Arc<Mutex<State>>);
 
@@ -75,7 +75,7 @@ impl Memory {
         Memory::default()
     }
 
-    /// Returns a new store, which this process reaches as `memory://NAME` while a clone lives.
+    /// Creates a store that is registered as `memory://NAME` until its last clone is dropped.
     pub fn named(name: &str) -> Memory {
         let memory = Memory(Arc::new(Mutex::new(State { name: name.to_owned(), ..State::default() })));
         NAMED_STORES.lock().insert(name.to_owned(), Arc::downgrade(&memory.0));

@@ -20,7 +20,7 @@ struct Provider {
     scheme: &'static str,
     class: &'static str,
     bucket_key: &'static str,
-    /// The options of a URL, and the settings for which they stand.
+    /// Maps URL options to their settings.
     options: &'static [(&'static str, &'static str)],
     open: fn(&mut Settings) -> Result<Cloud>,
 }
@@ -72,7 +72,7 @@ impl Bucket {
         Ok((bucket, settings.into_warnings()))
     }
 
-    /// A new directory needs [`Bucket::create`].
+    /// Opens a directory store. Call [`Bucket::create`] if the directory is new.
     pub fn directory(root: impl Into<PathBuf>) -> Bucket {
         Bucket::from_store(Directory::new(root.into()))
     }
@@ -86,7 +86,7 @@ impl Bucket {
 fn open_by_class(class: &str, settings: &mut Settings) -> Result<Bucket> {
     let name = class.strip_prefix(PACKAGE).unwrap_or_default();
     if name == "filesystem.FileSystemStorage" {
-        // The plug-in never reads this either, and no key of a segment is written twice.
+        // Ignore this setting, like Aiven's plug-in: segment objects are never overwritten.
         settings.flag("overwrite.enabled")?;
         return Ok(Bucket::directory(settings.required("root")?));
     }

@@ -31,7 +31,7 @@ impl Settings {
         self.unread.contains_key(key)
     }
 
-    /// Sets a value that the user has written elsewhere, under `name`.
+    /// Sets a value from a URL or environment variable, which error messages call `name`.
     pub(crate) fn set(&mut self, key: &str, name: &str, value: &str) -> Result<()> {
         if self.unread.insert(key.to_owned(), value.to_owned()).is_some_and(|before| before != value) {
             return Err(self.wrong(key, &format!("it differs from {name}; remove one of them")));
@@ -40,7 +40,6 @@ impl Settings {
         Ok(())
     }
 
-    /// As [`Settings::set`], but only if the setting is absent.
     pub(crate) fn set_if_absent(&mut self, key: &str, name: &str, value: Option<String>) -> Result<()> {
         value.filter(|_| !self.has(key)).map_or(Ok(()), |value| self.set(key, name, &value))
     }
@@ -80,7 +79,7 @@ impl Settings {
         Ok(self.text(first).zip(self.text(second)))
     }
 
-    /// Reads a name that goes into a host or a path.
+    /// Reads a value that must be safe to embed in a host name or path.
     pub(crate) fn word(&mut self, key: &str) -> Result<String> {
         let word = self.required(key)?;
         let is_plain = |character: char| character.is_ascii_alphanumeric() || "-._".contains(character);
@@ -104,7 +103,7 @@ impl Settings {
         self.text(key).map(|text| endpoint(&text).map_err(|problem| self.wrong(key, problem))).transpose()
     }
 
-    /// Returns whether the user has asked for the role of the instance or pod.
+    /// Returns whether instance or pod role credentials are enabled.
     pub(crate) fn uses_role_credentials(&mut self) -> Result<bool> {
         match self.text("credentials").as_deref() {
             Some("role") => Ok(true),
@@ -121,8 +120,8 @@ impl Settings {
     }
 }
 
-/// Returns a URL in the form in which it is signed, without a last slash. `object_store` panics on
-/// a URL that either of its two parsers refuses.
+/// Normalizes an endpoint URL for signing, without a trailing slash. Rejects URLs that would make
+/// `object_store` panic.
 pub(crate) fn endpoint(text: &str) -> Result<String, &'static str> {
     let is_plain = |url: &Url| !url.authority().contains('@') && url.query().is_none() && url.fragment().is_none();
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https") && is_plain(url));

@@ -13,7 +13,7 @@ use crate::error::Result;
 pub struct Object {
     pub key: String,
     pub size: u64,
-    /// By the clock of the store.
+    /// The last modification time, according to the store's clock.
     pub modified_ms: i64,
 }
 
@@ -45,7 +45,7 @@ impl Condition {
 
 #[async_trait]
 pub(crate) trait Store: Send + Sync {
-    /// Returns the URL to which a slash and a key can be appended.
+    /// Returns the store's base URL, without a trailing slash.
     fn url(&self) -> String;
 
     async fn create(&self) -> Result<()> {
@@ -56,7 +56,7 @@ pub(crate) trait Store: Send + Sync {
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)>;
 
-    /// The range is not empty. Returns the part of it that the object has.
+    /// Reads a non-empty byte range, truncated to the object's size.
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes>;
 
     async fn head(&self, key: &str) -> Result<Object>;
@@ -65,10 +65,10 @@ pub(crate) trait Store: Send + Sync {
 
     fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer>;
 
-    /// The order is arbitrary.
+    /// Lists the objects under `prefix`, in any order.
     async fn list(&self, prefix: &str) -> Result<Vec<Object>>;
 
-    /// The order is arbitrary, and names may repeat.
+    /// Lists the folders under `prefix`, in any order and possibly with duplicates.
     async fn folders(&self, prefix: &str) -> Result<Vec<String>>;
 
     async fn delete(&self, key: &str) -> Result<()>;
@@ -81,6 +81,6 @@ pub(crate) trait Writer: Send + Sync {
 
     async fn finish(&mut self) -> Result<()>;
 
-    /// Removes the partial upload and waits for that, whereas a drop only starts it.
+    /// Removes the partial upload and waits for completion. Dropping only starts the removal.
     async fn abort(&mut self) {}
 }

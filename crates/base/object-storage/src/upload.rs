@@ -8,7 +8,7 @@ use crate::store::Writer;
 /// Nothing is visible before [`Upload::finish`]. An error or a drop aborts the upload.
 pub struct Upload {
     url: String,
-    /// After a failure it holds the error, so that no object with a hole can be finished.
+    /// The writer, or its first error, so that an upload with missing data cannot be finished.
     writer: Result<Box<dyn Writer>>,
     size: u64,
 }
@@ -18,13 +18,13 @@ impl Upload {
         Upload { url, writer, size: 0 }
     }
 
-    /// A failure to send these bytes may show only in a later call.
+    /// Appends data. An upload error may only be reported by a later call.
     pub async fn write(&mut self, data: Bytes) -> Result<(), Error> {
         self.size += data.len() as u64;
         self.step(Some(data)).await
     }
 
-    /// Returns the size of the object, which is durable by then.
+    /// Completes the upload durably, and returns the object's size.
     pub async fn finish(mut self) -> Result<u64, Error> {
         self.step(None).await?;
         Ok(self.size)

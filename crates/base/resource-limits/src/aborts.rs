@@ -1,8 +1,8 @@
 //! Pauses an aborting thread, so that another thread can identify the job that it was running.
 //!
-//! A stack overflow and a failed allocation both end in SIGABRT on the thread at fault. Without
-//! unsafe code, a handler can do little but write to a pipe. So it writes to one that wakes a thread,
-//! and then to one that is full. While it waits there, it is the one thread that blocks SIGABRT.
+//! Stack overflows and failed allocations raise SIGABRT on the offending thread. A safe signal
+//! handler can only write to pipes, so it wakes a watcher through one pipe and then blocks on a
+//! full pipe. Meanwhile it is identifiable as the only thread with SIGABRT masked.
 
 use std::io::{self, Read, Write};
 use std::sync::Arc;
@@ -27,14 +27,14 @@ pub(crate) fn install_abort_hook(look: impl FnOnce() + Send + 'static) -> io::Re
         while drain.read_exact(&mut [0; 4096]).is_ok() {}
     })?;
     let held = pipe::register(SIGABRT, notify).and_then(|_| pipe::register(SIGABRT, of_handler));
-    // A SIGABRT that another process sends must still end this one.
+    // A SIGABRT sent by another process must still terminate this process.
     signal_hook::flag::register_conditional_default(SIGABRT, Arc::new(AtomicBool::new(true)))?;
     // Registering made the pipe non-blocking, but the handler must block on it.
     held.and_then(|_| Ok(ioctl_fionbio(&full, false)?))
 }
 
-/// Returns whether a thread with this mask of blocked signals is the one that aborts. One that is
-/// starting another thread blocks all signals.
+/// Returns whether a signal mask identifies the aborting thread. A thread that is spawning another
+/// masks all signals, and does not count.
 pub(crate) fn is_aborting(blocked: u64) -> bool {
     let blocks = |signal: i32| blocked & (1 << (signal - 1)) != 0;
     blocks(SIGABRT) && !blocks(SIGTERM)

@@ -5,7 +5,7 @@ use std::pin::pin;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Runs `work` here, after the runtime has given this thread's other tasks to another thread.
+/// Runs `work` on this thread, after handing its other tasks to another worker thread.
 pub fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
     let has_other_threads = Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
     if has_other_threads { tokio::task::block_in_place(work) } else { work() }

@@ -18,10 +18,10 @@ use ottla_wire::internal::SharedSort;
 const CRASH_WINDOW: Duration = Duration::from_secs(24 * 3600);
 const MAX_REASON_BYTES: u64 = 200;
 
-/// Why a job is quarantined. `Display` gives a clause whose subject is the job.
+/// Why a job is quarantined. The `Display` output is worded to follow the job's name.
 pub struct Quarantine {
     reasons: [String; 2],
-    /// Deleting it lets the job run at the next start.
+    /// The crash marker directory. Deleting it lifts the quarantine at the next start.
     pub folder: PathBuf,
 }
 
@@ -40,11 +40,10 @@ fn digest(value: &impl Hash) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// The parent of all jobs' marker directories.
 #[derive(Clone)]
 pub(crate) struct MarkerRootDir {
     path: PathBuf,
-    /// Whether its parent is world-writable.
+    /// Whether the parent directory is world-writable.
     is_public: bool,
 }
 
@@ -54,7 +53,7 @@ impl MarkerRootDir {
         MarkerRootDir { path: state_dir.map_or_else(temporary, |folder| folder.join("ottla-marks")), is_public: state_dir.is_none() }
     }
 
-    /// Another user must not be able to quarantine jobs, or to choose what is deleted.
+    /// Checks that other users cannot tamper with the directory to quarantine jobs or delete files.
     fn is_trusted(&self) -> bool {
         !self.is_public || fs::symlink_metadata(&self.path).is_ok_and(|found| found.uid() == rustix::process::geteuid().as_raw())
     }

@@ -1,15 +1,14 @@
 //! Detects surges in the process's memory, and attributes them to jobs.
 //!
-//! A page becomes resident through a fault in the thread that touches it. So the process's growth,
-//! minus all faults outside a job, is memory that this job still holds. A job that allocates and
-//! frees a lot has many faults too, but accounts for no growth.
+//! Page faults are counted per thread, so the process's growth minus all faults outside a job is a
+//! lower bound on that job's memory. A job that frees what it allocates is not blamed.
 
 use std::time::{Duration, Instant};
 
 /// A surge ends after this long without further growth.
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
-/// The process at one moment. Memory is in pages.
+/// A sample of the process's memory use, in pages.
 #[derive(Clone, Copy)]
 pub(crate) struct Sample {
     pub(crate) at: Instant,

@@ -1,4 +1,4 @@
-//! A connector or a persistent query, as its service sees it.
+//! A handle for tracking the resource use of a connector or persistent query.
 
 use std::hash::Hash;
 use std::path::Path;

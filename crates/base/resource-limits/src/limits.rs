@@ -1,4 +1,4 @@
-//! How many files and how much memory this process may have.
+//! The process's file descriptor and memory limits.
 
 use std::path::Path;
 
@@ -11,8 +11,8 @@ fn limit_of(resource: Resource) -> Option<usize> {
     getrlimit(resource).current.and_then(|limit| usize::try_from(limit).ok())
 }
 
-/// Returns how many files and sockets all jobs together may keep open. A quarter of the process's
-/// limit stays free for the connections of its ports.
+/// Returns the file descriptor budget for all jobs. A quarter of the process limit is reserved for
+/// incoming connections.
 pub fn max_job_fds() -> usize {
     (limit_of(Resource::Nofile).unwrap_or(usize::MAX) / 4 * 3).saturating_sub(RESERVED_FDS)
 }
@@ -22,8 +22,8 @@ pub(crate) fn allocation_limit() -> Option<usize> {
     [Resource::As, Resource::Data].into_iter().filter_map(limit_of).min()
 }
 
-/// Returns the bytes that the process may have: the least of its own limits, those of its control
-/// groups, and the machine's memory. Without `/proc` only its own limits are known.
+/// Returns the memory limit in bytes: the minimum of the rlimits, cgroup limits and physical
+/// memory. Without `/proc`, only rlimits apply.
 pub fn memory_limit() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let machine = read(Path::new("/proc/meminfo")).lines().find_map(|line| {

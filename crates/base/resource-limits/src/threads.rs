@@ -16,7 +16,7 @@ thread_local! {
     static CURRENT_THREAD: Arc<Thread> = Thread::register();
 }
 
-/// Returns the page faults and the resident pages in the file `stat` of a process or a thread.
+/// Parses the page fault count and resident pages from a `/proc` `stat` file.
 pub(crate) fn faults_and_pages(stat: &[u8]) -> Option<(u64, u64)> {
     let after_name = str::from_utf8(stat.rsplit(|byte| *byte == b')').next()?).ok()?;
     let field = |index| after_name.split_ascii_whitespace().nth(index)?.parse::<u64>().ok();
@@ -24,7 +24,7 @@ pub(crate) fn faults_and_pages(stat: &[u8]) -> Option<(u64, u64)> {
 }
 
 struct Thread {
-    /// Its folder in `/proc`.
+    /// The thread's directory in `/proc`.
     folder: Option<PathBuf>,
     work: Mutex<Work>,
 }
@@ -101,7 +101,7 @@ pub(crate) fn sample_running_jobs() {
     Thread::all().iter().for_each(|thread| thread.count(&mut thread.work()));
 }
 
-/// Returns the job at work on a thread whose mask of blocked signals passes the test.
+/// Returns the account of the job running on a thread whose signal mask satisfies `test`.
 pub(crate) fn find_account_by_signal_mask(test: impl Fn(u64) -> bool) -> Option<Arc<Account>> {
     Thread::all().iter().find_map(|thread| {
         let account = thread.work().account.clone()?;

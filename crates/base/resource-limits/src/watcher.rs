@@ -22,7 +22,7 @@ const MAX_BLAME_BYTES: usize = 512 << 20;
 
 static IS_ABORTING: AtomicBool = AtomicBool::new(false);
 
-/// Starts the watcher, unless that has been tried.
+/// Starts the watcher thread, at most once.
 pub(crate) fn start() {
     static STARTED: Once = Once::new();
     STARTED.call_once(|| {
@@ -66,7 +66,7 @@ fn watch(stat: &File) {
             if pages_attributed_to_job(&account) >= pages { account.blame(&reason) } else { account.clear_blame() }
         }
         if is_aborting {
-            // When memory runs out, the allocation that fails may be that of any job.
+            // When memory runs out, the job whose allocation fails may not be the cause.
             let may_lack_memory = allocation_limit().is_some() || Account::all().iter().any(|account| account.is_blamed());
             let at_fault = threads::find_account_by_signal_mask(aborts::is_aborting);
             let at_fault = at_fault.filter(|account| !may_lack_memory || 2 * pages_attributed_to_job(account) >= growth.pages(now));

@@ -12,7 +12,7 @@ const CONSTRUCTED: u8 = 0x20;
 pub(crate) struct Value<'a> {
     pub(crate) tag: u8,
     pub(crate) content: &'a [u8],
-    /// The tag, the length and the content.
+    /// The value's full encoding: tag, length and content.
     pub(crate) encoded: &'a [u8],
 }
 
@@ -39,7 +39,7 @@ impl<'a> Value<'a> {
         self.items()?.get(index).copied()
     }
 
-    /// Returns the bytes of an octet string, which BER allows to come in pieces.
+    /// Returns an octet string's bytes, concatenating the chunks of a constructed one.
     pub(crate) fn octets(self) -> Vec<u8> {
         self.items().map_or_else(|| self.content.to_vec(), |pieces| pieces.iter().flat_map(|piece| piece.content).copied().collect())
     }
@@ -54,7 +54,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// Returns an object identifier as numbers with dots between them.
+/// Formats an object identifier in dotted notation.
 pub(crate) fn oid(content: &[u8]) -> Option<String> {
     if *content.last()? >= 0x80 {
         return None;

@@ -40,18 +40,18 @@ pub fn crl_issuers(tls: &ServerTls) -> Option<CrlIssuers> {
     Some(tls.trust_with_partial_crls()?.issuers_with_crl())
 }
 
-/// Returns the quoted name of a CA in `before` whose CRL is gone, so its revoked users get in.
+/// Returns the quoted name of a CA in `before` whose CRL was removed, which undoes revocations.
 pub fn find_removed_crl(tls: &ServerTls, before: &CrlIssuers) -> Option<String> {
     tls.trust_with_partial_crls()?.find_missing_crl(before)
 }
 
-/// Returns the certificates on which a client's connection depends. Their `store` is `peer` for the
-/// server's chain, `truststore` for the authority above it, and `keystore` for the client's own.
+/// Returns the certificates that a client connection relies on. `store` is `peer` for the server's
+/// chain, `truststore` for its CA, and `keystore` for the client certificate.
 pub fn certificates(stream: &TlsStream, tls: &ClientTls) -> Vec<CertificateInfo> {
     tls.certificates(stream.peer_certificates())
 }
 
-/// Begins a login to the broker `host`, and returns its first message.
+/// Starts a SASL exchange with broker `host` and returns the initial client message.
 pub async fn begin_login(client: &SaslClient, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
     client.begin_for_host(host, now_ms).await
 }
@@ -61,7 +61,7 @@ pub async fn prepare_login(client: &SaslClient, now_ms: i64) -> Result<(), Strin
     client.prepare(now_ms).await
 }
 
-/// Notes that the broker has refused a login, and returns whether another one may succeed.
+/// Records an authentication failure and returns whether a retry may succeed.
 pub fn on_auth_rejected(exchange: &ClientExchange) -> bool {
     exchange.note_refusal()
 }
@@ -71,14 +71,13 @@ pub fn lacks_mechanism(settings: &Settings) -> Result<bool, SettingError> {
     SaslClient::lacks_mechanism(settings)
 }
 
-/// Returns the modules of a section of the JAAS file that `KAFKA_OPTS` names. There are none if the
-/// file or the section is missing.
+/// Returns a section's login modules from the JAAS file in `KAFKA_OPTS`, or none if missing.
 pub fn jaas_section(name: &str) -> Result<Vec<LoginModule>, SettingError> {
     crate::jaas::read_section(name)
 }
 
-/// Returns why an ACL's host that is written as a network matches no client. `has_networks` says
-/// whether the cluster's metadata.version knows networks.
+/// Returns why a CIDR host in an ACL can never match, if so. `has_networks` is whether the
+/// cluster's metadata.version supports CIDR hosts.
 pub fn why_cidr_never_matches(host: &str, has_networks: bool) -> Option<String> {
     match host.contains('/').then(|| Network::parse(host))? {
         Err(_) => Some(format!("'{host}' is not a network such as 10.0.0.0/8")),

@@ -1,11 +1,11 @@
-//! The SASL properties that name Java classes. ottla does what Kafka's own classes do, and refuses
-//! any other class: to ignore one could admit clients that it would keep out.
+//! SASL properties whose values are Java classes. Kafka's built-in classes are emulated. Custom
+//! classes are rejected, because ignoring one could admit clients that it would deny.
 
 use crate::settings::{SettingError, Settings};
 
 const PACKAGE: &str = "org.apache.kafka.common.security.";
 
-/// A property, and the classes below [`PACKAGE`] that it may name.
+/// A class-valued property and its supported classes, relative to [`PACKAGE`].
 pub(crate) struct ClassProperty {
     pub(crate) key: &'static str,
     classes: &'static [&'static str],
@@ -15,7 +15,7 @@ pub(crate) const UNSECURED_VALIDATOR: &str = "oauthbearer.internals.unsecured.OA
 pub(crate) const UNSECURED_LOGIN: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
 pub(crate) const JWT_BEARER_RETRIEVER: &str = "oauthbearer.JwtBearerJwtRetriever";
 
-// The package `secured` is where Kafka 3 had two of the handlers.
+// Kafka 3 had two of these handlers in the `secured` package.
 pub(crate) const SERVER_HANDLER: ClassProperty = ClassProperty {
     key: "sasl.server.callback.handler.class",
     classes: &[
@@ -58,7 +58,7 @@ pub(crate) const JWT_VALIDATOR: ClassProperty = ClassProperty {
 };
 
 impl ClassProperty {
-    /// Returns the class that the property names, without [`PACKAGE`].
+    /// Returns the configured class name, without the [`PACKAGE`] prefix.
     pub(crate) fn read<'a>(&self, settings: &'a Settings) -> Result<Option<&'a str>, SettingError> {
         let Some(name) = settings.text(self.key) else { return Ok(None) };
         match name.strip_prefix(PACKAGE) {

@@ -1,7 +1,7 @@
 //! Java's security system properties. Each is applied, irrelevant, or rejected when TLS is used.
 //!
-//! Invariant: a property of Java's security packages that this file does not list is refused,
-//! because to ignore it could admit peers that it would keep out.
+//! Invariant: unknown Java security properties are rejected, because ignoring one could admit peers
+//! that it would deny.
 
 use ottla_wire::common::java_options::{JavaOptions, SystemProperty};
 
@@ -11,7 +11,7 @@ pub(crate) const JAAS_FILE: &str = "java.security.auth.login.config";
 pub(crate) const TRUSTSTORE: &str = "javax.net.ssl.trustStore";
 pub(crate) const TRUSTSTORE_PASSWORD: &str = "javax.net.ssl.trustStorePassword";
 pub(crate) const NAMED_GROUPS: &str = "jdk.tls.namedGroups";
-/// For clients, and for servers.
+/// The system properties that restrict TLS versions for clients and servers.
 pub(crate) const PROTOCOLS: [&str; 2] = ["jdk.tls.client.protocols", "jdk.tls.server.protocols"];
 pub(crate) const CIPHER_SUITES: [&str; 2] = ["jdk.tls.client.cipherSuites", "jdk.tls.server.cipherSuites"];
 /// The system properties that enable revocation checking.
@@ -25,7 +25,7 @@ pub(crate) const HTTPS_PROPERTIES: [(&str, &str); 5] = [
     ("javax.net.ssl.keyStoreType", "ssl.keystore.type"),
 ];
 
-// Kafka's own properties. Unlike in Kafka, one that is not set allows everything.
+// Kafka's allowlist system properties. Unlike in Kafka, an unset list allows everything.
 pub(crate) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 pub(crate) const ALLOWED_FILES: &str = "org.apache.kafka.sasl.oauthbearer.allowed.files";
 const ALLOWED_MODULES: &str = "org.apache.kafka.allowed.login.modules";
@@ -135,7 +135,7 @@ fn check_listed(list: &str, item: &str) -> Result<(), String> {
     }
 }
 
-/// Source: `JaasContext.throwIfLoginModuleIsNotAllowed`.
+/// Rejects disallowed login modules. Source: `JaasContext.throwIfLoginModuleIsNotAllowed`.
 pub(crate) fn check_login_module(class: &str) -> Result<(), String> {
     let options = JavaOptions::from_env()?;
     let checked = match options.get(DISALLOWED_MODULES).filter(|_| options.get(ALLOWED_MODULES).is_none()) {

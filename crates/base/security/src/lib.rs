@@ -8,7 +8,7 @@
 //! | Where a client's secret comes from | its properties, a `command`, an issuer over `http`, or `aws` |
 //! | What a [`principal`] may do | [`acl`] |
 //!
-//! All of them read Kafka's properties through [`settings`]. Programs use this crate as
+//! All modules read Kafka's properties through [`settings`]. Programs use this crate as
 //! `ottla::security`.
 //!
 //! Invariant: no error, log line or `Debug` output contains a password, a key or a token.

@@ -1,6 +1,6 @@
 //! A range of IP addresses in CIDR notation, such as `10.0.0.0/8`.
 //!
-//! The syntax and the errors are those of an ACL's host. Source: Kafka's `CidrUtils` (KIP-1276).
+//! The syntax and error messages match Kafka's for ACL hosts. Source: `CidrUtils` (KIP-1276).
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -12,7 +12,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Parses `ADDRESS/BITS`. The address may have more bits set.
+    /// Parses `ADDRESS/BITS`. The address's host bits need not be zero.
     pub fn parse(text: &str) -> Result<Network, String> {
         let malformed = |part: &str, detail: &str| format!("Could not parse [{part}]{detail}");
         let (address, bits) = text.split_once('/').ok_or_else(|| malformed(text, ""))?;
@@ -37,7 +37,7 @@ impl Network {
         }
     }
 
-    /// No network of IPv6 contains an address of IPv4, not even `::/0`.
+    /// Returns whether `address` is in range. IPv4 addresses never match IPv6 ranges, even `::/0`.
     pub(crate) fn contains(self, address: IpAddr) -> bool {
         let differing = match (self.address, address) {
             (IpAddr::V4(one), IpAddr::V4(other)) => u128::from(one.to_bits() ^ other.to_bits()) << 96,
@@ -48,7 +48,7 @@ impl Network {
     }
 }
 
-/// Returns the four parts of an address, and the bits. Unlike Rust, Kafka allows leading zeros.
+/// Parses the four octets and the prefix length. Unlike Rust, Kafka allows leading zeros.
 fn ipv4_numbers(address: &str, bits: &str) -> Option<[u16; 5]> {
     let number = |text: &str, digits: usize| text.parse::<u16>().ok().filter(|_| text.len() <= digits && !text.starts_with('+'));
     let mut parts = address.splitn(4, '.');

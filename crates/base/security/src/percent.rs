@@ -1,4 +1,4 @@
-//! The `%XX` escapes of URLs and forms.
+//! Percent-encoding for URLs and forms.
 
 /// Encodes a value of a form, as Java's `URLEncoder` does.
 pub(crate) fn form_encode(text: &str) -> String {
@@ -18,7 +18,7 @@ fn encode(text: &str, kept: &[u8]) -> String {
     text.bytes().map(encode).collect()
 }
 
-/// A `%` without two hexadecimal digits stands for itself.
+/// Percent-decodes `text`, leaving invalid escapes unchanged.
 pub(crate) fn decode(text: &str) -> String {
     let mut parts = text.split('%');
     let mut bytes = Vec::from(parts.next().unwrap_or_default());

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The identity of a client. Its text has the form `Type:name`. Source: `KafkaPrincipal`.
+/// A client's identity, formatted as `Type:name`. Source: `KafkaPrincipal`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Principal {
     pub principal_type: String,
@@ -10,7 +10,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    /// Returns the identity of every client that is not authenticated.
+    /// Returns the principal for unauthenticated clients.
     pub fn anonymous() -> Principal {
         Principal::user("ANONYMOUS")
     }

@@ -1,4 +1,4 @@
-//! The cryptography that TLS uses.
+//! The crypto provider for TLS.
 
 use std::sync::LazyLock;
 

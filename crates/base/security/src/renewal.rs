@@ -9,7 +9,7 @@ use tokio::time::timeout;
 /// How long the old credentials stay in use after a failed renewal before it is retried.
 const RETRY_MS: i64 = 10_000;
 
-/// The longest that a login waits for a new value while the old one is still valid.
+/// How long a login waits for a renewal before using the old, still valid credentials.
 const MAX_WAIT_MS: u64 = 5_000;
 
 /// A boxed future, so that the crates that await it need not compile it.
@@ -33,7 +33,7 @@ impl<T: Clone> RenewingCache<T> {
         RenewingCache { name, held: Mutex::default() }
     }
 
-    /// Awaits `fetch` only if there is no value, or if it is due.
+    /// Returns the cached value, awaiting `fetch` only if it is missing or due for renewal.
     pub async fn get(&self, now_ms: i64, fetch: FetchFuture<'_, Lease<T>>) -> Result<T, String> {
         let mut held = self.held.lock().await;
         let Some(valid) = held.as_mut().filter(|held| now_ms < held.expires_at_ms) else {

@@ -5,7 +5,7 @@ use std::fmt;
 use ring::digest::{SHA256, digest};
 use subtle::ConstantTimeEq;
 
-/// Text that only [`Secret::expose`] shows.
+/// A string that is redacted unless read through [`Secret::expose`].
 #[derive(Clone)]
 pub struct Secret(String);
 

@@ -43,7 +43,7 @@ impl SecurityProtocol {
         matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
     }
 
-    /// Returns the protocol that has this name, in upper or lower case.
+    /// Looks up a protocol by name, ignoring case.
     pub fn from_name(name: &str) -> Option<SecurityProtocol> {
         SecurityProtocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name))
     }

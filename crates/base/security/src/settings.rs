@@ -1,4 +1,4 @@
-//! The properties of a client or of one listener, as TLS and SASL read them.
+//! Access to the TLS and SASL properties of a client or listener.
 //!
 //! A listener's properties may have prefixes: `listener.name.x.plain.KEY` overrides
 //! `listener.name.x.KEY`, which overrides `KEY`. Sources: `ChannelBuilders`,
@@ -18,11 +18,11 @@ use crate::secret::Secret;
 #[error("{0}")]
 pub struct SettingError(pub String);
 
-/// The properties that were set. The code that reads one knows its default.
+/// Explicitly configured properties. Defaults are supplied by the caller.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Settings {
     values: Arc<BTreeMap<String, String>>,
-    /// The longest prefix comes first.
+    /// The listener and mechanism prefixes to try, longest first.
     prefixes: Vec<String>,
     /// The unresolved config provider references of the values that came from files.
     references: Arc<BTreeMap<String, String>>,
@@ -35,13 +35,13 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Settings {
 }
 
 impl Settings {
-    /// Lets TLS read renewed files. `references` come from `config_providers::renewable`.
+    /// Enables reloading values from files. `references` come from `config_providers::renewable`.
     #[doc(hidden)]
     pub fn with_references(self, references: BTreeMap<String, String>) -> Settings {
         Settings { references: Arc::new(references), ..self }
     }
 
-    /// Returns the settings with the values that config providers have for `keys` now.
+    /// Returns the settings with `keys` re-resolved through their config providers.
     pub(crate) fn reload_provider_values(&self, keys: &[&str]) -> Result<Settings, SettingError> {
         let names: Vec<String> = keys.iter().map(|key| self.name(key)).filter(|name| self.references.contains_key(name)).collect();
         let mut settings = self.clone();
@@ -63,12 +63,12 @@ impl Settings {
         Arc::make_mut(&mut self.values).insert(name, value.into());
     }
 
-    /// Returns a node's properties as its listener `name` sees them.
+    /// Returns these settings scoped to the listener `name`.
     pub fn of_listener(&self, name: &str) -> Settings {
         self.below(&format!("listener.name.{name}."))
     }
 
-    /// Returns a listener's properties as its SASL mechanism `name` sees them.
+    /// Returns a listener's settings scoped to the SASL mechanism `name`.
     pub fn of_mechanism(&self, name: &str) -> Settings {
         self.below(&format!("{name}."))
     }
@@ -79,18 +79,18 @@ impl Settings {
         settings
     }
 
-    /// Returns `key` with the longest prefix.
+    /// Returns `key` with the most specific listener or mechanism prefix prepended.
     pub fn prefixed(&self, key: &str) -> String {
         format!("{}{key}", self.prefixes.first().map_or("", String::as_str))
     }
 
-    /// Returns the name under which `key` is set, or else `key`. Messages use it.
+    /// Returns the full name under which `key` is set (or `key` if unset), for error messages.
     pub fn name(&self, key: &str) -> String {
         let mut names = self.prefixes.iter().map(|prefix| format!("{prefix}{key}"));
         names.find(|name| self.values.contains_key(name)).unwrap_or_else(|| key.to_owned())
     }
 
-    /// Returns the value without the white space around it, even if it is empty.
+    /// Returns the trimmed value of `key`, even if it is empty.
     pub fn raw(&self, key: &str) -> Option<&str> {
         self.values.get(&self.name(key)).map(|value| value.trim())
     }
@@ -100,7 +100,7 @@ impl Settings {
         self.raw(key).filter(|value| !value.is_empty())
     }
 
-    /// As [`Settings::text`], for a property that is only read with the longest prefix.
+    /// Like [`Settings::text`], but only looks under the most specific prefix.
     pub fn prefixed_text(&self, key: &str) -> Option<&str> {
         self.text(key).filter(|_| self.name(key) == self.prefixed(key))
     }
@@ -109,7 +109,7 @@ impl Settings {
         self.raw(key).map(Secret::new)
     }
 
-    /// Returns the items between the commas.
+    /// Parses the value of `key` as a comma-separated list.
     pub fn list(&self, key: &str) -> Vec<&str> {
         self.raw(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
     }
@@ -129,7 +129,7 @@ impl Settings {
     }
 }
 
-/// Shows no values, because some are passwords.
+/// Omits values, because some are passwords.
 impl fmt::Debug for Settings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Settings").field("prefixes", &self.prefixes).finish_non_exhaustive()

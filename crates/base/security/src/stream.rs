@@ -1,4 +1,4 @@
-//! A connection with or without TLS, so that the code for HTTP is compiled once for both.
+//! A plaintext or TLS stream. Using one type avoids compiling the HTTP code twice.
 
 use tokio::io::{AsyncRead, AsyncWrite};
 

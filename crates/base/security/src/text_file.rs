@@ -1,4 +1,4 @@
-//! Reads the small text files that SASL properties name, in whatever encoding an editor saved them.
+//! Reads the small text files referenced by SASL properties, detecting their encoding.
 
 use std::fs::File;
 use std::io::Read;

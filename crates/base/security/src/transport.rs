@@ -1,7 +1,6 @@
-//! The bytes of a connection, with or without TLS. Sources: `PlaintextTransportLayer`,
-//! `SslTransportLayer`.
+//! Plaintext and TLS transports. Sources: `PlaintextTransportLayer`, `SslTransportLayer`.
 //!
-//! Invariant: a connection that waits for bytes holds no buffer except the 4 KiB of rustls.
+//! Invariant: an idle connection holds no buffer other than rustls' 4 KiB.
 
 use std::io::{self, ErrorKind, IoSlice};
 use std::pin::{Pin, pin};
@@ -17,7 +16,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 use crate::principal::Principal;
 use crate::tls::{self, ClientTls, ServerTls};
 
-/// The number of encrypted bytes that one system call reads or writes at most.
+/// The maximum number of encrypted bytes read or written per system call.
 pub const BULK_BYTES: usize = 128 * 1024;
 
 pub type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
@@ -30,7 +29,7 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Returns two halves that two tasks can use. The writer must flush after each message.
+    /// Splits into owned read and write halves. The writer must flush after each message.
     pub fn into_split(self) -> (ReadHalf, WriteHalf) {
         match self {
             Transport::Plain(stream) => {
@@ -60,19 +59,18 @@ impl AsyncRead for Transport {
 pub struct TlsStream(Box<tokio_rustls::TlsStream<ReadAhead>>);
 
 impl TlsStream {
-    /// Does the client's half of the handshake. The certificate must be for `host`.
+    /// Performs the client handshake, verifying the server's certificate against `host`.
     pub async fn connect(stream: TcpStream, host: &str, tls: &ClientTls) -> io::Result<TlsStream> {
         let name = tls::server_name(host).map_err(io::Error::other)?;
         Ok(TlsStream::new(TlsConnector::from(tls.config()).connect(name, ReadAhead::new(stream)).await?.into()))
     }
 
-    /// Does the server's half of the handshake. An error returns the socket, so that the caller
-    /// decides when it closes.
+    /// Performs the server handshake. On error, returns the socket for the caller to close.
     pub async fn accept(stream: TcpStream, tls: &ServerTls) -> Result<TlsStream, (io::Error, TcpStream)> {
         TlsStream::accept_within(stream, tls, Duration::MAX).await
     }
 
-    /// As [`TlsStream::accept`], but fails with `TimedOut` without a ClientHello in `limit`.
+    /// Like [`TlsStream::accept`], but returns `TimedOut` if no ClientHello arrives in `limit`.
     #[doc(hidden)]
     pub async fn accept_within(stream: TcpStream, tls: &ServerTls, limit: Duration) -> Result<TlsStream, (io::Error, TcpStream)> {
         let mut acceptor = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), ReadAhead::new(stream));
@@ -101,7 +99,7 @@ impl TlsStream {
     }
 }
 
-/// Returns the error of TLS inside an error of a [`TlsStream`], or `None` if the socket has failed.
+/// Extracts the rustls error from a [`TlsStream`] error. Returns `None` for socket errors.
 pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
@@ -115,15 +113,14 @@ pub fn is_not_tls(error: &rustls::Error) -> bool {
 impl AsyncRead for TlsStream {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(match ready!(Pin::new(&mut self.0).poll_read(context, buffer)) {
-            // Many clients close without `close_notify`. Nothing can be cut off unnoticed, because
-            // each message begins with its length.
+            // Many clients omit `close_notify`. That is safe, as messages are length-prefixed.
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
             result => result,
         })
     }
 }
 
-/// Sends `close_notify` if the socket has room for it. Without it, OpenSSL reports an error.
+/// Sends `close_notify` if that would not block. Otherwise OpenSSL peers report an error.
 impl Drop for TlsStream {
     fn drop(&mut self) {
         let _ = Pin::new(&mut self.0).poll_shutdown(&mut Context::from_waker(Waker::noop()));
@@ -168,7 +165,7 @@ impl AsyncRead for ReadAhead {
     }
 }
 
-/// Passes all writes on to a field.
+/// Implements `AsyncWrite` by delegating to a field.
 macro_rules! write_through {
     ($type:ident.$field:tt) => {
         impl AsyncWrite for $type {

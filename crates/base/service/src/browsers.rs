@@ -21,9 +21,9 @@ pub struct AllowedHosts {
     pub own: Vec<String>,
     /// The config key that adds a name, for error messages.
     pub key: &'static str,
-    /// Whether to allow container names and this machine's name too, which no public site has.
+    /// Whether to also allow container names and this host's name, which are never public.
     pub include_private: bool,
-    /// Set if the server has pages of its own.
+    /// Set if the server also serves web pages.
     pub pages: Option<Pages>,
 }
 
@@ -44,8 +44,8 @@ pub(crate) struct CrossSiteGuard {
 }
 
 impl CrossSiteGuard {
-    /// `is_local` means that the server has neither a login nor a port that other machines reach.
-    /// Otherwise its clients may know it by any name.
+    /// `is_local` means that the server is unauthenticated and reachable only from this machine.
+    /// Otherwise any host name is accepted.
     pub(crate) fn new(mut names: AllowedHosts, mut origins: Vec<String>, is_local: bool) -> CrossSiteGuard {
         let checks_host = names.pages.as_ref().map_or(is_local, |pages| !pages.are_guarded);
         origins.extend(names.pages.iter().flat_map(|pages| pages.origins.clone()));

@@ -18,17 +18,16 @@ use crate::audit;
 use crate::cluster_users::ClusterUser;
 use crate::shares::ClientKey;
 
-/// How often a long-running request rechecks its user's permissions.
 const PERMISSION_RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) enum Permissions {
-    /// The service has no login, or its operator has named the user in a password file.
+    /// Full access: authentication is disabled, or the user is in the password file.
     #[default]
     All,
-    /// As `All`, except for the internal topics of other services.
+    /// Full access, except to the internal topics of other services.
     AllBut(Arc<[String]>),
-    /// What the cluster's ACLs allow.
+    /// Access as granted by the cluster's ACLs.
     ClusterAcls(ClusterUser),
 }
 
@@ -54,7 +53,7 @@ struct RequestInfo {
 #[error("{0}")]
 pub struct Denied(pub String);
 
-/// The service itself.
+/// The default caller is the service itself.
 impl Default for Caller {
     fn default() -> Caller {
         Caller::new("", Ipv4Addr::UNSPECIFIED.into(), String::new(), None)
@@ -107,7 +106,7 @@ impl Caller {
         &self.request.line
     }
 
-    /// Names the user for the log. An API with sessions of its own calls this.
+    /// Sets the user name for the audit log. Used by APIs that manage their own sessions.
     pub fn set_user(&self, name: &str) {
         let _ = self.request.user.set(audit::truncated(name).into());
     }
@@ -138,7 +137,7 @@ impl Caller {
         }
     }
 
-    /// As [`Caller::may`], and logs a denial to the audit log.
+    /// Checks a permission like [`Caller::may`], and audit-logs a denial.
     pub fn require(&self, operation: AclOperation, resource: Resource<'_>) -> Result<(), Denied> {
         if self.may(operation, resource) {
             return Ok(());

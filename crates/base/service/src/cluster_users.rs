@@ -52,7 +52,7 @@ fn has_tls(properties: &Properties) -> bool {
     properties.get("security.protocol").is_some_and(|protocol| protocol.trim().to_uppercase().ends_with("SSL"))
 }
 
-/// Returns the mechanisms with which to try a password, the one that `own` names first.
+/// Returns the SASL mechanisms to try, starting with the one configured in `own`.
 pub fn mechanisms(own: &Properties) -> Vec<&'static str> {
     let named = own.get("sasl.mechanism").map(|name| name.trim());
     // PLAIN exposes the password, so without TLS it is tried only if configured.
@@ -75,7 +75,7 @@ pub struct ClusterUsers {
     /// An authorizer with the brokers' settings but no ACLs.
     rules: Authorizer,
     admin: OnceCell<Admin>,
-    /// The ACLs, and when the brokers were asked for them.
+    /// The cached ACLs and their fetch time.
     acls: tokio::sync::Mutex<Option<(Arc<Authorizer>, Instant)>>,
     accepted: Mutex<HashMap<String, CachedLogin>>,
 }
@@ -86,7 +86,7 @@ impl std::fmt::Debug for ClusterUsers {
     }
 }
 
-/// A user whose password the brokers have accepted, with the ACLs of that moment.
+/// A user authenticated by the brokers, with a snapshot of the ACLs.
 #[derive(Clone, Debug)]
 pub(crate) struct ClusterUser {
     users: Arc<ClusterUsers>,
@@ -111,7 +111,7 @@ impl ClusterUsers {
         Ok(ClusterUsers { client, rules, admin: OnceCell::new(), acls: Default::default(), accepted: Mutex::default() })
     }
 
-    /// Returns `None` if the brokers refuse the login.
+    /// Authenticates a user against the brokers. Returns `None` if they reject the credentials.
     pub(crate) async fn admit(self: &Arc<Self>, user: &str, password: &Secret) -> Result<Option<ClusterUser>, ClientError> {
         let is_typable = |text: &str| !text.is_empty() && !text.contains('\0');
         if !is_typable(user) || !is_typable(password.expose()) || !self.accepts(user, password).await? {

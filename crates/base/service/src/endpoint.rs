@@ -2,8 +2,8 @@
 //! works), `/serving` (it serves clients) and `/ready` (a rolling restart may proceed). A probe
 //! returns one line with status 200 or 503.
 //!
-//! Invariant: the probes need neither TLS nor a login, because a kubelet has no client certificate
-//! and no secrets. So a port with TLS also takes plain HTTP, and refuses all other paths there.
+//! Invariant: probes need neither TLS nor authentication, because a kubelet has no credentials. A
+//! TLS port therefore also accepts plain HTTP, but only for the probes.
 
 use std::io;
 use std::net::SocketAddr;
@@ -29,13 +29,13 @@ pub trait MonitoredServer: Send + Sync {
     /// Returns the reason why the process should be restarted, if there is one.
     fn unhealthy(&self) -> Option<&'static str>;
 
-    /// Returns why clients should use another server for now. Called only if this one is healthy.
+    /// Returns why the server cannot serve clients, if so. Called only while it is healthy.
     fn not_serving(&self) -> Option<&'static str>;
 
-    /// Returns why no other server should be stopped yet. Called only if this one is serving.
+    /// Returns why a rolling restart must wait, if so. Called only while the server is serving.
     fn unready(&self) -> Option<String>;
 
-    /// Writes a failure of the endpoint to the log. The endpoint continues.
+    /// Logs a non-fatal endpoint failure.
     fn report(&self, failure: Failure);
 }
 
@@ -45,7 +45,7 @@ pub enum Failure {
     Accept(io::Error),
     Handshake(SocketAddr, io::Error),
     Connection(SocketAddr, hyper::Error),
-    /// The connection was still open at its time limit, so the endpoint closed it.
+    /// The connection exceeded its time limit and was closed.
     TooLong(SocketAddr),
     /// The connection was idle, and was evicted for a new one.
     Evicted(SocketAddr),

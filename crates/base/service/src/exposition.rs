@@ -64,21 +64,20 @@ impl Labels {
         Labels::new([(name, value)])
     }
 
-    /// Returns these labels with one more.
     fn and(&self, name: &str, value: &str) -> Labels {
         let separator = if self.0.is_empty() { "" } else { "," };
         Labels(format!("{}{separator}{name}=\"{value}\"", self.0))
     }
 }
 
-/// The distribution of a duration, in the last minutes and since the start.
+/// A latency distribution, both for the last few minutes and since startup.
 #[derive(Clone, Debug, Default)]
 pub struct Distribution {
     pub recent: Observations,
     pub total: Observations,
 }
 
-/// The text of one scrape. The metrics are added one after the other.
+/// A builder for the response body of one Prometheus scrape.
 #[derive(Debug)]
 pub struct Exposition {
     format: Format,
@@ -90,7 +89,7 @@ impl Exposition {
         Exposition { format, text: String::with_capacity(64 << 10) }
     }
 
-    /// Adds a value that never decreases. `_total` is appended to its name.
+    /// Adds a counter, appending `_total` to its name.
     pub fn counter<L: Borrow<Labels>>(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (L, f64)>) {
         let total = format!("{name}_total");
         let family = if self.format == Format::Text { &total } else { name };
@@ -111,7 +110,7 @@ impl Exposition {
         self.gauge(name, help, [(Labels::none(), value)]);
     }
 
-    /// Adds durations, with the quantiles of the last minutes.
+    /// Adds a summary of durations, with quantiles over the last few minutes.
     pub fn summary(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
         self.head(name, "summary", help);
         for (labels, Distribution { recent, total }) in samples {
@@ -123,9 +122,8 @@ impl Exposition {
         }
     }
 
-    /// Adds a summary, and also the buckets since the start, for queries over other periods and
-    /// over several brokers. One family cannot have both, so the buckets are a family of their own,
-    /// without a type.
+    /// Adds a summary, plus cumulative buckets for aggregating over time and brokers. The buckets
+    /// form a separate untyped family, because one family cannot have both.
     pub fn durations(&mut self, name: &str, help: &str, samples: &[(Labels, Distribution)]) {
         self.summary(name, help, samples);
         let buckets = format!("{name}_bucket");
@@ -165,7 +163,7 @@ impl Exposition {
         let _ = match value {
             f64::INFINITY => writeln!(self.text, "+Inf"),
             f64::NEG_INFINITY => writeln!(self.text, "-Inf"),
-            // This is faster than the general case, and nearly all values are whole numbers.
+            // Fast path for integers, which nearly all values are.
             whole if whole.fract() == 0.0 && whole.abs() < 1e15 => writeln!(self.text, "{}.0", whole as i64),
             other => writeln!(self.text, "{other:?}"),
         };

@@ -8,9 +8,10 @@
 //! | Monitoring | [`endpoint`], [`metrics_port`], [`exposition`], [`loggers`] |
 //! | Process | [`signals`], [`open_files`], co-located services ([`colocated`]) |
 //!
-//! Invariant: it knows a broker only as a client does, so it never uses `ottla-log` or `ottla-node`.
-//! Invariant: only `audit` writes to the log. All else reports to its caller, so that each line has
-//! the name of the caller's logger and follows the level that a user has set for it.
+//! Invariant: this crate talks to brokers only as a client, and never uses `ottla-log` or
+//! `ottla-node`.
+//! Invariant: only `audit` logs directly. Other modules report to their caller, so that log lines
+//! use the caller's logger name and level.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

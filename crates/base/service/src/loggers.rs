@@ -1,9 +1,8 @@
 //! The loggers of this process and their levels, which may change while it runs (KIP-412).
 //!
-//! A logger has the name of the module that writes to it, such as `ottla::storage::cleaner`. If it
-//! has no level of its own, it has the level of the nearest module that contains it, and finally
-//! that of `root`. `KAFKA_LOG` sets the first levels, for example `info` or
-//! `warn,ottla::broker=debug`. As in log4j, a logger exists when it has been used.
+//! Loggers are named after modules, such as `ottla::storage::cleaner`, and inherit the level of
+//! their nearest ancestor, up to `root`. `KAFKA_LOG` sets the initial levels, for example
+//! `warn,ottla::broker=debug`. As in log4j, a logger is created on first use.
 //!
 //! Invariant: a process has one set of loggers, because it has one log. Sources: Kafka's
 //! `LoggingController`, `RuntimeLoggerManager`.
@@ -29,10 +28,10 @@ use tracing_subscriber::{Registry, fmt, reload};
 pub use self::warnings::capture_warnings;
 use ottla_wire::common::loggers::{Line, checked_filter, levels_by_module_path, logger_name};
 
-/// The logger that contains all others.
+/// The root logger's name.
 pub const ROOT: &str = "root";
 
-/// The levels of Kafka's loggers, in the order in which its texts name them.
+/// Kafka's log levels, in the order used in its messages.
 pub const LEVELS: [&str; 6] = ["DEBUG", "ERROR", "FATAL", "INFO", "TRACE", "WARN"];
 
 /// The maximum number of tracked logger names. Each module has one.
@@ -41,7 +40,7 @@ const MAX_TRACKED_LOGGERS: usize = 4096;
 #[derive(Debug)]
 struct State {
     root: String,
-    /// The loggers that have a level of their own.
+    /// The explicitly set levels, by logger name.
     levels: BTreeMap<String, String>,
     seen: BTreeSet<String>,
 }
@@ -50,7 +49,7 @@ struct State {
 pub struct Loggers {
     state: Mutex<State>,
     filter: OnceLock<reload::Handle<Targets, Registry>>,
-    /// The last level that each logger was set to, for the processes that write to the same log.
+    /// Publishes level changes to the processes that share this log.
     changes: watch::Sender<BTreeMap<String, Option<String>>>,
 }
 
@@ -60,7 +59,6 @@ pub fn loggers() -> &'static Loggers {
     LOGGERS.get_or_init(|| Loggers::new("INFO"))
 }
 
-/// Returns Kafka's name for a level.
 fn level_name(level: LevelFilter) -> &'static str {
     match level.into_level() {
         None => "OFF",
@@ -94,7 +92,7 @@ impl Loggers {
         self.state.lock()
     }
 
-    /// Returns whether a logger of this name exists, or one that it contains.
+    /// Returns whether this logger or any descendant exists.
     pub fn exists(&self, name: &str) -> bool {
         let state = self.state();
         let below = |seen: &String| seen.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"));
@@ -112,8 +110,7 @@ impl Loggers {
         all
     }
 
-    /// Sets the level of a logger. With `None`, the logger again has the level of the module that
-    /// contains it. The caller has checked that the logger and the level exist.
+    /// Sets a logger's level; `None` restores inheritance. The caller validates both arguments.
     pub fn set_level(&self, name: &str, level: Option<&str>) -> Result<(), reload::Error> {
         let filter = {
             let mut state = self.state();
@@ -126,7 +123,7 @@ impl Loggers {
             state.filter()
         };
         self.changes.send_modify(|changes| drop(changes.insert(name.to_owned(), level.map(str::to_owned))));
-        // The lock is released before this, because the reload may ask which loggers exist.
+        // Reload only after releasing the lock, because reloading may access the logger list.
         self.filter.get().map_or(Ok(()), |handle| handle.reload(filter))
     }
 
@@ -139,7 +136,7 @@ impl Loggers {
         self.state().seen.iter().cloned().collect()
     }
 
-    /// Notes that a logger has been used, here or by a process that writes to the same log.
+    /// Registers a logger used by this process, or by a process that shares its log.
     pub fn see(&self, target: &str) {
         let mut state = self.state();
         if state.seen.len() < MAX_TRACKED_LOGGERS && !state.seen.contains(target) {
@@ -188,10 +185,10 @@ impl<S: Subscriber> Layer<S> for LoggerDiscovery {
     }
 }
 
-/// Begins to write the log to standard error, with the levels of `KAFKA_LOG`. A second call in the
-/// same process, as in tests, has no effect. Returns what is wrong with the variable, if anything is.
+/// Initializes logging to stderr with the levels in `KAFKA_LOG`, and returns an error if they are
+/// invalid. Later calls have no effect.
 ///
-/// Lines of text go through `stderr`, so that the caller can keep them apart from a progress bar.
+/// Text output goes through `stderr`, so that the caller can coordinate it with a progress bar.
 pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result<(), String> {
     let text = std::env::var("KAFKA_LOG").unwrap_or_default();
     let targets = match checked_filter(&text).map_err(|problem| format!("KAFKA_LOG: {problem}"))?.as_str() {
@@ -209,8 +206,7 @@ pub fn start<W: Write + 'static>(format: LogFormat, stderr: fn() -> W) -> Result
     let (filter, handle) = reload::Layer::new(by_path);
     let _ = loggers().filter.set(handle);
     let colour = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    // If the log cannot be written, because a disk is full or nobody reads a pipe, its lines are
-    // lost. Reporting this would write to standard error too, and panic.
+    // Ignore write errors (full disk, closed pipe): reporting them on stderr would panic.
     let lines = fmt::layer().event_format(Line).with_writer(stderr).with_ansi(colour).log_internal_errors(false);
     let (plain, objects) = match format {
         LogFormat::Text => (Some(lines), None),

@@ -1,5 +1,5 @@
-//! HTTP's basic authentication, with the users of a cluster, or with those of a password file as Jetty
-//! reads it. Each line of that file is `USER: PASSWORD,ROLE,…`.
+//! HTTP Basic authentication against a cluster's users or a Jetty password file, whose lines are
+//! `USER: PASSWORD,ROLE,…`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,8 +74,7 @@ impl Users {
     }
 }
 
-/// Undoes Jetty's obfuscation, which has four digits of base 36 for each byte, and a `U` before
-/// those of a byte outside ASCII.
+/// Decodes Jetty's obfuscation: four base-36 digits per byte, prefixed with `U` if non-ASCII.
 fn deobfuscate(mut hidden: &str) -> Option<String> {
     let mut bytes = Vec::new();
     while !hidden.is_empty() {
@@ -94,18 +93,17 @@ fn deobfuscate(mut hidden: &str) -> Option<String> {
 pub struct Logins {
     pub realm: String,
     pub users: Users,
-    /// A user needs one of these. `*` stands for any role, and `**` admits users without one too.
+    /// The allowed roles. `*` matches any role, and `**` also admits users without a role.
     pub roles: Vec<String>,
-    /// The paths that need no login. One that ends with `/*` includes all below it.
+    /// The paths exempt from authentication. A trailing `/*` includes all subpaths.
     pub open_paths: Vec<String>,
     /// The topics that no listed user may read or write through the service.
     pub kept_topics: Arc<[String]>,
 }
 
-/// Why authentication failed.
 #[derive(Debug)]
 pub(crate) enum AuthError {
-    /// The reason is only for the log.
+    /// The credentials were not accepted. The reason is only logged.
     Unknown(&'static str),
     LacksRole,
     Unchecked(ClientError),
@@ -117,7 +115,7 @@ impl Logins {
         Logins { realm: realm.to_owned(), users, roles: vec!["**".to_owned()], open_paths: Vec::new(), kept_topics: Arc::default() }
     }
 
-    /// Returns whether the passwords are those of the cluster.
+    /// Returns whether users are authenticated against the cluster.
     pub fn uses_cluster_users(&self) -> bool {
         self.users.cluster.is_some()
     }
@@ -141,7 +139,7 @@ impl Logins {
                 ));
             }
             let (Some(cluster), Ok(password)) = (&self.users.cluster, str::from_utf8(&password)) else { return Err(INVALID_CREDENTIALS) };
-            // Boxed, so that other requests do not pay for the size of a client's future.
+            // Box the large client future, so that it does not enlarge every request's future.
             let user = Box::pin(cluster.admit(name, &Secret::new(password))).await.map_err(AuthError::Unchecked)?;
             Ok((&[][..], Permissions::ClusterAcls(user.ok_or(INVALID_CREDENTIALS)?)))
         };

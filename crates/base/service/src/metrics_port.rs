@@ -1,7 +1,7 @@
 //! A node's metrics port, which serves only [`crate::endpoint`].
 //!
-//! Invariant: clients of this port never slow the server's real clients down. So there are only a
-//! few connections at once, each with one short request.
+//! Invariant: scrapes never slow down the server's clients, so the port allows only a few
+//! connections, each with one short request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub struct MetricsSecurity {
     pub tls: Option<Arc<ServerTls>>,
     /// `USERNAME:PASSWORD`, for HTTP's basic authentication.
     pub login: Option<Secret>,
-    /// The host in the address of the port.
+    /// The host part of the metrics listener's address.
     pub host: Option<String>,
 }
 
@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     struct Server {
-        /// Why it is not healthy, why it does not serve, and why it is not ready.
+        /// The failure reasons for the health, serving and readiness probes.
         objections: [Option<&'static str>; 3],
         failures: UnboundedSender<Failure>,
     }

@@ -1,4 +1,4 @@
-//! The number of files and connections that this process may hold open.
+//! The process's open file limit.
 
 use std::process::Command;
 
@@ -15,7 +15,7 @@ pub fn raise_limit() {
 /// Returns the effective open file limit on macOS, whose "unlimited" hard limit has a hidden cap. A
 /// higher soft limit fails or is ignored, and the broker needs the real number.
 fn max_on_macos(maximum: Option<u64>, cap: Option<u64>) -> u64 {
-    /// What setrlimit(2) of macOS advises, and the JVM takes.
+    /// The limit that macOS setrlimit(2) recommends and the JVM uses.
     const OPEN_MAX: u64 = 10_240;
     cap.unwrap_or(OPEN_MAX).min(maximum.unwrap_or(u64::MAX))
 }

@@ -8,11 +8,11 @@ use ottla_wire::protocol::acls::AclOperation;
 /// What a request does to the state of its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// Read-only. It is cancelled when its client disconnects.
+    /// A read-only request, which is cancelled if its client disconnects.
     Reads,
-    /// It runs to completion, and the server writes an audit log entry.
+    /// A modifying request. It runs to completion, and the server audit-logs it.
     Changes,
-    /// It runs to completion, and its handler writes an audit log entry if it changes something.
+    /// A possibly modifying request. It runs to completion, and its handler audit-logs any change.
     MayChange,
 }
 
@@ -20,7 +20,7 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     pub effect: Effect,
-    /// Whether it needs no login.
+    /// Whether the route is exempt from authentication.
     pub is_open: bool,
     /// Whether its handler takes the body as an [`crate::streamed::Upload`].
     pub is_upload: bool,
@@ -47,9 +47,9 @@ impl Rules {
 }
 
 pub struct Route<Handler> {
-    /// `GET` also stands for `HEAD`.
+    /// The HTTP method. `GET` also matches `HEAD`.
     pub method: &'static str,
-    /// Without a slash at either end. `*` stands for one segment, and a last `**` for any number.
+    /// The path without outer slashes. `*` matches one segment, a trailing `**` any number.
     pub path: &'static str,
     pub rules: Rules,
     pub handler: Handler,
@@ -63,11 +63,11 @@ pub const fn route<Handler>(method: &'static str, path: &'static str, rules: Rul
 #[derive(Debug, PartialEq, Eq)]
 pub enum NoRoute {
     Path,
-    /// The path has only these methods.
+    /// The path exists, but allows only these methods.
     Method(Vec<&'static str>),
 }
 
-/// Returns the segments of a path, still encoded. A slash at the end makes no difference.
+/// Splits a path into its still-encoded segments, ignoring a trailing slash.
 pub fn segments(path: &str) -> Vec<&str> {
     path.strip_prefix('/').unwrap_or(path).split_terminator('/').collect()
 }
@@ -85,7 +85,7 @@ fn matches_pattern(pattern: &str, path: &[impl AsRef<str>]) -> bool {
     path.next().is_none()
 }
 
-/// Returns the first route that fits.
+/// Returns the first matching route.
 pub fn find<'t, Handler>(table: &'t [Route<Handler>], method: &Method, path: &[impl AsRef<str>]) -> Result<&'t Route<Handler>, NoRoute> {
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
     table.iter().find(|route| route.method == method && matches_pattern(route.path, path)).ok_or_else(|| {

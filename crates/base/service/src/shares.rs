@@ -33,7 +33,7 @@ impl ClientKey {
 pub struct FairQuota {
     total: usize,
     per_client_limit: usize,
-    /// The sum, and each holder's part of it.
+    /// The total usage and the per-client usage.
     held: Mutex<(usize, HashMap<ClientKey, usize>)>,
 }
 
@@ -120,7 +120,7 @@ impl<Key: Eq + Hash> FairSemaphore<Key> {
                 queue
             })
         };
-        // Nobody closes the semaphores.
+        // Acquiring cannot fail, because the semaphores are never closed.
         FairPermit { _permits: [queue.acquire_owned().await.ok(), Arc::clone(&self.all).acquire_owned().await.ok()] }
     }
 }

@@ -9,9 +9,9 @@ use tokio::sync::oneshot;
 pub struct StopSignals {
     terminate: Signal,
     interrupt: Signal,
-    /// `None` if the process must continue after the terminal is closed.
+    /// `None` if SIGHUP is ignored.
     hang_up: Option<Signal>,
-    /// `None` if the process continues without its standard input.
+    /// `None` if EOF on stdin does not stop the process.
     stdin_end: Option<oneshot::Receiver<()>>,
 }
 
@@ -21,7 +21,7 @@ impl StopSignals {
         StopSignals::listen(until_stdin_ends.then(|| watch_stdin_eof(None)))
     }
 
-    /// As [`StopSignals::new`] with `until_stdin_ends`, and passes each line of standard input on.
+    /// Installs the signal handlers, passes each stdin line to `take`, and also stops at EOF.
     pub fn with_lines(take: fn(&[u8])) -> std::io::Result<StopSignals> {
         StopSignals::listen(Some(watch_stdin_eof(Some(take))))
     }
@@ -35,7 +35,7 @@ impl StopSignals {
         })
     }
 
-    /// Waits for Ctrl-C only, with which a user ends a shutdown that takes too long.
+    /// Waits for Ctrl-C only, which lets the user abort a slow shutdown.
     pub async fn interrupted(&mut self) {
         self.interrupt.recv().await;
     }
@@ -56,7 +56,7 @@ impl StopSignals {
 /// Returns a channel that closes at EOF on standard input. `take`, if any, gets each line.
 fn watch_stdin_eof(take: Option<fn(&[u8])>) -> oneshot::Receiver<()> {
     let (ended, end) = oneshot::channel();
-    // This is not a task, because a read that never returns would delay the end of the runtime.
+    // Use a thread instead of a task, because a blocked read would delay runtime shutdown.
     std::thread::spawn(move || {
         match take {
             Some(take) => std::io::stdin().lock().split(b'\n').map_while(Result::ok).for_each(|line| take(&line)),

@@ -36,18 +36,17 @@ impl<T> TakeOnce<T> {
 
 /// Streams further chunks after the response's body, until the returned sender is dropped.
 ///
-/// The sender's `closed` returns when the client has gone away.
+/// The sender's `closed` future completes when the client disconnects.
 pub fn continue_body(response: &mut Response<Bytes>) -> mpsc::Sender<Bytes> {
     let (sender, receiver) = mpsc::channel::<Bytes>(MAX_BUFFERED_CHUNKS);
     response.extensions_mut().insert(TakeOnce::new(receiver));
     sender
 }
 
-/// The body of a response, as the server writes it.
 pub(crate) struct OutgoingBody {
     first: Bytes,
     rest: Option<mpsc::Receiver<Bytes>>,
-    /// What the response holds until its end.
+    /// Keeps the connection marked as busy until the response ends.
     _held: Option<BusyGuard>,
 }
 
@@ -84,7 +83,7 @@ impl Body for OutgoingBody {
     }
 }
 
-/// The body of a request that the API reads by itself. It has no limit of size or time.
+/// A streaming request body, read by the handler without size or time limits.
 pub struct Upload(Incoming);
 
 /// The connection ended before the body did.
@@ -104,7 +103,7 @@ impl Upload {
         request.extensions_mut().remove::<TakeOnce<Upload>>()?.open()
     }
 
-    /// Returns the next piece, or `None` at the end.
+    /// Returns the next chunk, or `None` at the end.
     pub async fn next(&mut self) -> Result<Option<Bytes>, IncompleteBody> {
         while let Some(frame) = self.0.frame().await {
             if let Ok(data) = frame.map_err(|_| IncompleteBody)?.into_data() {

@@ -1,9 +1,8 @@
-//! Slows down the guessing of passwords.
+//! Throttles password guessing.
 //!
-//! After a wrong password, the next attempt for that user and address is delayed, across all
-//! connections. So an attacker delays nobody at another address. A recently accepted or rejected
-//! password skips the queue, because it is not a new guess. So programs with an outdated password
-//! do not delay others at the same address.
+//! A wrong password delays the next attempt for the same user and address, across all connections;
+//! other addresses are unaffected. A recently accepted or rejected password skips the queue, so
+//! clients with an outdated password do not delay others at the same address.
 
 use std::collections::{HashMap, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -17,7 +16,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::shares::{ClientKey, FairSemaphore};
 
-/// The first pause is that of a broker's `connection.failed.authentication.delay.ms`.
+/// The initial delay matches a broker's `connection.failed.authentication.delay.ms`.
 const FAILURE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 const ENTRY_TTL: Duration = Duration::from_secs(60);
 const MAX_ENTRIES: usize = 10_000;
@@ -30,9 +29,9 @@ const MAX_CHECKS_PER_ADDRESS: usize = 2;
 #[derive(Debug)]
 struct AttemptHistory {
     used: Instant,
-    /// A hash of the last password that was right.
+    /// A hash of the last accepted password.
     accepted: Option<u64>,
-    /// Hashes of the last ones that were wrong, the newest first.
+    /// Hashes of recently rejected passwords, newest first.
     refused: VecDeque<u64>,
     /// Consecutive failures, and when the current delay ends. The lock serializes attempts.
     failures: Arc<tokio::sync::Mutex<(u32, Instant)>>,
@@ -41,7 +40,7 @@ struct AttemptHistory {
 #[derive(Debug)]
 pub struct Throttle {
     hasher: RandomState,
-    /// By the address and a hash of the user's name, whose length the client chooses.
+    /// Keyed by address and user name. The name is hashed, because the client controls its length.
     records: Mutex<HashMap<(ClientKey, u64), AttemptHistory>>,
     checks: FairSemaphore,
 }

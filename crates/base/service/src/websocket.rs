@@ -22,17 +22,17 @@ const CLOSE: u8 = 8;
 const PING: u8 = 9;
 const PONG: u8 = 10;
 const MAX_CONTROL_BYTES: usize = 125;
-/// How long the client has to answer the last frame.
+/// The timeout for the client's reply to a Close frame.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub enum Message {
     Text(Bytes),
-    /// The last message: a code, and a reason, which is cut to fit.
+    /// A Close frame's status code and reason. The reason is truncated to fit.
     Close(u16, String),
 }
 
-/// Returns the response that opens the socket, and the sender of its messages, whose `closed`
-/// returns when the client has gone away. Returns `None` if the request asks for no WebSocket.
+/// Accepts a WebSocket upgrade, or returns `None` if none was requested. Returns the handshake
+/// response and a message sender, which closes when the client disconnects.
 pub fn accept(request: &mut Request<Bytes>) -> Option<(Response<Bytes>, mpsc::Sender<Message>)> {
     let header = |name| request.headers().get(name).map(HeaderValue::as_bytes);
     if !header(UPGRADE)?.eq_ignore_ascii_case(b"websocket") || header(SEC_WEBSOCKET_VERSION)? != b"13" {
@@ -88,7 +88,7 @@ async fn write(writer: &mut (impl AsyncWrite + Unpin), opcode: u8, payload: &[u8
     writer.flush().await
 }
 
-/// Skips the client's messages, passes on its pings, and returns the payload of its last frame.
+/// Discards the client's messages, forwards its pings, and returns its Close frame's payload.
 async fn read_until_close(mut reader: impl AsyncRead + Unpin, pings: mpsc::Sender<Vec<u8>>) -> io::Result<Vec<u8>> {
     loop {
         let [first, second] = reader.read_u16().await?.to_be_bytes();

@@ -1,4 +1,4 @@
-//! What the other crates of ottla need from this one. It is not an API: any release may change it.
+//! Internals for ottla's other crates. They may change in any release.
 
 pub use crate::common::backoff::Backoff;
 pub use crate::common::collect::Collect;
@@ -36,8 +36,8 @@ pub mod validation_configs {
     pub use crate::common::validation_configs::*;
 }
 
-/// Lets [`JavaOptions::of_process`](crate::common::java_options::JavaOptions::from_env) also have
-/// the options of a service's own variable, such as `KSQL_OPTS`. Only the first call counts.
+/// Makes [`JavaOptions::from_env`](crate::common::java_options::JavaOptions::from_env) also read a
+/// service-specific variable, such as `KSQL_OPTS`. Only the first call has an effect.
 pub fn adopt_java_options(variable: &'static str) {
     crate::common::java_options::add_service_variable(variable);
 }

@@ -165,7 +165,7 @@ impl Admin {
     }
 }
 
-/// Returns the first item's error. A controller that no longer leads gives all items the same one.
+/// Returns the first item's error code. An inactive controller returns the same code for all items.
 fn first_error_code(mut codes: impl Iterator<Item = i16>) -> ErrorCode {
     ErrorCode::from_code(codes.next().unwrap_or_default())
 }

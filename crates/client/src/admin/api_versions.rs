@@ -17,7 +17,7 @@ impl Admin {
         for broker in call.cluster.metadata().brokers.keys().copied() {
             let cluster = call.cluster.clone();
             asking.spawn(async move {
-                // Every connection asks for the versions when it opens, so no request is needed.
+                // The versions are negotiated on connect, so no extra request is needed.
                 let connection = cluster.connection(broker, Use::General).await;
                 (broker, connection.map(|connection| connection.served().ranges().collect()))
             });

@@ -37,7 +37,7 @@ pub struct DescribedBroker {
 /// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
-    /// Why the directory cannot be used, if it cannot.
+    /// The directory's error, or `None` if it is usable.
     pub error: Option<ApiError>,
     pub replicas: BTreeMap<TopicPartition, ReplicaInfo>,
     /// The size of the directory's volume; `None` if the broker does not report it.
@@ -57,8 +57,7 @@ pub struct ReplicaInfo {
 }
 
 impl Admin {
-    /// Returns the cluster's id, brokers and controller. Brokers can list the fenced ones from
-    /// Kafka 4.0 on.
+    /// Returns the cluster's id, brokers and controller. Listing fenced brokers requires Kafka 4.0.
     pub async fn describe_cluster(&self, include_fenced_brokers: bool) -> Result<ClusterDescription, ClientError> {
         let call = &self.call();
         call.run_with_retries("describeCluster", || async {

@@ -6,8 +6,7 @@ use ottla_wire::protocol::messages::ListConfigResourcesRequest;
 use super::{Admin, ConfigResource, ConfigResourceType};
 use crate::error::{ApiError, ClientError};
 
-/// The first version that takes resource types. Earlier ones list only client metrics
-/// subscriptions.
+/// The first version with resource types. Older ones list only client metrics subscriptions.
 const MIN_VERSION_WITH_TYPES: i16 = 1;
 
 impl Admin {

@@ -16,7 +16,7 @@ use super::{Admin, Results, RequestTarget, per_item_results};
 use crate::boxed::Boxed;
 use crate::error::ApiError;
 
-/// The kinds of resources that have configs. The numbers are those of the protocol.
+/// A type of resource that has configs. The discriminants are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ConfigResourceType {
     Unknown = 0,
@@ -149,8 +149,7 @@ impl ConfigType {
     }
 }
 
-/// The value that one source has for a config. It applies unless a source with higher precedence
-/// has one too.
+/// A config's value in one source. A source with higher precedence overrides it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
     pub name: String,
@@ -213,7 +212,7 @@ impl From<CreatableTopicConfigs> for ConfigEntry {
     }
 }
 
-/// How to change a config. The numbers are those of the protocol.
+/// A config operation. The discriminants are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AlterConfigOpType {
     Set = 0,
@@ -286,8 +285,7 @@ impl Admin {
         })
     }
 
-    /// Changes the given configs and keeps the others. With `validate_only` the brokers only check
-    /// the changes.
+    /// Changes only the given configs. With `validate_only` the changes are not applied.
     pub async fn incremental_alter_configs(
         &self,
         changes: &BTreeMap<ConfigResource, Vec<AlterConfigOp>>,

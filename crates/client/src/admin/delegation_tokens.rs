@@ -24,8 +24,7 @@ impl std::fmt::Display for KafkaPrincipal {
     }
 }
 
-/// A token, with the secret that its holder logs in with. Times are in milliseconds since the
-/// epoch.
+/// A delegation token and its secret. Times are in milliseconds since the epoch.
 #[derive(Clone, PartialEq, Eq)]
 pub struct DelegationToken {
     pub token_id: String,

@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use super::{Admin, Results};
 use crate::error::{ApiError, ClientError};
 
-/// Which replica to elect. The numbers are those of the protocol.
+/// The type of leader election. The discriminants are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ElectionType {
     /// The first replica, if it is in sync.
@@ -20,8 +20,8 @@ pub enum ElectionType {
 
 impl Admin {
     /// Elects the leaders of the given partitions. A partition that already has the right leader
-    /// fails with [`ErrorCode::ElectionNotNeeded`]. With `None` this elects wherever it is needed,
-    /// and returns only the partitions whose election took place or failed.
+    /// fails with [`ErrorCode::ElectionNotNeeded`]. `None` selects all partitions that need an
+    /// election, and returns only the partitions whose election took place or failed.
     pub async fn elect_leaders(
         &self,
         election_type: ElectionType,

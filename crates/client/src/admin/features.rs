@@ -32,7 +32,7 @@ pub struct FeatureMetadata {
     pub supported: BTreeMap<String, FeatureVersions>,
 }
 
-/// The direction in which a level may change. The numbers are those of the protocol.
+/// Whether a feature update is an upgrade or a downgrade. The discriminants are the wire values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpgradeType {
     Upgrade = 1,
@@ -96,7 +96,7 @@ impl Admin {
         let outcome = call.call_controller("updateFeatures", build, code).await;
         let outcome = outcome.and_then(|response| {
             ApiError::check(response.error_code, response.error_message)?;
-            // From version 2 on, a successful response has no results for single features.
+            // Since version 2, a successful response has no per-feature results.
             let mut results: Results<String, ()> = updates.keys().map(|feature| (feature.clone(), Ok(()))).collect_map();
             results.extend(response.results.into_iter().map(|it| (it.feature, ApiError::check(it.error_code, it.error_message))));
             Ok(results)

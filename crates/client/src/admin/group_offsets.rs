@@ -14,7 +14,7 @@ use crate::error::{ApiError, ClientError};
 
 /// Bounds the size of a response.
 const GROUPS_PER_REQUEST: usize = 500;
-/// The number of concurrent requests to brokers before Kafka 3.0, which take one group in each.
+/// The concurrency limit for brokers before Kafka 3.0, which accept only one group per request.
 const CONCURRENT_REQUESTS: usize = 64;
 
 pub(super) type GroupOffsets = Results<TopicPartition, Option<OffsetAndMetadata>>;
@@ -57,7 +57,7 @@ async fn fetch_in_batches(call: &Admin, groups: Vec<String>) -> Results<String, 
 }
 
 fn request(connection: &Connection, groups: &[String]) -> Result<(OffsetFetchRequest, i16), ClientError> {
-    // Version 8 is the first with several groups, and version 9 the last with the names of topics.
+    // Batching groups needs version 8, and version 9 is the last that uses topic names.
     let version = connection.version_up_to::<OffsetFetchRequest>(9)?;
     if version < 8 {
         return Err(ErrorCode::UnsupportedVersion.into());
@@ -77,7 +77,6 @@ pub(super) fn extract_offsets(group: OffsetFetchResponseGroup) -> GroupOffsets {
     offsets
 }
 
-/// Converts the fields of one partition in a response of any version.
 pub(super) fn to_committed_offset(
     offset: i64,
     epoch: i32,

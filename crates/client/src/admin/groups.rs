@@ -1,5 +1,5 @@
-//! Groups and their committed offsets. Requests go to each group's coordinator, except that every
-//! broker is asked for a list.
+//! Admin calls for groups and committed offsets. ListGroups goes to every broker; all other
+//! requests go to the group's coordinator.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -120,7 +120,7 @@ fn list_groups_request(filter: &ListGroupsFilter, version: i16) -> Result<ListGr
     }
     let mut types: &[GroupType] = &filter.types;
     if !types.is_empty() && version < TYPES_FILTER_VERSION {
-        // Such brokers have only classic groups, so a filter that matches those can be left out.
+        // Older brokers have only classic groups, so omit a filter that includes that type.
         let of_consumers = types.iter().all(|type_| matches!(type_, GroupType::Classic | GroupType::Consumer));
         if !of_consumers || !types.contains(&GroupType::Classic) {
             let names: Vec<&str> = types.iter().map(|type_| type_.name()).collect();
@@ -135,7 +135,7 @@ fn list_groups_request(filter: &ListGroupsFilter, version: i16) -> Result<ListGr
     })
 }
 
-/// A group of consumers that uses the classic protocol or that of KIP-848.
+/// A consumer group that uses either the classic or the KIP-848 protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerGroupDescription {
     pub group_id: String,
@@ -161,7 +161,7 @@ pub struct MemberDescription {
     pub client_id: String,
     pub host: String,
     pub assignment: BTreeSet<TopicPartition>,
-    /// The partitions that the member is going to have; `None` in a classic group.
+    /// The member's target assignment; `None` in a classic group.
     pub target_assignment: Option<BTreeSet<TopicPartition>>,
     pub member_epoch: Option<i32>,
     /// Whether a member of a KIP-848 group uses that protocol rather than the classic one.
@@ -181,8 +181,7 @@ pub struct ClassicGroupDescription {
 }
 
 impl ClassicGroupDescription {
-    /// Converts this to the description of a consumer group. `assignment` returns a member's
-    /// partitions.
+    /// Converts to a consumer group description. `assignment` returns a member's partitions.
     pub fn into_consumer_group(
         self,
         assignment: impl Fn(&ClassicMemberDescription) -> Result<BTreeSet<TopicPartition>, ClientError>,
@@ -252,8 +251,8 @@ impl NonConsumerGroups {
 }
 
 impl Admin {
-    /// Asks all brokers for their groups at once. If some brokers fail, the result has their errors
-    /// and the groups of the others.
+    /// Lists groups on all brokers concurrently. If some brokers fail, the result has their errors
+    /// and the remaining brokers' groups.
     pub async fn list_groups(&self, filter: &ListGroupsFilter) -> Result<ListedGroups, ClientError> {
         self.list_groups_boxed(filter).await
     }
@@ -262,7 +261,7 @@ impl Admin {
     fn list_groups_boxed<'a>(&'a self, filter: &'a ListGroupsFilter) -> Boxed<'a, Result<ListedGroups, ClientError>> {
         Box::pin(async move {
             let call = &self.call();
-            // The list of brokers must be current, because only its coordinator lists a group.
+            // Refresh the broker list first, because each group is listed only by its coordinator.
             call.run_with_retries("listGroups", || async { call.cluster.refresh(Topics::None, AutoCreate::Never).await }).await?;
             let metadata = call.cluster.metadata();
             let mut connecting = JoinSet::new();
@@ -357,7 +356,7 @@ impl Admin {
                 for (id, outcome) in call.describe_classic_round(old).await {
                     let outcome = outcome.and_then(|group| call.classic_consumer_group(group));
                     let outcome = outcome.map_err(|error| match (&error, classic.message(&id)) {
-                        // The first error message is more precise than the second.
+                        // Prefer the ConsumerGroupDescribe error message, which is more specific.
                         (ClientError::Api(ApiError { code: ErrorCode::GroupIdNotFound, .. }), Some(message)) => {
                             ApiError::new(ErrorCode::GroupIdNotFound, Some(message)).into()
                         }

@@ -1,12 +1,11 @@
 //! The admin client, with the method names of Kafka's `Admin`.
 //!
-//! Every call retries after [retriable errors](super::retry), and ends when
-//! `default.api.timeout.ms` is over, even if a request is in flight. A call about several items
-//! returns [`Results`], in which each item succeeds or fails on its own. If the whole call fails,
-//! every item has that error.
+//! Every call retries after [retriable errors](super::retry), and times out after
+//! `default.api.timeout.ms`, even if a request is in flight. A call about several items returns
+//! [`Results`], in which each item succeeds or fails on its own. If the whole call fails, every
+//! item has that error.
 //!
-//! Invariant: every public call begins with `Admin::call`, so that the search for brokers counts
-//! towards its time limit too.
+//! Invariant: public methods start with `Admin::call`, so the timeout covers broker discovery.
 //!
 //! Source: `KafkaAdminClient` and the handlers in `admin/internals`.
 
@@ -88,7 +87,6 @@ pub struct Admin {
     cluster: Cluster,
 }
 
-/// Where a request goes.
 #[derive(Clone, Copy, Debug)]
 enum RequestTarget {
     Broker(i32),
@@ -100,8 +98,7 @@ enum RequestTarget {
 /// recent change can propagate.
 const UNKNOWN_ITEM_ATTEMPTS: u32 = 2;
 
-/// A key of a batched call. It names the topic or coordinator to look up again when its broker has
-/// changed.
+/// An item of a batched call. Identifies the topic or coordinator to refresh before a retry.
 trait BatchKey: Ord + Clone {
     fn topic(&self) -> Option<&str> {
         None
@@ -118,7 +115,6 @@ impl BatchKey for TopicPartition {
     }
 }
 
-/// A group's id.
 impl BatchKey for String {
     fn coordinator(&self) -> Option<(CoordinatorKind, &str)> {
         Some((CoordinatorKind::Group, self))
@@ -151,9 +147,8 @@ impl Admin {
         Admin { cluster: self.cluster.until(Instant::now() + self.cluster.call_timeout()) }
     }
 
-    /// Sends one request to the controller. A retry looks for the controller again. `build` gets
-    /// the version that the controller supports and the milliseconds that it may take. `code`
-    /// returns the error that concerns a whole response.
+    /// Sends one request to the controller, rediscovering it on each retry. `build` receives the
+    /// API version and the timeout in milliseconds. `code` extracts the top-level error.
     async fn call_controller<R: Request>(
         &self,
         call: &'static str,
@@ -174,7 +169,7 @@ impl Admin {
         .await
     }
 
-    /// Calls `attempt` until it succeeds, its error is not retriable, or the time limit is over.
+    /// Retries `attempt` until it succeeds, fails with a non-retriable error, or times out.
     async fn run_with_retries<T, F>(&self, call: &'static str, mut attempt: impl FnMut() -> F) -> Result<T, ClientError>
     where
         F: Future<Output = Result<T, ClientError>>,
@@ -198,8 +193,8 @@ impl Admin {
         Ok(())
     }
 
-    /// Calls `round` with the items that have no final result yet, until all have one. An item that
-    /// a round leaves out is retried too.
+    /// Calls `round` repeatedly with the unfinished items until every item has a final result.
+    /// Items missing from a round's results are retried too.
     async fn rounds<K: BatchKey, T, F>(
         &self,
         call: &'static str,
@@ -248,8 +243,8 @@ impl Admin {
         }
     }
 
-    /// Sends requests to several targets at once. Each is retried on its own, so that a broker that
-    /// is down delays no other. `code` returns the error that concerns a whole response.
+    /// Sends requests to several targets concurrently, with independent retries, so that an offline
+    /// broker does not delay the rest. `code` extracts the top-level error.
     async fn call_each_target<K: Send + 'static, R: Request>(
         &self,
         call: &'static str,
@@ -275,8 +270,7 @@ impl Admin {
         asking.join_all().await
     }
 
-    /// Sends each broker the request for its items, all at once. Returns the responses, each with
-    /// the version of its request.
+    /// Sends one request per broker concurrently. Returns each response with its API version.
     async fn send_to_brokers<R: Request, K>(
         &self,
         mut items: BTreeMap<i32, Vec<K>>,
@@ -287,7 +281,7 @@ impl Admin {
             self.begin_connecting(*broker, &mut connecting);
         }
         let mut started = Vec::new();
-        // Each request starts as soon as its broker is connected, so that none waits for another.
+        // Send each request as soon as its broker connects, so that a slow broker delays no others.
         while let Some(connected) = connecting.join_next().await {
             let Ok((broker, connection)) = connected else { continue };
             let Some(items) = items.remove(&broker) else { continue };
@@ -311,14 +305,13 @@ impl Admin {
         answers
     }
 
-    /// Adds a task that connects to a broker. Inside a generic function, the compiler would
-    /// generate Tokio's code for the task again for each API.
+    /// Spawns a task that connects to a broker. Non-generic, to avoid a copy per API.
     fn begin_connecting(&self, broker: i32, tasks: &mut JoinSet<(i32, Result<Connection, ClientError>)>) {
         let cluster = self.cluster.clone();
         tasks.spawn(async move { (broker, cluster.connection(broker, Use::General).await) });
     }
 
-    /// Groups partitions by their leaders. Those without a leader are returned with the reason.
+    /// Groups partitions by leader. Leaderless partitions are returned separately as errors.
     async fn by_leader<T>(&self, partitions: &[TopicPartition]) -> (BTreeMap<i32, Vec<(TopicPartition, i32)>>, Results<TopicPartition, T>) {
         let mut leaders: BTreeMap<i32, Vec<(TopicPartition, i32)>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
@@ -334,8 +327,7 @@ impl Admin {
         (leaders, failed)
     }
 
-    /// Groups items by their coordinators. Those without a coordinator are returned with the
-    /// reason.
+    /// Groups items by coordinator. Failed lookups are returned separately as errors.
     async fn group_by_coordinator<K: BatchKey, T>(&self, items: &[K]) -> (BTreeMap<i32, Vec<K>>, Results<K, T>) {
         let mut coordinators: BTreeMap<i32, Vec<K>> = BTreeMap::new();
         let mut failed = BTreeMap::new();
@@ -352,8 +344,7 @@ impl Admin {
         (coordinators, failed)
     }
 
-    /// Sends each coordinator the request for its items. `read` returns the results in one broker's
-    /// response.
+    /// Sends one batched request per coordinator. `read` extracts the results from a response.
     async fn send_to_coordinators<K: BatchKey, R: Request, T>(
         &self,
         call: &'static str,
@@ -376,8 +367,7 @@ impl Admin {
         self.rounds(call, items, round).await
     }
 
-    /// Sends one request to a group's coordinator, with retries. `code` returns the error that
-    /// concerns a whole response.
+    /// Sends a request to a group's coordinator, with retries. `code` extracts the top-level error.
     async fn call_coordinator<R: Request>(
         &self,
         call: &'static str,
@@ -408,8 +398,7 @@ impl Admin {
     }
 }
 
-/// Converts `error` to a retriable one, to back off before a retry that the caller has already
-/// decided on.
+/// Makes `error` retriable, so that a retry forced by the caller still backs off.
 fn to_retriable(error: ClientError) -> ClientError {
     if error.recovery().is_retriable() { error } else { ErrorCode::RequestTimedOut.into() }
 }
@@ -418,8 +407,7 @@ fn fail_all_items<K: Ord, T>(items: impl IntoIterator<Item = K>, error: &ClientE
     items.into_iter().map(|item| (item, Err(error.clone()))).collect_map()
 }
 
-/// Returns a result for every item: the error of the whole call, or else the item's own result. An
-/// item that the response leaves out fails.
+/// Returns a result per item. Items fail if the whole call failed or the response omits them.
 fn per_item_results<K: Ord, T>(items: impl IntoIterator<Item = K>, outcome: Result<Results<K, T>, ClientError>) -> Results<K, T> {
     match outcome {
         Err(error) => fail_all_items(items, &error),
@@ -450,7 +438,6 @@ fn authorized_operations(bits: i32) -> Option<i32> {
 mod tests {
     use super::*;
 
-    /// A compile-time check.
     #[test]
     fn calls_can_be_awaited_on_any_thread() {
         fn is_send<T: Send>(_: T) {}

@@ -55,8 +55,7 @@ impl OffsetSpec {
     }
 }
 
-/// Whether the records of open and aborted transactions count. The numbers are those of the
-/// protocol.
+/// Whether records of open and aborted transactions are visible. The discriminants are wire values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
     #[default]
@@ -154,8 +153,8 @@ impl Admin {
         })
     }
 
-    /// Deletes each partition's records before an offset; -1 means all that it has now. Returns
-    /// each partition's new first offset.
+    /// Deletes each partition's records before an offset; -1 deletes all current records. Returns
+    /// the new log start offsets.
     pub async fn delete_records(&self, before: &BTreeMap<TopicPartition, i64>) -> Results<TopicPartition, i64> {
         let call = &self.call();
         call.rounds("deleteRecords", before.keys().cloned(), |pending: Vec<TopicPartition>| async move {

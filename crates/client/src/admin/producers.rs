@@ -13,7 +13,7 @@ use super::{Admin, Results, fail_all_items};
 use crate::conn::Connection;
 use crate::error::{ApiError, ClientError};
 
-/// What a replica knows about a producer that writes to its partition.
+/// The state of an active producer on one partition replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerState {
     pub producer_id: i64,
@@ -25,7 +25,7 @@ pub struct ProducerState {
 }
 
 impl Admin {
-    /// Returns the producers that the leaders of these partitions know.
+    /// Fetches the active producers of these partitions from their leaders.
     pub async fn describe_producers(&self, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
         call.rounds("describeProducers", partitions.iter().cloned(), |pending: Vec<TopicPartition>| async move {
@@ -37,8 +37,7 @@ impl Admin {
         .await
     }
 
-    /// As [`Admin::describe_producers`], but asks one broker. It must have replicas of the
-    /// partitions, and need not lead them.
+    /// Like [`Admin::describe_producers`], but queries the given broker, which may be a follower.
     pub async fn describe_producers_on(&self, broker: i32, partitions: &[TopicPartition]) -> Results<TopicPartition, Vec<ProducerState>> {
         let call = &self.call();
         let attempt = || async { call.cluster.send_to(broker, &request(partitions)).await };

@@ -101,8 +101,8 @@ impl Admin {
         .await
     }
 
-    /// Removes the registration of a controller that will not come back. It needs metadata.version
-    /// 4.4-IV2, and does not change the voters.
+    /// Unregisters a decommissioned controller. It needs metadata.version 4.4-IV2, and does not
+    /// change the voters.
     pub async fn unregister_controller(&self, controller_id: i32) -> Result<(), ClientError> {
         let call = &self.call();
         let build = |_, _| Ok(UnregisterControllerRequest { controller_id, ..Default::default() });
@@ -111,7 +111,7 @@ impl Admin {
         ApiError::check(response.error_code, response.error_message)
     }
 
-    /// Removes the registration of a broker that will not come back.
+    /// Unregisters a decommissioned broker.
     pub async fn unregister_broker(&self, broker_id: i32) -> Result<(), ClientError> {
         let call = &self.call();
         let request = UnregisterBrokerRequest { broker_id, ..Default::default() };

@@ -18,8 +18,7 @@ use crate::error::{ApiError, ClientError};
 /// A reassignment in progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReassignment {
-    /// All brokers that have a replica until the reassignment ends, including those that are being
-    /// added or removed.
+    /// All current replicas, including those being added or removed.
     pub replicas: Vec<i32>,
     pub adding_replicas: Vec<i32>,
     pub removing_replicas: Vec<i32>,
@@ -58,8 +57,7 @@ impl Admin {
         Ok(reassignments.collect_map())
     }
 
-    /// Starts to move each partition to the given brokers. `None` cancels the partition's
-    /// reassignment.
+    /// Starts reassigning partitions to the given brokers. `None` cancels a reassignment.
     pub async fn alter_partition_reassignments(&self, targets: &BTreeMap<TopicPartition, Option<Vec<i32>>>) -> Results<TopicPartition, ()> {
         self.alter_partition_reassignments_with(targets, true).await
     }

@@ -17,12 +17,12 @@ use super::{Admin, Results, fail_all_items, per_item_results, wire_millis};
 use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
 
-/// The replica id for which a broker returns all records of a replica, even if it does not lead.
+/// The special replica id that lets a client fetch all records, even from a follower.
 const DEBUGGING_CONSUMER: i32 = -2;
 /// The last version that identifies topics by name.
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 
-/// What to read from the replicas of one broker.
+/// The parameters for fetching from the replicas on one broker.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaFetch {
     /// The first offset to read in each partition.

@@ -59,8 +59,7 @@ impl Admin {
         Ok(results.collect_map())
     }
 
-    /// Sets and removes credentials. The client salts and hashes the passwords, so it never sends
-    /// one.
+    /// Sets and removes credentials. Passwords are salted and hashed locally, and never sent.
     pub async fn alter_user_scram_credentials(
         &self,
         alterations: &BTreeMap<String, Vec<UserScramCredentialAlteration>>,

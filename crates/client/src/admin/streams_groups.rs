@@ -153,7 +153,7 @@ impl Admin {
     }
 }
 
-/// A group with what brokers since Kafka 4.4 add to its description.
+/// A streams group description with the fields added in Kafka 4.4.
 #[derive(Clone, Debug)]
 pub struct StreamsGroupDetails {
     pub group: StreamsGroupDescription,

@@ -38,7 +38,7 @@ pub struct NewTopic {
     pub name: String,
     pub num_partitions: Option<i32>,
     pub replication_factor: Option<i16>,
-    /// The brokers for each partition. Give either this or the two numbers above.
+    /// The replica assignment per partition. Mutually exclusive with the two counts above.
     pub replicas_assignments: BTreeMap<i32, Vec<i32>>,
     pub configs: BTreeMap<String, String>,
 }
@@ -68,8 +68,7 @@ pub struct TopicDescription {
     pub is_internal: bool,
     /// Sorted by number.
     pub partitions: Vec<TopicPartitionInfo>,
-    /// A bit for the code of each `AclOperation` that the caller may perform; `None` if the broker
-    /// did not report them.
+    /// A bit set of the caller's authorized `AclOperation` codes; `None` if not reported.
     pub authorized_operations: Option<i32>,
 }
 
@@ -87,7 +86,6 @@ pub struct TopicPartitionInfo {
     pub last_known_elr: Option<Vec<i32>>,
 }
 
-/// The maximum number of partitions in one response.
 const PARTITIONS_PER_PAGE: i32 = 2000;
 
 impl Admin {
@@ -104,8 +102,7 @@ impl Admin {
         Ok(listings)
     }
 
-    /// Describes topics by name. From Kafka 3.8 on this reads them in pages, so that no response is
-    /// very large.
+    /// Describes topics by name, with pagination on Kafka 3.8 and later.
     pub async fn describe_topics(&self, names: &[String]) -> Results<String, TopicDescription> {
         self.describe_topics_by_pages_of(PARTITIONS_PER_PAGE, names).await
     }
@@ -238,7 +235,7 @@ impl Admin {
         Ok(described.collect())
     }
 
-    /// Creates topics. With `validate_only` the controller only checks whether it could.
+    /// Creates topics. With `validate_only` the controller only validates the request.
     pub async fn create_topics(&self, topics: &[NewTopic], validate_only: bool) -> Results<String, CreatedTopic> {
         self.create_topics_boxed(topics, validate_only).await
     }
@@ -292,7 +289,7 @@ impl Admin {
         per_item_results(names.iter().cloned(), results)
     }
 
-    /// Adds partitions to topics. With `validate_only` the controller only checks whether it could.
+    /// Adds partitions to topics. With `validate_only` the controller only validates the request.
     pub async fn create_partitions(&self, topics: &BTreeMap<String, NewPartitions>, validate_only: bool) -> Results<String, ()> {
         self.create_partitions_boxed(topics, validate_only).await
     }
@@ -330,8 +327,7 @@ impl Admin {
 /// The first version of DeleteTopics that identifies topics by id or by name.
 const DELETE_BY_STATE_VERSION: i16 = 6;
 
-/// The first version of CreateTopics in which the broker may choose the number of partitions and
-/// replicas (Kafka 2.4).
+/// The first CreateTopics version with default partition and replica counts (Kafka 2.4).
 const MIN_VERSION_WITH_DEFAULTS: i16 = 4;
 
 fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> {
@@ -349,8 +345,7 @@ fn check_defaults(topics: &[NewTopic], version: i16) -> Result<(), ClientError> 
     Err(ApiError::new(ErrorCode::UnsupportedVersion, Some(message)).into())
 }
 
-/// Returns the first item's error. A broker that is not the controller gives all items the same
-/// one.
+/// Returns the first item's error code. NOT_CONTROLLER is always returned for all items.
 fn first_error_code(codes: impl Iterator<Item = i16>) -> ErrorCode {
     codes.map(ErrorCode::from_code).next().unwrap_or(ErrorCode::None)
 }

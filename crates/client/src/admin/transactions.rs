@@ -1,4 +1,4 @@
-//! Lists and describes transactions, and ends those that hang.
+//! Lists and describes transactions, and aborts hanging transactions.
 //!
 //! Source: `ListTransactionsHandler`, `DescribeTransactionsHandler`, `AbortTransactionHandler`,
 //! `FenceProducersHandler`; KIP-664, KIP-939.
@@ -56,8 +56,7 @@ pub struct TransactionDescription {
     pub topic_partitions: BTreeSet<TopicPartition>,
 }
 
-/// Identifies an open transaction in one partition. [`Admin::describe_producers`] returns these
-/// values.
+/// Identifies a partition's open transaction, with values from [`Admin::describe_producers`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AbortTransactionSpec {
     pub topic_partition: TopicPartition,
@@ -66,7 +65,6 @@ pub struct AbortTransactionSpec {
     pub coordinator_epoch: i32,
 }
 
-/// A transactional id, as an item that has a coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TransactionalId(String);
 
@@ -85,8 +83,7 @@ fn to_string_keys<T>(results: Results<TransactionalId, T>) -> Results<String, T>
 }
 
 impl Admin {
-    /// Asks every broker for the transactional ids that it coordinates. Returns a result for each
-    /// broker.
+    /// Lists the transactions on every coordinator. Returns one result per broker.
     pub async fn list_transactions(&self, filter: &ListTransactionsFilter) -> Result<Results<i32, Vec<TransactionListing>>, ClientError> {
         let call = &self.call();
         call.describe_cluster(false).await?;
@@ -211,8 +208,7 @@ impl Admin {
         to_string_keys(results.await)
     }
 
-    /// Ends the open transaction of a producer in a two-phase commit, even if the producer has
-    /// prepared it.
+    /// Terminates a producer's open two-phase transaction, even if it is already prepared.
     pub async fn force_terminate_transaction(&self, transactional_id: &str) -> Result<(), ClientError> {
         let mut results = self.fence_producers(&[transactional_id.to_owned()]).await;
         results.remove(transactional_id).unwrap_or_else(|| Err(ErrorCode::UnknownServerError.into())).map(drop)

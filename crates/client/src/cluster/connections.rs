@@ -22,14 +22,13 @@ use crate::metadata::Broker;
 use crate::pool::{self, Pool, BrokerRank, Use, first_success};
 use crate::reachability::{Brokers, Reachability};
 
-/// A connection attempt that the call's deadline ends sooner than this does not prove the address
-/// unreachable.
+/// A connection attempt must run at least this long before a timeout counts as an outage.
 const MIN_WAIT_TO_PROVE_OUTAGE: Duration = Duration::from_millis(900);
 
 impl Cluster {
-    /// Returns a connection to the least loaded of the brokers in use, otherwise to any known
-    /// broker, otherwise to a bootstrap server. A broker that has left a request unanswered comes
-    /// after the other known ones.
+    /// Returns a connection to the least loaded connected broker, falling back to any known broker
+    /// and then to a bootstrap server. Unresponsive brokers are tried after the other known
+    /// brokers.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
         let mut brokers: Vec<(BrokerRank, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.rank_broker(it.id), it)).collect();
@@ -62,7 +61,7 @@ impl Cluster {
                 Ok(connection) => return Ok(connection),
                 Err(errors) => errors.into_iter().flat_map(|error: ConnectFailures| error.failures).collect(),
             };
-            // Only the bootstrap servers can tell a recreated cluster from a wrong address.
+            // A cluster id mismatch may mean a recreated cluster, so try the bootstrap servers.
             if !may_bootstrap && !has_wrong_cluster(&failures) {
                 return Err(ConnectFailures { failures }.into());
             }
@@ -144,14 +143,14 @@ impl Cluster {
             match broker {
                 Some(broker) => match self.connection_to(pool, &broker, use_).await {
                     Err(error) if has_wrong_cluster(&error.failures) && !self.has_reached_broker() => {
-                        // This fails with a fatal error if no other broker is reachable either.
+                        // Propagate the fatal error if the whole cluster is unreachable.
                         self.any_connection().await?;
                         Err(error.into())
                     }
                     outcome => Ok(outcome?),
                 },
                 None => {
-                    // Metadata leaves out a broker that is down, so this cannot say whether it exists.
+                    // Metadata omits offline brokers, so this one is down or does not exist.
                     let message = format!("broker {broker_id} is not among the running brokers");
                     Err(ApiError::new(ErrorCode::BrokerNotAvailable, Some(message)).into())
                 }
@@ -169,8 +168,7 @@ impl Cluster {
         Ok(self.any_connection().await?.send(request).await?)
     }
 
-    /// Returns a connection to the broker for administrative requests: the controller that the
-    /// metadata names, or any broker if it names none.
+    /// Returns a connection to the controller in the metadata, or to any broker if there is none.
     pub async fn controller(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
         match metadata.controller_id.filter(|id| metadata.brokers.contains_key(id)) {
@@ -198,17 +196,15 @@ impl Cluster {
         }
     }
 
-    /// Forgets the brokers and closes the connections to them, so that the client asks the
-    /// bootstrap servers next (KIP-899, KIP-1102).
+    /// Discards the known brokers and their connections, to bootstrap again (KIP-899, KIP-1102).
     pub(super) fn rebootstrap(&self) {
         tracing::debug!("rebootstrapping");
         self.inner.pool.close();
         self.replace(|metadata| Some(metadata.without_brokers()));
     }
 
-    /// Returns the brokers that cannot be reached at the moment, with the reasons. From the first
-    /// call of this function on, the client tries to reach lost brokers again, even if no call
-    /// needs them.
+    /// Returns a watch of the unreachable brokers and their errors. The first call also starts
+    /// reconnecting to them in the background.
     pub fn lost_brokers(&self) -> watch::Receiver<LostBrokers> {
         if !self.inner.is_reconnecting.swap(true, Ordering::Relaxed) {
             tokio::spawn(reconnect_loop(Arc::downgrade(&self.inner)));
@@ -216,8 +212,7 @@ impl Cluster {
         self.inner.pool.losses().subscribe()
     }
 
-    /// Reconnects to the cluster and to each of its unreachable brokers. Returns whether all
-    /// attempts succeeded.
+    /// Reconnects to the cluster and its unreachable brokers. Returns whether all succeeded.
     async fn reconnect_all(&self) -> bool {
         if self.refresh(Topics::None, AutoCreate::Never).await.is_err() {
             return false;
@@ -242,7 +237,7 @@ fn proves_outage(failure: &ConnectFailure) -> bool {
     !matches!(failure.error, ConnectError::TimedOut(waited) if waited < MIN_WAIT_TO_PROVE_OUTAGE)
 }
 
-/// Reconnects after each connection that broke.
+/// Reconnects whenever a connection is lost.
 ///
 /// Source: `NetworkClient.handleServerDisconnect`, which requests metadata.
 async fn reconnect_loop(inner: Weak<Inner>) {

@@ -22,8 +22,8 @@ impl Cluster {
         found.pop().unwrap_or_else(|| Err(ErrorCode::CoordinatorNotAvailable.into()))
     }
 
-    /// As [`Cluster::coordinator`], for many keys in their order. Sends one request if the broker
-    /// supports that (since Kafka 2.8), otherwise one for each key, all at the same time.
+    /// The batched form of [`Cluster::coordinator`]; results are in key order. Sends one request
+    /// (since Kafka 2.8), or concurrent per-key requests to older brokers.
     pub(crate) async fn coordinators(&self, kind: CoordinatorKind, keys: &[&str]) -> Vec<Result<i32, ClientError>> {
         let mut outcomes: Vec<Option<Result<i32, ClientError>>> =
             keys.iter().map(|key| self.cached_coordinator(kind, key).map(Ok)).collect();
@@ -102,8 +102,8 @@ impl Cluster {
         id
     }
 
-    /// Makes the next call look up the coordinator again. If it has left a request unanswered, the
-    /// other requests that wait for it fail too, so that they can go to its successor.
+    /// Invalidates the cached coordinator. If it is unresponsive, its pending requests are failed
+    /// too, so that they can be retried on the new coordinator.
     pub fn forget_coordinator(&self, kind: CoordinatorKind, key: &str) {
         let forgotten = self.inner.coordinators.lock().remove(&(kind, key.to_owned()));
         if let Some(broker) = forgotten {

@@ -1,10 +1,9 @@
 //! Checks that a new connection has reached the client's cluster, and the broker that the metadata
 //! names (KIP-1242). Source: `NetworkClient.handleApiVersionsResponse`.
 //!
-//! Invariant: once the client knows its cluster id, no caller gets a connection to a node that
-//! reports another one. The client moves to another cluster only if its own was recreated: no known
-//! broker and no bootstrap server answers for the old id, and the bootstrap server that last did
-//! reports a new one.
+//! Invariant: once the cluster id is known, connections to nodes with a different id are rejected.
+//! The client switches ids only if the cluster was recreated: no known broker or bootstrap server
+//! reports the old id, and the last working bootstrap server reports a new id.
 //!
 //! The check normally takes one round trip. A broker with ApiVersions 5 compares both ids itself, in
 //! a second request, because Kafka ignores them before a login. Other nodes are asked for their
@@ -37,21 +36,18 @@ use crate::pool::{connect_any, connect_any_except, format_address};
 
 const CHECK_CONFIG_KEY: &str = "metadata.cluster.check.enable";
 
-/// The first version of ApiVersions with the ids.
 const API_VERSIONS_WITH_IDS: i16 = 5;
-/// The first version of Metadata with the cluster id.
 const MIN_METADATA_VERSION_WITH_ID: i16 = 2;
 /// The first version of DescribeCluster that describes controllers.
 const DESCRIBE_CONTROLLERS: i16 = 1;
 
 pub(super) struct IdentityCheck {
-    /// A node id mismatch triggers a rebootstrap, so node ids are checked only if rebootstrapping
-    /// is enabled.
+    /// Whether to check node ids. Requires rebootstrapping, which a mismatch triggers.
     checks_node_id: bool,
     allows_proxies: bool,
-    /// The brokers whose addresses were accepted although another node answered there.
+    /// Brokers assumed to be behind a proxy, whose node id mismatch is tolerated.
     proxied: Mutex<Vec<Broker>>,
-    /// Whether an advertised address has ever led to this cluster.
+    /// Whether the client has ever reached this cluster through an advertised address.
     has_reached_broker: AtomicBool,
     /// The index of the bootstrap server that last answered for this cluster.
     last_bootstrap_server: AtomicUsize,
@@ -88,13 +84,13 @@ impl Cluster {
         self.inner.identity_check.as_ref().is_none_or(|check| check.has_reached_broker.load(Ordering::Relaxed))
     }
 
-    /// Fails if `connection` leads to another cluster.
+    /// Fails if the peer belongs to a different cluster.
     pub(crate) async fn check_cluster_id(&self, connection: &Connection, limit: Duration) -> Result<(), ConnectError> {
         let Some((_, expected)) = self.expected_id() else { return Ok(()) };
         verify_cluster_id(&expected, &describe(connection, limit).await?)
     }
 
-    /// Fails if `connection` does not lead to `broker`.
+    /// Fails if the peer is not the expected `broker`.
     #[inline(never)]
     pub(super) fn check_identity<'a>(
         &'a self,
@@ -104,7 +100,7 @@ impl Cluster {
     ) -> Boxed<'a, Result<(), ConnectError>> {
         Box::pin(async move {
             let Some((check, cluster_id)) = self.expected_id() else { return Ok(()) };
-            // A controller, which serves no Metadata, accepts any ids.
+            // Controllers, recognized by their lack of the Metadata API, do not validate the ids.
             let compares_ids = connection.served().serves(ApiKey::Metadata)
                 && connection.version_of::<ApiVersionsRequest>().is_ok_and(|version| version >= API_VERSIONS_WITH_IDS);
             let mut verdict = None;
@@ -124,7 +120,7 @@ impl Cluster {
         })
     }
 
-    /// Handles another node of this cluster at the address of `broker`. Fails unless it is a proxy.
+    /// Handles a node id mismatch at the address of `broker`. Fails unless the address is a proxy.
     async fn accept_proxy(&self, check: &IdentityCheck, broker: &Broker, cluster_id: &str, limit: Duration) -> Result<(), ConnectError> {
         let mismatch = format!("the node at this address is not broker {} of cluster {cluster_id}", broker.id);
         let is_proxied = if check.allows_proxies { self.is_still_advertised(broker, cluster_id, limit).await } else { Some(false) };
@@ -135,15 +131,15 @@ impl Cluster {
                 return Ok(());
             }
             Some(false) => self.rebootstrap(),
-            // The other brokers are the only way into the cluster now, so the client keeps them.
+            // Keep the known brokers, because they are now the only way to reach the cluster.
             None => tracing::debug!("no bootstrap server responded for this cluster"),
         }
         Err(ConnectError::Io(mismatch))
     }
 
-    /// Returns whether the bootstrap servers still name this address for the broker, or `None` if
-    /// they do not answer for this cluster. It bypasses the cache, because a refresh of the cache may
-    /// be what waits for the connection.
+    /// Returns whether the bootstrap servers still advertise this broker address, or `None` if none
+    /// responds with this cluster id. Bypasses the cache, whose refresh may be blocked on this
+    /// connection.
     async fn is_still_advertised(&self, broker: &Broker, cluster_id: &str, limit: Duration) -> Option<bool> {
         let (connection, _) = connect_any(&self.inner.bootstrap, self.inner.pool.options(), self.inner.pool.credentials()).await.ok()?;
         let response = describe(&connection, limit).await.ok()?;
@@ -151,8 +147,8 @@ impl Cluster {
         Some(response.brokers.iter().any(|it| it.node_id == broker.id && it.host == broker.host && it.port == broker.port))
     }
 
-    /// Connects to a bootstrap server of this cluster, or of the one that has replaced it.
-    /// `of_brokers` says why each known broker has failed.
+    /// Connects to a bootstrap server, even if the cluster was recreated. `of_brokers` holds the
+    /// connection failures of the known brokers.
     pub(super) async fn connect_to_bootstrap_server(
         &self,
         options: &ConnectionOptions,
@@ -205,8 +201,9 @@ impl Cluster {
         Ok(connection)
     }
 
-    /// Fails with a fatal error if the cluster advertises an address of another cluster, and none that
-    /// has ever worked. If one has worked, the address may only be stale, so its broker counts as down.
+    /// Returns a fatal error if an advertised address belongs to a different cluster and no broker
+    /// was ever reached. Otherwise the address may just be stale, so the broker is treated as
+    /// offline.
     fn check_advertised_listeners(&self, server: &str, cluster: &MetadataResponse, failures: &[ConnectFailure]) -> Result<(), ClientError> {
         if self.has_reached_broker() {
             return Ok(());
@@ -227,7 +224,6 @@ impl Cluster {
     }
 }
 
-/// Returns whether one of the addresses has led to another cluster.
 pub(super) fn has_wrong_cluster(failures: &[ConnectFailure]) -> bool {
     failures.iter().any(|failure| matches!(failure.error, ConnectError::Disconnected(Disconnect::WrongCluster { .. })))
 }

@@ -8,8 +8,7 @@
 //! `identity` checks that a connection has reached it, and `coordinators` finds the coordinators of
 //! groups and transactions.
 //!
-//! Invariant: there is one metadata request at a time for the cache, and only this file replaces
-//! the snapshot.
+//! Invariant: only one cache refresh runs at a time, and only this file replaces the snapshot.
 //!
 //! Source: `Metadata`, `NetworkClient`; KIP-899 and KIP-1102 (rebootstrap), KIP-919 (controllers).
 
@@ -62,7 +61,7 @@ pub enum AutoCreate {
     Never,
 }
 
-/// What a coordinator is responsible for.
+/// The type of a coordinator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CoordinatorKind {
     Group,
@@ -73,7 +72,7 @@ pub enum CoordinatorKind {
 #[derive(Clone)]
 pub struct Cluster {
     inner: Arc<Inner>,
-    /// The time limit for everything that goes through this handle.
+    /// The deadline for all operations on this handle.
     deadline: Option<Instant>,
     /// A private connection pool that this handle and its clones use for one kind of request.
     own: Option<(Use, Arc<Pool>)>,
@@ -87,23 +86,20 @@ struct Inner {
     pool: Pool,
     guard: Option<ChangeGuard>,
     bootstrap: Vec<(String, u16)>,
-    /// Whether the bootstrap servers are controllers, which know each other but no topics.
+    /// Whether the bootstrap servers are controllers, which provide no topic metadata.
     controllers: bool,
     /// How long metadata may be unavailable before a rebootstrap; `None` disables it.
     rebootstrap_after: Option<Duration>,
     /// `None` if new connections are not checked.
     identity_check: Option<IdentityCheck>,
-    /// Since when the client has been trying to fetch metadata without success.
+    /// The start of the current run of unsuccessful metadata fetches.
     metadata_missing_since: Mutex<Option<Instant>>,
-    /// Whether the task that reconnects to lost brokers is running.
     is_reconnecting: AtomicBool,
     max_age: Duration,
     call_timeout: Duration,
-    /// The maximum number of retries for a call.
     retries: u32,
     backoff: Backoff,
     metadata: RwLock<Arc<Metadata>>,
-    /// When the client last fetched the brokers.
     brokers_fetched: Mutex<Instant>,
     refreshing: tokio::sync::Mutex<()>,
     coordinators: Mutex<HashMap<(CoordinatorKind, String), i32>>,
@@ -178,9 +174,9 @@ impl Cluster {
         })
     }
 
-    /// Fetches the brokers. If nothing responds, or something that is not a broker, this fails at
-    /// once, because the address is probably wrong; a client that was connected before retries
-    /// after the same error. If the broker is still starting, this waits for it.
+    /// Fetches the initial broker list, waiting for a broker that is still starting. Unlike a
+    /// reconnect, it fails fast if the peer is unreachable or not a broker, because the address is
+    /// probably wrong.
     async fn first_connect(&self) -> Result<(), ClientError> {
         let mut attempts = self.attempts("connect");
         loop {
@@ -236,7 +232,6 @@ impl Cluster {
         self.inner.controllers
     }
 
-    /// Returns the endpoint type for DescribeCluster: that of the bootstrap servers.
     pub(crate) fn endpoint_type(&self) -> i8 {
         if self.inner.controllers { CONTROLLER_ENDPOINT_TYPE } else { BROKER_ENDPOINT_TYPE }
     }
@@ -280,7 +275,7 @@ impl Cluster {
             }
             ApiError::check(response.error_code, None)?;
             if response.brokers.is_empty() {
-                // The old metadata is better than none, so the cache stays as it is.
+                // Keep the cached metadata: stale metadata is better than none.
                 let message = "the broker does not know the cluster yet: it is starting, or this listener is not in advertised.listeners";
                 return Err(ApiError::new(ErrorCode::LeaderNotAvailable, Some(message.to_owned())).into());
             }
@@ -298,7 +293,7 @@ impl Cluster {
         let Some(guard) = &self.inner.guard else { return Ok(()) };
         let nodes = response.brokers.iter().flat_map(|node| {
             let actual = self.inner.pool.credentials().address_map.get(&node.host, node.port);
-            // A mapped loopback address is that of another machine or container, not of a cluster here.
+            // A remapped loopback address belongs to another host or container.
             let is_loopback = node.host == "localhost" || node.host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
             let advertised = (actual.is_none() || !is_loopback).then(|| format!("{}:{}", node.host, node.port));
             advertised.into_iter().chain(actual.map(|(host, port)| format!("{host}:{port}")))
@@ -306,7 +301,7 @@ impl Cluster {
         guard.report_cluster(response.cluster_id.as_deref(), nodes).map_err(|(api, reason)| RequestError::Guarded { api, reason })
     }
 
-    /// Continues with the cluster that has replaced `old_id` at the bootstrap servers.
+    /// Switches to the recreated cluster that has replaced `old_id`.
     fn switch_cluster(&self, old_id: &str, new: &MetadataResponse) -> Result<(), RequestError> {
         self.report_cluster_to_guard(new)?;
         // Several calls may find the new cluster at the same time.
@@ -405,7 +400,7 @@ impl Cluster {
             }
             wanted.retain(|name| !found.contains_key(name));
             if !wanted.is_empty() {
-                // A topic that is not in the response counts as one that does not exist yet.
+                // Treat a topic missing from the response as not yet created.
                 let error = error.unwrap_or_else(|| ErrorCode::UnknownTopicOrPartition.into());
                 if let Err(last) = attempts.pause(error).await {
                     for name in wanted.drain(..) {
@@ -437,7 +432,7 @@ impl Cluster {
         found.pop().unwrap_or_else(|| Err(ErrorCode::UnknownTopicOrPartition.into()))
     }
 
-    /// As [`Cluster::leader`], for many partitions in their order, with one request at most.
+    /// Looks up the leaders of many partitions, in input order, with at most one request.
     pub async fn leaders(&self, partitions: &[TopicPartition]) -> Vec<Result<(i32, i32), ClientError>> {
         let metadata = self.metadata();
         let known = |partition: &TopicPartition| {
@@ -469,15 +464,13 @@ impl Cluster {
         partitions.iter().map(leader).collect()
     }
 
-    /// Stores a new leader that came with a response (KIP-951). Returns false if the client already
-    /// knew it or knows a newer one.
+    /// Caches a leader hint from a response (KIP-951). Returns false if it is known or stale.
     pub fn update_leader(&self, topic_partition: &TopicPartition, leader: i32, leader_epoch: i32) -> bool {
         self.try_update_metadata(|metadata| metadata.with_leader(topic_partition, leader, leader_epoch))
     }
 
-    /// As [`Cluster::update_leader`], for a response that may be about a deleted topic of the same
-    /// name. `topic_id` is zero if the request gave only the name, and `leader` negative if the
-    /// response names none.
+    /// Like [`Cluster::update_leader`], but guards against hints for a deleted topic of the same
+    /// name. `topic_id` is zero if unknown, and `leader` is negative if the response has no hint.
     pub(crate) fn apply_leader_hint(&self, partition: &TopicPartition, topic_id: Uuid, leader: i32, leader_epoch: i32) -> bool {
         leader >= 0 && self.try_update_metadata(|metadata| metadata.with_leader_hint(partition, topic_id, leader, leader_epoch))
     }
@@ -521,9 +514,9 @@ impl Cluster {
                     self.forget_coordinator(kind, key);
                 }
                 match topic {
-                    // The leader epochs stay, so that an older answer cannot replace them.
+                    // Keep the cached leader epochs, to detect stale responses.
                     Some(topic) => self.expire_topic(topic),
-                    // This may fail for the same reason as the call. The next attempt will show it.
+                    // Ignore a refresh error: the next attempt will report it.
                     None => drop(self.refresh(Topics::None, AutoCreate::Never).await),
                 }
             }
@@ -558,14 +551,14 @@ fn metadata_request(topics: Topics<'_>, auto_create: AutoCreate, version: i16) -
     let of_id = |id: &Uuid| MetadataRequestTopic { name: None, topic_id: *id, ..Default::default() };
     MetadataRequest {
         topics: match topics {
-            // An empty list means all topics in version 0, which cannot ask for none.
+            // In version 0 an empty list requests all topics.
             Topics::All if version == 0 => Some(Vec::new()),
             Topics::None => Some(Vec::new()),
             Topics::All => None,
             Topics::Named(names) => Some(names.iter().map(named).collect()),
             Topics::Ids(ids) => Some(ids.iter().map(of_id).collect()),
         },
-        // Before version 4 the broker's own setting decides.
+        // Before version 4, only the broker's config controls auto-creation.
         allow_auto_topic_creation: version < 4 || auto_create == AutoCreate::Allowed,
         ..Default::default()
     }

@@ -26,8 +26,7 @@ impl BootstrapServer {
         let invalid = || ConfigError::Rule { key: key.to_owned(), message: format!("Invalid url in {key}: {text}") };
         let address = text.split_once("://").map_or(text, |(_, address)| address);
         let (host, port) = split_host_port(address, BracketMode::Paired).ok_or_else(invalid)?;
-        // An IPv6 address without brackets was split before its last group, which would be the
-        // port.
+        // Detect an unbracketed IPv6 address whose last group was mistaken for the port.
         if host.contains(':') && host.parse::<Ipv6Addr>().is_err() && text.parse::<Ipv6Addr>().is_ok() {
             let message = format!("Invalid url in {key}: {text} (an IPv6 address goes in brackets: [{text}]:9092)");
             return Err(ConfigError::Rule { key: key.to_owned(), message });
@@ -47,7 +46,7 @@ impl fmt::Display for BootstrapServer {
     }
 }
 
-/// Adds Kafka's default port to each host in a list that has none.
+/// Adds Kafka's default port to each listed host that lacks a port.
 pub fn with_default_port(servers: &str) -> String {
     const DEFAULT_PORT: u16 = 9092;
     let complete = |server: &str| {

@@ -8,7 +8,7 @@ use crate::address_map::AddressMap;
 
 /// The property with `ADVERTISED=ACTUAL` pairs, separated by commas.
 pub const CONNECT_TO: &str = "connect.to";
-/// Carries the pairs of `--connect-to`, which replace only those of [`CONNECT_TO`] for the same address.
+/// Holds the `--connect-to` pairs, which override the [`CONNECT_TO`] pairs for the same address.
 pub const CONNECT_TO_OVERRIDES: &str = "connect.to.overrides";
 
 impl AddressMap {

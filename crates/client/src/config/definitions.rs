@@ -1,5 +1,4 @@
-//! Every property of Kafka's admin, consumer and producer clients, with its type, default and
-//! validator.
+//! The types, defaults and validators of all admin, consumer and producer properties.
 //!
 //! Source: `AdminClientConfig`, `ConsumerConfig`, `ProducerConfig` of Kafka 4.4.
 
@@ -17,7 +16,7 @@ pub(super) const ALL: ClientKinds = ADMIN | CONSUMER | PRODUCER;
 /// How the client treats a property. Every property has one, so none is ignored silently.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum PropertyHandling {
-    /// The client does what the property says.
+    /// The property is supported.
     Applied,
     /// A TLS or SASL property, which applies only if `security.protocol` enables that.
     Security,
@@ -44,7 +43,7 @@ const BYTES: PropertyHandling = PropertyHandling::Ignored {
     reason: "keys and values are bytes here",
 };
 
-/// One property, for the client kinds whose definition of it is the same.
+/// A property definition, and the client kinds that share it.
 #[derive(Debug)]
 pub(super) struct Definition {
     pub(super) name: &'static str,

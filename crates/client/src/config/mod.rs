@@ -81,7 +81,7 @@ pub enum Source {
     Default,
 }
 
-/// Why the properties cannot be used.
+/// An invalid client configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     #[error("Invalid value {value} for configuration {key}: {reason}")]
@@ -91,13 +91,13 @@ pub enum ConfigError {
     /// Kafka allows the value, but this client does not support it.
     #[error("{key}={value} is not supported yet: {reason}")]
     NotServed { key: String, value: String, reason: String },
-    /// A rule about more than one property, or a rule with a message of its own.
+    /// A violation of a cross-property rule, or of a rule with a custom message.
     #[error("{message}")]
     Rule { key: String, message: String },
 }
 
 impl ConfigError {
-    /// Returns the property that has to change.
+    /// Returns the name of the offending property.
     pub fn key(&self) -> &str {
         match self {
             ConfigError::Invalid { key, .. }
@@ -125,7 +125,6 @@ pub struct ClientConfig {
     servers: Vec<BootstrapServer>,
     credentials: Credentials,
     warnings: Vec<String>,
-    /// The name of the profile that was used.
     profile: Option<String>,
     guard: Option<ChangeGuard>,
     is_lazy_connect: bool,
@@ -138,8 +137,7 @@ impl fmt::Debug for ClientConfig {
     }
 }
 
-/// Collects the sources of a [`ClientConfig`]. A later call for the same source and key replaces
-/// the earlier value.
+/// A builder for [`ClientConfig`]. Within one source, the last value for a key wins.
 #[derive(Clone)]
 pub struct ClientConfigBuilder {
     kind: ClientKind,
@@ -154,7 +152,6 @@ pub struct ClientConfigBuilder {
 #[doc(hidden)]
 pub type ProfileChooser = Arc<dyn Fn(Option<&str>, Option<&str>) -> Result<Profile, String> + Send + Sync>;
 
-/// The properties that hold bootstrap addresses.
 const ADDRESS_KEYS: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
 
 /// A named cluster profile: its connection properties and its guard against changes.
@@ -184,8 +181,8 @@ const EXTRA_SECURITY_KEYS: &[&str] = &[
 ];
 
 impl ClientConfigBuilder {
-    /// Prepares the properties of a [`ShareConsumer`](crate::share_consumer::ShareConsumer): those
-    /// that only share groups have are allowed, and those that share groups do not have are refused.
+    /// Configures a [`ShareConsumer`](crate::share_consumer::ShareConsumer): accepts the share
+    /// group properties, and rejects properties that share groups do not support.
     pub fn of_share_group(mut self) -> ClientConfigBuilder {
         self.of_share_group = true;
         self
@@ -223,7 +220,7 @@ impl ClientConfigBuilder {
         }
     }
 
-    /// Sets the cluster that the user has chosen by name.
+    /// Sets the cluster profile that the user selected.
     pub fn profile(mut self, profile: impl Into<Option<Profile>>) -> ClientConfigBuilder {
         self.profile = profile.into();
         self
@@ -249,7 +246,7 @@ impl ClientConfigBuilder {
         let profile = profile.map_err(|reason| ConfigError::rule("profile", reason))?;
         if ADDRESS_KEYS.iter().any(|key| profile.properties.contains_key(*key)) {
             self.given.remove(&Source::Environment);
-            // The guards would not know that the profile's address may lead to another cluster.
+            // A redirected address could reach another cluster, bypassing the profile's guards.
             let is_redirected =
                 self.given.values().filter_map(|it| it.get(CONNECT_TO)).any(|it| Some(it) != profile.properties.get(CONNECT_TO));
             if is_redirected && !profile.name.is_empty() {
@@ -263,8 +260,8 @@ impl ClientConfigBuilder {
         Ok(())
     }
 
-    /// Merges, parses and checks the values. Fails if this kind of client always changes the
-    /// cluster, and the profile's guard does not allow that.
+    /// Merges, parses and validates the values. Fails if this kind of client always writes to the
+    /// cluster and the profile's guard forbids that.
     pub fn build(mut self) -> Result<ClientConfig, ConfigError> {
         self.choose_profile()?;
         let has_servers = self.addresses(|_| true).is_some();
@@ -317,7 +314,7 @@ impl ClientConfig {
         ClientConfigBuilder { kind, of_share_group: false, given: BTreeMap::new(), profile: None, chooser: None }
     }
 
-    /// Returns the configuration of a client that has only addresses to connect to.
+    /// Returns a default configuration with the given bootstrap servers.
     pub fn with_servers(kind: ClientKind, bootstrap_servers: &str) -> Result<ClientConfig, ConfigError> {
         ClientConfig::builder(kind).flag("bootstrap.servers", bootstrap_servers).build()
     }
@@ -389,7 +386,7 @@ impl ClientConfig {
         self.guard.as_ref()
     }
 
-    /// Returns whether a source gave this key a value.
+    /// Returns whether the key was set explicitly.
     pub fn is_set(&self, key: &str) -> bool {
         self.values.get(key).is_some_and(|(_, source)| *source != Source::Default)
     }
@@ -410,21 +407,20 @@ impl ClientConfig {
         Ok(self)
     }
 
-    /// Sets the time limit for each call of an admin client or consumer in place of
-    /// `default.api.timeout.ms`. It may be shorter than the time limit of a request.
+    /// Overrides `default.api.timeout.ms` for an admin client or consumer. The value may be shorter
+    /// than the request timeout.
     pub fn with_call_timeout(mut self, timeout: Duration) -> ClientConfig {
         let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         self.put("default.api.timeout.ms", Value::Integer(millis.into()));
         let setup = "socket.connection.setup.timeout.ms";
         if !self.is_set(setup) && timeout < SETUP_TIMEOUT {
-            // The first connection is part of the call.
+            // The call timeout also covers the initial connection.
             self.values.insert(setup.to_owned(), (Value::Integer(millis.into()), Source::Flag));
         }
         self
     }
 
-    /// Does the same as [`ClientConfig::with_call_timeout`], and for a producer replaces
-    /// `max.block.ms`.
+    /// Like [`ClientConfig::with_call_timeout`], but also overrides a producer's `max.block.ms`.
     #[doc(hidden)]
     pub fn with_wait_limit(mut self, limit: Duration) -> ClientConfig {
         if self.kind == ClientKind::Producer {
@@ -458,8 +454,7 @@ impl ClientConfig {
         &self.values.get(key).unwrap_or_else(|| panic!("{key} is not a property of a {}", self.kind.noun())).0
     }
 
-    /// Returns a string, password or class property; `None` if it has neither a value nor a
-    /// default.
+    /// Returns a string, password or class property; `None` if it is unset and has no default.
     pub fn string(&self, key: &str) -> Option<&str> {
         match self.value(key) {
             Value::Text(text) => Some(text),
@@ -524,7 +519,7 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         Some(near) => format!("{key} (did you mean {near}?)"),
         None => key.to_owned(),
     };
-    // One file usually serves both a client and its serializers.
+    // Accept Schema Registry keys: a client and its serializers usually share one file.
     let is_of_registry =
         |key: &str| ["schema.registry.", "basic.auth.", "bearer.auth.", "rule.executors."].iter().any(|prefix| key.starts_with(prefix));
     // Brokers and their tools often share a file of security settings.
@@ -535,15 +530,14 @@ fn unknown_keys_warning<'a>(keys: impl Iterator<Item = &'a str>) -> Option<Strin
         "security.inter.broker.protocol",
         "ssl.client.auth",
     ];
-    // `is_known` leaves these out, so that services do not take them from their users' requests.
+    // `is_known` excludes these keys, so that services do not accept them in user requests.
     let keys = keys.filter(|key| ![CONNECT_TO, CONNECT_TO_OVERRIDES].contains(key));
     let unknown: Vec<String> =
         keys.filter(|key| !is_known(key) && !is_of_registry(key) && !BROKER_KEYS.contains(key)).map(with_hint).collect();
     (!unknown.is_empty()).then(|| format!("These configurations are not known and have no effect: {}", unknown.join(", ")))
 }
 
-/// Returns whether a key is meant for this kind of client: it is one of its properties, or is known
-/// and belongs to no kind in particular.
+/// Returns whether a key applies to this kind of client, or is a known key common to all kinds.
 #[doc(hidden)]
 pub fn is_property_of(kind: ClientKind, key: &str) -> bool {
     let is_alias = ALIASES.iter().any(|(alias, _)| *alias == key);

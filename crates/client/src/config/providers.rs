@@ -8,8 +8,8 @@ use ottla_wire::common::config_providers::{self, ProviderError};
 
 use super::{ConfigError, Source};
 
-/// Resolves provider references in all values, and returns those from which certificates can be
-/// reloaded. An unresolved reference is an error if `matters` is true for its key.
+/// Resolves provider references in all values, and returns the references needed to reload
+/// certificates. An unresolved reference is an error if `matters` is true for its key.
 pub(super) fn resolve(
     values: &mut BTreeMap<String, (String, Source)>,
     matters: fn(&str) -> bool,

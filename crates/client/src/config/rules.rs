@@ -21,10 +21,8 @@ const ROUND_ROBIN_PARTITIONER: &str = "org.apache.kafka.clients.producer.RoundRo
 const CONSUMER_UNSUPPORTED: &[&str] =
     &["partition.assignment.strategy", "heartbeat.interval.ms", "session.timeout.ms", "share.acknowledgement.mode", "share.acquire.mode"];
 
-/// Properties that may not be set with `group.protocol=classic`.
 const CLASSIC_UNSUPPORTED: &[&str] = &["group.remote.assignor", "share.acknowledgement.mode", "share.acquire.mode"];
 
-/// Properties that share groups do not have, in the order in which Kafka lists them.
 const SHARE_GROUP_UNSUPPORTED: &[&str] = &[
     "auto.offset.reset",
     "enable.auto.commit",
@@ -108,7 +106,7 @@ impl ClientConfig {
     }
 
     pub(super) fn check_producer(&mut self) -> Result<(), ConfigError> {
-        // Differs: Kafka 4.4 refuses this, but earlier clients ran with it.
+        // Differs: Kafka 4.4 requires `client.rack` here, but older clients did not.
         if self.boolean("partitioner.rack.aware") && self.string("client.rack").is_none_or(str::is_empty) {
             self.warnings.push("partitioner.rack.aware has no effect without client.rack".to_owned());
         }
@@ -192,7 +190,6 @@ impl ClientConfig {
         servers.iter().map(|text| BootstrapServer::parse(key, text)).collect()
     }
 
-    /// Returns whether the bootstrap servers come from `bootstrap.controllers`.
     pub(crate) fn uses_controllers(&self) -> bool {
         self.kind == ClientKind::Admin && self.list("bootstrap.servers").is_empty()
     }

@@ -1,8 +1,7 @@
 //! Parses and validates a property's value, with the same rules as the broker.
 //!
-//! Differs: the client accepts more than Kafka's `ConfigDef`. It also trims the spaces of Unicode,
-//! such as the no-break space of a text that was copied from a web page, and it reads `inf` and
-//! `nan` as numbers.
+//! Differs: parsing is more lenient than Kafka's `ConfigDef`. It trims Unicode whitespace, such as
+//! a no-break space pasted from a web page, and accepts `inf` and `nan` as numbers.
 
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::config_def::Validator;
@@ -15,8 +14,8 @@ pub(super) fn parse(definition: &Definition, text: &str) -> Result<Value, Config
     let value = parse_type(definition.name, definition.ty, text)?;
     definition.validator.check(value.as_scalar()).map_err(|reason| ConfigError::invalid(definition.name, value.to_string(), reason))?;
     Ok(match (definition.validator, value) {
-        // The validator accepts `ſsl` for `SSL`, as Kafka's does, but the code that reads the value
-        // ignores the case of ASCII letters only.
+        // Normalize non-ASCII input: like Kafka, the validator accepts `ſsl` for `SSL`, but later
+        // comparisons ignore only ASCII case.
         (Validator::OneOfIgnoreCase(_), Value::Text(text)) if !text.is_ascii() => Value::Text(text.to_uppercase()),
         (_, value) => value,
     })
@@ -28,7 +27,7 @@ pub(super) fn parse_type(key: &str, ty: Type, text: &str) -> Result<Value, Confi
         Err(reason) if ty == Type::Double => trimmed.parse().map(Value::Real).map_err(|_| reason),
         other => other,
     };
-    // Kafka trims control characters too. They stay if the value would be refused without them.
+    // Trim control characters like Kafka, unless trimming makes the value invalid.
     let value = match read(text.trim_matches(|c: char| c <= ' ' || c.is_whitespace())) {
         Ok(Value::Text(rest)) if rest.is_empty() => read(text.trim()),
         Ok(Value::List(items)) if find_list_violation(&items).is_some() => read(text.trim()),

@@ -1,7 +1,7 @@
 //! A per-connection buffer pool for large responses.
 //!
-//! The allocator gives such a buffer back to the system soon after it is freed, so a new one for
-//! each fetch would have to be paged in each time.
+//! The allocator soon returns freed large buffers to the OS, so allocating a buffer per fetch would
+//! cause page faults every time.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl BufferPool {
         // The allocation can be reclaimed only after its response has been dropped.
         let free = self.buffers.iter_mut().position(|buffer| buffer.try_reclaim(buffer.capacity() + 1));
         let spare = free.and_then(|at| self.buffers.remove(at)).filter(|spare| spare.capacity() >= size);
-        // The next responses are often a little larger.
+        // Add 25 % headroom, because later responses are often slightly larger.
         spare.unwrap_or_else(|| BytesMut::with_capacity(size + size / 4))
     }
 

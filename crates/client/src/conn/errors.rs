@@ -8,7 +8,6 @@ use ottla_wire::protocol::api_key::ApiKey;
 use ottla_wire::protocol::codec::{DecodeError, EncodeError, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The reason if no process listens at an address.
 pub(super) const REFUSED: &str = "connection refused";
 
 /// Why a connection ended.
@@ -37,7 +36,7 @@ pub enum Disconnect {
     ClosedHere,
     #[error(transparent)]
     Authentication(#[from] AuthenticationError),
-    /// The node has another cluster id than the cluster that the client is connected to.
+    /// The node's cluster id differs from the expected id.
     #[error("belongs to cluster {found}, not to cluster {expected}: check advertised.listeners and the bootstrap servers")]
     WrongCluster { expected: Box<str>, found: Box<str> },
 }
@@ -62,7 +61,7 @@ pub enum AuthenticationError {
     /// The TLS handshake has failed.
     #[error("{0}")]
     Tls(String),
-    /// One side does not have the SASL mechanism.
+    /// The client or the broker does not support the SASL mechanism.
     #[error("{0}")]
     Mechanism(String),
     /// The password or the token is wrong.
@@ -70,7 +69,7 @@ pub enum AuthenticationError {
     Login(String),
     #[error("this port takes no login: set security.protocol=PLAINTEXT or SSL")]
     NotExpected,
-    /// The client has nothing to log in with, such as a Kerberos ticket. The broker was not asked.
+    /// The client lacks credentials, such as a Kerberos ticket, so it did not try to authenticate.
     #[error("{0}")]
     Credentials(String),
 }
@@ -132,7 +131,7 @@ impl ConnectError {
     }
 }
 
-/// One address to which connecting failed.
+/// A failed connection attempt to one address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectFailure {
     /// `host:port`, as the configuration or a broker gives it.
@@ -168,7 +167,7 @@ impl ConnectFailures {
         self.failures.iter().find_map(|failure| failure.error.authentication())
     }
 
-    /// Returns whether all addresses failed for a reason that will not change with time.
+    /// Returns whether every address failed with a non-retriable error.
     pub fn is_final(&self) -> bool {
         self.failures.iter().all(|failure| failure.error.is_final())
     }
@@ -198,12 +197,12 @@ pub enum RequestError {
     TimedOut { peer: SocketAddr, api: ApiKey, timeout: Duration },
     #[error("the broker {peer} does not support {} at any version this client speaks ({}){}", name(*api), Versions(*ours), BrokerVersions(*theirs))]
     UnsupportedVersion { peer: SocketAddr, api: ApiKey, ours: VersionRange, theirs: Option<VersionRange> },
-    /// The request needs a field that the common version does not have.
+    /// The request uses a field that the negotiated version does not support.
     #[error("the broker speaks {} version {version}, which {}", name(*api), MissingFeature(error))]
     Encode { api: ApiKey, version: i16, error: EncodeError },
     #[error("{peer} sent a malformed {} response: {error}", name(*api))]
     Decode { peer: SocketAddr, api: ApiKey, error: DecodeError },
-    /// The client's own [`ChangeGuard`](crate::ChangeGuard) kept it from being sent.
+    /// The client's [`ChangeGuard`](crate::ChangeGuard) blocked the request.
     #[error("{reason}")]
     Guarded { api: ApiKey, reason: String },
 }

@@ -14,7 +14,7 @@ use super::buffer_pool::BufferPool;
 use super::writer::Writer;
 use super::{Disconnect, OutgoingRequest, Shared, io_error_text, tls};
 
-/// How much the reader allocates at a time for a frame that was announced but has not arrived.
+/// The maximum allocation ahead of the received bytes while reading a frame.
 const READ_AHEAD_BYTES: usize = 8 << 20;
 /// The minimum free buffer capacity for a socket read.
 const MIN_READ_BYTES: usize = 16 << 10;
@@ -106,8 +106,8 @@ async fn await_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, pool: &mut Bu
     fill(socket, buffer, 4).await
 }
 
-/// Returns the frame that begins in `buffer`, which keeps what follows it. After an error, `buffer`
-/// holds what has arrived.
+/// Reads the frame that starts in `buffer`, leaving any later bytes there. On error, `buffer` holds
+/// the bytes received so far.
 async fn read_frame(socket: &mut ReadHalf, buffer: &mut BytesMut, size: usize, pool: &mut BufferPool) -> Result<Bytes, io::Result<()>> {
     if size < buffer.len() + LARGE_FRAME_BYTES {
         fill(socket, buffer, size).await?;

@@ -24,10 +24,9 @@ use crate::credentials::{GSSAPI, Mechanism};
 /// The minimum interval between re-authentications that brokers accept.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The SASL session of one connection.
 pub(super) struct Session {
     client: Arc<SaslClient>,
-    /// The broker's name, as the configuration or the cluster gives it.
+    /// The broker's configured or advertised host name.
     host: String,
     /// The version of SaslAuthenticate.
     version: i16,
@@ -94,8 +93,8 @@ impl Session {
     }
 }
 
-/// Gets the client's secret before the first connection, because a command that asks the user for a
-/// passphrase takes longer than a connection may.
+/// Loads the credentials before the first connection, because a passphrase prompt could outlast the
+/// connection setup timeout.
 pub async fn prefetch_credentials(config: &ClientConfig) -> Result<(), ConnectFailures> {
     let Some(Mechanism::Supported(client)) = &config.credentials().mechanism else { return Ok(()) };
     prepare_login(client, SystemClock::new().now_ms()).await.map_err(|reason| {

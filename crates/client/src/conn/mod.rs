@@ -1,10 +1,9 @@
 //! One TCP connection to a broker, with request pipelining.
 //!
-//! A writer task sends frames in the order of the calls of [`Connection::start`]; a reader task
-//! passes each response to the request with its correlation id. A new connection does the TLS
-//! handshake, sends ApiVersions and logs in, as far as its [`Credentials`] ask for that. Then it sends
-//! every request in the highest version that both sides support. If a request times out, the
-//! connection closes, because all later responses are late too.
+//! A writer task sends frames in [`Connection::start`] order; a reader task matches responses to
+//! requests by correlation id. A new connection performs the TLS handshake, ApiVersions and SASL
+//! authentication, as its [`Credentials`] require. Requests use the highest common version. A
+//! request timeout closes the connection, because all later responses would be late too.
 //!
 //! Invariants:
 //!
@@ -56,8 +55,8 @@ use super::guard::ChangeGuard;
 /// rejects the first request at once instead of waiting for a line end until a timeout.
 const FIRST_CORRELATION_ID: i32 = 0x0d0a_0d0a;
 
-/// The version of a connection's first ApiVersions request. Version 5 would tell nothing more, and
-/// cost a second round trip with every broker before Kafka 4.4.
+/// The version of a connection's first ApiVersions request. Version 5 adds no information, and
+/// would cost a second round trip with every broker before Kafka 4.4.
 const NEGOTIATION_VERSION: i16 = 4;
 
 /// The name that this client sends to brokers (KIP-511).
@@ -67,7 +66,7 @@ pub(super) const SOFTWARE_NAME: &str = "ottla";
 #[derive(Clone, Debug)]
 pub struct ConnectionOptions {
     pub client_id: String,
-    /// The time limit from the first packet until the connection takes requests.
+    /// The timeout for establishing the connection, including all handshakes.
     pub setup_timeout: Duration,
     /// The time limit from sending a request to its response.
     pub request_timeout: Duration,
@@ -80,8 +79,7 @@ pub struct ConnectionOptions {
 
 impl ConnectionOptions {
     pub fn new(config: &ClientConfig, client_id: &str) -> ConnectionOptions {
-        // By default the kernel sizes the buffers itself, because it chooses larger ones than
-        // Kafka's defaults.
+        // Unless configured, use the kernel's buffer sizes, which exceed Kafka's defaults.
         let buffer = |key: &str| config.is_set(key).then(|| config.int(key)).and_then(|size| u32::try_from(size).ok());
         ConnectionOptions {
             client_id: config.client_id(client_id),
@@ -103,8 +101,7 @@ pub struct ServedApis {
     ranges: HashMap<i16, VersionRange>,
     /// Finalized feature levels, for example of `metadata.version`.
     pub finalized_features: HashMap<String, i16>,
-    /// The epoch of the finalized levels, which grows with each change; -1 if the broker does not
-    /// know it.
+    /// The finalized features epoch, which increases with each change; -1 if unknown.
     pub finalized_features_epoch: i64,
 }
 
@@ -121,12 +118,12 @@ impl ServedApis {
         self.range_of(key.api())
     }
 
-    /// As [`ServedApis::range`], also for an API that is newer than Kafka 4.3.
+    /// Like [`ServedApis::range`], but also supports APIs added after Kafka 4.3.
     pub fn range_of(&self, api: Api) -> Option<VersionRange> {
         self.ranges.get(&api.code()).copied()
     }
 
-    /// Every range that the broker named, by its API key.
+    /// Returns the broker's supported version ranges, by API key.
     pub fn ranges(&self) -> impl Iterator<Item = (i16, VersionRange)> {
         self.ranges.iter().map(|(key, range)| (*key, *range))
     }
@@ -166,11 +163,9 @@ struct State {
     pending: HashMap<i32, oneshot::Sender<ResponseBytes>>,
     /// When a request was last queued or a response last arrived.
     last_used: Instant,
-    /// When a response last arrived.
     answered_at: Instant,
     /// When a request timed out, which closed the connection.
     timed_out_at: Option<Instant>,
-    /// The number of responses received so far.
     responses: u64,
     /// Nothing is sent before this moment (KIP-219).
     throttled_until: Option<Instant>,
@@ -193,7 +188,6 @@ impl Shared {
         EncodedRequest { api: R::KEY, version, frame: encode_request(0, Some(&self.options.client_id), request, version) }
     }
 
-    /// Gives a request its correlation id.
     fn prepare(&self, request: EncodedRequest, has_answer: bool) -> Result<(OutgoingRequest, oneshot::Receiver<ResponseBytes>), RequestError> {
         let EncodedRequest { api, version, frame } = request;
         let mut chunks = frame.and_then(frame_chunks).map_err(|error| RequestError::Encode { api, version, error })?;
@@ -219,7 +213,7 @@ impl Shared {
 
     /// Waits until the connection has ended, and returns the reason.
     async fn ended(&self) -> Disconnect {
-        // The sender exists as long as `self`.
+        // Cannot fail, because `self` owns the sender.
         let _ = self.shutdown.subscribe().wait_for(|stopped| *stopped).await;
         self.state().closed.clone().unwrap_or(Disconnect::ClosedHere)
     }
@@ -251,7 +245,7 @@ impl Shared {
         }
     }
 
-    /// Ends the connection. If it has ended already, the first reason stays.
+    /// Closes the connection. If it is already closed, keeps the original reason.
     fn close(&self, reason: Disconnect) {
         let pending = {
             let mut state = self.state();
@@ -263,7 +257,7 @@ impl Shared {
             std::mem::take(&mut state.pending)
         };
         for sender in pending.into_values() {
-            // The send fails if the caller has stopped waiting, and then nobody needs the reason.
+            // Ignore a send error: it only means that the caller has stopped waiting.
             let _ = sender.send(Err(reason.clone()));
         }
         self.shutdown.send_replace(true);
@@ -311,7 +305,7 @@ impl<R: Request> Drop for Pending<R> {
     }
 }
 
-/// The part of [`Pending`] that is the same for all APIs.
+/// The non-generic part of [`Pending`].
 struct PendingCall {
     connection: Connection,
     /// `None` after the request has ended.
@@ -351,7 +345,6 @@ impl PendingCall {
         RequestError::Decode { peer: self.connection.peer(), api: self.api, error }
     }
 
-    /// Pauses the connection if the response asks for that.
     fn maybe_throttle(&self, throttle_time_ms: i32) {
         if let Ok(millis @ 1..) = u64::try_from(throttle_time_ms)
             && self.version >= first_throttled_version(self.api)
@@ -361,7 +354,6 @@ impl PendingCall {
         }
     }
 
-    /// Stops waiting for the response, unless the request has ended.
     fn abandon(&mut self) {
         if let Some(receiver) = self.receiver.take() {
             close_if_unanswered(&self.connection.handle.shared, receiver, self.deadline);
@@ -533,9 +525,8 @@ impl Connection {
         self
     }
 
-    /// Waits until the connection has ended, and closes it itself after `max_idle` without use. The
-    /// future does not keep the connection open. It returns true if the other side or the network
-    /// ended the connection.
+    /// Waits for the connection to close, closing it after `max_idle` of inactivity. The future
+    /// does not keep the connection open. Returns true if the peer or the network closed it.
     pub(super) fn watch_close(&self, max_idle: Option<Duration>) -> impl Future<Output = bool> + Send + 'static {
         let mut stopped = self.handle.shared.shutdown.subscribe();
         let shared = Arc::downgrade(&self.handle.shared);
@@ -585,7 +576,7 @@ impl Connection {
         self.handle.shared.state().closed.is_some()
     }
 
-    /// Returns when a request timed out, if that has ended the connection.
+    /// Returns the time of the request timeout that closed the connection, if any.
     pub(super) fn timed_out_at(&self) -> Option<Instant> {
         self.handle.shared.state().timed_out_at
     }
@@ -594,7 +585,7 @@ impl Connection {
         self.handle.shared.state().answered_at > moment
     }
 
-    /// Returns the end of the pause that the broker asked for; queued requests wait until then.
+    /// Returns when the broker's throttling ends; queued requests wait until then.
     pub fn throttled_until(&self) -> Option<Instant> {
         self.handle.shared.throttled_until()
     }
@@ -604,7 +595,7 @@ impl Connection {
         self.handle.shared.state().pending.len()
     }
 
-    /// Ends the connection and every request on it.
+    /// Closes the connection and fails all pending requests.
     pub fn close(&self) {
         self.handle.shared.close(Disconnect::ClosedHere);
     }
@@ -614,8 +605,8 @@ impl Connection {
         self.version_up_to::<R>(i16::MAX)
     }
 
-    /// As [`Connection::version_of`], for a caller that cannot fill the fields of versions above
-    /// `max`. Naming a version above [`Api::default_versions`] opts in to it.
+    /// Like [`Connection::version_of`], but capped at `max`. A `max` above
+    /// [`Api::default_versions`] opts in to that version.
     pub fn version_up_to<R: Request>(&self, max: i16) -> Result<i16, RequestError> {
         self.common_version(R::API, max)
     }
@@ -630,8 +621,7 @@ impl Connection {
         common.ok_or_else(|| RequestError::UnsupportedVersion { peer: self.peer(), api: api.key(), ours, theirs })
     }
 
-    /// Sends a request in the highest common version and waits at most `request.timeout.ms` for its
-    /// response.
+    /// Sends a request in the highest common version, and waits up to `request.timeout.ms`.
     pub async fn send<R: Request>(&self, request: &R) -> Result<R::Response, RequestError> {
         self.start(request)?.answer().await
     }
@@ -641,8 +631,7 @@ impl Connection {
         self.start_at(request, version, self.handle.shared.options.request_timeout, true)?.answer().await
     }
 
-    /// As [`Connection::send`], with another time limit, for requests that the broker holds back on
-    /// purpose.
+    /// Like [`Connection::send`], but with a custom timeout, for long-polling requests.
     pub async fn send_within<R: Request>(&self, request: &R, limit: Duration) -> Result<R::Response, RequestError> {
         self.start_at(request, self.version_of::<R>()?, limit, true)?.answer().await
     }
@@ -668,10 +657,9 @@ impl Connection {
     fn queue(&self, request: EncodedRequest, limit: Duration, has_answer: bool) -> Result<PendingCall, RequestError> {
         let (api, version) = (request.api, request.version);
         let (outgoing, receiver) = self.handle.shared.prepare(request, has_answer)?;
-        // The writer only ends after the connection has closed, and then the request gets the reason.
+        // Ignore a send error: the connection has closed, which already fails the request.
         let _ = self.handle.outgoing.send(outgoing);
-        // If the broker throttles the connection, the time limit of the request starts when it may
-        // be sent. The deadline of the call still applies.
+        // The request timeout starts after any throttling ends. The call's deadline still applies.
         let by_itself = self.throttled_until().unwrap_or_else(Instant::now) + limit;
         let deadline = self.deadline.map_or(by_itself, |of_call| of_call.min(by_itself));
         Ok(PendingCall {

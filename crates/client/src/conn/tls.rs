@@ -10,7 +10,7 @@ use super::errors::{AuthenticationError, Disconnect};
 use super::io_error_text;
 use crate::credentials::Credentials;
 
-/// Does the TLS handshake with `host`, if the protocol has one.
+/// Performs the TLS handshake with `host`, if TLS is enabled.
 pub(super) async fn handshake(credentials: &Credentials, stream: TcpStream, host: &str) -> Result<Transport, Disconnect> {
     let Some(tls) = credentials.tls() else { return Ok(Transport::Plain(stream)) };
     let without_tls = if credentials.mechanism.is_some() { SecurityProtocol::SaslPlaintext } else { SecurityProtocol::Plaintext };

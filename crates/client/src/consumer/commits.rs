@@ -43,7 +43,6 @@ pub(super) type Positions = BTreeMap<TopicPartition, Position>;
 
 type CommitResult = Result<(), ConsumerError>;
 
-/// A commit that was requested and has no response yet.
 pub(super) struct Commit {
     positions: Positions,
     decided: Instant,
@@ -53,7 +52,7 @@ pub(super) struct Commit {
     losses: u64,
     /// How long the commit is retried; `None` if it is sent once.
     limit: Option<Duration>,
-    /// `None` if the timer requested the commit, so that no caller waits.
+    /// `None` for a periodic auto-commit, which no caller awaits.
     done: Option<oneshot::Sender<CommitResult>>,
 }
 
@@ -90,7 +89,6 @@ impl Shared {
         await_commit_within(limit, outcome).await
     }
 
-    /// Commits the positions if the timer of automatic commits is due.
     pub(super) fn auto_commit_if_due(&self) {
         let Some(interval) = self.settings.auto_commit_interval else { return };
         let mut state = self.state();
@@ -136,8 +134,8 @@ fn timeout_error(limit: Duration, last: Option<ClientError>) -> ConsumerError {
 }
 
 impl Consumer {
-    /// Commits the positions, and retries until `default.api.timeout.ms` is over. Fails if the
-    /// partitions were lost since the last poll.
+    /// Commits the positions, retrying for up to `default.api.timeout.ms`. Fails if the partitions
+    /// were lost since the last poll.
     pub async fn commit_sync(&self) -> Result<(), ConsumerError> {
         if self.shared.state().has_lost {
             return Err(ConsumerError::CommitFailed);
@@ -157,9 +155,8 @@ impl Consumer {
         self.shared.commit(positions, self.shared.cluster.call_timeout()).await
     }
 
-    /// Starts to commit the current positions, without retries: the caller decides what to do after
-    /// an error, because a later commit may replace this one. The caller may wait for the result or
-    /// drop it.
+    /// Commits the current positions in the background. Does not retry, because a later commit may
+    /// supersede this one. The result can be awaited or dropped.
     pub fn commit_async(&self) -> JoinHandle<Result<(), ConsumerError>> {
         let (done, outcome) = oneshot::channel();
         {
@@ -192,7 +189,7 @@ pub(super) async fn run(shared: Arc<Shared>, queue: mpsc::UnboundedReceiver<Comm
 struct Committer {
     shared: Arc<Shared>,
     queue: mpsc::UnboundedReceiver<Commit>,
-    /// Commits without retries that have no response yet.
+    /// The in-flight commits that are not retried.
     sent: JoinSet<()>,
     /// The last failed coordinator lookup. It also applies to commits queued before that time.
     unreachable: Option<(Instant, ClientError)>,
@@ -272,13 +269,13 @@ impl Committer {
                 if !commit.is_by_current_member(shared) {
                     return Err(ConsumerError::CommitFailed);
                 }
-                // The response to the next heartbeat contains the new epoch.
+                // Back off until the next heartbeat response delivers the new member epoch.
                 sleep(shared.cluster.backoff().pause(attempts.failures())).await;
                 last = Some(error);
                 continue;
             }
             let unknown_topic = error.is(ErrorCode::UnknownTopicOrPartition) || error.is(ErrorCode::UnknownTopicId);
-            // The caller has to let the rebalance happen, and a deleted topic does not return.
+            // Do not retry: a rebalance needs a poll, and a topic deletion is permanent.
             if error.is(ErrorCode::RebalanceInProgress) || (unknown_topic && commit.is_obsolete(shared).await) {
                 return Err(error.into());
             }

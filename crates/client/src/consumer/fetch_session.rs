@@ -20,7 +20,6 @@ const FULL_EPOCH: i32 = 0;
 /// The epoch of a fetch that ends its session.
 const FINAL_EPOCH: i32 = -1;
 
-/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct FetchParams {
     /// Zero if it is unknown.
@@ -30,20 +29,19 @@ pub(super) struct FetchParams {
     pub(super) max_bytes: i32,
 }
 
-/// The classification of a fetch response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ResponseKind {
-    /// It covers every requested partition.
+    /// The response covers every requested partition.
     Full,
-    /// It only contains changes.
+    /// The response contains only changed partitions.
     Incremental,
-    /// It is empty, because the broker only wanted to throttle.
+    /// The response is empty because the client is throttled.
     Throttled,
-    /// The broker has forgotten the session; the next fetch may follow at once.
+    /// The broker has evicted the session; the next fetch needs no backoff.
     Evicted,
-    /// It does not match the request and cannot be used.
+    /// The response does not match the request and is unusable.
     Mismatched,
-    /// It is an error that applies to all partitions.
+    /// The response has a top-level error.
     Refused(ErrorCode),
 }
 
@@ -61,7 +59,7 @@ impl FetchSession {
     /// Fills `request` to fetch `next`, with topic ids instead of names if `by_id` is set.
     pub(super) fn plan(&mut self, next: BTreeMap<TopicPartition, FetchParams>, by_id: bool, request: &mut FetchRequest) {
         if self.by_id != by_id {
-            // This ends the session and starts another one.
+            // A full fetch closes the old session and creates a new one.
             self.epoch = FULL_EPOCH;
             self.by_id = by_id;
         }
@@ -72,7 +70,7 @@ impl FetchSession {
             self.order.retain(|partition| next.contains_key(partition));
             self.order.arrange(&mut told, |(partition, _)| partition);
         }
-        // As in Java's requests, a topic appears again if another comes between its partitions.
+        // Like the Java client, group only consecutive partitions, so a topic may appear twice.
         let topics = told.chunk_by(|(a, of_a), (b, of_b)| a.topic == b.topic && of_a.topic_id == of_b.topic_id).map(|run| {
             let (topic, topic_id) = name(by_id, &run[0].0.topic, run[0].1.topic_id);
             let partitions = run.iter().map(|(partition, wanted)| FetchPartition {
@@ -85,7 +83,7 @@ impl FetchSession {
             FetchTopic { topic, topic_id, partitions: partitions.collect(), ..Default::default() }
         });
         request.topics = topics.collect();
-        // A topic with the same name and another id is another topic.
+        // A changed topic id means that the topic was recreated.
         let stays = |after: &FetchParams, before: &FetchParams| !by_id || after.topic_id == before.topic_id;
         let forgotten = self.partitions.iter().filter(|(partition, before)| {
             let stays = next.get(partition).is_some_and(|after| stays(after, before));

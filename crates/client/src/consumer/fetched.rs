@@ -4,8 +4,8 @@
 //! decompressed as a whole, because that is faster than streaming. Messages of the formats before
 //! Kafka 0.11 are supported too, because upgraded clusters still have them.
 //!
-//! Invariant: records come in the order of their offsets, and none is before the offset that was
-//! requested. A batch is only decompressed after the caller has got the one before it.
+//! Invariant: records are returned in offset order, starting at the fetch offset. A batch is
+//! decompressed only after the previous batch is consumed.
 //!
 //! Source: `CompletedFetch` (aborted transactions, control batches, trimming).
 
@@ -29,13 +29,12 @@ pub(crate) struct ReadOptions {
     pub(crate) check_crcs: bool,
 }
 
-/// A function that gets borrowed records.
 pub(super) type RecordVisitor<'a> = dyn FnMut(&LentRecord<'_>) + 'a;
 
 pub(crate) struct CompletedFetch {
     pub(super) partition: TopicPartition,
     topic: Arc<str>,
-    /// The assignment or seek that the fetch belongs to; see `Assigned::serial`.
+    /// The serial number of the assignment or seek that this fetch belongs to.
     pub(super) serial: u64,
     reading: ReadOptions,
     bytes: Bytes,
@@ -47,14 +46,14 @@ pub(crate) struct CompletedFetch {
     next_offset: i64,
     last_epoch: Option<i32>,
     records: VecDeque<Record>,
-    /// The rest of a message in an old format.
+    /// The unread records of a legacy-format message.
     messages: Option<OldMessages>,
     /// The decompressed bytes of a batch with borrowed records. The memory is reused.
     unpacked: Vec<u8>,
     timestamp_type: TimestampType,
     /// The next offset after all records of the batch have been read.
     batch_end: i64,
-    /// In the order of their first offsets.
+    /// The aborted transactions, sorted by first offset.
     aborted: VecDeque<AbortedTransaction>,
     aborting: HashSet<i64>,
 }
@@ -127,7 +126,6 @@ impl CompletedFetch {
         Some(BatchView::parse(&self.bytes[self.batch_at..]).ok()?.header().producer_id).filter(|id| *id >= 0)
     }
 
-    /// Returns what is wrong with the first batch.
     pub(super) fn first_error(&self) -> BatchError {
         let needed = self.bytes.len();
         size_and_next_offset(&self.bytes).err().unwrap_or(BatchError::Truncated { position: 0, needed, available: needed })
@@ -142,8 +140,7 @@ impl CompletedFetch {
     pub(crate) fn next(&mut self) -> Result<Option<ConsumerRecord>, BatchError> {
         loop {
             while let Some(record) = self.records.pop_front() {
-                // The broker sends whole batches, so the first one may start before the requested
-                // offset.
+                // Brokers send whole batches, so skip records before the fetch offset.
                 if record.offset < self.next_offset {
                     continue;
                 }
@@ -190,8 +187,8 @@ impl CompletedFetch {
         self.records.is_empty() && self.messages.is_none()
     }
 
-    /// Moves past the batch that [`CompletedFetch::next`] could not read. Returns the offset after it;
-    /// `None` if not even its header can be read, so that nothing after it can be found.
+    /// Skips the batch that [`CompletedFetch::next`] could not read. Returns the next offset, or
+    /// `None` if the batch header is unreadable.
     pub(crate) fn skip_batch(&mut self) -> Option<i64> {
         self.records.clear();
         self.messages = None;
@@ -235,7 +232,7 @@ impl CompletedFetch {
                 Ok(())
             })?;
         }
-        // As in [`CompletedFetch::next`]: the batch can end after its last record.
+        // Compaction may have removed the batch's last records, so advance to the batch's end.
         self.next_offset = self.next_offset.max(self.batch_end);
         Ok(Some(count))
     }

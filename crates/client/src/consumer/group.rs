@@ -1,12 +1,11 @@
 //! The consumer's membership task for the classic group protocol, built on [`Group`].
 //!
-//! It joins when there is a subscription and a poll. It assigns the partitions if the coordinator
-//! makes it the group's leader, and joins again when the coordinator asks for it or the topics
-//! change.
+//! The task joins on the first poll after subscribing, computes the assignment if it is the leader,
+//! and rejoins on a rebalance or a topic change.
 //!
-//! Invariants: partitions are only revoked with the [`RevokePermission`] of a poll. Without it they are
-//! lost, when the coordinator no longer knows the member, and the next join waits for a poll.
-//! Heartbeats continue while the task waits for permission.
+//! Invariants: revoking partitions requires a [`RevokePermission`] from a poll, and heartbeats
+//! continue while waiting for it. If the coordinator evicts the member, its partitions are lost
+//! instead, and rejoining waits for a poll.
 //!
 //! Source: `ConsumerCoordinator`; KIP-62, KIP-345, KIP-429.
 
@@ -33,11 +32,11 @@ use crate::metadata::Metadata;
 struct ConsumerProtocol {
     shared: Arc<Shared>,
     cooperative: bool,
-    /// The topics of the last attempt to join.
+    /// The topics subscribed to in the last join attempt.
     topics: BTreeSet<String>,
     /// Leader only: each group topic's partition count at the last assignment, or 0 if missing.
     counted: BTreeMap<String, usize>,
-    /// The last assignment, which the sticky assignor gets.
+    /// The previous assignment and its generation, for the sticky assignor.
     last_assigned: Option<(Vec<TopicPartition>, i32)>,
 }
 
@@ -167,8 +166,8 @@ impl GroupProtocol for ConsumerProtocol {
 }
 
 impl ConsumerProtocol {
-    /// Waits until a poll permits to revoke partitions, and returns all positions at that moment.
-    /// Returns `Err` if the task has to do something else instead.
+    /// Waits until a poll allows revocation, and returns all positions at that time. If
+    /// interrupted, returns the task's next step as `Err`.
     async fn permission(&mut self, group: &mut Group, taken: BTreeSet<TopicPartition>) -> Result<Positions, NextStep> {
         self.shared.request_permission(taken);
         loop {
@@ -191,15 +190,14 @@ impl ConsumerProtocol {
         }
     }
 
-    /// Commits `positions` if commits are automatic, and sends heartbeats meanwhile. Returns `Err`
-    /// as [`ConsumerProtocol::permission`].
+    /// Auto-commits `positions`, if enabled, while heartbeating. Returns `Err` if interrupted.
     async fn commit(&mut self, group: &mut Group, positions: Positions) -> Result<(), NextStep> {
         if self.shared.settings.auto_commit_interval.is_none() {
             return Ok(());
         }
         let shared = Arc::clone(&self.shared);
         let committing = async move {
-            // After this time the coordinator stops waiting for the member.
+            // Retry for up to the rebalance timeout, after which the coordinator evicts the member.
             if let Err(error) = shared.commit(|_| positions, shared.settings.max_poll_interval).await {
                 tracing::warn!(%error, "the commit before a rebalance failed");
             }

@@ -109,18 +109,17 @@ pub trait RebalanceHook {
         partitions: &[TopicPartition],
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Called after the member has dropped out of its group, and before it joins again. These are
-    /// all its partitions. Other members may have them already, so work on them that is not
-    /// committed has to be discarded.
+    /// Called with all of the member's partitions after it drops out of the group, before it
+    /// rejoins. Other members may already own them, so uncommitted work must be discarded.
     fn on_partitions_lost(
         &mut self,
         consumer: &Consumer,
         partitions: &[TopicPartition],
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Called at the end of each rebalance with the new partitions, also if there are none, and
-    /// before anything is fetched from them. A partition for which this does not seek starts at its
-    /// committed offset. By default this does nothing.
+    /// Called at the end of each rebalance with the new partitions (possibly none), before they are
+    /// fetched. Unless the hook seeks, they start at their committed offsets. Does nothing by
+    /// default.
     fn on_partitions_assigned(
         &mut self,
         _consumer: &Consumer,
@@ -134,8 +133,7 @@ impl Consumer {
     /// As [`Consumer::poll`], and lets `hook` handle the rebalances that are due. `timeout` does not
     /// interrupt the hook.
     ///
-    /// Pass the hook to every poll, from the first one on: a poll without it lets rebalances
-    /// continue unhandled.
+    /// Pass the hook to every poll: a poll without it lets rebalances proceed unhandled.
     pub async fn poll_with_hook<H: RebalanceHook>(&self, timeout: Duration, hook: &mut H) -> Result<Vec<ConsumerRecord>, H::Error> {
         let deadline = Instant::now().checked_add(timeout);
         let take = |state: &mut State, max| match state.next_hook_event() {

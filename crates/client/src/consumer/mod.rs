@@ -6,8 +6,7 @@
 //! reads committed offsets, a third task commits them (`commits`), and [`assignors`] divides the
 //! partitions among the members of a classic group.
 //!
-//! Every future here can be dropped at any point without losing a record, because a position only
-//! moves in the same step that returns the records.
+//! All futures are cancel-safe: a position advances atomically with returning its records.
 //!
 //! Invariant: a rebalance revokes partitions only during a poll, when the caller has processed
 //! everything it got before. So positions that are committed at that point, or by the timer, are
@@ -65,7 +64,7 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
 use crate::retry::MAX_TIMEOUT;
 
-/// A record that was read.
+/// A consumed record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConsumerRecord {
     pub topic: Arc<str>,
@@ -77,11 +76,11 @@ pub struct ConsumerRecord {
     pub timestamp_type: TimestampType,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
-    /// In their order, including duplicate keys.
+    /// The headers in order, including duplicate keys.
     pub headers: Vec<RecordHeader>,
 }
 
-/// A record that is only borrowed.
+/// A record that borrows its data instead of owning it.
 #[derive(Clone, Copy, Debug)]
 pub struct LentRecord<'a> {
     pub topic_partition: &'a TopicPartition,
@@ -108,12 +107,12 @@ impl ConsumerGroupMetadata {
     }
 }
 
-/// What a rebalance did.
+/// An assignment change caused by a rebalance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RebalanceEvent {
-    /// Ends each rebalance, with the partitions that it has added. Only this list may be empty.
+    /// The added partitions, reported at the end of each rebalance. Only this variant may be empty.
     Assigned(Vec<TopicPartition>),
-    /// Removed in a regular way: their positions could be committed first.
+    /// Partitions that were revoked cleanly, with a chance to commit their positions.
     Revoked(Vec<TopicPartition>),
     /// Removed without a commit: other members may already have them.
     Lost(Vec<TopicPartition>),
@@ -195,8 +194,8 @@ impl Shared {
         }
     }
 
-    /// Returns whether a request for the subscribed topics may create them. A pattern only matches
-    /// topics that exist, so it must not bring a deleted one back.
+    /// Returns whether subscribed topics may be auto-created. A pattern subscription must not
+    /// recreate a deleted topic.
     fn auto_create(&self) -> AutoCreate {
         match self.state().subscription {
             Subscription::Pattern(_) | Subscription::ServerPattern(_) => AutoCreate::Never,
@@ -219,8 +218,8 @@ impl<'a> PollGuard<'a> {
         PollGuard(Some(shared))
     }
 
-    /// Ends the poll under the lock under which it took its records. Otherwise a rebalance could
-    /// be permitted in between, and commit positions that the caller has not reached.
+    /// Ends the poll without releasing the lock used to take its records. Otherwise a rebalance
+    /// could intervene and commit offsets of unprocessed records.
     fn end(mut self, state: &mut State) {
         self.0 = None;
         state.end_poll();
@@ -237,7 +236,6 @@ impl Drop for PollGuard<'_> {
 
 /// The default time limit for closing a consumer, as in Kafka.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// The part of the close timeout that is reserved for leaving the group.
 const TIME_RESERVED_FOR_LEAVE: Duration = Duration::from_millis(500);
 
 /// A consumer. Dropping it ends its tasks without waiting; [`Consumer::close`] first commits and
@@ -291,7 +289,7 @@ impl Consumer {
         &self.shared.cluster
     }
 
-    /// Sets the listener for rebalances. It is called for all that follow.
+    /// Sets the listener for all subsequent rebalances.
     pub fn set_rebalance_listener(&self, listener: RebalanceListener) {
         if let Ok(mut place) = self.shared.listener.lock() {
             *place = Some(listener);
@@ -313,8 +311,7 @@ impl Consumer {
         self.subscribe_to(Subscription::Topics(topics))
     }
 
-    /// Reads all topics whose whole name matches a regular expression, including topics that are
-    /// created later.
+    /// Subscribes to all current and future topics whose whole name matches a regex.
     pub fn subscribe_pattern(&self, pattern: &str) -> Result<(), ConsumerError> {
         let pattern = Pattern::whole(pattern).map_err(|error| ConsumerError::Pattern(error.to_string()))?;
         self.subscribe_to(Subscription::Pattern(pattern))
@@ -353,8 +350,7 @@ impl Consumer {
         self.shared.group_wake.notify_one();
     }
 
-    /// Reads exactly these partitions, without the help of a group. This replaces any earlier
-    /// subscription or assignment.
+    /// Assigns these partitions manually, replacing any earlier subscription or assignment.
     pub fn assign(&self, partitions: impl IntoIterator<Item = TopicPartition>) {
         let mut state = self.shared.state();
         state.end_subscription(Subscription::Manual);
@@ -369,16 +365,15 @@ impl Consumer {
         self.shared.state().assigned().keys().cloned().collect()
     }
 
-    /// Returns the member id and generation (with KIP-848 the member's epoch), if this consumer is
-    /// in a group.
+    /// Returns the member id and generation (or member epoch), if the consumer is in a group.
     pub fn group_member(&self) -> Option<(String, i32)> {
         let state = self.shared.state();
         (state.member.generation >= 0 && !state.member.id.is_empty()).then(|| (state.member.id.clone(), state.member.generation))
     }
 
-    /// Returns what a transactional producer needs to commit this consumer's offsets. Fails without
-    /// a group. A member that was fenced gets its old generation until it has polled and joined
-    /// again, so that the coordinator refuses the offsets of partitions that it has lost.
+    /// Returns the group metadata for a transactional offset commit. Fails without a group. A
+    /// fenced member keeps its old generation until it rejoins, so that commits for lost partitions
+    /// are rejected.
     pub fn group_metadata(&self) -> Result<ConsumerGroupMetadata, ConsumerError> {
         let group_id = self.shared.settings.group_id.clone().ok_or(ConsumerError::NoGroup)?;
         let state = self.shared.state();
@@ -398,10 +393,10 @@ impl Consumer {
         self.poll_until(Instant::now().checked_add(timeout), false, State::take, Vec::is_empty).await
     }
 
-    /// As [`Consumer::poll`], but `visit` gets borrowed records, which needs no allocation, and
-    /// gets whole batches until there are at least `max.poll.records` records. Returns their
-    /// number. `visit` must be quick and must not call this consumer. If a batch turns out to be
-    /// corrupt after `visit` has got some of its records, this or the next poll returns an error.
+    /// Like [`Consumer::poll`], but passes borrowed records to `visit` without allocating. Visits
+    /// whole batches until `max.poll.records` is reached, and returns the record count. `visit`
+    /// must be fast and must not call this consumer. If a partly visited batch is corrupt, this or
+    /// the next poll fails.
     pub async fn poll_visit(&self, timeout: Duration, mut visit: impl FnMut(&LentRecord<'_>)) -> Result<usize, ConsumerError> {
         self.poll_until(Instant::now().checked_add(timeout), false, |state, max| state.visit(max, &mut visit), |count| *count == 0).await
     }
@@ -429,7 +424,7 @@ impl Consumer {
                     return Ok(records);
                 }
             }
-            // `take` may have used up responses without records.
+            // Wake the driver: `take` may have freed buffer space without returning records.
             self.shared.wake.notify_one();
             match deadline {
                 Some(deadline) => tokio::select! {
@@ -445,8 +440,8 @@ impl Consumer {
 
     /// Returns the offsets that the group has committed; partitions without one are left out.
     ///
-    /// As in Kafka, a former coordinator that is cut off from its cluster answers with old offsets.
-    /// So after an aborted transaction, seek to the first record of that transaction, not to these.
+    /// As in Kafka, a partitioned former coordinator can return stale offsets. After aborting a
+    /// transaction, seek to its first record instead of the committed offsets.
     pub async fn committed(&self, partitions: &[TopicPartition]) -> Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ConsumerError> {
         offsets::committed(&self.shared, partitions).await
     }

@@ -17,7 +17,7 @@ use crate::pool::Use;
 
 /// The last version that identifies topics by name.
 const MAX_TOPIC_NAME_VERSION: i16 = 9;
-/// The first version with which a member of a KIP-848 group names itself.
+/// The first OffsetFetch version with the member id and epoch (KIP-848).
 const MIN_VERSION_WITH_MEMBER: i16 = 9;
 
 /// Returns the group's committed offsets of some partitions; those without one are left out.
@@ -38,7 +38,7 @@ pub(super) async fn committed(
     }
 }
 
-/// As [`committed`], with one attempt.
+/// Fetches the committed offsets without retrying.
 pub(super) async fn try_fetch_committed(
     shared: &Shared,
     group: &str,
@@ -56,8 +56,8 @@ pub(super) async fn try_fetch_committed(
     Ok(found)
 }
 
-/// Asks the coordinator once for stable offsets; with `prefers_ids` by the ids of the topics.
-/// `member` returns the id and epoch of the member that asks, if its group has member epochs.
+/// Fetches stable committed offsets without retrying, by topic id if `prefers_ids` is set. `member`
+/// returns the caller's member id and epoch, if its group uses member epochs.
 pub async fn fetch_committed(
     cluster: &Cluster,
     group: &str,
@@ -118,7 +118,7 @@ pub async fn fetch_committed(
     if version >= 8 {
         for answer in response.groups.into_iter().filter(|answer| answer.group_id == group) {
             if let code @ (ErrorCode::StaleMemberEpoch | ErrorCode::UnknownMemberId) = ErrorCode::from_code(answer.error_code) {
-                // Either the coordinator or the member is behind. The next heartbeat shows which.
+                // Either side may have a stale epoch. Retry, and let the next heartbeat resolve it.
                 return Err(ApiError::new(ErrorCode::CoordinatorNotAvailable, Some(code.message().to_owned())).into());
             }
             ApiError::check(answer.error_code, None)?;

@@ -20,14 +20,14 @@ use crate::cluster::Cluster;
 use crate::config::ClientConfig;
 use crate::pool::Use;
 
-/// The age at which a buffered response's lag is stale: the other partitions are fetched meanwhile,
-/// and may then have newer records than those missing from this response.
+/// The age at which a buffered response's lag is considered stale. By then, other partitions may
+/// have fetched records newer than this partition's unfetched records.
 const MAX_BUFFERED_LAG_AGE: Duration = Duration::from_millis(50);
 /// A fetch that takes this much longer than `fetch.max.wait.ms` may never be answered.
 const FETCH_OVERDUE_MARGIN: Duration = Duration::from_secs(2);
 
-/// A consumer of single partitions on a shared cluster. Only its fetches have their own
-/// connections, because a broker answers the requests of one connection in turn.
+/// Reads individual partitions through a shared cluster. Fetches use dedicated connections, because
+/// a broker processes each connection's requests sequentially.
 pub struct PartitionReader(Consumer);
 
 /// The result of polling one partition.
@@ -43,7 +43,7 @@ pub enum PartitionPoll {
 /// The batches of one partition in one response.
 pub struct Batches {
     fetched: CompletedFetch,
-    /// The end of the partition at the time of the response, by the reader's isolation level.
+    /// The high watermark or last stable offset in the response, depending on the isolation level.
     pub end_offset: Option<i64>,
 }
 
@@ -56,8 +56,8 @@ impl PartitionReader {
         Ok(PartitionReader(consumer))
     }
 
-    /// Reads a partition from `offset` on. If the topic has another id than `topic_id`, now or
-    /// later, `auto.offset.reset` applies.
+    /// Starts reading a partition at `offset`. If the topic's id ever differs from `topic_id`,
+    /// `auto.offset.reset` applies.
     pub fn add(&self, partition: &TopicPartition, topic_id: Uuid, offset: i64, leader_epoch: Option<i32>) {
         let mut state = self.0.shared.state();
         state.add(partition.clone());
@@ -121,8 +121,8 @@ impl Batches {
         Ok(self.fetched.visit_batch(visit)?.is_some())
     }
 
-    /// Returns the offset after what was read, including markers and aborted records, and the
-    /// leader epoch of the last batch.
+    /// Returns the next offset to read, past any markers and aborted records, and the leader epoch
+    /// of the last batch.
     pub fn position(&self) -> (i64, Option<i32>) {
         self.fetched.position()
     }

@@ -16,7 +16,6 @@ use crate::error::{ApiError, ClientError};
 use crate::group::classic::BoxFuture;
 use crate::pool::Use;
 
-/// The last version of Fetch that has a topic's name instead of its id.
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// Only reads from tiered storage use this wait; local reads return at once.
 const MAX_WAIT_MS: i32 = 2000;
@@ -24,7 +23,7 @@ const MAX_WAIT_MS: i32 = 2000;
 /// Each fetch waits 500 ms for remote storage, regardless of its `max_wait_ms`.
 const MAX_REMOTE_FETCHES: usize = 20;
 
-/// What to read of a partition. The offset must be before the partition's end.
+/// A request to read one partition from an offset, which must be below the log end offset.
 #[derive(Clone, Copy, Debug)]
 pub struct PeekRequest {
     pub partition: i32,
@@ -40,7 +39,7 @@ impl PeekedBatches {
         self.0.partition.partition
     }
 
-    /// Returns the next record. The first batch is whole, so it may begin before the wanted offset.
+    /// Returns the next record, which may precede the fetch offset within the first batch.
     pub fn next_record(&mut self) -> Result<Option<ConsumerRecord>, BatchError> {
         self.0.next()
     }
@@ -65,9 +64,8 @@ impl PeekedBatches {
     }
 }
 
-/// Fetches from the leader of the first partition, and leaves out the partitions of other brokers and
-/// those whose next batch does not fit. Only the first batch may exceed the limits. There is one
-/// attempt, which returns at least one partition or an error.
+/// Fetches once from the first partition's leader, returning at least one partition or an error.
+/// Skips partitions on other brokers, and batches over the size limits except the first batch.
 pub fn peek<'a>(
     cluster: &'a Cluster,
     topic: &'a str,
@@ -98,7 +96,7 @@ pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request:
         && left > 0
     {
         left -= 1;
-        // Records of other partitions would end the broker's wait.
+        // Fetch this partition alone, or other partitions' data would end the wait early.
         let mut alone = FetchRequest { max_wait_ms: 0, ..request.clone() };
         alone.topics[0].partitions.truncate(1);
         let again = connection.start_at(&alone, version, cluster.request_timeout(), true)?.answer().await?;

@@ -25,30 +25,30 @@ impl Consumer {
         if found { Ok(()) } else { Err(ConsumerError::NotAssigned(partition.clone())) }
     }
 
-    /// Continues at `offset`.
+    /// Sets the partition's fetch position to `offset`.
     pub fn seek(&self, partition: &TopicPartition, offset: impl Into<OffsetAndMetadata>) -> Result<(), ConsumerError> {
         let OffsetAndMetadata { offset, leader_epoch, .. } = offset.into();
         self.with_partition(partition, |state| state.seek(partition, offset, leader_epoch))
     }
 
-    /// Continues at the first available record. An empty list means all assigned partitions.
+    /// Seeks to the first available record. An empty list means all assigned partitions.
     pub fn seek_to_beginning(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.seek_to(partitions, SeekTarget::Beginning)
     }
 
-    /// Continues after the last record. An empty list means all assigned partitions.
+    /// Seeks to the log end. An empty list means all assigned partitions.
     pub fn seek_to_end(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.seek_to(partitions, SeekTarget::End)
     }
 
-    /// Continues at the first record with this timestamp (in milliseconds) or a later one, or after
-    /// the last record if there is none. An empty list means all assigned partitions.
+    /// Seeks to the first record at or after this timestamp (in milliseconds), or to the log end if
+    /// there is none. An empty list means all assigned partitions.
     pub fn seek_to_time(&self, partitions: &[TopicPartition], timestamp: i64) -> Result<(), ConsumerError> {
         self.seek_to(partitions, SeekTarget::Time(timestamp))
     }
 
-    /// Continues `count` offsets before the end, or at the first record if there are fewer. An
-    /// empty list means all assigned partitions.
+    /// Seeks to `count` offsets before the log end, clamped to the log start. An empty list means
+    /// all assigned partitions.
     pub fn seek_to_tail(&self, partitions: &[TopicPartition], count: i64) -> Result<(), ConsumerError> {
         self.seek_to(partitions, SeekTarget::BeforeEnd(count))
     }
@@ -63,7 +63,7 @@ impl Consumer {
         self.set_paused(partitions, true)
     }
 
-    /// Ends the effect of [`Consumer::pause`].
+    /// Resumes partitions that were paused with [`Consumer::pause`].
     pub fn resume(&self, partitions: &[TopicPartition]) -> Result<(), ConsumerError> {
         self.set_paused(partitions, false)
     }
@@ -82,8 +82,7 @@ impl Consumer {
         state.assigned().iter().filter(|(_, assigned)| assigned.paused).map(|(partition, _)| partition.clone()).collect()
     }
 
-    /// Returns the offset of the next record. If it has to be found first, waits at most
-    /// `default.api.timeout.ms`.
+    /// Returns the next record's offset, waiting up to `default.api.timeout.ms` to resolve it.
     pub async fn position(&self, partition: &TopicPartition) -> Result<i64, ConsumerError> {
         let limit = self.shared.cluster.call_timeout();
         let found = tokio::time::timeout(limit, async {
@@ -110,7 +109,7 @@ impl Consumer {
         found.await.unwrap_or_else(|_| Err(timed_out().into()))
     }
 
-    /// Returns how many records followed the position when the partition was last fetched.
+    /// Returns the partition's lag as of the last fetch.
     pub fn current_lag(&self, partition: &TopicPartition) -> Option<i64> {
         let state = self.shared.state();
         let assigned = state.assigned().get(partition)?;
@@ -139,9 +138,8 @@ impl Consumer {
         let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
         self.admin.list_offsets(&specs, self.shared.settings.reading.isolation_level).await
     }
-    /// Returns the offsets that are available now. A partition without a leader gets that error at
-    /// once, and one whose leader does not respond within `limit` gets a timeout. So neither delays
-    /// the others.
+    /// Looks up offsets on a best-effort basis. A leaderless partition fails immediately, and a
+    /// slow leader's partitions time out after `limit`, without delaying other partitions.
     pub async fn available_offsets(
         &self,
         specs: &BTreeMap<TopicPartition, OffsetSpec>,
@@ -164,7 +162,7 @@ impl Consumer {
         let isolation_level = self.shared.settings.reading.isolation_level;
         let mut calls = JoinSet::new();
         for specs in by_leader.into_values() {
-            // These errors are replaced if the leader responds in time.
+            // Pre-fill with timeout errors, which the leader's response overwrites.
             results.extend(specs.keys().map(|partition| (partition.clone(), Err(timed_out()))));
             let admin = self.admin.clone();
             calls.spawn(async move { timeout_at(deadline, admin.list_offsets(&specs, isolation_level)).await });

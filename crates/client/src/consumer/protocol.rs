@@ -25,7 +25,7 @@ fn encode_with_version<M: Message>(message: &M) -> Result<Bytes, EncodeError> {
 fn read<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?;
-    // The fields that newer versions add come after the known ones.
+    // Newer versions only append fields, so decode them as the latest known version.
     M::decode(&mut reader, version.min(M::VERSIONS.max))
 }
 

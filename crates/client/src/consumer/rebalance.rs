@@ -1,9 +1,8 @@
 //! Synchronizes rebalances with the caller's polls, for both group protocols.
 //!
-//! Between two polls the caller works on records. So partitions are only revoked during a poll, and
-//! a member that has lost its partitions only joins again after one. If it joined earlier, the
-//! caller would commit the work on the lost partitions with the new generation, which the
-//! coordinator accepts.
+//! The caller processes records between polls, so partitions are revoked only during a poll. After
+//! losing its partitions, a member waits for a poll before rejoining; otherwise the caller could
+//! commit offsets for the lost partitions under the new generation.
 //!
 //! If the caller polls with a hook, each change waits in the state until the hook has handled it
 //! ([`State::next_hook_event`], [`State::hook_succeeded`]).
@@ -45,7 +44,7 @@ impl State {
         self.has_polled = self.polls > 0;
     }
 
-    /// Replaces a subscription with one for which the consumer is not in a group.
+    /// Ends the group subscription, switching to `next`, which does not use a group.
     pub(super) fn end_subscription(&mut self, next: Subscription) {
         if self.subscription.is_group_managed() {
             self.must_leave = true;
@@ -55,7 +54,7 @@ impl State {
         self.subscription = next;
     }
 
-    /// Ends a rebalance with this assignment. The hook is told of it even if no partition is new.
+    /// Completes a rebalance with this assignment. The hook is notified even if nothing was added.
     pub(super) fn end_rebalance(&mut self, assigned: BTreeSet<TopicPartition>) {
         self.assign(assigned);
         self.rebalance_end = self.has_hook.then_some(HookState::NotNotified);
@@ -66,8 +65,7 @@ impl State {
         self.subscription.is_group_managed() && !self.must_leave
     }
 
-    /// Cancels a rebalance that was requested or permitted, before any partition was revoked.
-    /// Returns false if that is too late, because the hook was told of it.
+    /// Cancels a pending rebalance. Returns false if the revocation hook was already called.
     pub(super) fn cancel_rebalance(&mut self) -> bool {
         let is_told = self.assigned().values().any(|assigned| assigned.revoking && assigned.handover == HookState::NotNotified);
         if is_told || matches!(self.permission, RevokePermission::Announced(_)) {
@@ -80,8 +78,8 @@ impl State {
         true
     }
 
-    /// Permits a requested rebalance if there is a poll and no hook has to come first. Returns
-    /// whether that changed anything.
+    /// Allows a pending rebalance if a poll is active and no hook must run first. Returns whether
+    /// the state changed.
     pub(super) fn grant(&mut self) -> bool {
         if self.polls == 0 {
             return false;
@@ -134,7 +132,7 @@ impl State {
                 self.hand_over(partitions, HookState::Done, HookState::NotNotified);
                 self.permission = RevokePermission::Granted(self.positions());
             }
-            // The partitions were lost while the hook ran. That is its next event.
+            // The partitions were lost while the hook ran, so its next event is `Lost`.
             RebalanceEvent::Revoked(_) => {}
         }
     }
@@ -173,7 +171,6 @@ impl Shared {
         }
     }
 
-    /// Asks for the permission to revoke partitions.
     pub(super) fn request_permission(&self, taken: BTreeSet<TopicPartition>) {
         let mut state = self.state();
         state.permission = RevokePermission::Requested(taken);

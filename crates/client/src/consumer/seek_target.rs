@@ -17,7 +17,6 @@ use crate::pool::Use;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// Where a consumer starts to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum SeekTarget {
     Beginning,
@@ -35,7 +34,7 @@ pub(super) struct OffsetQuery {
     pub(super) place: SeekTarget,
 }
 
-/// For each partition its offset, or the reason why there is none.
+/// Each partition's resolved offset or error.
 pub(super) type ResolvedOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
 /// Resolves seek targets at one leader, without retries. Omits partitions missing in the response.

@@ -1,5 +1,5 @@
-//! The leader epochs that came with committed offsets and seeks. Metadata with an older epoch names
-//! a former leader, whose log may end before the offset; its answer would reset the position.
+//! Tracks leader epochs from committed offsets and seeks, to detect stale metadata. A former
+//! leader's log may end before the offset, which would wrongly reset the position.
 //!
 //! Source: `Metadata.updateLastSeenEpochIfNewer`; KIP-320.
 
@@ -10,7 +10,7 @@ use ottla_wire::common::uuid::Uuid;
 
 struct SeenEpoch {
     epoch: i32,
-    /// Zero if it was unknown, until the epoch is compared with metadata.
+    /// Zero if unknown; filled in when the epoch is compared with metadata.
     topic_id: Uuid,
     has_warned: bool,
 }
@@ -31,8 +31,7 @@ impl SeenEpochs {
         self.0.remove(partition);
     }
 
-    /// Returns whether a later leader than that of `leader_epoch` is known to exist. The epoch is
-    /// negative if the brokers are too old to tell it.
+    /// Returns whether an epoch newer than `leader_epoch` (negative on old brokers) was seen.
     pub(super) fn is_outdated(&mut self, partition: &TopicPartition, topic_id: Uuid, leader_epoch: i32) -> bool {
         let Some(seen) = self.0.get_mut(partition) else { return false };
         if leader_epoch < 0 {

@@ -14,14 +14,14 @@ use crate::admin::IsolationLevel;
 use crate::cluster::AutoCreate;
 use crate::config::{ClientConfig, ConfigError};
 
-/// Where to continue if there is no position, or if it is out of range.
+/// The reset policy for a missing or out-of-range position (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetReset {
     Earliest,
     Latest,
-    /// Does not continue: [`Consumer::poll`](super::Consumer::poll) fails.
+    /// No reset: [`Consumer::poll`](super::Consumer::poll) fails.
     None,
-    /// At the first record that is at most this old.
+    /// Reset to the first record that is at most this old.
     ByDuration(Duration),
 }
 
@@ -77,7 +77,7 @@ pub(super) struct Settings {
     pub(super) heartbeat_interval: Duration,
     pub(super) metadata_max_age: Duration,
     pub(super) assignors: Vec<Assignor>,
-    /// Whether the caller takes whole responses of the partitions that it chooses.
+    /// Whether the caller polls individual partitions, one whole fetch response at a time.
     pub(super) polls_by_partition: bool,
 }
 

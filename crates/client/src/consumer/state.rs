@@ -46,7 +46,7 @@ impl Subscription {
     pub(super) fn covers(&self, topic: &str) -> bool {
         match self {
             Subscription::Topics(topics) => topics.contains(topic),
-            // A match that takes too long was reported when the member joined.
+            // Ignore a regex backtracking error here: it was already reported on join.
             Subscription::Pattern(pattern) => pattern.is_match(topic).unwrap_or(true),
             Subscription::ServerPattern(_) => true,
             Subscription::None | Subscription::Manual => false,
@@ -68,14 +68,14 @@ pub(super) enum FetchPrerequisite {
     Nothing,
 }
 
-/// What the caller's rebalance hook knows about a partition.
+/// The rebalance hook's progress for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HookState {
     /// The hook has not been notified of the assignment, or has handled the revocation.
     NotNotified,
     /// The hook was called for the assignment and has not succeeded yet.
     Begun,
-    /// The partition may be read. Without a hook this is so from the start.
+    /// The partition may be read. This is the initial state if there is no hook.
     Done,
 }
 
@@ -97,9 +97,9 @@ pub(super) struct PartitionState {
     /// Set during revocation, when the partition is neither fetched nor returned by polls.
     pub(super) revoking: bool,
     pub(super) handover: HookState,
-    /// Whether a caller has asked for the position, which is otherwise only looked up for reading.
+    /// Whether a caller requested the position, which is otherwise resolved only for fetching.
     pub(super) position_wanted: bool,
-    /// Whether a request about its position is in flight.
+    /// Whether an offset lookup or validation is in flight.
     pub(super) asked: bool,
     pub(super) retry_at: Option<Instant>,
     pub(super) failures: u32,
@@ -150,14 +150,14 @@ impl PartitionState {
         self.read_replica.map(|(replica, _)| replica)
     }
 
-    /// Reads from a replica until `until`. Naming the same replica again does not extend the time.
+    /// Sets the preferred read replica until `until`. An unchanged replica keeps its expiry.
     pub(super) fn read_from(&mut self, replica: i32, until: Instant) {
         if self.read_replica.is_none_or(|(known, _)| known != replica) {
             self.read_replica = Some((replica, until));
         }
     }
 
-    /// Returns whether no rebalance keeps the partition from being fetched.
+    /// Returns false while a rebalance blocks fetching from the partition.
     pub(super) fn is_readable(&self) -> bool {
         !self.revoking && self.handover == HookState::Done
     }
@@ -166,7 +166,6 @@ impl PartitionState {
         !self.asked && (self.is_readable() || self.position_wanted) && self.retry_at.is_none_or(|at| at <= now)
     }
 
-    /// Delays the next request about this partition.
     pub(super) fn back_off(&mut self, pause: Duration) {
         self.leader = None;
         self.retry_at = Some(Instant::now() + pause);
@@ -179,8 +178,8 @@ impl PartitionState {
     }
 }
 
-/// Whether the group's task may continue with a rebalance. It may only do that during a poll,
-/// because only then has the caller processed all records that it got.
+/// The group task's permission to revoke partitions. It is granted only during a poll, when the
+/// caller has processed all earlier records.
 #[derive(Debug, Default)]
 pub(super) enum RevokePermission {
     #[default]
@@ -221,11 +220,10 @@ pub(super) struct State {
     pub(super) has_hook: bool,
     /// The partitions whose loss the hook has yet to handle.
     pub(super) lost: Vec<TopicPartition>,
-    /// The hook's progress on the last rebalance's `PartitionState` event; `None` if none is pending.
+    /// The hook's progress on the last rebalance's `Assigned` event; `None` if none is pending.
     pub(super) rebalance_end: Option<HookState>,
     /// Whether a poll has run since the member lost its partitions or failed to join.
     pub(super) has_polled: bool,
-    /// Whether partitions were lost since the last poll.
     pub(super) has_lost: bool,
     /// Whether the caller has ended a subscription, and the group's task has yet to leave.
     pub(super) must_leave: bool,
@@ -235,7 +233,6 @@ pub(super) struct State {
     /// coordinator rejects the member's commits; it would accept those without a generation.
     pub(super) last_member: Member,
     pub(super) next_auto_commit: Option<Instant>,
-    /// Whether an automatic commit is in flight.
     pub(super) auto_committing: bool,
     /// Counts partition removals, after which another member may own the partitions.
     pub(super) losses: u64,
@@ -286,7 +283,7 @@ impl State {
             };
             next.insert(partition, assigned);
         }
-        // The partitions that are left in the old assignment are not in the new one.
+        // Partitions still in the old map were removed from the assignment.
         self.losses += u64::from(!self.assigned.is_empty());
         for partition in std::mem::replace(&mut self.assigned, next).keys() {
             self.seen_epochs.forget(partition);
@@ -318,11 +315,11 @@ impl State {
         Some(fetched)
     }
 
-    /// Returns the partitions whose position belongs to a topic that was deleted and created again.
-    /// A position without a known topic now belongs to the topic in `metadata`.
+    /// Returns the partitions whose topic was recreated since their position was set. Positions
+    /// without a topic id adopt the id in `metadata`.
     ///
-    /// Another id alone does not prove this, because a broker that is cut off from the controller
-    /// may name a former one. So the position stays for as long as its leader serves it.
+    /// A different topic id is not proof, because a broker with stale metadata may report an old
+    /// id. The position is therefore kept while its leader still serves it.
     pub(super) fn recreated_partitions(&mut self, metadata: &Metadata) -> Vec<TopicPartition> {
         let mut replaced = Vec::new();
         for (partition, assigned) in &mut self.assigned {
@@ -376,8 +373,8 @@ impl State {
         true
     }
 
-    /// Takes the oldest error that still holds. The driver may find a partition without an offset
-    /// between the caller's `assign` and its `seek`.
+    /// Takes the oldest error that still applies. A missing-offset error raised between `assign`
+    /// and `seek` is obsolete.
     pub(super) fn next_error(&mut self) -> Option<ConsumerError> {
         loop {
             let mut partitions = match self.errors.pop_front()? {
@@ -391,7 +388,6 @@ impl State {
         }
     }
 
-    /// Stores the response for one partition.
     pub(super) fn push(&mut self, fetched: CompletedFetch) {
         let Some(end) = fetched.end() else { return };
         if let Some(assigned) = self.current(&fetched.partition, fetched.serial) {

@@ -1,8 +1,7 @@
 //! The heartbeat loop for groups with server-side assignment: consumer, share and streams groups.
 //!
-//! One request joins, reports the subscription, fetches the assignment and leaves. This file
-//! decides when to send it and what follows from an error. A [`HeartbeatProtocol`] fills the
-//! request and applies the response.
+//! A single request type is used to join, subscribe, get the assignment and leave. This module
+//! schedules it and handles errors; a [`HeartbeatProtocol`] builds it and applies the response.
 //!
 //! Invariants: at most one heartbeat is in flight, apart from the leave request. After a failure
 //! the next one waits for the backoff, even if the member has changes to report.
@@ -22,10 +21,9 @@ use crate::error::{ApiError, ClientError};
 use crate::pool::Use;
 use crate::retry::Recovery;
 
-/// The time limit for leaving the group.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// One kind of member, with its own heartbeat request.
+/// The part of the heartbeat loop that is specific to a group type.
 #[allow(async_fn_in_trait, reason = "each member is spawned as its own type")]
 pub trait HeartbeatProtocol {
     type Request: Request<Response = Self::Response> + Send + Sync + 'static;
@@ -63,13 +61,13 @@ pub trait HeartbeatProtocol {
     /// Drops the assignment at once. The next heartbeat joins.
     fn on_lost(&mut self);
 
-    /// As [`HeartbeatProtocol::on_lost`], because the group no longer knows the member.
+    /// Called when the member is fenced. Drops the assignment like [`HeartbeatProtocol::on_lost`].
     fn on_fenced(&mut self);
 
-    /// Reports an error after which the member continues.
+    /// Reports a non-fatal error.
     fn on_error(&mut self, error: ClientError);
 
-    /// Drops the assignment and reports an error after which there are no more heartbeats.
+    /// Drops the assignment and reports a fatal error, which stops the heartbeats.
     fn on_fatal(&mut self, error: ClientError);
 
     /// Logs at debug level. Implemented per member type, because `tracing` targets are static.
@@ -94,7 +92,7 @@ pub enum HeartbeatOutcome {
     Fenced,
     FindCoordinator,
     Retry,
-    /// The user should see the error, and the member continues.
+    /// A non-fatal error to report to the user.
     Nonfatal(ClientError),
     Fatal(ClientError),
 }
@@ -138,7 +136,7 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
         }
     }
 
-    /// Leaves the group, if the coordinator may know the member. Does this once.
+    /// Leaves the group if the member may have joined. Idempotent.
     pub async fn leave(&mut self) {
         if !std::mem::take(&mut self.known) {
             return;
@@ -153,12 +151,12 @@ impl<P: HeartbeatProtocol> Heartbeats<P> {
 
     async fn leave_and_drop_assignment(&mut self) {
         self.leave().await;
-        // This aborts a heartbeat in flight, whose response would be about the old membership.
+        // Abort any in-flight heartbeat, because its response would be stale.
         self.in_flight = JoinSet::new();
         self.protocol.on_lost();
     }
 
-    /// Joins, and stays a member until there is a reason to leave.
+    /// Joins, then heartbeats until the member must leave.
     async fn stay(&mut self) -> NextStep {
         loop {
             let (subscription, has_changes) = match self.protocol.turn() {
@@ -247,8 +245,7 @@ async fn send<R: Request>(cluster: Cluster, group_id: String, request: R) -> Res
     Ok(connection.send(&request).await?)
 }
 
-/// Returns what to do after a coordinator refused a heartbeat. `not_supported` is the message for a
-/// cluster that does not serve the group's protocol.
+/// Classifies a heartbeat error code. `not_supported` is the message for an unsupported protocol.
 pub fn classify_heartbeat_error(code: ErrorCode, message: Option<String>, group_id: &str, not_supported: &str) -> HeartbeatOutcome {
     match code {
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => HeartbeatOutcome::FindCoordinator,

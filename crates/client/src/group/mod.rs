@@ -1,8 +1,8 @@
 //! Group membership for any protocol type.
 //!
-//! In a [`classic`] group the members join and sync, and one of them computes the assignments. In
-//! the newer kinds of group the coordinator does that, and a member only sends a [`heartbeat`].
-//! Each of the two has one loop, and a trait for what differs between kinds of members.
+//! In a [`classic`] group, members join and sync, and the leader computes the assignment. In newer
+//! group types the coordinator assigns, and members only [`heartbeat`]. Each module has a generic
+//! loop and a trait for the member-specific parts.
 //!
 //! Invariant: nothing here knows about topics, partitions or offsets.
 

@@ -26,7 +26,7 @@ pub type Fetches = JoinSet<Option<Vec<FetchableTopicResponse>>>;
 
 /// The record source of a scan: a client, or a broker that reads its own leader partitions locally.
 pub trait Fetcher: Sync {
-    /// Makes one attempt, and returns what has arrived by the deadline. Topics have their names.
+    /// Fetches once, and returns the responses received by the deadline, with topic names set.
     fn fetch(&self, wanted: PartitionFetches, isolation: IsolationLevel, deadline: Instant) -> BoxFuture<'_, Vec<FetchableTopicResponse>>;
 }
 

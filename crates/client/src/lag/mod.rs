@@ -1,9 +1,8 @@
 //! Calculates the lag of a group in one partition. The tools, the console and the broker's metrics
 //! all use this code, so their figures agree.
 //!
-//! The difference of two offsets also counts deleted records, transaction markers and aborted
-//! records. A [`Position`] therefore has the next record that the group can read, which a
-//! [`Scanner`] looks up.
+//! A plain offset difference would count deleted records, transaction markers and aborted records.
+//! A [`Position`] therefore tracks the group's next readable record, found by a [`Scanner`].
 
 mod fetcher;
 mod position;

@@ -30,7 +30,7 @@ pub struct UnreadRecord {
     pub offset: i64,
     pub timestamp: Option<i64>,
     pub producer_id: Option<i64>,
-    /// The time before which its consumer deliberately does not process it.
+    /// The retry time, before which the consumer deliberately leaves the record unprocessed.
     pub retry_at_ms: Option<i64>,
 }
 
@@ -52,7 +52,7 @@ pub enum NextRecord {
     /// The log has nothing more, or only transaction markers and aborted records.
     Nothing,
     Readable(UnreadRecord),
-    /// An open transaction comes next. This is its first record, if that was looked up.
+    /// The group is blocked by an open transaction. Holds its first record, if known.
     Blocked(Option<UnreadRecord>),
 }
 
@@ -86,9 +86,9 @@ impl Position {
         if self.readable_end() < self.log.end { NextRecord::Blocked(record) } else { NextRecord::Nothing }
     }
 
-    /// Returns the committed offset, or the start of the log if retention has passed that.
+    /// Returns the committed offset, clamped to the log start offset.
     pub fn first_unread(&self) -> Option<i64> {
-        // Brokers store a share group's start offset late, so records after it may be acknowledged.
+        // A share group's stored start offset lags, so later records may be acknowledged.
         let acknowledged = self.log.end.zip(self.share_lag).map_or(0, |(end, lag)| end.saturating_sub(lag));
         Some(self.committed?.max(self.log.start.unwrap_or(0)).max(acknowledged))
     }

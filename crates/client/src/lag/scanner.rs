@@ -76,7 +76,7 @@ impl<'a> Scanner<'a> {
                     if next >= range.end {
                         complete.insert(partition);
                     } else {
-                        // A larger fetch helps unless the scan jumps far beyond what this one has brought.
+                        // Grow the fetch size, unless the scan skips far past the fetched data.
                         let reached = fetched.position().0;
                         let factor = if next - reached <= (reached - range.start).saturating_mul(4) { 4 } else { 1 };
                         pending.insert(partition, (next..range.end, MAX_FETCH_BYTES.min(max_bytes * factor)));

@@ -3,9 +3,8 @@
 //! This file only keeps state: it does no I/O and never waits. The [`super::Producer`] appends
 //! records and the [`super::sender`] takes batches out, both under one lock.
 //!
-//! Invariants: a partition's batches are sent in the order of the queue. A batch that returns for a
-//! retry goes before everything that was appended after it. Every batch whose result is not
-//! reported yet is in `incomplete` or in `reporting`.
+//! Invariants: a partition's batches are sent in queue order, and a retried batch precedes all
+//! newer batches. Every unreported batch is in `incomplete` or `reporting`.
 //!
 //! Source: `RecordAccumulator`, `BuiltInPartitioner`.
 
@@ -42,14 +41,13 @@ pub(super) struct BatchConfig {
     /// How long a broker may be unready before keyless records avoid it. Zero disables this.
     pub(super) availability_timeout: Duration,
     pub(super) round_robin: bool,
-    /// The rack whose leaders get the records without a key.
+    /// The preferred leader rack for keyless records.
     pub(super) rack: Option<String>,
     pub(super) idempotent: bool,
-    /// Sends one batch of a partition at a time, if nothing else keeps the batches in order.
+    /// Whether ordering requires limiting each partition to one in-flight batch.
     pub(super) one_at_a_time: bool,
 }
 
-/// The result of [`Accumulator::append`].
 pub(super) enum AppendResult {
     Done {
         delivery: Delivery,
@@ -57,7 +55,7 @@ pub(super) enum AppendResult {
     },
     /// The record needs a new batch: reserve this much of `buffer.memory` and retry.
     NeedsMemory(usize),
-    /// The accumulator does not know the topic, or not this partition of it.
+    /// The topic or partition is missing from the accumulator's metadata.
     NeedsMetadata,
     Refused(ClientError),
 }
@@ -68,7 +66,7 @@ struct Queue {
     sequences: Sequences,
     results: ResultOrder,
     in_flight: usize,
-    /// The uncompressed size of the last batch that was filled. The next batch reserves as much.
+    /// The uncompressed size of the last full batch, used to preallocate the next batch.
     filled_bytes: usize,
 }
 
@@ -100,7 +98,6 @@ pub(super) struct ReadyBatches {
     pub(super) next: Option<Instant>,
 }
 
-/// The parameters of [`Accumulator::drain`].
 pub(super) struct DrainParams<'a> {
     pub(super) metadata: &'a Metadata,
     /// The size limit of a request in bytes; a single batch may be larger.
@@ -115,19 +112,19 @@ pub(super) struct Accumulator {
     /// A producer has few topics, for which comparing names is cheaper than hashing them.
     topics: BTreeMap<String, Topic>,
     incomplete: BTreeMap<u64, Arc<BatchResult>>,
-    /// The results that became due last, whose callbacks may still be running.
+    /// The most recently completed results, whose callbacks may still be running.
     reporting: Vec<Arc<BatchResult>>,
     next_batch_id: u64,
     random: Random,
     drain_start: HashMap<i32, usize>,
-    /// Since when each broker has had data queued without being ready for it.
+    /// When each broker with queued data became unready.
     waiting_since: HashMap<i32, Instant>,
     /// Set if the producer has a transactional id.
     pub(super) transactions: Option<Transactions>,
     pub(super) listeners: Listeners,
     pub(super) flushes: usize,
     pub(super) closed: bool,
-    /// Set if nothing can be sent any more.
+    /// The fatal error that stopped the producer, if any.
     pub(super) fatal: Option<ClientError>,
 }
 
@@ -187,7 +184,6 @@ impl Accumulator {
         }
     }
 
-    /// Updates the metadata of all topics in use.
     pub(super) fn update_topics(&mut self, metadata: &Metadata) {
         for (name, topic) in &mut self.topics {
             if let Some(update) = metadata.topic(name).filter(|_| topic.is_known())
@@ -207,8 +203,8 @@ impl Accumulator {
         }
     }
 
-    /// Returns the active topics, and those that have just expired after `max_idle` without a
-    /// record. The latter lose their metadata but keep their sequences, as their leaders do.
+    /// Returns the active topics, and the topics that just expired after `max_idle`. Expired topics
+    /// drop their metadata but keep their sequence numbers, which the brokers still expect.
     pub(super) fn topics_in_use(&mut self, now: Instant, max_idle: Duration) -> (Vec<String>, Vec<String>) {
         let (mut in_use, mut idle) = (Vec::new(), Vec::new());
         for (name, topic) in self.topics.iter_mut().filter(|(_, topic)| topic.is_known()) {
@@ -273,7 +269,7 @@ impl Accumulator {
             _ => (topic.sticky.current(&topic.metadata, &mut self.random), true),
         };
         if sticky && topic.queues.get(&partition).is_none_or(|queue| queue.batches.back().is_none_or(|batch| batch.is_full(batch_size))) {
-            // The partition was only kept in order to finish a batch, and that batch is full.
+            // The sticky partition switch was deferred until the batch filled up, so allow it now.
             topic.sticky.produced(0, batch_size, true);
             partition = topic.sticky.current(&topic.metadata, &mut self.random);
         }
@@ -304,8 +300,7 @@ impl Accumulator {
                 .reserve(queue.filled_bytes)
                 .transactional(self.transactions.is_some());
             let topic_partition = TopicPartition::new(record.topic, partition);
-            // Only a new batch can add a partition: a batch that still takes records belongs to the
-            // current transaction, so its partition was added before.
+            // Only new batches need to add their partition to the transaction.
             if let Some(transactions) = &mut self.transactions {
                 transactions.add_partition(&topic_partition);
             }
@@ -386,8 +381,7 @@ impl Accumulator {
         ready
     }
 
-    /// Takes out one batch for each of a broker's partitions, up to a total size. Starts after the
-    /// partition where the last call ended.
+    /// Drains one batch per partition of a broker, round-robin, up to a total size.
     pub(super) fn drain(&mut self, broker: i32, partitions: &[TopicPartition], terms: &DrainParams<'_>) -> Vec<Batch> {
         let DrainParams { metadata, max_size, now, producer, backoff } = *terms;
         let mut drained = Vec::new();
@@ -418,7 +412,7 @@ impl Accumulator {
                 if !queue.sequences.may_send(first.id, producer) {
                     continue;
                 }
-                // The per-connection in-flight limit misses requests to a former leader.
+                // Limit in-flight batches per partition, including those at a former leader.
                 if !queue.results.is_among_oldest(first.id, REMEMBERED_BATCHES) {
                     continue;
                 }
@@ -442,7 +436,6 @@ impl Accumulator {
         drained
     }
 
-    /// Updates the estimate of how well a topic's records compress.
     pub(super) fn update_compression_ratio(&mut self, topic: &str, compressed: usize, uncompressed: usize) {
         if let Some(topic) = self.topics.get_mut(topic) {
             topic.ratio.observe(compressed, uncompressed);
@@ -525,7 +518,6 @@ impl Accumulator {
         queues.flat_map(|queue| queue.batches.drain(..)).collect()
     }
 
-    /// Takes out the queued batches that were never sent.
     pub(super) fn take_unsent(&mut self) -> Vec<Batch> {
         let mut unsent = Vec::new();
         for queue in self.topics.values_mut().flat_map(|topic| topic.queues.values_mut()) {
@@ -573,18 +565,18 @@ impl Accumulator {
         }
     }
 
-    /// Takes out the results that wait for those of older batches.
+    /// Removes and returns the results that are blocked on older batches.
     pub(super) fn take_waiting_results(&mut self) -> Vec<FinishedBatch> {
         let queues = self.topics.values_mut().flat_map(|topic| topic.queues.values_mut());
         queues.flat_map(|queue| queue.results.take_waiting()).collect()
     }
 
-    /// Returns the results that are still missing, or may not have reached their callbacks.
+    /// Returns the results that are pending, or whose callbacks may not have run yet.
     pub(super) fn incomplete(&self) -> Vec<Arc<BatchResult>> {
         self.incomplete.values().chain(&self.reporting).cloned().collect()
     }
 
-    /// Returns the results that are still missing.
+    /// Returns the pending results.
     pub(super) fn unfinished(&self) -> Vec<Arc<BatchResult>> {
         self.incomplete.values().cloned().collect()
     }
@@ -594,7 +586,7 @@ impl Accumulator {
     }
 }
 
-/// Returns until when a failed batch waits for its next attempt. A new leader is tried at once.
+/// Returns when a failed batch's retry backoff ends. A leader change skips the backoff.
 fn backoff_deadline(batch: &Batch, leader_epoch: Option<i32>, backoff: &Backoff) -> Option<Instant> {
     if batch.attempts == 0 || (leader_epoch.is_some() && leader_epoch != batch.attempted_epoch) {
         return None;

@@ -12,22 +12,21 @@ use tokio::time::Instant;
 use super::sequences::ProducerSequence;
 use crate::error::{ApiError, ClientError};
 
-/// Where a record is stored.
+/// The metadata of a delivered record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordMetadata {
     pub topic_partition: TopicPartition,
     /// `None` if the broker sent no response (`acks=0`), or if the batch was a duplicate whose
     /// offset the broker no longer knows.
     pub offset: Option<i64>,
-    /// The record's own timestamp, or the broker's if the topic uses `LogAppendTime`; in
-    /// milliseconds.
+    /// The record's timestamp in milliseconds, set by the broker under `LogAppendTime`.
     pub timestamp: i64,
 }
 
 /// The receiver of a record's result. It runs on the producer's own task.
 pub(super) enum Callback {
     Once(Box<dyn FnOnce(Result<RecordMetadata, ClientError>) + Send>),
-    /// The producer's listeners get this tag. This needs no allocation.
+    /// A tag to pass to the producer's listeners, which avoids allocating a closure.
     Tagged(u64),
 }
 
@@ -35,8 +34,8 @@ pub(super) enum Callback {
 /// so it must be quick and must not wait.
 pub type FailureListener = dyn Fn(u64, ClientError) + Send + Sync;
 
-/// Called once for each delivered batch, with the tags of its records in their order. Otherwise as
-/// [`FailureListener`].
+/// Called once per delivered batch with its records' tags, in order. Like [`FailureListener`], it
+/// must be fast and must not block.
 pub type DeliveryListener = dyn Fn(&mut dyn Iterator<Item = u64>) + Send + Sync;
 
 /// The listeners for tagged records.
@@ -60,7 +59,7 @@ pub(super) enum Outcome {
     Split(Vec<(u32, Arc<BatchResult>)>),
 }
 
-/// The result of a batch, which the batch and the deliveries of its records share.
+/// A batch's result, shared with the delivery handles of its records.
 #[derive(Debug)]
 pub(super) struct BatchResult {
     topic_partition: TopicPartition,
@@ -119,7 +118,7 @@ impl BatchResult {
 
 const BATCH_HAS_INVALID_RECORD: &str = "The record was not appended, because others in its batch are invalid";
 
-/// The future result of one record. Dropping this does not stop the record.
+/// A handle to a record's delivery result. Dropping it does not cancel the send.
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) result: Arc<BatchResult>,
@@ -177,7 +176,7 @@ pub(super) struct Batch {
     pub(super) last_attempt: Instant,
     /// The number of failed attempts so far.
     pub(super) attempts: u32,
-    /// The leader's epoch at the last attempt, because a new leader is tried at once.
+    /// The leader epoch at the last attempt, used to skip the backoff after a leader change.
     pub(super) attempted_epoch: Option<i32>,
     /// Whether a broker may have stored the batch in an attempt that failed.
     pub(super) may_be_stored: bool,
@@ -220,7 +219,7 @@ impl Batch {
         }
     }
 
-    /// Returns a finished batch that is a part of another one.
+    /// Builds one sealed part of the split batch `whole`.
     pub(super) fn part(id: u64, whole: &Batch, builder: BatchBuilder) -> Result<Batch, BatchError> {
         let mut part = Batch::new(id, whole.topic_partition.clone(), builder, whole.created, None, whole.listeners.clone());
         part.record_count = part.builder().map_or(0, |builder| builder.record_count());

@@ -88,8 +88,7 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
                 group_id,
                 producer_id,
                 producer_epoch,
-                // On a broker that is too old for these fields this is an error. Otherwise a member
-                // that has left the group could commit.
+                // Fail on brokers without these fields, or a zombie member could commit.
                 generation_id,
                 member_id,
                 group_instance_id,
@@ -107,10 +106,10 @@ async fn send(cluster: &Cluster, connection: &Connection, job: &Job) -> Result<J
     })
 }
 
-/// Sends a commit in a version up to `max`. The response has the topics' names in any case.
+/// Sends TxnOffsetCommit at version `max` or lower. The returned response always has topic names.
 ///
-/// Differs: Kafka's producer first fetches the ids that it lacks. This one then sends names, which
-/// saves a request, because the coordinator looks up and stores the same ids.
+/// Differs: Kafka's producer first fetches any missing topic ids. This producer sends names
+/// instead, which saves a request; the coordinator resolves the same ids.
 async fn commit_offsets(
     cluster: &Cluster,
     connection: &Connection,
@@ -130,8 +129,8 @@ async fn commit_offsets(
     Ok(connection.send_at(&request, max.min(MIN_TOPIC_ID_COMMIT_VERSION - 1)).await?)
 }
 
-/// Gives a response the names and the error codes of version 5, on which programs match. Returns
-/// `None` if the id of a topic was out of date.
+/// Converts a response to the topic names and error codes of version 5, which callers expect.
+/// Returns `None` if a topic id was stale.
 fn to_v5_response(mut response: TxnOffsetCommitResponse, request: &TxnOffsetCommitRequest) -> Option<TxnOffsetCommitResponse> {
     for topic in &mut response.topics {
         let asked = request.topics.iter().find(|asked| asked.topic_id == topic.topic_id)?;

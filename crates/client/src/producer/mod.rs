@@ -1,5 +1,4 @@
-//! The producer: it collects records in batches, sends the batches, and reports the result of each
-//! record.
+//! The producer, which batches and sends records, and reports each record's result.
 //!
 //! [`Producer::send`] chooses the partition, appends the record to that partition's batch and
 //! returns a [`Delivery`]. A separate task (`sender`) sends a batch when it is full or has waited
@@ -16,8 +15,8 @@
 //!
 //! `transaction.two.phase.commit.enable` changes nothing on the wire, as in Kafka 4.3.
 //!
-//! `send` is a hot path: reading a clock, hashing and copying all show in its cost. A callback for
-//! each record would need an allocation for each, so there is also [`Producer::send_tagged`].
+//! `send` is a hot path, where even clock reads, hashing and copies are measurable.
+//! [`Producer::send_tagged`] avoids allocating a callback per record.
 //!
 //! Source: `KafkaProducer`, KIP-91, KIP-98, KIP-447, KIP-480, KIP-794, KIP-890.
 
@@ -77,7 +76,7 @@ pub struct ProducerRecord<'a> {
 /// The state that the producer's handle and its task share.
 struct Shared {
     accumulator: Mutex<Accumulator>,
-    /// Wakes the task.
+    /// Wakes the sender task.
     wake: Notify,
     gathering: BatchConfig,
     /// The number of `send` calls that are blocked on `buffer.memory`.
@@ -205,8 +204,8 @@ impl Producer {
         self.cluster.topic(topic, self.auto_create).await
     }
 
-    /// Accepts a record. Waits at most `max.block.ms` for the topic's metadata and for free memory,
-    /// but not for the delivery, whose result comes through the returned [`Delivery`].
+    /// Buffers a record and returns its [`Delivery`] without waiting for the broker. Blocks for up
+    /// to `max.block.ms` on topic metadata and buffer memory.
     ///
     /// Errors: the record is too large, the topic or partition does not exist, there was not enough
     /// free memory in time, or the producer is closed.
@@ -214,10 +213,9 @@ impl Producer {
         self.offer(record, &mut None).await
     }
 
-    /// As [`Producer::send`], with a callback for the result. The producer's task calls the
-    /// callbacks, so they must be quick and must not wait. Those of one partition come in the order
-    /// of its records, unless the producer is dropped or not closed in time. If the record is not
-    /// accepted, this returns the error and drops the callback.
+    /// Like [`Producer::send`], with a completion callback. Callbacks run on the sender task, so
+    /// they must be fast and must not block. They run in record order per partition, unless the
+    /// producer is dropped or its close times out. If this call fails, the callback is dropped.
     pub async fn send_with(
         &self,
         record: ProducerRecord<'_>,
@@ -285,8 +283,7 @@ impl Producer {
         }
     }
 
-    /// Fails if the record is too large to be sent. Unlike a refused `send`, this does not end a
-    /// transaction.
+    /// Fails if the record is too large. Unlike a failed `send`, it leaves the transaction usable.
     #[doc(hidden)]
     pub fn check_size(&self, record: &ProducerRecord<'_>) -> Result<(), ClientError> {
         let size = batch_size_upper_bound(record);
@@ -352,7 +349,7 @@ impl Producer {
                 Ok(Err(error)) => return Err(error),
                 Err(_) => return Err(self.missing_metadata_error(record, self.shared.accumulator().partitions_of(record.topic), None)),
             };
-            // The topic may have got more partitions since the metadata was fetched.
+            // Partitions may have been added since the metadata was fetched.
             self.cluster.expire_topic(record.topic);
             let pause = self.cluster.backoff().pause(failures);
             failures += 1;
@@ -405,12 +402,12 @@ impl Producer {
         Some(ClusterTxnVersion { epoch, level })
     }
 
-    /// Starts to use the transactional id. This fences any earlier producer with the same id and
-    /// waits until its open transaction is completed. It has to be called once, before any other
-    /// transactional call.
+    /// Initializes transactions. This fences any earlier producer with the same id and waits until
+    /// its open transaction is completed. It has to be called once, before any other transactional
+    /// call.
     ///
-    /// Waits at most `max.block.ms`. If this call, a commit or an abort times out or its future is
-    /// dropped, the only call that is then allowed is the same one again.
+    /// Waits up to `max.block.ms`. If this call, a commit or an abort times out or is cancelled, it
+    /// must be retried before any other call.
     pub async fn init_transactions(&self) -> Result<(), ClientError> {
         let completion = self.transactions(Transactions::initialize)?;
         self.completed("initTransactions", completion).await?;
@@ -529,8 +526,8 @@ impl Drop for Producer {
     }
 }
 
-/// Gives the sending task back if the future of `close` is dropped. It would otherwise outlive the
-/// producer, and deliver records long after the caller has given up on them.
+/// Returns the sender task to the producer if `close` is cancelled. Otherwise the task would
+/// outlive the producer and keep delivering abandoned records.
 struct CloseGuard<'a> {
     producer: &'a Producer,
     task: Option<JoinHandle<()>>,
@@ -577,7 +574,6 @@ async fn wait_for_results(mut results: Vec<Arc<BatchResult>>) {
     }
 }
 
-/// Returns the error for a record that cannot be written into a batch.
 fn to_client_error(error: &BatchError) -> ClientError {
     ApiError::new(ErrorCode::InvalidRecord, Some(error.to_string())).into()
 }

@@ -55,7 +55,7 @@ impl RoundRobin {
     }
 }
 
-/// Returns partition number `turn` of those with a leader, or of all if none has one.
+/// Returns the partition at index `turn` among those with a leader, falling back to all partitions.
 fn nth_available_partition(topic: &TopicMetadata, turn: usize) -> i32 {
     let available: Vec<i32> = topic.partitions.iter().filter(|it| it.leader.is_some()).map(|it| it.partition).collect();
     match available.len() {
@@ -124,7 +124,7 @@ impl StickyPartitioner {
         });
     }
 
-    /// Prefers the partitions whose leaders are in `rack` from the next choice on.
+    /// Makes later partition choices prefer leaders in `rack`.
     pub(super) fn prefer_rack(&mut self, rack: &str, topic: &TopicMetadata, cluster: &Metadata) {
         let is_near = |leader: i32| cluster.brokers.get(&leader).is_some_and(|broker| broker.rack.as_deref() == Some(rack));
         self.in_rack = topic.partitions.iter().filter(|it| it.leader.is_some_and(is_near)).map(|it| it.partition).collect();

@@ -7,10 +7,10 @@ use std::collections::VecDeque;
 
 use super::batch::{Batch, Outcome};
 
-/// A batch with the result that its callbacks have yet to get.
+/// A completed batch and its outcome, not yet reported to callbacks.
 pub(super) type FinishedBatch = (Batch, Outcome);
 
-/// The batches of a partition whose results are not reported yet, by id, from the oldest on.
+/// A partition's unreported batches with their ids, oldest first.
 #[derive(Default)]
 pub(super) struct ResultOrder(VecDeque<(u64, Option<Box<FinishedBatch>>)>);
 
@@ -23,12 +23,11 @@ impl ResultOrder {
         self.0.push_back((batch, None));
     }
 
-    /// Returns whether a batch is among the `count` oldest.
     pub(super) fn is_among_oldest(&self, batch: u64, count: usize) -> bool {
         self.0.iter().take(count).any(|(id, _)| *id == batch)
     }
 
-    /// Puts the parts of a batch in its place.
+    /// Replaces a split batch with its parts.
     pub(super) fn split(&mut self, whole: u64, parts: impl Iterator<Item = u64>) {
         let Some(at) = self.position(whole) else { return };
         self.0.remove(at);
@@ -53,7 +52,7 @@ impl ResultOrder {
         }
     }
 
-    /// Takes out the results that wait, because the older batches will get none.
+    /// Removes the held-back results. Used when the older batches will never complete.
     pub(super) fn take_waiting(&mut self) -> impl Iterator<Item = FinishedBatch> {
         self.0.drain(..).filter_map(|(_, finished)| Some(*finished?))
     }

@@ -1,10 +1,9 @@
 //! Per-partition sequence numbers of the idempotent producer, by which leaders detect duplicates.
 //!
-//! Invariants: batches in flight are in the order of their sequences, without gaps. Sequences are
-//! assigned under one producer id and epoch at a time. A new epoch starts at 0 when no batch of the
-//! old one is in flight, or else renumbers all that are. Batches are only renumbered after the
-//! leader has refused the oldest for its sequence, because it would store a renumbered batch twice.
-//! For the same reason a batch is not renumbered while late requests could still store it.
+//! Invariants: in-flight batches have contiguous sequences, assigned under one producer id and
+//! epoch at a time. A new epoch starts at 0, renumbering any in-flight batches. To avoid
+//! duplicates, batches are renumbered only after the leader rejects the oldest with a sequence
+//! error, and never while a delayed request could still append them.
 //!
 //! Source: `TransactionManager`, `TxnPartitionEntry`; KIP-98, KIP-360.
 
@@ -33,9 +32,9 @@ struct InFlight {
     batch: u64,
     stamp: ProducerSequence,
     count: i32,
-    /// Whether the batch got another sequence since it was last sent.
+    /// Whether the batch was renumbered since it was last sent.
     reset: bool,
-    /// Whether a request with this stamp got no response, so that it can still reach the leader.
+    /// Whether an attempt with this sequence got no response, and so may still reach the leader.
     unanswered: bool,
     /// The topic to which the batch was last sent.
     topic_id: Uuid,
@@ -49,7 +48,7 @@ pub(super) enum ErrorAction {
     RetryWithNewEpoch,
     /// Retry in the same epoch from sequence 0, because the leader no longer knows the producer.
     RetryFromZero,
-    /// Fail with an unknown result, because an earlier attempt can still be stored.
+    /// Fail with an unknown outcome, because an earlier attempt may still be appended.
     Abandon,
     Fail,
 }
@@ -61,7 +60,7 @@ pub(super) struct Sequences {
     last_acked_sequence: i32,
     last_acked_offset: i64,
     in_flight: Vec<InFlight>,
-    /// The sequence after a batch that was given up, and that the broker may or may not have.
+    /// The sequence following an abandoned batch whose outcome is unknown.
     unresolved: Option<i32>,
     /// Whether a delayed request could still append the abandoned batch.
     gap_may_close: bool,
@@ -92,7 +91,6 @@ impl Sequences {
         self.in_flight.iter().position(|it| it.batch == batch)
     }
 
-    /// Notes the topic to which the next batches go.
     pub(super) fn set_topic_id(&mut self, topic_id: Uuid) {
         self.topic_id = topic_id;
     }
@@ -101,7 +99,7 @@ impl Sequences {
         self.position(batch).map(|at| self.in_flight[at].stamp)
     }
 
-    /// As [`Sequences::stamp`], and records that the batch is being sent with this stamp.
+    /// Returns the batch's current sequence, and marks the batch as resent.
     pub(super) fn send_again(&mut self, batch: u64) -> Option<ProducerSequence> {
         let it = self.in_flight.iter_mut().find(|it| it.batch == batch)?;
         (it.reset, it.topic_id) = (false, self.topic_id);
@@ -110,14 +108,13 @@ impl Sequences {
 
     /// Returns whether this batch, the first in the queue, may be sent now.
     ///
-    /// Differs: the first batch of an epoch is sent alone until it is acknowledged. A leader that
-    /// does not know a producer accepts any sequence as its first. If it refused the first batch
-    /// for a temporary reason (for example because it was not ready yet) and then accepted the
-    /// second, the first batch would stay out of order for ever. The same holds for a topic that
-    /// was deleted and created again.
+    /// Differs: an epoch's first batch must be acknowledged before the next is sent. A leader
+    /// accepts any initial sequence from an unknown producer, so if the first batch failed
+    /// transiently and the second succeeded, the first would be out of order forever. The same
+    /// applies to a recreated topic.
     pub(super) fn may_send(&self, batch: u64, current: ProducerIdAndEpoch) -> bool {
         match self.position(batch) {
-            // A batch that is sent again goes alone, and the batches after it wait.
+            // Retry one batch at a time, oldest first.
             Some(at) => at == 0,
             None => {
                 let begun =
@@ -154,14 +151,13 @@ impl Sequences {
         self.gap_may_close = false;
     }
 
-    /// Notes that a request with the batch has got no response.
+    /// Records that an attempt to send the batch got no response.
     pub(super) fn unanswered(&mut self, batch: u64) {
         if let Some(at) = self.position(batch) {
             self.in_flight[at].unanswered = true;
         }
     }
 
-    /// Notes that a broker has stored the batch.
     pub(super) fn acknowledged(&mut self, batch: u64, base_offset: i64) {
         let Some(at) = self.position(batch) else { return };
         let done = self.in_flight.remove(at);
@@ -173,8 +169,8 @@ impl Sequences {
         }
     }
 
-    /// Closes the gap that a refused batch leaves within a transaction: the batches after it get
-    /// lower sequences. The epoch cannot change before the transaction ends.
+    /// Lowers later batches' sequences to fill the gap left by a rejected batch, because the epoch
+    /// cannot be bumped during a transaction.
     pub(super) fn close_gap(&mut self, batch: u64) {
         let Some(at) = self.position(batch) else { return };
         let gone = self.in_flight.remove(at);
@@ -185,8 +181,8 @@ impl Sequences {
         self.next = decrement_sequence(self.next, gone.count);
     }
 
-    /// Notes that a sent batch will not be sent again. The batches in flight keep their sequences,
-    /// and their responses tell whether there is a gap. New batches wait until then.
+    /// Records that a sent batch was abandoned. New batches wait until the responses to the
+    /// remaining in-flight batches show whether it left a sequence gap.
     pub(super) fn given_up(&mut self, batch: u64) {
         if let Some(at) = self.position(batch) {
             let done = self.in_flight.remove(at);
@@ -216,7 +212,7 @@ impl Sequences {
         let Some(at) = self.position(batch) else { return otherwise };
         let it = &self.in_flight[at];
         match code {
-            // An older batch may be stored, and only its own response can tell.
+            // Retry until the response for the older batch shows whether that batch was appended.
             ErrorCode::UnknownProducerId | ErrorCode::OutOfOrderSequenceNumber if at > 0 => ErrorAction::Retry,
             // The broker did not know its log start offset; a retry will report it.
             ErrorCode::UnknownProducerId if log_start_offset == -1 || it.reset => ErrorAction::Retry,
@@ -225,13 +221,13 @@ impl Sequences {
             ErrorCode::UnknownProducerId if transactional => otherwise,
             // The records have been deleted, or the broker has lost its state.
             ErrorCode::UnknownProducerId => ErrorAction::RetryWithNewEpoch,
-            // The response is about a sequence that the batch no longer has.
+            // The error is stale: the batch has since been renumbered.
             ErrorCode::OutOfOrderSequenceNumber if it.reset => ErrorAction::Retry,
-            // The leader has acknowledged a younger batch, so it may have this one too.
+            // The leader has acknowledged a newer batch, so it may have appended this batch too.
             ErrorCode::OutOfOrderSequenceNumber if self.unresolved.is_none() && !self.is_next(it.stamp.base_sequence) => ErrorAction::Retry,
             ErrorCode::OutOfOrderSequenceNumber if transactional => otherwise,
-            // Differs: the requests of an abandoned connection can close the gap and store this
-            // batch after the refusal, and a new epoch would store it again.
+            // Differs: delayed requests on an abandoned connection could still fill the gap and
+            // append this batch, so retrying in a new epoch could duplicate it.
             ErrorCode::OutOfOrderSequenceNumber if self.gap_may_close && it.unanswered => ErrorAction::Abandon,
             ErrorCode::OutOfOrderSequenceNumber => ErrorAction::RetryWithNewEpoch,
             _ => otherwise,

@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 /// The caller's decision about a delivered record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AcknowledgeType {
-    /// It was processed.
+    /// The record was processed successfully.
     Accept = 1,
-    /// It was not processed and may be delivered again.
+    /// The record was not processed and may be redelivered.
     Release = 2,
-    /// It cannot be processed and is not delivered again.
+    /// The record cannot be processed and is not redelivered.
     Reject = 3,
-    /// It is still being processed and needs a longer lock.
+    /// The record is still being processed, so extend its acquisition lock.
     Renew = 4,
 }
 
@@ -23,7 +23,7 @@ const GAP: i8 = 0;
 /// A range of this length gets its own batch; shorter ones are listed offset by offset.
 const MIN_OFFSETS_FOR_OWN_BATCH: i64 = 10;
 
-/// A batch of a request: one type for all its offsets, or one for each.
+/// An acknowledgement batch, with either a single type or one type per offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Batch {
     pub(super) first_offset: i64,

@@ -23,7 +23,7 @@ pub(super) struct AcquiredRecordIter {
     ranges: VecDeque<(i64, i64, i16)>,
     /// The look-ahead record.
     next: Option<ConsumerRecord>,
-    /// An item that was taken and given back.
+    /// An item that was put back, to be returned next.
     again: Option<AcquiredItem>,
 }
 
@@ -52,7 +52,6 @@ impl AcquiredRecordIter {
         AcquiredRecordIter { origin, fetched, ranges, next: None, again: None }
     }
 
-    /// Returns whether the caller has taken everything.
     pub(super) fn is_done(&self) -> bool {
         self.ranges.is_empty() && self.again.is_none()
     }
@@ -62,13 +61,11 @@ impl AcquiredRecordIter {
         self.next.is_none() && self.fetched.is_between_batches()
     }
 
-    /// Puts an item back, so that it comes next again.
     pub(super) fn put_back(&mut self, item: AcquiredItem) {
         self.again = Some(item);
     }
 
-    /// Takes the offsets of the first range up to `last`, which lies in or after it. Returns what
-    /// was taken.
+    /// Removes and returns the first range's offsets up to `last`, which must not precede it.
     fn take_to(&mut self, last: i64) -> Option<(i64, i64, i16)> {
         let range = self.ranges.front_mut()?;
         let (first, end, delivery_count) = *range;
@@ -105,7 +102,7 @@ impl AcquiredRecordIter {
                 }
                 Ok(None) => return self.take_to(i64::MAX).map(|(first, last, _)| AcquiredItem::Gap(first, last)),
                 Err(error) => {
-                    // Where the batch ends is known unless its header is broken too.
+                    // If the batch header is corrupt too, treat all remaining offsets as corrupt.
                     let end = self.fetched.skip_batch().unwrap_or(i64::MAX);
                     if end > first {
                         return self.take_to(end - 1).map(|(first, last, _)| AcquiredItem::Broken(first, last, error));

@@ -46,7 +46,7 @@ struct Driver {
     busy: HashSet<i32>,
     /// The share sessions of brokers without a request in flight.
     sessions: HashMap<i32, Session>,
-    /// Brokers that failed: how often in a row, and when to try again.
+    /// Each failing broker's consecutive failure count and next retry time.
     failures: HashMap<i32, (u32, Instant)>,
     /// The broker last fetched from. In `record_limit` mode, brokers are fetched one at a time.
     last_fetched: i32,
@@ -85,7 +85,6 @@ pub(super) async fn run(shared: Arc<Shared>) {
     driver.end_sessions().await;
 }
 
-/// The acknowledgements of a request, by partition.
 fn merge_acks(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledgements> {
     let mut merged: BTreeMap<TopicIdPartition, Acknowledgements> = BTreeMap::new();
     for it in outgoing {
@@ -94,7 +93,7 @@ fn merge_acks(outgoing: &[PendingAcks]) -> BTreeMap<TopicIdPartition, Acknowledg
     merged
 }
 
-/// The assigned partitions by the broker that leads them, and whether some leader is not known.
+/// Groups the assigned partitions by leader. Also returns whether all leaders are known.
 fn by_leader(assignment: &Assignment, metadata: &Metadata) -> (BTreeMap<i32, BTreeSet<TopicIdPartition>>, bool) {
     let mut by_leader: BTreeMap<i32, BTreeSet<TopicIdPartition>> = BTreeMap::new();
     let mut complete = true;
@@ -188,7 +187,7 @@ impl Driver {
         next
     }
 
-    /// Asks for the metadata of the topics that are subscribed to, if it is missing or too old.
+    /// Refreshes the subscribed topics' metadata if it is missing or stale.
     fn request_metadata(&mut self, subscription: &BTreeSet<String>, metadata: &Metadata, complete: bool, now: Instant) -> Instant {
         let max_age = self.shared.settings.metadata_max_age.max(Duration::from_millis(100));
         let expiries = subscription.iter().map(|name| metadata.topic(name).map_or(now, |topic| topic.fetched + max_age));
@@ -351,7 +350,7 @@ impl Driver {
             self.back_off(node);
             return match recovery(code) {
                 Recovery::Fatal if code != ErrorCode::UnknownServerError => Err(ClientError::from(code).into()),
-                // Kafka's table calls this code retriable, but its consumers report it too.
+                // Report CORRUPT_MESSAGE although it is retriable, like Kafka's consumer.
                 _ if code == ErrorCode::CorruptMessage => Err(ClientError::from(code).into()),
                 _ => Ok(None),
             };
@@ -363,7 +362,7 @@ impl Driver {
         Ok(Some(AcquiredRecordIter::new((partition, node), fetched, data.acquired_records)))
     }
 
-    /// Notes a new leader, if that is what the error is about.
+    /// Updates the cached leader if the error indicates a leader change.
     fn moved(&self, partition: &TopicIdPartition, code: ErrorCode, leader: &Leader) {
         if recovery(code) != Recovery::RefreshMetadata {
             return;

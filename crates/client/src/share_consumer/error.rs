@@ -12,8 +12,8 @@ use crate::error::ClientError;
 pub enum ShareConsumerError {
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Records from `offset` on cannot be read. They are rejected with the next poll unless they
-    /// are acknowledged otherwise before.
+    /// The records starting at `offset` are corrupt. The next poll rejects them, unless the caller
+    /// acknowledges them first.
     #[error("the record at offset {offset} of {partition} cannot be read: {error}")]
     Corrupt { partition: TopicPartition, offset: i64, error: BatchError },
     /// The call is not allowed in the consumer's current state, and had no effect.

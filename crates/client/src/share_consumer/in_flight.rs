@@ -32,12 +32,12 @@ pub(super) struct Batch {
 #[derive(Default)]
 struct DeliveredRecord {
     is_acknowledged: bool,
-    /// Kept for when the lock is renewed and the record delivered again.
+    /// A copy of the record, for redelivery after a lock renewal.
     record: Option<ShareRecord>,
 }
 
 impl Batch {
-    /// Adds a record that is being handed out; with `may_renew` it is kept.
+    /// Tracks a delivered record, keeping a copy if `may_renew` is set.
     pub(super) fn add(&mut self, record: &ShareRecord, may_renew: bool) {
         let delivered = DeliveredRecord { is_acknowledged: false, record: may_renew.then(|| record.clone()) };
         self.records.insert(record.record.offset, delivered);

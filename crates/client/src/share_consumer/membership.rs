@@ -23,12 +23,11 @@ use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, M
 const JOIN_EPOCH: i32 = 0;
 const LEAVE_EPOCH: i32 = -1;
 
-/// The heartbeat interval of a member without partitions for `ASSIGNMENT_WAIT` after joining. The
-/// assignment follows shortly after the join, but the regular interval is several seconds.
+/// The faster heartbeat interval used for up to `ASSIGNMENT_WAIT` after joining, so that the first
+/// assignment is not delayed by the regular interval of several seconds.
 const UNASSIGNED_INTERVAL: Duration = Duration::from_millis(250);
 const ASSIGNMENT_WAIT: Duration = Duration::from_secs(5);
 
-/// Kafka's error message for a cluster without share groups.
 const NOT_SUPPORTED: &str =
     "The cluster does not support the share group protocol. To use share groups, the cluster must have the share group protocol enabled.";
 
@@ -87,7 +86,7 @@ impl HeartbeatProtocol for Membership {
         }
     }
 
-    /// The member stays until nothing is subscribed to or nobody polls.
+    /// Keeps the member in the group until the caller unsubscribes or stops polling.
     fn turn(&mut self) -> MemberAction<BTreeSet<String>> {
         let subscription = {
             let state = self.shared.state();

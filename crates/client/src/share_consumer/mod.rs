@@ -60,7 +60,7 @@ pub struct ShareRecord {
 /// last) and the result. It runs on a background task and must not block.
 pub type AcknowledgementCommitCallback = Box<dyn Fn(&TopicPartition, &[(i64, i64)], &Result<(), ClientError>) + Send + Sync>;
 
-/// A partition of one incarnation of a topic.
+/// A partition together with its topic id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TopicIdPartition {
     topic_partition: TopicPartition,

@@ -24,10 +24,9 @@ use crate::pool::Use;
 const RECORD_LIMIT_VERSION: i16 = 2;
 const RECORD_LIMIT: i8 = 1;
 
-/// Acknowledgements by partition.
 pub(super) type PartitionAcks = BTreeMap<TopicIdPartition, Acknowledgements>;
 
-/// Returns a fetch of these partitions, with acknowledgements for any partition.
+/// Builds a ShareFetch request for these partitions, with piggybacked acknowledgements.
 pub(super) fn fetch(shared: &Shared, session: &mut Session, partitions: BTreeSet<TopicIdPartition>, sent: &PartitionAcks) -> ShareFetchRequest {
     let settings = &shared.settings;
     let share_session_epoch = session.epoch();

@@ -12,7 +12,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::TopicIdPartition;
 
 const INITIAL_EPOCH: i32 = 0;
-/// Ends a session.
+/// The epoch that closes a share session.
 pub(super) const FINAL_EPOCH: i32 = -1;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

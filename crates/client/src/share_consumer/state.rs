@@ -17,14 +17,13 @@ use crate::error::ClientError;
 /// Partitions by topic id.
 pub(super) type Assignment = BTreeMap<Uuid, BTreeSet<i32>>;
 
-/// The outcome of one partition's acknowledgements.
 pub(super) type AckResult = (TopicPartition, Result<(), ClientError>);
 
 /// Acknowledgements that are queued for a broker or in flight.
 pub(super) struct PendingAcks {
     pub(super) origin: PartitionAndBroker,
     pub(super) acknowledgements: Acknowledgements,
-    /// The driver retries them until then.
+    /// The deadline for retrying these acknowledgements.
     pub(super) deadline: Instant,
     pub(super) settled: Option<mpsc::UnboundedSender<AckResult>>,
 }
@@ -37,11 +36,11 @@ pub(super) struct State {
     pub(super) last_poll: Option<Instant>,
     /// The partitions that the group coordinator assigned.
     pub(super) assignment: Assignment,
-    /// A poll found nothing, and no records have come since.
+    /// Whether the last poll was empty and no records have arrived since.
     pub(super) wants_records: bool,
     pub(super) acquired: VecDeque<AcquiredRecordIter>,
     pub(super) in_flight: InFlight,
-    /// By broker.
+    /// The queued acknowledgements, by broker id.
     pub(super) outgoing: BTreeMap<i32, Vec<PendingAcks>>,
     /// The record lock duration that a broker last reported.
     pub(super) acquisition_lock_timeout: Option<Duration>,
@@ -49,8 +48,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Hands out records: about `max`, but the last batch whole, as Kafka's consumer does, because
-    /// its records were acquired together.
+    /// Returns about `max` records. Like Kafka, it never splits an acquired batch.
     pub(super) fn take(&mut self, max: usize, may_renew: bool) -> Result<Vec<ShareRecord>, ShareConsumerError> {
         let mut records = Vec::new();
         while let Some(acquired) = self.acquired.front_mut() {

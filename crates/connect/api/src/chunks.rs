@@ -1,7 +1,7 @@
 //! Copies small byte strings into shared chunks, to avoid one allocation for each.
 //!
-//! A source keeps each record until the brokers have it. With an allocation for each key, value and
-//! header, a busy task spends a fifth of its time on cold memory in the allocator.
+//! A source keeps each record until it is acknowledged. With one allocation per key, value and
+//! header, a busy task spends a fifth of its time on cache misses in the allocator.
 
 use bytes::{Bytes, BytesMut};
 

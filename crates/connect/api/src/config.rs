@@ -35,8 +35,8 @@ pub struct KeySpec {
     pub fixed: Option<&'static str>,
 }
 
-/// A key of a config. Without a default or [`ConfigKey::required`], it may be absent. The value of a
-/// key of the type `Password` is never shown.
+/// A config key. It is optional unless it has a default or is [`ConfigKey::required`]. Values of
+/// type `Password` are always masked.
 #[derive(Clone, Debug)]
 pub struct ConfigKey(KeySpec);
 
@@ -118,7 +118,7 @@ impl ConfigKey {
     }
 }
 
-/// What is wrong with one key.
+/// A validation error for one config key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigProblem {
     pub key: String,
@@ -200,7 +200,7 @@ impl ConfigDef {
     }
 }
 
-/// A checked config, in which references to secrets have been replaced by the secrets.
+/// A validated config, with secret references resolved.
 ///
 /// The typed methods panic if the definition lacks the key or gives it another type.
 #[derive(Clone)]
@@ -210,7 +210,7 @@ pub struct Config {
 }
 
 impl Config {
-    /// Returns all properties as they were given, also those that the definition lacks.
+    /// Returns all properties as given, including undefined keys.
     pub fn originals(&self) -> &Properties {
         &self.originals
     }
@@ -256,12 +256,12 @@ impl Config {
         self.optional_integer(key).unwrap_or_else(|| panic!("{key} has no default"))
     }
 
-    /// Returns an integer as a count. A negative one is zero.
+    /// Returns an integer setting as a count. Negative values become zero.
     pub fn count(&self, key: &str) -> usize {
         usize::try_from(self.integer(key)).unwrap_or(0)
     }
 
-    /// Returns an integer as milliseconds. A negative one is zero.
+    /// Returns a setting in milliseconds as a duration. Negative values become zero.
     pub fn millis(&self, key: &str) -> Duration {
         Duration::from_millis(u64::try_from(self.integer(key)).unwrap_or(0))
     }

@@ -1,4 +1,4 @@
-//! What sources and sinks have in common.
+//! The trait and context shared by source and sink connectors.
 //!
 //! Source: `Connector`, `SourceTaskContext`, `SinkTaskContext`.
 
@@ -20,7 +20,7 @@ use crate::{ConnectError, Result};
 #[non_exhaustive]
 pub struct Context {
     pub connector: String,
-    /// The task's number. The connector itself has none.
+    /// The task id, or `None` in the connector's own context.
     pub task: Option<u32>,
     /// Whether the worker writes a source's records and offsets in transactions.
     pub exactly_once: bool,
@@ -60,8 +60,8 @@ impl Context {
         Context { gauges, ..self }
     }
 
-    /// Returns the gauges of this connector or task, which `make` makes at the first call. They
-    /// outlive its failures and restarts, until it leaves the worker or gets another config.
+    /// Returns the gauges of this connector or task, creating them with `make` on first use. They
+    /// survive failures and restarts, but not reassignment or reconfiguration.
     ///
     /// Panics if an earlier call has made gauges of another type.
     pub fn gauges<G: Gauges>(&self, make: impl FnOnce() -> G) -> Arc<G> {
@@ -77,7 +77,7 @@ impl Context {
         self.enter(discrepancy, Some(offset));
     }
 
-    /// Records a condition in the ledger. Repeated calls count once.
+    /// Records an ongoing problem in the ledger. Repeated calls count once.
     pub fn note(&self, discrepancy: &Discrepancy) {
         self.enter(discrepancy, None);
     }
@@ -89,14 +89,13 @@ impl Context {
         }
     }
 
-    /// Returns the requests that are neither done nor failed, oldest first. They outlive the task.
-    /// It takes a lock and does not wait, so a task may call it for each batch.
+    /// Returns the unfinished snapshot requests, oldest first. Requests survive task restarts. This
+    /// only takes a lock, so it is cheap enough to call for each batch.
     pub fn snapshot_requests(&self) -> Vec<SnapshotRequest> {
         self.snapshots.as_ref().map(|snapshots| snapshots.requests()).unwrap_or_default()
     }
 
-    /// Returns the ids of the snapshots that a user has cancelled. A task that has one ends it, and
-    /// reports it as failed.
+    /// Returns the ids of cancelled snapshots. The task must abort them and report them as failed.
     pub fn cancelled_snapshots(&self) -> Vec<String> {
         self.snapshots.as_ref().map(|snapshots| snapshots.cancelled()).unwrap_or_default()
     }
@@ -109,8 +108,8 @@ impl Context {
     }
 }
 
-/// Checks a config, and divides the work. The worker makes a new value for each validation, each
-/// start of the connector and each start of a task, so only `task_configs` can keep state in it.
+/// Validates a config and splits the work into tasks. The worker creates a new instance for each
+/// validation, connector start and task start, so only `task_configs` can keep state.
 #[async_trait]
 pub trait Connector: Send + Sync {
     /// Validates a config whose keys are each valid. It may query, but not change, the external
@@ -125,20 +124,19 @@ pub trait Connector: Send + Sync {
         Vec::new()
     }
 
-    /// Returns for each task the properties that it gets besides the connector's. They are stored
-    /// and shown, so they hold no secret. There are at most `max_tasks`. The default is one task.
+    /// Returns the extra properties of each task, for at most `max_tasks` tasks (by default one).
+    /// They are stored and displayed, so they must not contain secrets.
     async fn task_configs(&mut self, _config: &Config, _context: &Context, _max_tasks: usize) -> Result<Vec<Properties>> {
         Ok(vec![Properties::new()])
     }
 
-    /// Returns how long after each call of `task_configs` the worker calls it again. If the result
-    /// differs then, the tasks restart.
+    /// Returns the interval between calls to `task_configs`. Tasks restart if the result changes.
     fn refresh_interval(&self, _config: &Config) -> Option<Duration> {
         None
     }
 
-    /// Returns only if the running connector fails, as with Java's `raiseError`. Its tasks go on.
-    /// The worker cancels the call for each `task_configs`. For built-in connectors only.
+    /// Completes only if the connector fails, like Java's `raiseError`. Its tasks keep running.
+    /// Cancelled for each call to `task_configs`. For built-in connectors only.
     #[doc(hidden)]
     async fn raised_error(&self, _config: &Config) -> ConnectError {
         std::future::pending().await

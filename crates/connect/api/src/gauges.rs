@@ -13,7 +13,7 @@ pub struct Gauge<'a> {
 /// A callback that receives one value of a gauge, with its labels.
 pub type SampleCallback<'a> = dyn FnMut(Gauge<'_>, &[(&str, &str)], f64) + 'a;
 
-/// The worker calls these methods at any time, also while the task has failed. They must not wait.
+/// A set of gauges. Methods may be called at any time, even after task failure, and must not block.
 pub trait Gauges: Any + Send + Sync {
     /// Reports all present values. The worker adds the label `connector`.
     fn read(&self, report: &mut SampleCallback<'_>);

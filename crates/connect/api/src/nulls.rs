@@ -1,11 +1,11 @@
-//! Finds the nulls that a converter or transform replaces with their field's default. Java's do so
-//! unless they are told not to, and the copy then has a value that the source never had.
+//! Finds nulls that a converter or transform replaces with the field's default. Java's plugins do
+//! this by default, so the output contains a value that the source never had.
 
 use ottla_data::{Field, Schema, Struct, Value};
 
 use crate::ledger::Discrepancy;
 
-/// Returns whether a schema is that of one of Debezium's change events.
+/// Returns whether this is the schema of a Debezium change event.
 pub fn is_envelope(schema: &Schema) -> bool {
     schema.name.as_ref().is_some_and(|name| name.ends_with(".Envelope"))
 }
@@ -30,7 +30,7 @@ pub fn nulls_with_defaults(value: &Value) -> impl Iterator<Item = &Field> {
     cells.filter(|(value, field)| value.is_null() && has_both_null_and_default(field)).map(|(_, field)| field)
 }
 
-/// Returns the table that a change event names, or else the topic.
+/// Returns a change event's table name, falling back to the topic name.
 pub fn table_or_topic_name(value: &Value, topic: &str) -> String {
     let source = value.get("source").filter(|_| matches!(value, Value::Struct(event) if is_envelope(event.schema())));
     let name = |field: &str| source?.get(field)?.as_str();
@@ -40,7 +40,7 @@ pub fn table_or_topic_name(value: &Value, topic: &str) -> String {
     }
 }
 
-/// `stage` names what has replaced the null, and `setting` is the `KEY=VALUE` that keeps it.
+/// Describes a null that `stage` replaced. `setting` is the `KEY=VALUE` that preserves nulls.
 pub fn null_discrepancy(kind: &'static str, table: &str, column: &str, stage: &str, setting: &str) -> Discrepancy {
     let problem = format!("{stage} has replaced a null with the column's default");
     Discrepancy::new(kind, table, problem, format!("set {setting}")).in_column(column)

@@ -15,7 +15,7 @@ type ConfigConstructor<T> = fn(&Config) -> Result<Box<T>>;
 pub enum Factory {
     Source(Constructor<dyn SourceConnector>),
     Sink(Constructor<dyn SinkConnector>),
-    /// The flag says whether it converts keys.
+    /// The `bool` argument is true for a key converter.
     Converter(fn(&Config, bool) -> Result<Box<dyn Converter>>),
     HeaderConverter(ConfigConstructor<dyn HeaderConverter>),
     Transformation(ConfigConstructor<dyn Transformation>),
@@ -31,8 +31,8 @@ pub struct PluginSpec {
     pub factory: Factory,
 }
 
-/// A connector, converter, transform or predicate under its class name. As in Java, a config may
-/// also name it without the package, and a connector or converter without that last word.
+/// A connector, converter, transform or predicate with its class name. As in Java, a config may
+/// omit the package and the `Connector` or `Converter` suffix.
 #[derive(Clone)]
 pub struct Plugin(PluginSpec);
 

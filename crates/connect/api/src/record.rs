@@ -1,4 +1,4 @@
-//! A record between a connector and its converters.
+//! The record type passed between a connector and its converters.
 //!
 //! Source: `ConnectRecord`, `ConnectHeader`.
 
@@ -19,9 +19,9 @@ pub struct Header {
 #[non_exhaustive]
 pub struct Record {
     pub topic: Arc<str>,
-    /// A source's `None` lets the partitioner choose.
+    /// In a source record, `None` lets the partitioner choose.
     pub partition: Option<i32>,
-    /// Milliseconds since the epoch. A source's `None` means the current time.
+    /// Milliseconds since the epoch. In a source record, `None` means the current time.
     pub timestamp: Option<i64>,
     pub key: Data,
     pub value: Data,
@@ -49,7 +49,7 @@ impl Origin {
     }
 }
 
-/// As in `orders-0@42`.
+/// Formats as `orders-0@42`.
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}@{}", self.partition, self.offset)

@@ -35,24 +35,23 @@ pub struct Rejection {
     pub error: ConnectError,
 }
 
-/// The worker calls one method at a time. It cancels a call only when it gives up the task, and
-/// after that, or after an error that fails the task, it calls nothing but `stop`.
+/// A sink task. The worker calls one method at a time, and cancels a call only when it abandons the
+/// task. After a cancellation or a fatal error it calls only `stop`.
 #[async_trait]
 pub trait SinkTask: Send {
     /// Writes records, or keeps them until `pre_commit`. While none arrive, the worker passes an
     /// empty slice about once a second.
     ///
-    /// A task that knows which records are bad writes the others, and returns the bad ones. A task
-    /// that knows only that one is bad returns an error of kind `Data`. The worker then puts
-    /// each half in turn until it has found the record. `errors.tolerance` decides whether a bad
-    /// record fails the task. After a `Data` or `Retriable` error the same records come again, so
-    /// the failed call must have written nothing, or only what is harmless to write twice.
+    /// If the task can identify the bad records, it writes the rest and returns the bad ones.
+    /// Otherwise it returns a `Data` error, and the worker bisects the batch to find them.
+    /// `errors.tolerance` decides whether a bad record fails the task. Records are redelivered
+    /// after a `Data` or `Retriable` error, so a failed call must be atomic or idempotent.
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>>;
 
-    /// Makes what was put durable, and returns the offsets that the worker may commit. `current`
-    /// lies after all that was put. A task that still holds records returns lower offsets, or leaves
-    /// out their partitions. After a `Retriable` error the worker calls `close`, and puts again all
-    /// that the task has not confirmed.
+    /// Flushes records, and returns the offsets that are safe to commit. `current` covers all
+    /// records passed to `put`. A task that still buffers records returns lower offsets or omits
+    /// their partitions. After a `Retriable` error the worker calls `close` and redelivers all
+    /// unconfirmed records.
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
         Ok(current)
     }
@@ -74,8 +73,8 @@ pub trait SinkTask: Send {
     /// still owned its partitions at that call.
     fn committed(&mut self) {}
 
-    /// Reports partitions that the task has lost. It drops what it still holds of them, because
-    /// their next owner starts at the committed offsets.
+    /// Called when partitions are revoked. The task must discard their buffered records, because
+    /// the next owner starts at the committed offsets.
     async fn close(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
         Ok(())
     }

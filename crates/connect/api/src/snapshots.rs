@@ -1,6 +1,6 @@
 //! Requests for ad hoc table snapshots, and their progress.
 
-/// What `ottla connect snapshot` asks for.
+/// A request from `ottla connect snapshot` to re-read a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotRequest {
     /// Unique among the connector's requests. Later requests sort after earlier ones.
@@ -11,7 +11,7 @@ pub struct SnapshotRequest {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SnapshotProgress {
-    /// The rows that were sent so far.
+    /// The number of rows sent so far.
     Running(u64),
     /// The total row count. Reported only once the offset after the last row is stored.
     Done(u64),

@@ -14,7 +14,7 @@ use crate::record::Record;
 
 #[async_trait]
 pub trait SourceConnector: Connector {
-    /// Starts a task. `offsets` are all that the connector's tasks have stored.
+    /// Starts a task. `offsets` contains the stored offsets of all the connector's tasks.
     async fn start_task(&self, config: &Config, context: Context, offsets: Offsets) -> Result<Box<dyn SourceTask>>;
 
     /// Returns whether a task that starts from a batch's offsets returns exactly the records after
@@ -47,10 +47,10 @@ pub trait SourceConnector: Connector {
 #[non_exhaustive]
 pub struct SourceBatch {
     pub records: Vec<Record>,
-    /// The worker stores these after the brokers have this batch and all before it. A batch may
-    /// have offsets and no records. If a task begins with such a batch, its offsets are stored before
-    /// the next poll. With exactly-once, a transaction ends only after a batch that has offsets, or
-    /// else a new task would repeat the records after the last one that had.
+    /// Stored once this and all earlier batches are acknowledged. A batch may have offsets but no
+    /// records. If a task's first batch is like that, its offsets are stored before the next poll.
+    /// With exactly-once, transactions end only after a batch with offsets, because a restarted
+    /// task would otherwise produce duplicates.
     pub offsets: Offsets,
     /// With `transaction.boundary=connector`, whether the transaction ends after this batch.
     pub ends_transaction: bool,
@@ -63,17 +63,17 @@ pub struct Written {
     pub offset: i64,
 }
 
-/// The worker calls one method at a time. It cancels a call only when it gives up the task, and
-/// after that, or after an error that is not retriable, it calls nothing but `stop`.
+/// A source task. The worker calls one method at a time, and cancels a call only when it abandons
+/// the task. After a cancellation or a non-retriable error it calls only `stop`.
 #[async_trait]
 pub trait SourceTask: Send {
     /// Returns the next records, at most a few megabytes. If there are none, it waits for some, and
     /// returns an empty batch after half a second at most, so that the worker can commit or stop.
     async fn poll(&mut self) -> Result<SourceBatch>;
 
-    /// Reports where the records of a batch are: once for each batch that had records, in their
-    /// order, with an entry for each record. A record that was filtered or skipped has `None`. With
-    /// exactly-once, the transaction has been committed.
+    /// Called in order for each acknowledged non-empty batch, with each record's location, or
+    /// `None` if it was filtered or skipped. With exactly-once, called after the transaction
+    /// commits.
     async fn written(&mut self, _records: &[Option<Written>]) -> Result<()> {
         Ok(())
     }
@@ -87,14 +87,13 @@ pub trait SourceTask: Send {
         Vec::new()
     }
 
-    /// Returns whether the task has returned its last record. The worker asks after a failure, and
-    /// then does not restart it.
+    /// Returns whether the task has no more records. If so, it is not restarted after a failure.
     #[doc(hidden)]
     fn is_finished(&self) -> bool {
         false
     }
 
-    /// Reports offsets that are now stored, so the other system may forget what lies before them.
+    /// Called once offsets are stored, so that the external system can discard earlier data.
     async fn commit(&mut self, _stored: &Offsets) -> Result<()> {
         Ok(())
     }

@@ -10,10 +10,10 @@ use crate::ledger::Discrepancy;
 use crate::record::{Origin, Record};
 use crate::{Data, Result};
 
-/// Turns keys or values into bytes and back. It may wait, because it may ask a schema registry.
+/// Serializes and deserializes keys or values. Async because it may call a schema registry.
 #[async_trait]
 pub trait Converter: Send {
-    /// Returns the bytes of the data. It may add to the record's headers.
+    /// Serializes the data. May add record headers.
     async fn encode(&mut self, topic: &str, data: &Data, headers: &mut Vec<RecordHeader>) -> Result<Option<Bytes>>;
 
     async fn decode(&mut self, topic: &str, bytes: Option<&Bytes>, headers: &[RecordHeader]) -> Result<Data>;
@@ -24,14 +24,14 @@ pub trait Converter: Send {
         Vec::new()
     }
 
-    /// Returns what it has changed or dropped since the last call, for the ledger.
+    /// Returns ledger entries for the data altered or dropped since the last call.
     #[doc(hidden)]
     fn take_discrepancies(&mut self) -> Vec<Discrepancy> {
         Vec::new()
     }
 }
 
-/// Turns the values of headers into bytes and back.
+/// Serializes and deserializes header values.
 pub trait HeaderConverter: Send {
     fn encode(&mut self, data: &Data) -> Result<Option<Bytes>>;
 
@@ -42,7 +42,7 @@ pub trait Transformation: Send {
     /// Returns the changed record, or `None` to drop it. Only a sink's record has an `origin`.
     fn apply(&mut self, record: Record, origin: Option<&Origin>) -> Result<Option<Record>>;
 
-    /// Returns what it has changed or dropped since the last call, for the ledger.
+    /// Returns ledger entries for the data altered or dropped since the last call.
     #[doc(hidden)]
     fn take_discrepancies(&mut self) -> Vec<Discrepancy> {
         Vec::new()

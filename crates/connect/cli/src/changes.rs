@@ -40,7 +40,7 @@ pub(crate) async fn show_connector(session: &mut Session, client: &Client, name:
     Ok(Exit::SUCCESS)
 }
 
-/// Creates the connectors of files. With `may_replace`, one that exists gets the file's config.
+/// Creates connectors from config files. With `may_replace`, existing connectors are updated.
 pub(crate) async fn store_connectors(
     session: &mut Session,
     options: &Options,
@@ -122,7 +122,6 @@ async fn validate(session: &mut Session, client: &Client, path: &str, config: &V
     Err(Failure::new(format!("{path}: {last}")).into())
 }
 
-/// Pauses, stops, resumes, restarts or deletes connectors.
 pub(crate) async fn run_lifecycle_action(
     session: &mut Session,
     options: &Options,

@@ -1,7 +1,6 @@
 //! `ottla connect check`: how each connector of another cluster would run with ottla.
 //!
-//! Invariant: it sends only `GET`, because a validation would make the cluster connect to the
-//! connector's system.
+//! Invariant: only `GET` requests are sent, because validation would contact external systems.
 
 use hyper::Method;
 use ottla_cli::args::join_names;
@@ -69,7 +68,7 @@ struct CompatReport<'a> {
     name: &'a str,
     class: &'a str,
     runs: RunMode,
-    /// Why it does not run natively.
+    /// The reasons why the connector cannot run natively.
     reasons: Vec<String>,
     differences: Vec<String>,
     page: Option<String>,
@@ -135,7 +134,7 @@ async fn build_report<'a>(client: &Client, name: &'a str, config: &'a Properties
     Ok(CompatReport { name, class, runs, reasons, differences: Vec::new(), page: None })
 }
 
-/// Before Kafka 3.2 a worker describes no plugin, so there a stored config counts as proof.
+/// Workers before Kafka 3.2 cannot describe plugins, so the plugin is then assumed to exist.
 async fn has_plugin(client: &Client, class: &str) -> anyhow::Result<bool> {
     let (status, answer) = client.send(Method::GET, &format!("/connector-plugins/{}/config", encode_segment(class)), None).await?;
     Ok(!(status.is_client_error() && json_str(&answer["message"]).contains(class)))

@@ -21,21 +21,21 @@ use ottla_wire::common::suggest::closest;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-/// A worker gives up after 90 seconds, and then says why.
+/// Longer than the worker's own 90-second timeout, so that its error message arrives.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
 const REBALANCE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 pub(crate) struct Client {
     http: HttpClient,
-    /// Without a slash at its end.
+    /// The base URL, without a trailing slash.
     pub(crate) url: String,
     is_default: bool,
     authorization: Option<String>,
     max_wait: Duration,
 }
 
-/// Returns the path of a connector, or of something below it.
+/// Returns the REST path of a connector or one of its subresources.
 pub(crate) fn connector_path(connector: &str, below: &str) -> String {
     format!("/connectors/{}{below}", encode_segment(connector))
 }
@@ -49,7 +49,7 @@ pub(crate) fn json_array(value: &Value) -> &[Value] {
 }
 
 impl Client {
-    /// `operand` is a URL that stands on the command line without `--url`.
+    /// `operand` is a URL given as a positional argument instead of with `--url`.
     pub(crate) fn new(session: &mut Session, options: &Options, operand: Option<&String>) -> anyhow::Result<Client> {
         if operand.is_some() && options.has("url") {
             return Err(Usage::new("give the URL once, with or without --url").into());
@@ -174,7 +174,6 @@ impl Client {
         }
     }
 
-    /// Returns whether the worker has ledgers and snapshots.
     pub(crate) async fn supports_ledgers(&self, connector: &str) -> Result<bool, Failure> {
         self.has_route(&connector_path(connector, "/ledger")).await
     }
@@ -188,7 +187,7 @@ impl Client {
         Ok(json_str(&self.get("/").await?["kafka_cluster_id"]).to_owned())
     }
 
-    /// Fails if the worker uses another cluster than the one with this id.
+    /// Fails if the worker's Kafka cluster id differs from `id`.
     pub(crate) async fn check_cluster(&self, id: Option<&str>) -> Result<(), Failure> {
         let own = self.cluster_id().await?;
         if id == Some(own.as_str()) {

@@ -1,4 +1,4 @@
-//! How many records each sink has not committed yet. Only the brokers know that.
+//! Fetches each sink's consumer lag from the brokers.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::subscription::Subscription;
 /// Short, because the states are useful without the lag, especially when the brokers are down.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Adds the lag of each sink to `lags`, as far as it gets. `sinks` are answers to `GET /connectors/NAME`.
+/// Fills `lags` incrementally. `sinks` holds the responses to `GET /connectors/NAME`.
 pub(crate) async fn measure_sink_lags(
     session: &mut Session,
     options: &Options,

@@ -48,10 +48,10 @@ pub mod internal {
     pub use crate::subscription::{sink_group_id, subscribes_to};
 }
 
-/// Runs a worker. The last argument says whether it is to behave exactly as Kafka's.
+/// Runs a worker. The `bool` argument enables strict Kafka compatibility.
 pub type RunWorkerFn = Box<dyn FnOnce(&mut Session, &Options, bool) -> anyhow::Result<Exit>>;
 
-/// Runs the command with the arguments after its name. `program` is what messages call it.
+/// Runs the command. `words` excludes the command name. `program` is the name used in messages.
 pub fn main(program: &str, words: Vec<OsString>, worker: RunWorkerFn, judge: CompatCheck) -> ExitCode {
     let mut session = Session::from_process(program.to_owned(), Exit(2));
     let result = run(&mut session, words, worker, judge);

@@ -1,4 +1,4 @@
-//! `ottla connect move`: takes connectors from Java's workers to ottla's, or the other way.
+//! `ottla connect move`: migrates connectors between Java workers and ottla workers.
 
 use hyper::Method;
 use ottla_cli::args::Options;

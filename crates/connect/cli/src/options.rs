@@ -10,7 +10,7 @@ struct Action {
     about: &'static str,
     /// Usage syntax: brackets mean optional, and dots mean repeatable.
     operands: &'static str,
-    /// The flags that it has besides [`CLIENT_FLAGS`].
+    /// The action's flags in addition to [`CLIENT_FLAGS`].
     flags: &'static [&'static str],
 }
 

@@ -1,4 +1,4 @@
-//! `ottla connect plugins`: the classes that a worker has, or the keys of one.
+//! `ottla connect plugins`: lists a worker's plugins, or one plugin's config keys.
 
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::output::{self, Elide, Format, MISSING, Table, TableCell, Tone, print_json};

@@ -26,7 +26,6 @@ const STATES_BY_URGENCY: [(&str, Tone); 6] = [
     ("STOPPED", Tone::Quiet),
 ];
 
-/// The maximum number of ledger entries listed in a notice.
 const MAX_LISTED_ENTRIES: usize = 5;
 
 struct Connector {

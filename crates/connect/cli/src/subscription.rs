@@ -1,4 +1,4 @@
-//! The topics that a sink reads, and its consumer group, as its config names them.
+//! Extracts a sink's topics and consumer group from its config.
 
 use ottla_wire::common::pattern::Pattern;
 use serde_json::Value;
@@ -7,9 +7,9 @@ use crate::client::json_str;
 
 pub(crate) struct Subscription {
     pub(crate) group: String,
-    /// Whether it names its own brokers, which may be of another cluster than the worker's.
+    /// Whether the sink overrides the bootstrap servers, and so may use a different cluster.
     pub(crate) has_own_brokers: bool,
-    /// Whether its topics or its group come from a reference, which only the worker can resolve.
+    /// Whether the topics or group use a `${…}` reference, which only the worker can resolve.
     pub(crate) has_references: bool,
     names: Vec<String>,
     pattern: Option<Pattern>,
@@ -41,7 +41,7 @@ pub fn sink_group_id(info: &Value) -> String {
     Subscription::from_info(info).group
 }
 
-/// Returns whether the config of a sink names a topic, or has a pattern for it.
+/// Returns whether a sink subscribes to `topic`, by name or by pattern.
 pub fn subscribes_to(info: &Value, topic: &str) -> bool {
     Subscription::from_info(info).has(topic)
 }

@@ -41,12 +41,12 @@ pub(crate) struct JsonConverter {
     has_schemas: bool,
     content: Option<SchemaRef>,
     style: Style,
-    /// The text of an envelope up to its payload.
+    /// The serialized envelope prefix that precedes the payload, cached per schema.
     written: SchemaCache<Vec<u8>>,
     read: HashMap<Arc<str>, SchemaRef>,
     read_bytes: usize,
     cache_size: usize,
-    /// Most records repeat the schema of the one before, which a comparison finds without parsing.
+    /// The last schema read. Most records repeat it, so comparing the text avoids parsing.
     last_read: Option<(Arc<str>, SchemaRef)>,
     last_payload_bytes: usize,
 }
@@ -135,7 +135,7 @@ impl JsonConverter {
     }
 }
 
-/// Reads the first value, and leaves what follows it. An empty document is null.
+/// Parses the first JSON value and ignores trailing text. An empty document is null.
 fn parse_document(text: &str) -> Result<Json<'_>> {
     let mut parser = Parser::new(text, DIALECT);
     if parser.peek().is_none() { Ok(Json::Null) } else { parser.first().map_err(invalid_json_error) }

@@ -20,7 +20,7 @@ pub(crate) struct ReplacedNulls {
 }
 
 impl ReplacedNulls {
-    /// `setting` is the converter's own `KEY=VALUE`, unless it keeps nulls already.
+    /// `setting` is the `KEY=VALUE` that preserves nulls, or `None` if it is already set.
     pub(crate) fn new(is_key: bool, setting: Option<&str>) -> ReplacedNulls {
         let (stage, prefix) = if is_key { ("the key converter", "key") } else { ("the value converter", "value") };
         let setting = setting.map(|setting| format!("{prefix}.converter.{setting} in the source and in its sinks"));

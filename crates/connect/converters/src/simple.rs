@@ -40,7 +40,7 @@ impl Encoding {
         })
     }
 
-    /// A character that the set lacks becomes a question mark, as in Java.
+    /// Unmappable characters become question marks, as in Java.
     fn encode(self, text: String) -> Vec<u8> {
         let byte = |character: char| match (self, u8::try_from(character)) {
             (Encoding::Ascii, Ok(0x80..)) | (Encoding::Windows1252, Ok(0x80..0xa0)) => b'?',
@@ -107,7 +107,7 @@ impl HeaderConverter for StringConverter {
     }
 }
 
-/// Passes bytes through, or gives a number or a boolean its big-endian bytes.
+/// Passes bytes through, and encodes numbers and booleans as big-endian bytes.
 pub(crate) struct BinaryConverter {
     /// The first word of Java's class, such as `Long`.
     name: &'static str,

@@ -17,7 +17,6 @@ use ottla_java::time::SimpleDateFormat;
 use ottla_java::time::calendar::DAY_MS;
 use ottla_wire::internal::java::trim;
 
-/// The formats of a date, a time and a timestamp.
 static FORMATS: LazyLock<[SimpleDateFormat; 3]> = LazyLock::new(|| {
     ["yyyy-MM-dd", "HH:mm:ss.SSS'Z'", "yyyy-MM-dd'T'HH:mm:ss.SSS'Z'"]
         .map(|pattern| SimpleDateFormat::new(pattern).expect("a valid pattern"))
@@ -90,7 +89,7 @@ fn append(out: &mut String, value: &Value, is_embedded: bool) {
             }
             out.push('}');
         }
-        // Java has one class for the three kinds of time, and tells them apart by their value.
+        // Java uses one class for dates, times and timestamps, and infers the kind from the value.
         _ => out.push_str(&match epoch_ms(value) {
             Some(ms) if ms < DAY_MS => FORMATS[1].format(ms),
             Some(ms) if ms % DAY_MS == 0 => FORMATS[0].format(ms),
@@ -100,7 +99,7 @@ fn append(out: &mut String, value: &Value, is_embedded: bool) {
     }
 }
 
-/// Returns the boolean, number, time, array or map that the text spells, or else the text.
+/// Parses a boolean, number, time, array or map, falling back to a string.
 pub fn parse_string(text: &str) -> Data {
     Tokens { rest: text }.value(0).unwrap_or_else(|| typed_data(Type::String, text))
 }
@@ -109,7 +108,7 @@ fn typed_data(ty: Type, value: impl Into<Value>) -> Data {
     Data::new(Schema::shared(ty, false), value)
 }
 
-/// A token is a delimiter, or the text between two. A backslash escapes a delimiter, and stays.
+/// Splits text into delimiters and the text between them. Backslash escapes are preserved.
 #[derive(Clone, Copy)]
 struct Tokens<'a> {
     rest: &'a str,
@@ -142,7 +141,7 @@ impl<'a> Tokens<'a> {
         token == Some(word)
     }
 
-    /// Returns `None` if the whole text is only a string.
+    /// Parses one value. `None` means the whole input must be treated as a plain string.
     fn value(&mut self, depth: usize) -> Option<Data> {
         if depth > 0 && self.eat("\"") {
             return Some(self.parse_quoted());
@@ -230,7 +229,7 @@ fn parse_time(text: &str) -> Option<Data> {
     }
 }
 
-/// Gives a number the narrowest type that has its range, even if that loses digits.
+/// Picks the narrowest type whose range fits the number, even if precision is lost.
 fn to_narrowest_number(number: BigDecimal) -> Data {
     let (text, scale) = (decimal::float_text(&number), number.fractional_digit_count());
     let (narrow, wide) = (text.parse().unwrap_or(f32::INFINITY), text.parse().unwrap_or(f64::INFINITY));
@@ -251,7 +250,7 @@ fn strip_schemas(items: Vec<Data>) -> Vec<Value> {
     items.into_iter().map(|item| item.value).collect()
 }
 
-/// Converts items to their common schema, if they have one. `None` means that one does not fit it.
+/// Converts items to their common schema, if any. Returns `None` if a conversion fails.
 fn to_common_schema(items: Vec<Data>) -> Option<(Option<SchemaRef>, Vec<Value>)> {
     const NUMERIC_TYPES: [&str; 6] = ["INT8", "INT16", "INT32", "INT64", "FLOAT32", "FLOAT64"];
     let width = |schema: &SchemaRef| NUMERIC_TYPES.iter().position(|name| *name == schema.ty.name());

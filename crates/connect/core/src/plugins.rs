@@ -53,7 +53,7 @@ impl PluginType {
         }
     }
 
-    /// Returns the name that REST prints.
+    /// Returns the name used in REST responses.
     pub fn name(self) -> &'static str {
         match self {
             PluginType::Source => "source",
@@ -69,7 +69,7 @@ impl PluginType {
         matches!(self, PluginType::Source | PluginType::Sink)
     }
 
-    /// Returns the last word of a class name, which a config may leave out.
+    /// Returns the class name suffix that a config may omit.
     fn suffix(self) -> &'static str {
         match self {
             PluginType::Source | PluginType::Sink => "Connector",
@@ -97,7 +97,6 @@ impl Plugins {
         self.0.iter().map(Plugin::facts)
     }
 
-    /// Returns the plugin of any type that has this name.
     pub fn any(&self, name: &str) -> Option<&PluginSpec> {
         self.search(name, &|_| true, "plugin").ok()
     }

@@ -1,4 +1,4 @@
-//! Reads the JSON of requests, and of the files that describe a connector.
+//! Parses REST request bodies and connector config files.
 //!
 //! Invariant: an error names keys and positions, never a value, which may be a secret.
 //!
@@ -12,7 +12,7 @@ use ottla_wire::internal::java::trim;
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
-/// A config in which `null` is a value.
+/// A config update whose values may be `null`.
 pub type Patch = BTreeMap<String, Option<String>>;
 
 type Fields<'a> = BTreeMap<String, &'a RawValue>;
@@ -57,7 +57,7 @@ pub fn parse_config(json: &[u8]) -> Result<Properties, String> {
     Ok(config)
 }
 
-/// Adds the key `name` to a config, unless it contradicts the one there.
+/// Adds the `name` key to a config. Fails if the config has a different name.
 pub fn with_name_key(name: &str, mut config: Properties) -> Result<Properties, String> {
     match config.insert("name".to_owned(), name.to_owned()) {
         Some(own) if own != name => Err(format!("Connector name configuration ({own}) doesn't match connector name in the URL ({name})")),
@@ -73,7 +73,6 @@ pub enum TargetState {
 }
 
 impl TargetState {
-    /// Returns its name in requests and statuses.
     pub fn name(self) -> &'static str {
         match self {
             TargetState::Started => "RUNNING",
@@ -92,7 +91,7 @@ pub struct NewConnector {
 }
 
 impl NewConnector {
-    /// Reads the body of `POST /connectors`. `others` are further keys that it may have.
+    /// Parses the body of `POST /connectors`. `others` lists additional allowed keys.
     pub fn from_request(json: &[u8], others: &[&str]) -> Result<NewConnector, String> {
         let mut fields = parse_fields(json, "The body")?;
         let mut text = |key: &str| fields.remove(key).map_or(Ok(None), |value| parse_scalar(key, value));
@@ -111,8 +110,8 @@ impl NewConnector {
         Ok(NewConnector { config: with_name_key(&name, parse_config(given.get().as_bytes())?)?, name, initial_state })
     }
 
-    /// Reads a file of properties, a JSON object of them, the body of `POST /connectors`, or the
-    /// response to `GET /connectors/NAME`. Also returns warnings about its lines.
+    /// Parses a properties file, a flat JSON config, a `POST /connectors` body, or a `GET
+    /// /connectors/NAME` response. Also returns warnings.
     pub fn from_file(bytes: &[u8]) -> Result<(NewConnector, Vec<String>), String> {
         let (config, warnings) = if let Some(content) = json_in_file(bytes) {
             if parse_fields(content.as_bytes(), "It")?.get("config").is_some_and(|config| config.get().starts_with('{')) {
@@ -140,8 +139,8 @@ impl NewConnector {
     }
 }
 
-/// Returns the JSON of a file that is not one of properties. The comments that tutorials put on lines
-/// of their own become empty lines, so that an error has the right line number.
+/// Returns a file's JSON, or `None` for a properties file. Comment lines, common in tutorials, are
+/// blanked so that errors keep their line numbers.
 pub fn json_in_file(bytes: &[u8]) -> Option<String> {
     let (mut json, mut is_in_block) = (String::new(), false);
     for line in text::decode(bytes).split_inclusive('\n') {
@@ -175,7 +174,7 @@ pub fn parse_offsets(json: &[u8]) -> Result<Vec<(JsonMap, Option<JsonMap>)>, Str
 pub fn parse_tables(json: &[u8]) -> Result<Vec<String>, String> {
     let mut fields = parse_fields(json, "The body")?;
     let tables = fields.remove("tables").and_then(|tables| serde_json::from_str::<Vec<String>>(tables.get()).ok());
-    // A key that is ignored, such as a condition, would have more rows read than the user wants.
+    // Reject unknown fields: ignoring a row filter would snapshot more rows than intended.
     tables.filter(|tables| !tables.is_empty() && fields.is_empty()).ok_or_else(|| r#"The body must be {"tables":[NAME,…]}"#.to_owned())
 }
 

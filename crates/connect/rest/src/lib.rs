@@ -23,7 +23,6 @@ pub struct ConfigCompat {
 
 const URL_RESERVED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Percent-encodes a name as a URL path segment.
 pub fn encode_segment(name: &str) -> String {
     utf8_percent_encode(name, URL_RESERVED_CHARS).to_string()
 }

@@ -1,4 +1,4 @@
-//! Recognizes the secrets in a config without its plugins: by the names of keys, and in URLs.
+//! Detects secrets in a config by key name and in URLs, without plugin definitions.
 
 use std::ops::Range;
 
@@ -31,20 +31,19 @@ const SECRET_ENDINGS: &[&str] = &[
     "truststore.certificates",
 ];
 
-/// The parameters in which web services take a token.
+/// URL query parameters that commonly carry access tokens.
 const TOKEN_PARAMETERS: [&str; 11] =
     ["key", "api-key", "accesskey", "access_key", "access-key", "subscription-key", "auth", "code", "sig", "signature", "x-amz-signature"];
 /// A shorter `code` parameter is more likely a country or product code than a token.
 const MIN_AUTH_CODE_BYTES: usize = 16;
 
-/// The options of a JAAS login that hold no secret.
 const NON_SECRET_JAAS_OPTIONS: &str = "username clientId scope tokenauth principal serviceName useKeyTab storeKey keyTab oauth.client.id \
                               oauth.token.endpoint.uri extension_logicalCluster extension_identityPoolId";
 
 /// Word prefixes that mark a key as a connection setting.
 const CONNECTION_KEY_WORDS: &str = "address domain endpoint host instance mechanism port proxy region security server ssl tls uri url";
 
-/// Returns whether a setting may decide which server gets a secret, or who can read it on the way.
+/// Returns whether a setting can affect where a secret is sent or how it is protected in transit.
 pub fn is_connection_key(key: &str, value: &str) -> bool {
     let is_address = |word: &str| CONNECTION_KEY_WORDS.split(' ').any(|known| word.starts_with(known));
     let is_for_connection = !is_named_as_secret(key) && key.to_ascii_lowercase().split(['.', '_', '-']).any(is_address);
@@ -60,8 +59,7 @@ pub fn is_reference(text: &str) -> bool {
     text.starts_with("${") && text.find('}') == Some(text.len() - 1) && text.contains(':')
 }
 
-/// Returns whether the value of a secret key may be shown, because each secret in it is a reference.
-/// It knows the usual forms of such values, and says no to any other.
+/// Returns whether all secrets in a value are references. False for unrecognized value formats.
 pub fn has_only_references(key: &str, value: &str) -> bool {
     let value = value.trim();
     if key.ends_with("jaas.config") && !is_reference(value) {
@@ -74,8 +72,7 @@ pub fn has_only_references(key: &str, value: &str) -> bool {
     is_url || (is_reference(last) && (["", "Basic ", "Bearer "].contains(&before) || before.strip_suffix(':').is_some_and(is_user)))
 }
 
-/// Returns whether a text is `CLASS FLAG NAME=VALUE…;`, with a reference for each value that is not
-/// known to be public.
+/// Returns whether `text` is a JAAS config in which every possibly secret value is a reference.
 fn is_jaas_without_secrets(text: &str) -> bool {
     let mut words = text.trim_end_matches(';').split_whitespace();
     let has_module = words.next().is_some_and(|class| class.ends_with("LoginModule")) && words.next() == Some("required");
@@ -88,7 +85,6 @@ fn is_jaas_without_secrets(text: &str) -> bool {
     has_module && text.contains("${") && words.all(is_public)
 }
 
-/// Masks the passwords of the URLs in a string.
 pub fn mask_url_passwords(text: &str) -> String {
     let mut shown = String::new();
     let mut done = 0;
@@ -102,9 +98,9 @@ pub fn mask_url_passwords(text: &str) -> String {
 
 /// Returns where the passwords of URLs are, in order: `//user:password@`, and `?password=…`.
 ///
-/// It hides too much rather than too little, because drivers take passwords that are not escaped.
+/// Errs on the side of masking too much, because drivers accept unescaped passwords.
 pub fn password_ranges(text: &str) -> Vec<Range<usize>> {
-    // A JDBC URL is never one of a list, so a second `://` may be part of its password.
+    // JDBC URLs never appear in lists, so a second `://` may be part of the password.
     let is_jdbc = text.trim_start().starts_with("jdbc:");
     let starts: Vec<usize> = text.match_indices("://").map(|(at, _)| at + 3).take(if is_jdbc { 1 } else { usize::MAX }).collect();
     let mut found: Vec<Range<usize>> = Vec::new();
@@ -156,7 +152,7 @@ fn password_before_host(url: &str, is_jdbc: bool) -> Option<Range<usize>> {
     let has_login = rest.split(ends_authority).next().is_some_and(|authority| authority.contains('@'));
     let is_port = after_digits.len() < rest.len() && after_digits.starts_with(['/', ',', '?', ';']);
     let is_in_path = url[user_start..colon].contains('/');
-    // People do not always escape their passwords, so the last `@` counts.
+    // Use the last `@`, because the password may contain an unescaped one.
     rest.rfind('@').filter(|_| has_login || !is_port && !is_in_path).map(|length| colon + 1..colon + 1 + length)
 }
 

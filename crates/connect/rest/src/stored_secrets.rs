@@ -1,4 +1,4 @@
-//! Hides the secrets in the records of a config topic from those who read it as a topic.
+//! Masks secrets in config topic records when the topic is read directly.
 
 use ottla_wire::internal::connect_records;
 use serde_json::{Map, json};
@@ -11,8 +11,7 @@ pub fn is_non_secret_key(key: &str) -> bool {
         || ["connector.class", "task.class", "key.converter", "value.converter", "header.converter"].contains(&key)
 }
 
-/// Returns the value of a config topic's record without its secrets, or `None` if it has none or is
-/// another kind of record.
+/// Returns a config record's value with secrets masked, or `None` if there is nothing to mask.
 pub fn without_stored_secrets(key: &[u8], value: &[u8]) -> Option<Vec<u8>> {
     if let Some(algorithm) = connect_records::session_key_algorithm(key, value) {
         return Some(json!({"key": HIDDEN, "algorithm": algorithm}).to_string().into());

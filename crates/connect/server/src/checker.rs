@@ -17,7 +17,6 @@ const WORKER_PROPERTIES: [(&str, &str); 8] = [
     ("exactly.once.source.support", "enabled"),
 ];
 
-/// Checks each config for compatibility with a worker that has these connectors.
 pub fn check_configs(connectors: Vec<Plugin>, configs: &[Properties]) -> anyhow::Result<Vec<ConfigCompat>> {
     let properties = WORKER_PROPERTIES.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     let (worker, plugins) = (WorkerConfig::new(Mode::Distributed, properties, &|_| false, false)?, Plugins::new(connectors));

@@ -1,6 +1,5 @@
-//! Runs the flows of MirrorMaker in one process: a distributed worker for each, whose leader stores
-//! the flow's connectors. The workers share one port, on which only other workers call them, or
-//! have none. Their metrics may have a port of their own.
+//! Runs MirrorMaker flows in one process. Each flow has a distributed worker, whose leader stores
+//! its connectors. The workers share an optional inter-worker port and an optional metrics port.
 //!
 //! Source: `MirrorMaker`, `MirrorHerder`.
 
@@ -23,9 +22,9 @@ use crate::herder::{Herder, HerderError, NO_URL, SetLogLevel, HerderContext};
 use crate::rest::{self, MetricsPort, BoundListeners, RouteScope, RestServer};
 use crate::server::cluster_id;
 
-/// How long a flow waits for its target at the start.
+/// How long a flow waits for its target cluster at startup.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a worker checks whether it leads and the stored configs differ from its own.
+/// How often the leader compares the stored connector configs with its local ones.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct FlowSettings {
@@ -44,11 +43,11 @@ impl FlowSettings {
 
 pub struct Flows {
     running: JoinSet<anyhow::Result<()>>,
-    /// It closes when each flow has dropped its sender.
+    /// Closes once every flow has finished starting and dropped its sender.
     starting: mpsc::Receiver<()>,
     stop: watch::Sender<()>,
     serving: Option<RestServer>,
-    /// Dropping it closes the port of the metrics.
+    /// The metrics server, which stops when this is dropped.
     _metrics: JoinSet<()>,
 }
 
@@ -97,7 +96,7 @@ impl Flows {
     /// Waits until all workers have joined, and the leaders have stored their connectors.
     pub fn ready(&mut self) -> Pending<'_, anyhow::Result<()>> {
         Box::pin(async move {
-            // A flow that fails says so before it drops its sender.
+            // A failing flow reports its error before it drops its sender.
             match self.starting.recv().await {
                 Some(()) => Err(self.failed().await),
                 None => Ok(()),

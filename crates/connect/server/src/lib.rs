@@ -4,8 +4,8 @@
 //! `ottla-connect-worker` runs here. `flows` starts several workers for MirrorMaker. `java` manages
 //! Apache's workers for jar connectors, and `checker` finds the connectors that need them.
 //!
-//! Invariant: it talks to no foreign system. Connectors come from the caller.
-//! Invariant: no response shows a secret, unless the worker's properties ask for that.
+//! Invariant: this crate contacts no external system. The caller supplies the connectors.
+//! Invariant: responses mask secrets, unless the worker config disables masking.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -29,7 +29,7 @@ pub use rest::is_rest_key;
 pub use server::{Server, Settings};
 pub use worker_topics::WorkerTopics;
 
-/// Reads any bytes as a file of offsets, as a connector's file, and as a value in its config.
+/// Fuzzes the parsers for offsets files, connector files and config values.
 #[doc(hidden)]
 pub fn fuzz_worker(bytes: &[u8]) {
     ottla_connect_worker::fuzz(bytes);

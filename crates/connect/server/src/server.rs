@@ -36,7 +36,7 @@ pub struct Settings {
     pub plugins: Vec<Plugin>,
     /// The fallback users, if the properties define none.
     pub users: Option<Users>,
-    /// How long the start tries to reach a broker.
+    /// How long to wait for a broker at startup.
     pub broker_timeout: Duration,
     /// The release of Kafka that the worker reports.
     pub kafka_version: &'static str,
@@ -44,7 +44,6 @@ pub struct Settings {
     pub like_kafka: bool,
 }
 
-/// A running Connect worker with its REST API.
 pub struct Server {
     backend: Arc<Backend>,
     serving: RestServer,
@@ -52,15 +51,15 @@ pub struct Server {
     /// The herder's task. It is `None` when it has ended.
     running: Option<JoinHandle<anyhow::Result<()>>>,
     stop: oneshot::Sender<()>,
-    /// The task that watches Java's workers, and what stops it.
+    /// The task that supervises the Java workers, and its stop signal.
     supervisor: Option<(JoinHandle<()>, oneshot::Sender<()>)>,
 }
 
 impl Server {
     /// Returns once the ports are open. They are bound first, so a failed start creates no topic.
     ///
-    /// The caller goes on to [`Server::apply`] each of `connectors`. Until then, their tasks do no
-    /// work with another config.
+    /// The caller must then call [`Server::apply`] for each of `connectors`. Until then, their
+    /// tasks stay idle if the stored config differs.
     pub fn start(settings: Settings, connectors: &[NewConnector]) -> Pending<'static, anyhow::Result<Server>> {
         let announced = connectors.iter().map(|connector| (connector.name.clone(), connector.config.clone())).collect();
         Box::pin(async move {
@@ -92,7 +91,6 @@ impl Server {
         })
     }
 
-    /// Waits until the herder has started.
     pub fn ready(&mut self) -> Pending<'_, anyhow::Result<()>> {
         Box::pin(async move {
             let herder = Arc::clone(&self.backend.herder);
@@ -104,7 +102,6 @@ impl Server {
         })
     }
 
-    /// Waits until the worker cannot continue, and returns the reason.
     pub fn failed(&mut self) -> Pending<'_, anyhow::Error> {
         Box::pin(async move {
             let Some(running) = &mut self.running else { return std::future::pending().await };
@@ -166,7 +163,7 @@ impl Server {
         })
     }
 
-    /// Returns the topics in which the worker keeps its state.
+    /// Returns the worker's internal topics.
     pub fn topics(&self) -> Vec<String> {
         let given = self.backend.config.values().originals();
         ["config", "offset", "status"]
@@ -184,7 +181,7 @@ impl Server {
     /// Stops the connectors and tasks, which store their offsets, and closes the ports.
     pub fn stop(self) -> Pending<'static, ()> {
         Box::pin(async move {
-            // The ports stay open meanwhile, because other workers may call this one until it has left.
+            // Keep listening until we have left the group, as other workers may call us.
             drop(self.stop);
             if let Some((supervisor, stop)) = self.supervisor {
                 drop(stop);

@@ -9,15 +9,14 @@ use crate::java::topics_of_child;
 use crate::rest::is_rest_key;
 
 pub struct WorkerTopics {
-    /// The properties of an admin client.
     pub admin: Properties,
     pub topics: Vec<InternalTopic>,
-    /// The topics' keys that have no effect.
+    /// Warnings about topic settings that have no effect.
     pub warnings: Vec<String>,
 }
 
 impl WorkerTopics {
-    /// Checks the properties as a worker does, except that they need no group.
+    /// Validates the worker properties, but does not require `group.id`.
     pub fn new(mut properties: Properties) -> Result<WorkerTopics> {
         properties.insert("group.id".to_owned(), "unused".to_owned());
         properties.remove("internal.topics.automatic.creation.enable");

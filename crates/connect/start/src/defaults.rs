@@ -3,8 +3,8 @@
 use ottla_connect_api::Properties;
 
 pub(crate) const DEFAULT_CONVERTER: &str = "org.apache.kafka.connect.json.JsonConverter";
-/// Not the `connect-cluster` of Kafka's sample file: a trial worker must not join Java's workers,
-/// and take tasks whose plug-ins it lacks.
+/// Deliberately not Kafka's sample `connect-cluster`: a trial worker must not join a Java cluster
+/// and be assigned tasks that it has no plugins for.
 const DEFAULT_GROUP_ID: &str = "ottla-connect";
 /// Each internal topic's key, and the suffix appended to the group id for its default.
 const TOPICS: [(&str, &str); 3] =
@@ -18,8 +18,8 @@ fn has_topic_keys(properties: &Properties) -> bool {
     TOPICS.iter().any(|(key, _)| properties.contains_key(*key))
 }
 
-/// Adds what Java requires. A worker that names a topic has to name all, and its group: with a default
-/// for a misspelt key, it would run the connectors of other workers a second time.
+/// Fills in the properties that Java requires. If any internal topic is set, all of them and the
+/// group must be set. Otherwise a misspelled key could run another cluster's connectors twice.
 pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
     let has_own_topics = !is_standalone && !has_topic_keys(properties);
     let mut default = |key: &str, value: &str| properties.entry(key.to_owned()).or_insert_with(|| value.to_owned()).clone();
@@ -31,15 +31,14 @@ pub(crate) fn apply_defaults(properties: &mut Properties, is_standalone: bool) {
         for (key, name) in TOPICS {
             default(key, &format!("{}-{name}", group.trim()));
         }
-        // These topics get a record every few seconds from each task, which needs no more partitions.
+        // One partition is enough, because each task writes only one record every few seconds.
         default("offset.storage.partitions", "1");
         default("status.storage.partitions", "1");
-        // This is the value in Kafka's sample file. It also keeps the lag in a status recent.
+        // The value from Kafka's sample file. It also keeps the reported lag up to date.
         default("offset.flush.interval.ms", "10000");
     }
 }
 
-/// Applies client properties to the worker itself and to its tasks' clients.
 pub(crate) fn apply_to_all_clients(client: &Properties) -> Properties {
     let mut all = Properties::new();
     // A CLI config file may set these, but here they would change the worker's identity.

@@ -1,4 +1,4 @@
-//! Reads the variables of Debezium's and Strimzi's images of Connect as a worker's properties.
+//! Converts the environment variables of the Debezium and Strimzi images to worker properties.
 //!
 //! Source: `docker-entrypoint.sh` of debezium/connect-base, and Strimzi's
 //! `kafka_connect_config_generator.sh`.
@@ -35,11 +35,10 @@ const DEBEZIUM_ENV_VARS: [(&str, &str, Option<&str>); 12] = [
 const STRIMZI_CERT_DIR: &str = "/opt/kafka/connect-certs";
 const STRIMZI_PASSWORD_DIR: &str = "/opt/kafka/connect-password";
 
-/// Access to the container's environment variables and files.
 pub(crate) struct Container<'a> {
     variable: &'a dyn Fn(&str) -> Option<String>,
     file: &'a dyn Fn(&str) -> std::io::Result<String>,
-    /// Returns the names in a folder.
+    /// Lists the file names in a directory.
     folder: &'a dyn Fn(&str) -> std::io::Result<Vec<String>>,
 }
 
@@ -63,7 +62,7 @@ impl Container<'_> {
         })
     }
 
-    /// Adds the variables of the other images to the properties that the `CONNECT_` variables set.
+    /// Adds Debezium and Strimzi variables to the properties from `CONNECT_*` variables.
     pub(crate) fn complete(&self, mut own: Properties) -> Result<Properties> {
         if self.get("KAFKA_CONNECT_CONFIGURATION").is_some() && !own.contains_key("bootstrap.servers") {
             let mut all = self.strimzi_properties()?;
@@ -82,8 +81,8 @@ impl Container<'_> {
         (self.variable)(name).filter(|value| !value.is_empty())
     }
 
-    /// The image's own variables win, even by their defaults. A worker that takes over from it must
-    /// join the same group, and write the same format.
+    /// Debezium's variables and their defaults take precedence, as in its image. A replacement
+    /// worker must join the same group and write the same format.
     fn add_debezium_vars(&self, all: &mut Properties) -> Result<()> {
         if self.get("APICURIO_REGISTRY").is_some() {
             bail!("APICURIO_REGISTRY asks for Apicurio's converters, which ottla lacks; unset it, and choose a VALUE_CONVERTER");
@@ -145,7 +144,7 @@ impl Container<'_> {
         Ok(client)
     }
 
-    /// Returns the text of the files that a variable lists, with semicolons between them.
+    /// Returns the contents of the files in a variable's semicolon-separated list.
     fn read_listed_files(&self, variable: &str, folder: &str) -> Result<Option<String>> {
         let Some(names) = self.get(variable) else { return Ok(None) };
         let mut texts = Vec::new();
@@ -161,7 +160,7 @@ impl Container<'_> {
         let Some((folder, (before, after))) = path.rsplit_once('/').and_then(|(folder, name)| Some((folder, name.split_once('*')?))) else {
             return vec![path];
         };
-        // Kubernetes keeps the versions of a secret in hidden folders beside its files.
+        // Skip hidden entries, where Kubernetes stores the versions of a secret.
         let fits = |name: &String| !name.starts_with('.') && name.strip_prefix(before).is_some_and(|rest| rest.ends_with(after));
         let names = (self.folder)(folder).unwrap_or_default();
         let paths: Vec<String> = names.into_iter().filter(fits).map(|name| format!("{folder}/{name}")).collect();

@@ -1,7 +1,7 @@
-//! Does the work of `connect-internal-topics create`, with the worker's own rules for its topics.
+//! Implements `connect-internal-topics create`, using the worker's own topic creation logic.
 //!
-//! Differs from Kafka's tool, as the worker does: the default replication factor fits a small
-//! cluster, and a topic that exists must be compacted. Source: `ConnectInternalTopics`.
+//! Differs: the default replication factor is capped for small clusters, and existing topics must
+//! be compacted. Source: `ConnectInternalTopics`.
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -25,7 +25,7 @@ use crate::defaults;
 const INVALID_FILE: Exit = Exit(2);
 const NOT_CREATED: Exit = Exit(3);
 
-/// Returns the command line that the tool passes on, because the tools do not link the worker.
+/// Defines the command that the CLI tool delegates to, since the tools do not link the worker.
 pub fn command() -> Command {
     let command = args::command("create-connect-topics", "Create the topics of a worker").hide(true);
     args::with_general_args(command.arg(args::file("worker-config", "Worker properties file")))

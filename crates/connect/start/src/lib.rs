@@ -1,8 +1,7 @@
 //! The entry points that start Kafka Connect workers and MirrorMaker.
 //!
-//! `worker` runs one, alone or embedded in a broker, and `images` and `defaults` complete its
-//! properties. [`mirror_maker`] runs one for each flow of a file. [`internal_topics`] prepares
-//! their topics.
+//! `worker` runs a worker, alone or inside a broker, with properties from `images` and `defaults`.
+//! [`mirror_maker`] runs one worker per flow. [`internal_topics`] creates worker topics.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -20,8 +19,8 @@ use ottla_connect_cli::{CompatCheck, RunWorkerFn};
 
 pub use self::worker::start_colocated;
 
-/// Runs `ottla connect` with the arguments after its name. `program` is what messages call it, and
-/// `plugins` are the connectors of a worker.
+/// Runs `ottla connect`. `words` excludes the command name, `program` is the name used in messages,
+/// and `plugins` are the available connectors.
 pub fn main(program: &str, words: Vec<OsString>, plugins: Vec<Plugin>) -> ExitCode {
     let known = plugins.clone();
     let judge: CompatCheck = Box::new(|configs| ottla_connect::check_configs(known, configs));

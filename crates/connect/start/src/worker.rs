@@ -1,7 +1,7 @@
 //! Runs a worker, either as `ottla connect` or embedded in a broker.
 //!
-//! Standard output gets one line, when the worker is ready and has the connectors of its files. If it
-//! cannot start, standard error gets the reason in one line.
+//! Prints one line to stdout once the worker and its startup connectors are ready, or one line to
+//! stderr on failure.
 
 use std::io::Write;
 use std::time::Duration;
@@ -31,7 +31,7 @@ use tracing::info;
 use crate::defaults;
 use crate::images::Container;
 
-/// How long a worker with a file or in a container waits for its brokers.
+/// How long a worker configured by a file or the environment waits for its brokers.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(60);
 const ENV_PREFIX: &str = "CONNECT_";
 const LOGGER: &str = "ottla_connect::server";
@@ -95,7 +95,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
     if options.has("from-environment") {
         securing::overlay(&mut all, Container::from_process().complete(variables::properties(ENV_PREFIX))?)?;
     }
-    // This is Java's default, and nobody outside a container reaches its loopback address.
+    // Listen on all interfaces like Java, as loopback is unreachable from outside a container.
     if options.has("from-environment") || (like_kafka && file.is_some()) {
         all.entry("listeners".to_owned()).or_insert_with(|| everywhere.clone());
     }
@@ -104,7 +104,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
         all.extend(defaults::apply_to_all_clients(&properties_file(session, path)?));
     }
     options.conflict("port", &["listeners"])?;
-    // A port for a test must not turn off the TLS of a file.
+    // Overriding the port must not disable TLS that the properties file enables.
     let scheme = if all.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https://")) { "https" } else { "http" };
     let on_port = options.parsed::<u16>("port")?.map(|port| format!("{scheme}://localhost:{port}"));
     all.extend(options.value("listeners")?.map(str::to_owned).or(on_port).map(|urls| ("listeners".to_owned(), urls)));
@@ -131,7 +131,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>, like
 async fn serve(settings: Settings, files: &[String], connectors: &[NewConnector], until_stdin_ends: bool) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(until_stdin_ends)?;
     let mut server = Server::start(settings, connectors).await?;
-    // Programs that start and stop a worker wait for these lines of Kafka's.
+    // Startup and shutdown scripts wait for these Kafka log lines.
     info!(target: LOGGER, "Kafka version: {KAFKA_VERSION}");
     info!(target: LOGGER, "Kafka Connect starting");
     let work = async {

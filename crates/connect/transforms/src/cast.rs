@@ -141,7 +141,7 @@ fn parse(text: &str, ty: &Type) -> Option<Value> {
         Type::Int16 => Value::Int16(text.parse().ok()?),
         Type::Int32 => Value::Int32(text.parse().ok()?),
         Type::Int64 => Value::Int64(text.parse().ok()?),
-        // Parsed again, because rounding twice can give another float.
+        // Parse directly as f32, because rounding through f64 can give a different result.
         Type::Float32 => Value::Float32(parse_double(text).and(trim(text).trim_end_matches(['d', 'D', 'f', 'F']).parse().ok())?),
         Type::Float64 => Value::Float64(parse_double(text)?),
         _ => Value::Boolean(text.eq_ignore_ascii_case("true")),

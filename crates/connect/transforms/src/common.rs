@@ -31,23 +31,21 @@ impl NullHandling {
         }
     }
 
-    /// Returns a struct's field values.
     pub(crate) fn values(self, fields: Struct) -> Vec<Value> {
         let schema = fields.schema().clone();
         fields.into_values().into_iter().zip(schema.fields()).map(|(value, field)| self.value(field, value)).collect()
     }
 }
 
-/// The `$Key` or `$Value` of a class's name.
+/// Whether a transform applies to the key (`$Key`) or the value (`$Value`).
 #[derive(Clone, Copy)]
 pub(crate) enum Side {
     Key,
     Value,
 }
 
-/// A transform of the key or of the value.
 pub(crate) trait SideTransform: Send {
-    /// `record` is the rest of the record, from which `data` has been taken.
+    /// `data` is the key or value, which has been moved out of `record`.
     fn apply(&mut self, data: Data, record: &mut Record, origin: Option<&Origin>) -> Result<Data>;
 }
 
@@ -79,7 +77,7 @@ pub(crate) fn not_a_struct(value: &Value, purpose: &str) -> ConnectError {
     ConnectError::data(format!("Only Struct objects supported for [{purpose}], found: {}", java_class(value)))
 }
 
-/// Changes the entries of a map without a schema, in the order that Java's copy of the map has.
+/// Edits a schemaless map, ordering its entries as Java's copy of the map would.
 pub(crate) fn change_map(value: Value, purpose: &str, change: &mut dyn FnMut(&mut Entries) -> Result<()>) -> Result<Data> {
     let mut entries = require_map(value, purpose)?;
     let capacity = maps::hash_map_copy_capacity(entries.len());
@@ -97,14 +95,14 @@ pub(crate) fn get_or_insert_null<'a>(entries: &'a mut Entries, name: &str) -> &'
     &mut entries[index].1
 }
 
-/// Returns a schema of this type with the name, version, doc and parameters of another.
+/// Copies the name, version, doc and parameters of `source` to `schema`.
 pub(crate) fn copy_schema_basics(source: &Schema, mut schema: Schema) -> Schema {
     (schema.name, schema.version, schema.doc) = (source.name.clone(), source.version, source.doc.clone());
     schema.parameters = source.parameters.clone();
     schema
 }
 
-/// Returns a required struct, unless a name is empty or occurs twice.
+/// Builds a non-optional struct schema. Fails on an empty or duplicate field name.
 pub(crate) fn struct_schema(fields: Vec<Field>) -> Result<Schema> {
     let mut names = HashSet::new();
     match fields.iter().map(|field| field.name.as_str()).find(|name| name.is_empty() || !names.insert(*name)) {
@@ -114,8 +112,7 @@ pub(crate) fn struct_schema(fields: Vec<Field>) -> Result<Schema> {
     }
 }
 
-/// Returns a struct with its schema. Only nulls are checked, because every other value either had
-/// its field's schema before or has been made for it.
+/// Builds a struct. Only nulls are validated, because other values already match their schema.
 pub(crate) fn struct_data(schema: &SchemaRef, values: Vec<Value>) -> Result<Data> {
     for (field, value) in schema.fields().iter().zip(&values).filter(|(_, value)| value.is_null()) {
         validate_value(&field.schema, value, Some(&field.name))?;
@@ -140,7 +137,7 @@ pub(crate) fn parse_name_list(config: &Config, key: &str, may_be_empty: bool) ->
     Ok(list.iter().filter(|name| seen.insert(*name)).cloned().collect())
 }
 
-/// Returns a string that may be empty, unless its key is absent.
+/// Returns a possibly empty string setting, or `None` if the key is absent.
 pub(crate) fn optional_string<'a>(config: &'a Config, key: &str) -> Option<&'a str> {
     config.is_set(key).then(|| config.string(key))
 }

@@ -10,12 +10,12 @@ pub(crate) const SYNTAX_VERSION: ConfigKey =
         .one_of(&["V1", "V2"])
         .importance(Importance::High);
 
-/// Returns the names that lead to a field, the outermost first.
+/// Splits a field path into its components, outermost first.
 pub(crate) fn parse(config: &Config, path: &str) -> Result<Vec<String>> {
     if config.string("field.syntax.version") == "V2" { split_path(path) } else { Ok(vec![path.to_owned()]) }
 }
 
-/// A quoted name ends at a backtick before a dot or the end, unless a backslash escapes that.
+/// A quoted name ends at an unescaped backtick followed by a dot or the end of the path.
 fn split_path(path: &str) -> Result<Vec<String>> {
     let (mut steps, mut rest) = (Vec::new(), Some(path));
     while let Some(text) = rest {

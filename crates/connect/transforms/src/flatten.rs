@@ -11,7 +11,7 @@ use crate::common::{self, NullHandling, SideTransform};
 pub(crate) const KEYS: &[ConfigKey] = &[ConfigKey::new("delimiter", ConfigType::String, "What joins the names.").default(".")];
 
 const PURPOSE: &str = "flattening";
-/// A long name is repeated for each field below it, so the names of a small record can multiply.
+/// Limits the total size of flattened names, as a parent's name is repeated for each child.
 const MAX_NAME_BYTES: usize = 64 << 20;
 
 pub(crate) struct Flatten {
@@ -49,7 +49,6 @@ impl SideTransform for Flatten {
     }
 }
 
-/// Builds the flattened field names of one record.
 struct FlatNameBuilder<'a> {
     delimiter: &'a str,
     bytes: usize,
@@ -76,7 +75,7 @@ impl FlatNameBuilder<'_> {
         Ok(())
     }
 
-    /// A field becomes optional if a struct around it is, and takes its default from that struct's.
+    /// Flattens the schema. Fields inherit optionality and defaults from enclosing structs.
     fn fields(&mut self, schema: &Schema, prefix: &str, optional: bool, default: Option<&Value>, flat: &mut Vec<Field>) -> Result<()> {
         for (index, field) in schema.fields().iter().enumerate() {
             let (name, optional) = (self.join(prefix, &field.name)?, optional || field.schema.optional);
@@ -103,7 +102,7 @@ fn unsupported(what: &str, with: &str, name: &str) -> ConnectError {
     ))
 }
 
-/// Adds a value for each simple field. Those of a struct that is null are null.
+/// Appends the value of each leaf field. All fields of a null struct are null.
 fn collect_leaf_values(schema: &Schema, value: Value, flat: &mut Vec<Value>) {
     let mut values = if let Value::Struct(fields) = value { fields.into_values() } else { Vec::new() }.into_iter();
     for field in schema.fields() {

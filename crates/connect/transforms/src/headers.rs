@@ -60,7 +60,7 @@ pub(crate) struct HeaderFrom {
     headers: Vec<String>,
     moves: bool,
     nulls: NullHandling,
-    /// The schema without the fields, and the old indexes of those that remain.
+    /// The output schema, and the input indexes of the fields that it keeps.
     schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
 }
 

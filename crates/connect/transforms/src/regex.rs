@@ -19,7 +19,7 @@ impl Pattern {
         self.0.matches(topic).map_err(|_| backtrack_limit_error(topic))
     }
 
-    /// Returns `None` if the text names a group that is not there, or ends in a lone backslash.
+    /// Returns `None` if `text` refers to an unknown capture group or ends in a lone backslash.
     pub fn replacement(&self, text: &str) -> Option<Replacement> {
         self.0.replacement(text, MissingGroup::Refused).ok()
     }

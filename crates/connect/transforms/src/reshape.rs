@@ -56,7 +56,7 @@ impl FieldSelection {
 pub(crate) struct ReplaceField {
     choice: FieldSelection,
     nulls: NullHandling,
-    /// The new schema, and for each of its fields the old index.
+    /// The output schema, and the input index of each of its fields.
     schemas: SchemaCache<(SchemaRef, Vec<usize>)>,
 }
 
@@ -149,7 +149,7 @@ pub(crate) struct ValueToKey {
     /// Each field's name in the key, and its path in the value.
     fields: Vec<(String, Vec<String>)>,
     nulls: NullHandling,
-    /// The key's schema, and for each of its fields the indexes that lead to it in the value.
+    /// The key schema, and each key field's index path within the value.
     schemas: SchemaCache<(SchemaRef, Vec<Vec<usize>>)>,
 }
 
@@ -210,7 +210,7 @@ fn value_in_maps(mut value: &Value, path: &[String]) -> Result<Value> {
     Ok(value.clone())
 }
 
-/// `nulls` counts only for the last step. On the way there, a default always replaces a null.
+/// `nulls` applies only to the leaf. Null parent structs are always replaced by their default.
 fn value_in_structs(value: &Value, indexes: &[usize], nulls: NullHandling) -> Value {
     let (Value::Struct(fields), [index, rest @ ..]) = (value, indexes) else { return Value::Null };
     let Some((field, inner)) = fields.schema().fields().get(*index).zip(fields.values().get(*index)) else { return Value::Null };

@@ -20,7 +20,7 @@ pub(crate) struct RegexRouter {
 }
 
 impl RegexRouter {
-    /// Differs: Java accepts a wrong replacement, and fails on the first record that matches.
+    /// Differs: Java accepts an invalid replacement, and fails on the first matching record.
     pub(crate) fn new(config: &Config) -> Result<RegexRouter> {
         let (pattern, text) = (Pattern::new(config.string("regex")).map_err(ConnectError::config)?, config.string("replacement"));
         let invalid = "A $ must name a group of the regex, and a \\ must escape a character";
@@ -81,7 +81,7 @@ impl Transformation for TimestampRouter {
     }
 }
 
-/// Drops every record. A predicate chooses those that reach it.
+/// Drops every record. Use it with a predicate to drop only some.
 pub(crate) struct Filter;
 
 impl Transformation for Filter {

@@ -24,7 +24,7 @@ fn json_converter() -> Box<dyn HeaderConverter> {
     make(&config).unwrap()
 }
 
-/// Does what tests/interop/FormatsJudge.java does.
+/// Runs a test case in the same way as tests/interop/FormatsJudge.java.
 fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     let mut json = json_converter();
     let mut data = |side: &str| json.decode(case[side].as_str().map(|text| Bytes::from(text.to_owned())).as_ref()).unwrap();
@@ -48,7 +48,7 @@ fn run_case(case: &serde_json::Value) -> Result<serde_json::Value> {
     Ok(parts.into())
 }
 
-/// tests/interop/connect_formats.py records the file.
+/// The expected results are recorded by tests/interop/connect_formats.py.
 #[test]
 fn transform_output_and_errors_match_java() {
     let golden = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/connect/transforms.jsonl")).unwrap();

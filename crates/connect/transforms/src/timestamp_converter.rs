@@ -1,4 +1,4 @@
-//! `TimestampConverter` converts between strings, Unix times and Connect's three kinds of time.
+//! `TimestampConverter` converts between strings, Unix times, `Date`, `Time` and `Timestamp`.
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result};
 use ottla_connect_api::{Logical, Schema, SchemaRef, Struct, Type, Value};
@@ -28,7 +28,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 const PURPOSE: &str = "converting timestamp formats";
 
 struct Conversion {
-    /// The required schema of the result.
+    /// The non-optional output schema.
     target: Schema,
     pattern: String,
     format: SimpleDateFormat,
@@ -69,7 +69,7 @@ impl Conversion {
         })
     }
 
-    /// Returns the schema of the result, if the source's is one of a time.
+    /// Returns the output schema. Fails if `source` cannot represent a time.
     fn schema(&self, source: &Schema) -> Result<SchemaRef> {
         if matches!((source.logical(), &source.ty), (Some(Logical::Date | Logical::Time), _) | (_, Type::String | Type::Int64)) {
             return Ok(self.target.clone().with_optional(source.optional).into());

@@ -34,7 +34,7 @@ pub(super) fn maybe_denied_topics(outcomes: &[BatchOutcome]) -> Vec<String> {
     denied.map(|(topic, _)| topic).collect_set().into_iter().map(str::to_owned).collect()
 }
 
-/// Fails while the brokers say that the producer may not write to one of these topics.
+/// Fails if the brokers report that the producer lacks Write permission on any of `topics`.
 pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) -> Result<()> {
     if topics.is_empty() {
         return Ok(());
@@ -53,7 +53,7 @@ pub(super) async fn check_permissions(producer: &Producer, topics: &[String]) ->
     Ok(())
 }
 
-/// Trusts the authorized operations only if they list Describe, which evidently is allowed.
+/// Trusts `operations` only if it includes Describe, which the successful request proves.
 fn lacks_write_permission(operations: i32) -> bool {
     let has = |operation: AclOperation| operations & (1 << operation.code()) != 0;
     has(AclOperation::Describe) && !has(AclOperation::Write)

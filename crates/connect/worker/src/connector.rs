@@ -1,4 +1,4 @@
-//! Runs a connector, whose only work is to make the configs of its tasks.
+//! Runs a connector instance, which only generates task configs.
 //!
 //! Source: `WorkerConnector`, `Worker.connectorTaskConfigs`, `AbstractHerder.reverseTransform`.
 
@@ -15,7 +15,7 @@ use super::status::RunState;
 
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(10);
 const TASK_LIMIT_KEY: &str = "connector.tasks.max";
-/// Each task has a copy of its connector's config, which every worker keeps.
+/// Bounds memory use: every worker stores one copy of the connector config per task.
 const MAX_TASK_CONFIGS_BYTES: usize = 64 << 20;
 
 /// Runs the connector until it fails or is told to pause, stop or shut down.
@@ -77,7 +77,7 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
 }
 
 fn task_config(run: &JobContext, config: &ConnectorConfig, mut extras: Properties) -> Properties {
-    // A connector that has copied its config to a task has copied the secrets too.
+    // Drop properties copied from the connector config, because they contain resolved secrets.
     extras.retain(|key, value| config.values.originals().get(key) != Some(value));
     let mut properties = run.connector_config.clone();
     properties.insert("task.class".to_owned(), task_class(config.plugin.class));
@@ -85,7 +85,7 @@ fn task_config(run: &JobContext, config: &ConnectorConfig, mut extras: Propertie
     properties
 }
 
-/// Returns the class that the tasks of Java's connector have.
+/// Returns the Java task class name for a connector class.
 fn task_class(connector: &str) -> String {
     let (package, name) = connector.split_at(connector.rfind('.').map_or(0, |dot| dot + 1));
     let stem = name.strip_suffix("Connector").unwrap_or(name);

@@ -40,7 +40,6 @@ impl Control {
         self.until(|order| matches!(order, Command::End(_))).await;
     }
 
-    /// Waits until the shutdown deadline has passed.
     pub(super) async fn wait_for_deadline(&self) {
         if let Command::End(moment) = self.until(|order| matches!(order, Command::End(_))).await {
             tokio::time::sleep_until(moment).await;

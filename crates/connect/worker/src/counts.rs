@@ -6,9 +6,9 @@ use super::progress::Progress;
 
 #[derive(Clone, Copy)]
 pub enum Count {
-    /// The records that a source has returned, or a sink has read.
+    /// Records polled from a source, or consumed by a sink.
     Records,
-    /// The records of a source that the brokers have acknowledged.
+    /// Source records acknowledged by the brokers.
     Written,
     Skipped,
     DeadLetters,

@@ -44,7 +44,6 @@ const MAX_SHORT_MESSAGE_LEN: usize = 200;
 const POSITION_HEADER_COUNT: usize = 4;
 const ERROR_HEADER_PREFIX: &str = "__connect.errors.";
 
-/// The error context that a dead letter's headers carry.
 struct ErrorContext {
     origin: Origin,
     timestamp: i64,
@@ -165,7 +164,8 @@ impl DeadLetters {
         Ok(())
     }
 
-    /// Waits until the brokers have all dead letters. After an error, nothing may be committed.
+    /// Waits until all dead letters are acknowledged. After an error, offsets must not be
+    /// committed.
     pub(super) async fn confirm(&mut self) -> Result<()> {
         for (delivery, facts) in std::mem::take(&mut self.unconfirmed) {
             if let Err(error) = self.await_ack(delivery).await {
@@ -243,8 +243,9 @@ fn is_too_large(error: &ClientError) -> bool {
     matches!(error.code(), Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge))
 }
 
-/// Returns whether a dead letter can keep the original timestamp. Retention counts from it, the
-/// queue may reject a future one, and a record that is itself a dead letter may carry another.
+/// Returns whether a dead letter can keep the original timestamp. An old timestamp shortens
+/// retention, a future one may be rejected, and a reprocessed dead letter may carry a different
+/// one.
 fn can_keep_timestamp(timestamp: i64, raw: &ConsumerRecord) -> bool {
     let names_time = |header: &RecordHeader| header.key.strip_prefix(ERROR_HEADER_PREFIX.as_bytes()) == Some(b"timestamp".as_slice());
     timestamp.abs_diff(SystemClock::new().now_ms()) <= MAX_TIME_SHIFT_MS && !raw.headers.iter().any(names_time)
@@ -262,13 +263,13 @@ async fn create_queue(admin: &Admin, topic: &str, wanted_replicas: usize) -> Res
     let configs = [("cleanup.policy", "delete"), ("max.message.bytes", MAX_LETTER_BYTES)];
     let configs = BTreeMap::from(configs.map(|(key, value)| (key.to_owned(), value.to_owned())));
     match create(admin, NewTopic { configs, ..plain() }).await {
-        // A hosted cluster may forbid so large a limit.
+        // Retry without the size limit, because a managed cluster may forbid such a large value.
         Err(error) if error.kind() != ErrorKind::Retriable => create(admin, plain()).await,
         created => created,
     }
 }
 
-/// A user who may write to the queue need not be allowed to read its config.
+/// Best effort, because a user with Write permission may lack DescribeConfigs.
 async fn is_topic_compacted(admin: &Admin, topic: &str) -> bool {
     let described = admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await;
     let mut entries = described.into_values().flatten().flatten();

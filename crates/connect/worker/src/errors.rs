@@ -2,8 +2,8 @@
 //!
 //! Source: `RetryWithToleranceOperator`, `LogReporter`.
 //!
-//! Differs: Java's `errors.tolerance=all` also skips a record because a schema registry is away,
-//! and so it skips all of them. Here only an error of kind `Data` skips a record.
+//! Differs: with `errors.tolerance=all`, Java skips every record during a schema registry outage.
+//! Here only `Data` errors skip a record.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,6 @@ const INITIAL_BACKOFF: Duration = Duration::from_millis(300);
 /// The minimum interval between log summaries of skipped records.
 const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// An error, with the pipeline stage in which it occurred.
 pub(super) struct StageError {
     /// The name of Java's `Stage`.
     pub(super) stage: &'static str,
@@ -43,7 +42,7 @@ impl RetryState {
 
 pub(super) struct ErrorHandler {
     reporter: Arc<Reporter>,
-    /// `None` is forever.
+    /// `None` means retry forever.
     retry_timeout: Option<Duration>,
     max_delay: Duration,
     pub(super) tolerates: bool,
@@ -68,7 +67,7 @@ impl ErrorHandler {
         }
     }
 
-    /// Returns whether a record is needed again after an error.
+    /// Returns whether the original record must be kept for error handling.
     pub(super) fn needs_record(&self) -> bool {
         self.retry_timeout != Some(Duration::ZERO) || (self.logs_each && self.logs_records)
     }
@@ -87,8 +86,8 @@ impl ErrorHandler {
         Ok(delay)
     }
 
-    /// Reports a bad record, and fails unless the user tolerates it. `which` says where the record
-    /// is, and `details` returns what only `errors.log.include.messages` may show.
+    /// Reports a bad record, and fails unless `errors.tolerance` allows it. `which` is the record's
+    /// location. `details` is logged only with `errors.log.include.messages`.
     pub(super) fn reject(&mut self, which: &str, details: &dyn Fn() -> String, failure: &StageError) -> Result<()> {
         let StageError { stage, class, error } = failure;
         if self.logs_each {

@@ -1,4 +1,4 @@
-//! The batches of a source that the brokers have not acknowledged yet, in the order of their polls.
+//! Tracks a source task's unacknowledged batches, in poll order.
 //!
 //! Source: `SubmittedRecords`.
 
@@ -15,14 +15,12 @@ use super::stages::EncodedRecord;
 
 /// A task is not polled while this many bytes are in flight.
 const MAX_BYTES: usize = 4 << 20;
-/// The accounting overhead per record and per batch.
 const RECORD_OVERHEAD_BYTES: usize = 64;
 const BATCH_OVERHEAD_BYTES: usize = 4096;
 
 pub(super) struct RejectedRecord {
-    /// The record's index in its batch.
     pub(super) index: usize,
-    /// `None` if the producer has not taken it.
+    /// `None` if the producer rejected the record before sending it.
     pub(super) partition: Option<i32>,
     pub(super) error: ClientError,
 }
@@ -35,7 +33,6 @@ pub(super) struct SentBatch {
     pub(super) bytes: usize,
 }
 
-/// The delivery results of a [`SentBatch`].
 pub(super) struct BatchOutcome {
     pub(super) records: Vec<Option<EncodedRecord>>,
     pub(super) written: Vec<Option<Written>>,
@@ -72,14 +69,14 @@ impl BatchOutcome {
 pub(super) struct AckedBatch {
     pub(super) outcome: BatchOutcome,
     pub(super) offsets: Offsets,
-    /// The time of its last record.
+    /// The timestamp of the batch's last record.
     pub(super) record_ms: Option<i64>,
 }
 
 struct Batch {
     results: Pin<Box<dyn Future<Output = AckedBatch> + Send>>,
     bytes: usize,
-    /// When it was sent, or last found late.
+    /// When the batch was sent, or last reported as late.
     since: Instant,
 }
 
@@ -105,14 +102,14 @@ impl InFlight {
         self.bytes >= MAX_BYTES
     }
 
-    /// Returns true each time that the oldest batch has waited for another such interval.
+    /// Returns true once per `timeout` while the oldest batch remains unacknowledged.
     pub(super) fn is_late(&mut self, timeout: Duration) -> bool {
         let Some(oldest) = self.batches.front_mut().filter(|oldest| oldest.since.elapsed() >= timeout) else { return false };
         oldest.since = Instant::now();
         true
     }
 
-    /// Waits for the oldest batch, if there is one. Dropping the future loses nothing.
+    /// Waits for the oldest batch, if any. Cancel-safe.
     pub(super) async fn next(&mut self) -> Option<AckedBatch> {
         let oldest = self.batches.front_mut()?;
         let acknowledged = oldest.results.as_mut().await;

@@ -2,8 +2,8 @@
 //!
 //! It buffers only deltas, so counts do not reappear after a user clears the ledger elsewhere.
 //!
-//! Invariant: a new entry is stored before an offset that lies after its record, unless the store
-//! is away. A crash may lose the counts of the last seconds, and a replay counts records again.
+//! Invariant: a new entry is stored before any later offset is committed, unless the store is
+//! unavailable. A crash may lose a few seconds of counts, and replayed records are counted again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -27,9 +27,8 @@ use super::reporter::{Reporter, JobId};
 const MAX_ENTRIES: usize = 1000;
 const MAX_NAME_LEN: usize = 1000;
 const OTHER_TABLES: &str = "(other tables)";
-/// How many finished snapshots stay in a connector's status.
 const MAX_FINISHED_SNAPSHOTS: usize = 100;
-/// The time between two writes that only raise counts.
+/// The interval between writes that only update counts.
 const WRITE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a commit waits for the store. Records must go on flowing while it is unreachable.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -43,13 +42,13 @@ struct PendingUpdates {
 #[derive(Default)]
 struct State {
     unstored: PendingUpdates,
-    /// The entries that this task has made or has found stored, and whether it has warned of each.
+    /// The entries this task has created or loaded, and whether each was logged as a warning.
     known: BTreeMap<EntryKey, bool>,
-    /// The snapshots that have ended, which the store may not know yet.
+    /// Finished snapshots, whose final state may not be stored yet.
     ended: BTreeSet<String>,
     is_writing: bool,
     writes: u64,
-    /// The write that the next commit waits for.
+    /// The sequence number of the write that the next commit waits for.
     awaited: u64,
 }
 
@@ -58,11 +57,11 @@ pub(super) struct TaskLedger {
     reporter: Arc<Reporter>,
     /// `None` with `KAFKA_CLI_COMPAT=4.3`, which leaves only the warnings in the log.
     statuses: Option<Arc<StatusStore>>,
-    /// A plugin may call from a thread of its own.
+    /// Stored because a plugin may call from a thread outside the runtime.
     runtime: Handle,
     state: Mutex<State>,
     urgent: Notify,
-    /// The number of the last write that has ended.
+    /// The sequence number of the last completed write.
     written: watch::Sender<u64>,
 }
 
@@ -81,7 +80,6 @@ impl TaskLedger {
         self.reporter.subject.connector()
     }
 
-    /// Counts an occurrence, with or without an offset.
     pub(super) fn record(&self, discrepancy: &Discrepancy, offset: Option<&dyn Display>) {
         self.add_and_warn(discrepancy, 1, offset);
     }
@@ -93,13 +91,13 @@ impl TaskLedger {
         }
     }
 
-    /// Counts a record that `errors.tolerance` has skipped, of which the caller warns.
+    /// Counts a record skipped under `errors.tolerance`. The caller logs the warning.
     pub(super) fn record_skipped(&self, topic: &str, suggested_fix: String, offset: Option<&dyn Display>) {
         let problem = "errors.tolerance=all has skipped a record";
         self.add(&Discrepancy::new("skipped-record", topic, problem, suggested_fix), 1, offset);
     }
 
-    /// Returns whether the task has yet to warn of this entry.
+    /// Adds to an entry. Returns true if no warning has been logged for it yet.
     fn add(&self, discrepancy: &Discrepancy, count: u64, offset: Option<&dyn Display>) -> bool {
         let Discrepancy { kind, table, column, problem, suggested_fix } = discrepancy;
         let mut key = EntryKey {
@@ -139,7 +137,7 @@ impl TaskLedger {
         }
     }
 
-    /// Waits until the new entries are stored. It precedes each commit of offsets.
+    /// Waits until new entries are stored. Called before each offset commit.
     pub(super) async fn settle(&self) {
         let awaited = std::mem::take(&mut self.state.lock().awaited);
         if awaited > *self.written.borrow() {
@@ -147,7 +145,6 @@ impl TaskLedger {
         }
     }
 
-    /// Stores everything pending, including counts.
     pub(super) async fn flush(&self) {
         {
             let mut state = self.state.lock();

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use super::counts::Counts;
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The interval while the task has no partitions, or their ends are unknown.
+/// The poll interval until the task has partitions with known end offsets.
 const INITIAL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A background task that polls the log end offsets until dropped.
@@ -43,7 +43,7 @@ async fn refresh_end_offsets(consumer: &Consumer, counts: &Counts) -> bool {
         return false;
     }
     let admin = Admin::new(consumer.cluster().until(Instant::now() + INTERVAL));
-    // The records that wait behind an open transaction are lag too.
+    // Use `read_uncommitted`, so that records blocked by an open transaction count as lag.
     let ends = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
     for (partition, extent) in &mut counts.progress.lock().partitions {
         extent.end = ends.get(partition).and_then(|end| end.as_ref().ok()).map(|end| end.offset);

@@ -1,8 +1,7 @@
 //! Adapts the number of records per poll to a sink task's speed.
 //!
-//! A task cannot take part in a rebalance during a `put`, and its group waits for it no longer than
-//! `max.poll.interval.ms`. Tasks that need longer for each poll would push each other out in turn,
-//! and never commit.
+//! A task cannot join a rebalance during `put`, and the group waits at most `max.poll.interval.ms`.
+//! Slower tasks would keep evicting each other and never commit.
 //!
 //! Differs: Java always takes `max.poll.records`.
 

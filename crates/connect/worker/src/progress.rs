@@ -29,7 +29,7 @@ pub struct ProgressSnapshot {
     pub last_commit_ms: Option<i64>,
     /// The age of the last timestamped record when the source read it.
     pub behind_source_ms: Option<i64>,
-    /// The records of a source that the brokers have yet to acknowledge.
+    /// The number of unacknowledged source records.
     pub active_records: usize,
     /// The number of source partitions held back because the brokers reject their records.
     pub held_partitions: usize,
@@ -46,7 +46,7 @@ impl ProgressSnapshot {
         self.partitions.iter().filter_map(|(partition, extent)| Some((partition, extent.lag()?)))
     }
 
-    /// Returns the sum over a sink's partitions, if it has some and the lag of each is known.
+    /// Returns a sink's total lag, or `None` if it has no partitions or any lag is unknown.
     pub fn lag(&self) -> Option<i64> {
         let sum = self.partitions.values().try_fold(0_i64, |sum, extent| Some(sum.saturating_add(extent.lag()?)));
         sum.filter(|_| !self.partitions.is_empty())
@@ -85,7 +85,7 @@ impl Progress {
         self.lock().last_commit_ms = Some(SystemClock::new().now_ms());
     }
 
-    /// Sets the offsets from which a sink's lag counts, for partitions that it still owns.
+    /// Sets the offsets that lag is measured from, for partitions that the sink still owns.
     pub(super) fn place<'a>(&self, offsets: impl IntoIterator<Item = (&'a TopicPartition, &'a i64)>) {
         let mut standing = self.lock();
         for (partition, offset) in offsets {

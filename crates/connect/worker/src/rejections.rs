@@ -1,10 +1,10 @@
 //! Handles valid source records that the brokers reject, such as for a missing permission.
 //!
-//! A restart would write the rest of their batches again at each try, because offsets cover whole
-//! batches. So the task holds back the partitions concerned if it can. Otherwise it stops, and the
-//! worker keeps the records and sends them until they arrive.
+//! Restarting would duplicate the rest of the batch on every attempt, because offsets cover whole
+//! batches. So the task pauses the affected partitions if it can. Otherwise polling stops, and the
+//! worker retries the records until they are accepted.
 //!
-//! Invariant: a record that has overtaken a refused one in its partition is written again after it.
+//! Invariant: a record written ahead of an earlier, rejected record is resent to restore order.
 //!
 //! Differs: Java fails the task.
 
@@ -25,13 +25,13 @@ use super::run::JobContext;
 use super::source_writer::{Writer, write_error};
 use super::status::RunState;
 
-/// A longer pause could overflow a clock.
+/// Caps the backoff to avoid overflowing `Instant`.
 const MAX_BACKOFF: Duration = Duration::from_secs(365 * 24 * 3600);
 
 pub(super) struct RejectionHandler<'a> {
     run: &'a JobContext,
     pauses: RestartPolicy,
-    /// The source partitions that the task holds back. Their offsets are empty.
+    /// The set of paused source partitions. The offset values are unused.
     held: Offsets,
 }
 
@@ -40,8 +40,8 @@ impl<'a> RejectionHandler<'a> {
         RejectionHandler { run, pauses, held: Offsets::default() }
     }
 
-    /// Returns whether the task reads the refused records again by itself. The batches, which are all
-    /// that were in flight, then lose the offsets of those partitions.
+    /// Returns whether the task will re-read the rejected records. If so, the affected partitions'
+    /// offsets are removed from `batches`, which holds all in-flight batches.
     pub(super) fn hold_back(&mut self, task: &mut dyn SourceTask, batches: &mut [AckedBatch]) -> bool {
         let (mut places, mut start, mut cause) = (Vec::new(), 0, None);
         for AckedBatch { outcome, .. } in batches.iter() {
@@ -80,7 +80,7 @@ impl<'a> RejectionHandler<'a> {
         self.run.reporter.counts.progress.lock().held_partitions = self.held.iter().count();
     }
 
-    /// Sends the refused records until they have arrived. Returns false if the task has to end first.
+    /// Resends rejected records until they are acknowledged. Returns false on shutdown.
     pub(super) async fn resend(&mut self, writer: &mut Writer<'_>, batches: &mut [AckedBatch]) -> Result<bool> {
         let (mut queue, mut gaps) = (VecDeque::new(), RejectedPartitions::default());
         for (number, batch) in batches.iter().enumerate() {
@@ -118,7 +118,7 @@ impl<'a> RejectionHandler<'a> {
         Ok(true)
     }
 
-    /// Reports the failure, and waits for the next attempt. Returns false if the task has to end.
+    /// Reports the failure and backs off. Returns false on shutdown.
     async fn wait(&mut self, topic: &str, error: &ClientError) -> bool {
         let pause = self.pauses.pause();
         let sequel = format!("keeping the records and retrying in {} ms", pause.as_millis());
@@ -138,7 +138,6 @@ fn affects_whole_partition(error: &ClientError) -> bool {
     )
 }
 
-/// The topic partitions in which a record was rejected.
 #[derive(Default)]
 struct RejectedPartitions(HashSet<(Arc<str>, i32)>);
 
@@ -167,7 +166,7 @@ mod tests {
     use crate::in_flight::RejectedRecord;
     use crate::stages::EncodedRecord;
 
-    /// Each record has a topic, a partition, and whether it has arrived.
+    /// Each record is (topic, partition, acknowledged).
     fn outcome(records: &[(&str, i32, bool)]) -> BatchOutcome {
         let mut outcome = BatchOutcome { records: Vec::new(), written: Vec::new(), refusals: Vec::new() };
         for (index, &(topic, partition, has_arrived)) in records.iter().enumerate() {

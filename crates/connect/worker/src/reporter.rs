@@ -55,7 +55,7 @@ struct State {
     /// The config warnings. They remain valid, so later messages do not replace them.
     config_warning: Option<LastError>,
     redactor: Redactor,
-    /// Whether a warning was reported a moment ago, so that the next one has to wait.
+    /// Whether warnings are currently rate-limited.
     is_throttled: bool,
     has_waiting_warning: bool,
 }
@@ -76,7 +76,7 @@ pub(super) struct Reporter {
     pub(super) gauges: Arc<GaugeSlot>,
     listener: Arc<dyn StatusListener>,
     like_kafka: bool,
-    /// A plugin may warn from a thread of its own.
+    /// Stored because a plugin may call from a thread outside the runtime.
     runtime: Handle,
     state: Mutex<State>,
 }
@@ -124,7 +124,7 @@ impl Reporter {
         self.publish(&state);
     }
 
-    /// Reports a failure. `sequel` says what happens next, or is empty.
+    /// Reports a failure. `sequel` optionally describes what happens next, such as a restart.
     pub(super) fn fail(&self, error: &ConnectError, sequel: &str) {
         self.counts.add(Count::Failures, 1);
         let message = self.shown(&error.to_string());
@@ -143,7 +143,7 @@ impl Reporter {
         self.remember(message, |state| &mut state.last_error);
     }
 
-    /// Reports the warnings about a config, unless an earlier run has.
+    /// Reports config warnings, unless a previous run already did.
     pub(super) fn report_config_warnings(self: &Arc<Self>, message: &str) {
         let message = self.shown(message);
         if self.state.lock().config_warning.as_ref().is_some_and(|earlier| earlier.message == message) {
@@ -165,7 +165,7 @@ impl Reporter {
         });
     }
 
-    /// Returns whether its first attempt, or the next one after a failure, has yet to succeed.
+    /// Returns whether the job is still starting or restarting.
     pub(super) fn is_starting(&self) -> bool {
         matches!(self.state.lock().state, None | Some(RunState::Failed))
     }
@@ -175,7 +175,7 @@ impl Reporter {
         state.state.is_none() && state.last_error.is_none()
     }
 
-    /// Puts a message into the status, and not into the log.
+    /// Shows a message in the status without logging it.
     pub(super) fn note(self: &Arc<Self>, message: &str) {
         self.remember(self.shown(message), |state| &mut state.last_error);
     }
@@ -205,9 +205,9 @@ impl Reporter {
         }
     }
 
-    /// The lock is held, so that the listener gets the reports in their order.
+    /// Called with the lock held, so that the listener receives reports in order.
     fn publish(&self, state: &State) {
-        // A start may try again for minutes, and its warnings are all that explains the wait.
+        // Publish during startup too: it may retry for minutes, and only the warnings explain why.
         let now = state.state.unwrap_or(RunState::Unassigned);
         let report = Report { state: now, trace: state.trace.clone(), last_error: state.shown_error().filter(|_| !self.like_kafka) };
         match &self.subject {

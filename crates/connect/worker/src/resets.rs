@@ -1,7 +1,7 @@
 //! Applies `auto.offset.reset` for a sink, and records the skipped offsets in the ledger.
 //!
-//! The consumer has the policy `none`. With any other it would skip deleted records silently, and a
-//! gap in the offsets does not tell them from those of compaction and transactions.
+//! The consumer itself uses the policy `none`. Other policies skip deleted records silently, and
+//! such gaps look like the gaps from compaction and transactions.
 //!
 //! Differs: Java only logs that it resets the position.
 
@@ -18,7 +18,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 
 use super::run::JobContext;
 
-/// How long a look-up may take. After that the consumer reports the position again.
+/// The offset lookup timeout. After a timeout the consumer raises the error again.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ impl OffsetResets {
         OffsetResets { policy, placed: BTreeSet::new(), stored: BTreeSet::new(), strays: BTreeMap::new(), replaced: BTreeSet::new() }
     }
 
-    /// Handles a consumer error that requires an offset reset, and returns any other.
+    /// Handles errors that require an offset reset, and passes other errors through.
     pub(super) fn handle_out_of_range(&mut self, consumer: &Consumer, error: ConsumerError) -> Result<(), ConsumerError> {
         match error {
             error if self.policy == ResetPolicy::None => return Err(error),
@@ -84,7 +84,8 @@ impl OffsetResets {
                 let known = partitions.iter().filter(|it| self.placed.contains(*it) || self.stored.contains(*it));
                 self.replaced.extend(known.map(|it| it.topic.to_string()));
                 for partition in partitions.chunks(1) {
-                    // A partition that has been lost since needs no position.
+                    // Ignore errors: a partition that was revoked in the meantime needs no
+                    // position.
                     let _ = match self.policy.spec() {
                         OffsetSpec::Latest => consumer.seek_to_end(partition),
                         OffsetSpec::Timestamp(ms) => consumer.seek_to_time(partition, ms),
@@ -101,8 +102,8 @@ impl OffsetResets {
         Ok(())
     }
 
-    /// Returns a position if it is known by now. Asking for it may bring up an error about any
-    /// partition, and the consumer reports a missing offset only once.
+    /// Returns a partition's position, if known. The call may surface an error for any partition,
+    /// which must be handled here because a missing offset is reported only once.
     pub(super) fn position(&mut self, consumer: &Consumer, partition: &TopicPartition) -> Result<Option<i64>, ConsumerError> {
         match consumer.position(partition).now_or_never().transpose() {
             Err(error) => self.handle_out_of_range(consumer, error).map(|()| None),
@@ -113,7 +114,7 @@ impl OffsetResets {
     /// Resets out-of-range positions and returns the new ones. All polled records must be handled.
     pub(super) async fn apply(&mut self, consumer: &Consumer, run: &JobContext) -> Vec<(TopicPartition, i64)> {
         for topic in std::mem::take(&mut self.replaced) {
-            // Otherwise each rebalance would miss these offsets again.
+            // Otherwise every rebalance would report these offsets as missing again.
             self.stored.retain(|partition| partition.topic != topic);
             let skipped = if self.policy == ResetPolicy::Earliest { "" } else { ", and auto.offset.reset may skip some of the new one" };
             run.reporter.warn(&format!("{topic} was deleted and made again; any unread records of the old topic are gone{skipped}"));
@@ -132,7 +133,7 @@ impl OffsetResets {
         moved
     }
 
-    /// Returns the first offset that the sink could read next, and the one that it will read.
+    /// Returns the earliest available offset, and the offset chosen by the reset policy.
     async fn find_next(&self, consumer: &Consumer, partition: &TopicPartition, common_end: Option<i64>) -> Option<(i64, i64)> {
         if let Some(end) = common_end {
             return Some((end, end));

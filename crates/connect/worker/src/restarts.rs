@@ -20,7 +20,7 @@ pub(super) struct RestartPolicy {
 }
 
 impl RestartPolicy {
-    /// Reads the connector's keys by themselves, because the rest of its config may be what fails.
+    /// Parses only the restart settings, because the rest of the config may be invalid.
     pub(super) async fn new(run: &JobContext) -> RestartPolicy {
         let resolved = ResolvedConfig::new(&run.shared.config, &run.connector_config).await;
         RestartPolicy::from_config(&run.shared.config, resolved.as_ref().map_or(&run.connector_config, |resolved| &resolved.properties))

@@ -20,12 +20,12 @@ use super::status::{RunState, StatusListener};
 /// The fencing calls that an exactly-once source task makes to its herder at each start.
 #[async_trait]
 pub trait SourceGate: Send + Sync {
-    /// Has the leader fence the connector's earlier tasks. It precedes `initTransactions`.
+    /// Asks the leader to fence the connector's old tasks. Called before `initTransactions`.
     async fn fence_zombies(&self) -> Result<()>;
 
-    /// Fails if newer task configs exist, or the task is no longer this worker's. It follows
-    /// `initTransactions`, and before a restart it also precedes it. An error of kind `Config`
-    /// means that the task is a zombie, which never restarts by itself.
+    /// Fails if the task was reconfigured or reassigned. Called after `initTransactions`, and on a
+    /// restart also before it. A `Config` error marks a zombie, which is never restarted
+    /// automatically.
     async fn verify(&self) -> Result<()>;
 }
 
@@ -39,13 +39,12 @@ pub(super) struct WorkerShared {
     pub(super) jobs: Jobs,
 }
 
-/// The context of one connector or task on this worker.
 pub(super) struct JobContext {
     pub(super) shared: Arc<WorkerShared>,
     pub(super) reporter: Arc<Reporter>,
     pub(super) ledger: Arc<TaskLedger>,
     pub(super) control: Control,
-    /// A connector and its tasks are one job.
+    /// Shared by a connector and all its tasks.
     pub(super) job: Job,
     /// The connector's config, with unresolved references.
     pub(super) connector_config: Properties,
@@ -62,18 +61,18 @@ pub(super) struct RunHistory {
     pub(super) bad_records: Vec<Origin>,
     /// Whether a sink has failed because it could not write a dead letter.
     pub(super) lacks_dead_letter: bool,
-    /// Whether the next run of a source writes records again that the last one has written.
+    /// Whether restarting this source will produce duplicates.
     pub(super) repeats_records: bool,
     /// The topics of a transaction that was aborted by an authorization failure.
     pub(super) suspect_topics: Vec<String>,
-    /// Whether a source has delivered all that it ever will.
+    /// Whether the source has no more records to deliver.
     pub(super) is_finished: bool,
-    /// Whether another task has taken this one's place.
+    /// Whether a newer task instance has replaced this one.
     pub(super) is_zombie: bool,
 }
 
 impl JobContext {
-    /// Resolves and checks the connector's config. From now on, no message shows its secrets.
+    /// Resolves and validates the connector config, and registers its secrets for redaction.
     pub(super) async fn load(&self) -> Result<ConnectorConfig> {
         let WorkerShared { config, plugins, .. } = &*self.shared;
         let resolved = ResolvedConfig::new(config, &self.connector_config).await?.redact_passwords(plugins);

@@ -33,7 +33,7 @@ use super::supervisor::supervise;
 use super::threads;
 use super::topics::connect_admin;
 
-/// A longer timeout would overflow a clock.
+/// Caps the timeout to avoid overflowing `Instant`.
 const MAX_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// A connector or task on this worker. Dropping it aborts the job.
@@ -57,8 +57,8 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// Checks the worker's converters and clients, and opens its file or topic of offsets. A
-    /// standalone worker needs no broker for this.
+    /// Validates the worker's converters and clients, and opens its offset store. A standalone
+    /// worker needs no broker for this.
     pub async fn start(
         config: Arc<WorkerConfig>,
         plugins: Arc<Plugins>,
@@ -94,18 +94,17 @@ impl Worker {
         counts
     }
 
-    /// Returns the gauges of connectors and tasks, each with its connector's name.
     pub fn gauges(&self) -> Vec<(String, Arc<dyn Gauges>)> {
         let running = self.running.lock();
         running.iter().filter_map(|(subject, it)| Some((subject.connector().to_owned(), Arc::clone(it.reporter.gauges.get()?)))).collect()
     }
 
-    /// Starts a connector, unless it runs here. All results, also failures, go to the listener.
+    /// Starts a connector unless it is already running. Outcomes are reported to the listener.
     pub fn start_connector(&self, name: &str, config: Properties, target: TargetState) {
         self.launch(JobId::Connector(name.to_owned()), config, Properties::new(), target, None);
     }
 
-    /// Starts a task, unless it runs here. An exactly-once source needs a gate.
+    /// Starts a task unless it is already running. An exactly-once source needs a `SourceGate`.
     pub fn start_task(
         &self,
         id: &TaskId,
@@ -144,7 +143,7 @@ impl Worker {
         });
     }
 
-    /// Clears the record that a connector has crashed this worker.
+    /// Resets a connector's crash history on this worker.
     pub fn clear_crashes(&self, connector: &str) {
         self.shared.jobs.clear_crashes(connector);
     }
@@ -170,8 +169,8 @@ impl Worker {
         self.stop_all(all).await;
     }
 
-    /// Stops all at once, and waits `task.shutdown.graceful.timeout.ms` at most. Each has reported
-    /// `Unassigned` when this returns, and reports nothing afterwards.
+    /// Stops the jobs concurrently, waiting up to `task.shutdown.graceful.timeout.ms`. On return,
+    /// each job has reported its final state, `Unassigned`.
     async fn stop_all(&self, subjects: Vec<JobId>) {
         let grace = self.shared.config.values().millis("task.shutdown.graceful.timeout.ms").min(MAX_SHUTDOWN_TIMEOUT);
         let now = Instant::now();
@@ -217,9 +216,8 @@ impl Worker {
         Ok(offsets.iter().map(|(partition, offset)| (partition.clone(), offset.clone())).collect())
     }
 
-    /// Changes offsets, or with `None` removes all, and returns the message for the user. An error
-    /// of kind `Config` is a bad request. The herder has checked that the connector is stopped,
-    /// and has fenced its zombies.
+    /// Alters offsets, or resets them if `changes` is `None`, and returns the response message. A
+    /// `Config` error means a bad request. The connector must be stopped and its zombies fenced.
     pub async fn modify_offsets(&self, connector: &str, config: &Properties, changes: Option<OffsetChanges>) -> Result<String> {
         let (config, done) = (self.resolve(config).await?, if changes.is_some() { "altered" } else { "reset" });
         let modified = catch_panic(self.modify(&config, &client_id(connector), changes)).await;
@@ -248,7 +246,7 @@ impl Worker {
         store.modify(&changes).await.map(|()| is_known)
     }
 
-    /// Fences the producers of the tasks whose numbers are below `tasks`.
+    /// Fences the producers of task ids `0..tasks`.
     pub async fn fence_zombies(&self, connector: &str, tasks: u32, config: &Properties) -> Result<()> {
         let config = self.resolve(config).await?;
         let ids: Vec<String> = (0..tasks).map(|task| transactional_id(&config.worker, &TaskId::new(connector, task))).collect();

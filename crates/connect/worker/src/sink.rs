@@ -2,9 +2,9 @@
 //!
 //! Source: `WorkerSinkTask`.
 //!
-//! Differs: Java fails the task on a batch with a bad record regardless of `errors.tolerance`, so a
-//! config error that rejects every record loses none. Here a task without a dead letter queue
-//! commits past a rejected record only after accepting another from the same topic.
+//! Differs: Java fails the task when `put` rejects a record, so a misconfiguration loses no data.
+//! To be equally safe, a task without a dead letter queue commits past a rejected record only after
+//! accepting another record from the same topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -99,12 +99,12 @@ pub(super) async fn run(
     result
 }
 
-/// Why the work on a batch ends early.
+/// Why batch processing stopped early.
 enum StopReason {
     Failed(ConnectError),
     /// The task is healthy, but `errors.tolerance` does not allow skipping a bad record.
     BadRecord(ConnectError),
-    /// The task was paused, or lost partitions, while it waited for another attempt.
+    /// The task was paused or lost partitions during a retry backoff.
     Interrupted,
     Ending,
 }
@@ -115,7 +115,6 @@ impl From<ConnectError> for StopReason {
     }
 }
 
-/// The records of one poll.
 struct Batch {
     raw: Vec<ConsumerRecord>,
     /// The number of raw records that have been put, filtered or rejected.
@@ -162,7 +161,7 @@ impl Sink<'_> {
             let until_commit = if is_careful { Duration::ZERO } else { interval.saturating_sub(last_commit.elapsed()) };
             let step = match self.run.control.order() {
                 Command::End(_) => {
-                    // An unread transaction marker would look like data loss once deleted.
+                    // Skip transaction markers, whose deletion would look like data loss.
                     self.member.catch_up(self.consumer);
                     return StopReason::Ending;
                 }
@@ -309,8 +308,8 @@ impl Sink<'_> {
         self.advance(batch, end).await
     }
 
-    /// Notes where the task begins to read. With `auto.offset.reset=latest` it commits that at
-    /// once, because the next task would skip all records of a partition that has no offset.
+    /// Records the task's start offsets. With `auto.offset.reset=latest` they are committed
+    /// immediately, because a restarted task would otherwise skip records.
     async fn record_start_offsets(&mut self, raw: &[ConsumerRecord]) -> Result<()> {
         let beginnings = self.member.find_start_offsets(self.consumer, raw)?;
         if self.member.resets.policy != ResetPolicy::Earliest {
@@ -379,8 +378,8 @@ impl Sink<'_> {
         }
     }
 
-    /// Returns the ranges to put, the first one last. A record that has failed the task stands
-    /// alone, or else a task that rejects it would write its neighbours again at each restart.
+    /// Returns a stack of ranges to put. Known bad records get their own range, so that adjacent
+    /// records are not duplicated on every restart.
     fn initial_put_ranges(&self, records: &[SinkRecord]) -> Vec<Range<usize>> {
         let (mut ranges, mut end) = (Vec::new(), records.len());
         for place in (0..records.len()).rev().filter(|place| self.is_stepping || self.history.bad_records.contains(&records[*place].origin))
@@ -424,7 +423,7 @@ impl Sink<'_> {
         }
     }
 
-    /// Reports a bad record. Returns the task's error if the user does not tolerate it.
+    /// Reports a bad record. Returns the fatal error if `errors.tolerance` does not allow skipping.
     async fn reject(&mut self, raw: &ConsumerRecord, failure: &StageError) -> Result<Option<ConnectError>> {
         let mut origin = Origin::new(partition_of(raw), raw.offset);
         origin.timestamp_type = raw.timestamp_type;
@@ -438,7 +437,8 @@ impl Sink<'_> {
         }
         if let Some(dead_letters) = self.member.dead_letters.as_mut().filter(|_| is_new) {
             dead_letters.send(raw, failure).await?;
-            // A fatal record gets a single dead letter, and no later commit may confirm it.
+            // Wait for the ack now: a fatal record is dead-lettered only once, and no commit may
+            // follow.
             if self.is_stepping || !self.errors.tolerates {
                 dead_letters.confirm().await?;
             }

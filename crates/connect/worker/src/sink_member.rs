@@ -1,7 +1,7 @@
-//! A sink task as a member of its consumer group: polls, pauses, commits, and hands partitions over.
+//! A sink task's consumer group membership: polling, pausing, committing and rebalancing.
 //!
-//! Invariant: an offset is committed only after the task has confirmed it in `pre_commit`, and the
-//! brokers have the dead letters before it.
+//! Invariant: an offset is committed only after `pre_commit` returns it and all earlier dead
+//! letters are acknowledged.
 //!
 //! Source: `WorkerSinkTask.commitOffsets`, `WorkerSinkTask.HandleRebalance`.
 //!
@@ -42,7 +42,7 @@ pub(super) struct Member<'a> {
     pub(super) beginnings: SinkOffsets,
     /// The partitions whose start offset is not known yet.
     unplaced: BTreeSet<TopicPartition>,
-    /// Commit limits: rejected records of topics from which the task has accepted nothing.
+    /// Commit limits: the offsets of rejected records in topics with no accepted record yet.
     pub(super) ceilings: SinkOffsets,
     /// The partitions revoked or lost since the caller last cleared this.
     pub(super) taken: Vec<TopicPartition>,
@@ -52,7 +52,7 @@ pub(super) struct Member<'a> {
     is_healthy: bool,
     pub(super) resets: OffsetResets,
     is_holding: bool,
-    /// Whether a poll is inside a call of the task, where it must not be dropped.
+    /// Whether the poll is currently calling into the task, and so must not be cancelled.
     is_in_task: Arc<AtomicBool>,
     keep_alive: KeepAlive,
 }
@@ -73,7 +73,7 @@ impl KeepAlive {
         (self.interval / 4).max(MIN_KEEPALIVE_PERIOD)
     }
 
-    /// Polls if that is due, but takes no record and leaves any rebalance to the task's next poll.
+    /// Does a keep-alive poll if one is due. It consumes no records and defers any rebalance.
     fn show(&mut self, consumer: &Consumer, resets: &mut OffsetResets, run: &JobContext) {
         if self.shown.elapsed() < self.period() || self.error.is_some() {
             return;
@@ -155,7 +155,7 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Lets the task put records, and stays in the group meanwhile.
+    /// Calls the task's `put` while keeping the consumer in its group.
     pub(super) async fn put(&mut self, consumer: &Consumer, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         // Remains false if the task panics.
         self.is_healthy = false;
@@ -217,7 +217,6 @@ impl<'a> Member<'a> {
         if records.is_empty() { Ok(()) } else { Err(ConnectError::failed(PAUSE_IGNORED_ERROR)) }
     }
 
-    /// Returns for how long the task could not have taken part in a rebalance.
     pub(super) fn time_since_poll(&self) -> Duration {
         self.keep_alive.polled.elapsed()
     }
@@ -263,8 +262,8 @@ impl<'a> Member<'a> {
         self.run.reporter.counts.progress.place(&quiet);
     }
 
-    /// Lets the task make its records durable, and commits what it confirms. After an error of the
-    /// kind `Retriable`, the task gets the other records again.
+    /// Calls `pre_commit` and commits its offsets. A `Retriable` error redelivers unconfirmed
+    /// records.
     pub(super) async fn commit(&mut self, consumer: &Consumer) -> Result<()> {
         let is_awaited = self.task.awaits_commit();
         if !is_awaited && !self.has_uncommitted() {
@@ -309,16 +308,16 @@ impl<'a> Member<'a> {
         Ok(())
     }
 
-    /// Returns the offsets that each commit repeats. The brokers may otherwise let that of a quiet
-    /// partition expire by its age, and the next task would read the whole partition again.
+    /// Returns unchanged offsets to recommit. Otherwise an idle partition's offset could expire,
+    /// and the next task would re-read the whole partition.
     fn earlier_offsets(&mut self, consumer: &Consumer) -> SinkOffsets {
         let mut offsets = self.beginnings.clone();
         if self.resets.policy == ResetPolicy::Earliest {
-            // The next task begins there without a commit.
+            // Offset 0 needs no commit, because the next task starts there anyway.
             offsets.retain(|_, offset| *offset > 0);
         }
         offsets.extend(self.committed.clone());
-        // The consumer is before such an offset if the topic was deleted and created again.
+        // Drop offsets ahead of the consumer's position, which occur if the topic was re-created.
         offsets.retain(|partition, offset| matches!(self.resets.position(consumer, partition), Ok(Some(now)) if now >= *offset));
         offsets
     }
@@ -336,7 +335,7 @@ impl<'a> Member<'a> {
         self.forget(&partitions).await.map_err(ConnectError::failed)
     }
 
-    /// Commits offsets and returns whether it succeeded. The next commit covers a failure.
+    /// Commits offsets and returns whether it succeeded. The next commit acts as the retry.
     pub(super) async fn store(&mut self, consumer: &Consumer, offsets: &SinkOffsets) -> Result<bool> {
         if offsets.is_empty() {
             return Ok(true);
@@ -365,7 +364,8 @@ impl<'a> Member<'a> {
         self.forget(partitions).await
     }
 
-    /// Commits what a task put before failing, if it and its dead letters can confirm that.
+    /// Commits the records written before a failure, if the task and dead letter queue confirm
+    /// them.
     pub(super) async fn commit_after_failure(&mut self, consumer: &Consumer) {
         if !self.is_healthy || self.is_fenced || self.dead_letters.as_ref().is_some_and(|dead_letters| dead_letters.has_failed) {
             return;

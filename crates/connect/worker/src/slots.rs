@@ -45,7 +45,7 @@ impl Slots {
         Slots { worker, limit: given.unwrap_or_else(|| (max_job_fds() / FDS_PER_TASK).clamp(1, DEFAULT_MAX_TASKS)) }
     }
 
-    /// For fairness, a connector gets a task slot only while it holds fewer than are free.
+    /// For fairness, a connector gets a slot only while it holds fewer slots than remain free.
     pub(super) fn try_take(&self, subject: &JobId) -> Result<Slot, String> {
         let (mut taken, limit) = (lock_slot_usage(), self.limit);
         let advice = format!("raise {MAX_TASKS_KEY}, whose default follows the limit of open files");

@@ -1,5 +1,5 @@
-//! Runs a source task, and stores its offsets: after the brokers have the records before them, or in
-//! one transaction with those records (KIP-618).
+//! Runs a source task. Offsets are stored once the preceding records are acknowledged, or in the
+//! same transaction as those records (KIP-618).
 //!
 //! Source: `WorkerSourceTask`, `ExactlyOnceWorkerSourceTask`.
 
@@ -30,7 +30,6 @@ use super::status::{RunState, TaskId};
 
 /// The minimum interval between empty polls, for a task whose `poll` does not wait.
 const MIN_IDLE_INTERVAL: Duration = Duration::from_millis(5);
-/// The retry backoff for storing a task's initial offsets.
 const INITIAL_STORE_BACKOFF: Duration = Duration::from_secs(1);
 const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// A transaction ends early after this many records, to bound the task's memory.
@@ -54,7 +53,7 @@ struct Transaction {
     /// Whether the connector has requested a commit, and has sent no record since.
     is_complete: bool,
     written: Vec<OffsetRuns>,
-    /// As [`RunHistory::suspect_topics`].
+    /// See [`RunHistory::suspect_topics`].
     suspect_topics: Vec<String>,
 }
 
@@ -74,7 +73,7 @@ pub(super) async fn run(
             fence_earlier_tasks(run, &writer.producer, history).await?;
             aborts::check_permissions(&writer.producer, &history.suspect_topics).await?;
         }
-        // Only now is the previous task's last transaction committed or aborted.
+        // Read offsets only after fencing, which completes the previous task's last transaction.
         let offsets = store.read().await?;
         store.check_writable().await?;
         let task = connector.start_task(own, run.context(config, true)?, offsets).await?;
@@ -130,7 +129,7 @@ async fn fence_earlier_tasks(run: &JobContext, producer: &Producer, history: &mu
     let has_failed = history.has_failed;
     let mut judge = |result: Result<()>| result.inspect_err(|error| history.is_zombie = error.kind() == ErrorKind::Config);
     if has_failed {
-        // A task that its successor has fenced must not fence that one in return.
+        // Verify first, so that a zombie task does not fence its successor.
         judge(gate.verify().await)?;
     }
     gate.fence_zombies().await?;
@@ -138,7 +137,6 @@ async fn fence_earlier_tasks(run: &JobContext, producer: &Producer, history: &mu
     judge(gate.verify().await)
 }
 
-/// Returns the record's source system timestamp, if it has one.
 fn source_timestamp_ms(record: &Record) -> Option<i64> {
     match &record.value.value {
         Value::Struct(event) if is_envelope(event.schema()) => event.get("source")?.get("ts_ms")?.as_i64(),
@@ -153,7 +151,7 @@ struct Source<'a> {
     store: ConnectorOffsets<'a>,
     in_flight: InFlight,
     refusals: RejectionHandler<'a>,
-    /// The offsets of acknowledged batches, or of those in the open transaction.
+    /// Offsets waiting to be stored, from acknowledged batches or the open transaction.
     unstored: Offsets,
     /// Whether the offsets cover the last record sent.
     is_covered: bool,
@@ -211,7 +209,7 @@ impl Source<'_> {
         }
     }
 
-    /// Returns false if the task had to end before the whole batch was sent.
+    /// Returns false if shutdown interrupted sending the batch.
     async fn send(&mut self, batch: SourceBatch) -> Result<bool> {
         let SourceBatch { records, mut offsets, ends_transaction, .. } = batch;
         let (count, has_offsets, control) = (records.len(), !offsets.is_empty(), &self.run.control);
@@ -248,7 +246,7 @@ impl Source<'_> {
             self.in_flight.push(sent, offsets, record_ms);
         }
         if has_refusals {
-            // No later record may overtake those that the producer has not taken.
+            // Drain first, so that later records cannot overtake the ones the producer rejected.
             self.collect(|in_flight| !in_flight.is_empty()).await?;
         }
         Ok(true)
@@ -311,8 +309,8 @@ impl Source<'_> {
         Ok(())
     }
 
-    /// Handles a batch with rejected records. If the task fails or has to end meanwhile, all later
-    /// batches are dropped, because their offsets lie after the missing records.
+    /// Handles a batch with rejected records. On failure or shutdown, all later batches are
+    /// dropped, because their offsets would skip the missing records.
     async fn recover(&mut self, mut first: AckedBatch) -> Result<()> {
         if self.transaction.is_some() {
             self.is_covered = false;
@@ -395,7 +393,7 @@ impl Source<'_> {
         self.confirm_stored().await
     }
 
-    /// Commits for a task without transactions.
+    /// Commits offsets for a non-transactional task.
     async fn store_offsets(&mut self) -> Result<()> {
         self.last_commit = Instant::now();
         self.run.ledger.settle().await;
@@ -434,7 +432,7 @@ impl Source<'_> {
             producer.begin_transaction().map_err(failed)?;
         }
         for record in self.store.records(&self.unstored) {
-            // The commit fails unless the brokers have this record.
+            // No need to await the ack: the commit fails if this record was not written.
             producer.send(partitioned_record(topic, partitions, &record)).await.map_err(failed)?;
         }
         producer.commit_transaction().await.map_err(failed)?;
@@ -447,10 +445,10 @@ impl Source<'_> {
         let limit = self.run.shared.config.values().millis("offset.flush.timeout.ms");
         self.run.ledger.settle().await;
         if let Some(transaction) = &self.transaction {
-            // An offset without records opens no transaction, and may say why the task has failed.
+            // Offsets without records open no transaction, but may record why the task failed.
             let has_records = transaction.is_open;
             let is_due = (has_records || !self.unstored.is_empty()) && self.may_commit();
-            // The commit fails if the brokers lack a record, or if the task has been fenced.
+            // The commit fails if any record was not written, or if the task was fenced.
             let is_committed = is_due && matches!(timeout(limit, self.commit_transaction()).await, Ok(Ok(())));
             if is_committed {
                 self.run.reporter.counts.progress.committed();
@@ -468,8 +466,8 @@ impl Source<'_> {
         has_arrived && is_stored && self.is_covered
     }
 
-    /// Takes the offsets of the batches in flight, without a call of the task, which has failed.
-    /// Returns whether each record has arrived or is skipped.
+    /// Collects the offsets of in-flight batches without calling the failed task. Returns whether
+    /// every record was acknowledged or skipped.
     async fn drain(&mut self) -> bool {
         let mut waiting = Vec::new();
         while let Some(mut batch) = self.in_flight.next().await {

@@ -1,4 +1,4 @@
-//! Converts the batches of a source, and hands them to its producer.
+//! Converts a source task's batches and sends them to its producer.
 //!
 //! Source: `AbstractWorkerSourceTask.sendRecords`.
 
@@ -73,8 +73,8 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Converts a whole batch before any of it is sent. Offsets cover whole batches, so a task that
-    /// fails over a record would otherwise write those before it again at each restart.
+    /// Converts the whole batch before sending any of it. Offsets cover whole batches, so a
+    /// conversion failure would otherwise duplicate the earlier records on every restart.
     pub(super) async fn encode(&mut self, records: Vec<Record>, offsets: &Offsets) -> Result<Vec<Option<EncodedRecord>>> {
         let mut batch = Vec::with_capacity(records.len());
         let is_transformed = self.stages.has_transforms();
@@ -163,7 +163,6 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Creates the topics that a batch needs.
     pub(super) async fn prepare(&mut self, batch: &[Option<EncodedRecord>]) -> Result<()> {
         let mut last = None;
         for topic in batch.iter().flatten().map(|record| &record.topic) {
@@ -223,14 +222,14 @@ impl<'a> Writer<'a> {
 
     /// Returns whether to retry a rejected record. An invalid one is skipped, if tolerated.
     ///
-    /// Differs: Java then skips after any error, such as a missing right to write.
+    /// Differs: with `errors.tolerance=all`, Java skips after any error, even authorization errors.
     fn should_retry(&mut self, topic: &str, error: &ClientError) -> Result<bool> {
         let is_bad = is_record_error(error);
         // The record only shared a batch with a bad one, so it can be retried immediately.
         if !is_bad && error.is(ErrorCode::InvalidRecord) {
             return Ok(true);
         }
-        // Only a new task reads its secrets again.
+        // Authentication errors are not retried, because only a restart reloads the secrets.
         if !is_bad && self.retries_rejected && error.authentication().is_none() {
             return Ok(true);
         }
@@ -242,13 +241,13 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Returns whether the brokers will never take a record, because of its content.
+/// Returns whether the record itself is invalid, so that retrying cannot succeed.
 pub(super) fn is_record_error(error: &ClientError) -> bool {
     match error.code() {
-        // The producer splits a batch that is too large as a message, but not one that is too large
-        // for a segment, so `RecordListTooLarge` also affects good records.
+        // Excludes `RecordListTooLarge`: the producer does not split a batch that exceeds the
+        // segment size, so that error also hits valid records.
         Some(ErrorCode::MessageTooLarge | ErrorCode::InvalidTimestamp) => true,
-        // A broker rejects the good records in the batch of a bad one with the same code.
+        // Valid records that share a batch with an invalid record get the same error code.
         Some(ErrorCode::InvalidRecord) => !error.to_string().contains("others in its batch"),
         _ => false,
     }
@@ -273,7 +272,7 @@ pub(super) fn write_error(topic: &str, error: &ClientError) -> ConnectError {
     ConnectError::failed(format!("cannot write to {topic}: {}", error.to_string().trim_end_matches('.')))
 }
 
-/// Returns the error of a task whose transaction cannot go on.
+/// Builds the task error for a failed transaction.
 pub(super) fn transaction_error(doing: impl std::fmt::Display, error: &ClientError) -> ConnectError {
     let advice = match error.code() {
         Some(ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch | ErrorCode::InvalidTxnState) => {

@@ -1,4 +1,4 @@
-//! Takes a record through the transforms and converters of a task, in either direction.
+//! Applies a task's transforms and converters to source and sink records.
 //!
 //! Source: `TransformationChain`, `AbstractWorkerSourceTask.convertTransformedRecord`,
 //! `WorkerSinkTask.convertAndTransformRecord`.
@@ -14,7 +14,6 @@ use ottla_connect_core::config::{ConnectorConfig, NamedPlugin, Transform};
 
 use super::errors::StageError;
 
-/// A serialized source record.
 #[derive(Clone)]
 pub(super) struct EncodedRecord {
     pub(super) topic: Arc<str>,
@@ -37,7 +36,7 @@ pub(super) struct Stages {
     value: NamedPlugin<dyn Converter>,
     headers: NamedPlugin<dyn HeaderConverter>,
     transforms: Vec<Transform>,
-    /// What the transforms have changed or dropped.
+    /// Ledger entries for data that the transforms altered or dropped.
     discrepancies: Vec<Discrepancy>,
     header_keys: Chunks,
 }
@@ -97,12 +96,11 @@ impl Stages {
         Ok(EncodedRecord { topic: topic.clone(), partition: record.partition, timestamp: record.timestamp, key, value, headers })
     }
 
-    /// Returns the converters' warnings since the last call.
     pub(super) fn take_warnings(&mut self) -> impl Iterator<Item = String> + use<> {
         self.key.plugin.take_warnings().into_iter().chain(self.value.plugin.take_warnings())
     }
 
-    /// Returns what the stages have changed or dropped since the last call.
+    /// Returns ledger entries for the data altered or dropped since the last call.
     pub(super) fn take_discrepancies(&mut self) -> Vec<Discrepancy> {
         let mut all = std::mem::take(&mut self.discrepancies);
         all.append(&mut self.key.plugin.take_discrepancies());
@@ -110,7 +108,6 @@ impl Stages {
         all
     }
 
-    /// Converts and transforms a record of `partition`.
     pub(super) async fn decode(&mut self, raw: &ConsumerRecord, partition: &Arc<TopicPartition>) -> Result<Option<SinkRecord>, StageError> {
         let (topic, headers) = (&raw.topic, &raw.headers);
         let key = self.key.plugin.decode(topic, raw.key.as_ref(), headers).await.map_err(stage_error("KEY_CONVERTER", self.key.class))?;

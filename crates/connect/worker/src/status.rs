@@ -44,7 +44,7 @@ pub struct Report {
     pub last_error: Option<LastError>,
 }
 
-/// Receives the worker's events on its tasks. It must not block or call back into the worker.
+/// Receives job events from the worker. It must not block or call back into the worker.
 pub trait StatusListener: Send + Sync {
     fn on_connector(&self, connector: &str, report: Report);
 
@@ -56,8 +56,7 @@ pub trait StatusListener: Send + Sync {
     /// Reports the fingerprint of the resolved config with which a connector starts or resumes.
     fn on_secrets(&self, connector: &str, fingerprint: u64);
 
-    /// Reports the complete configs of a connector's tasks, with references unresolved: each time
-    /// that the connector starts or resumes, and when they change. A connector that is paused or
-    /// stopped reports none.
+    /// Reports a running connector's task configs, with references unresolved. Called when the
+    /// connector starts or resumes, and when the configs change.
     fn on_task_configs(&self, connector: &str, configs: Vec<Properties>);
 }

@@ -1,6 +1,6 @@
 //! The threads on which connectors and tasks run.
 //!
-//! They are separate, so a blocking plugin cannot stall REST requests, heartbeats or shutdown.
+//! They are dedicated threads, so a blocking plugin cannot stall REST, heartbeats or shutdown.
 
 use std::future::poll_fn;
 use std::sync::{Arc, LazyLock};

@@ -37,7 +37,7 @@ pub(super) async fn create(admin: &Admin, topic: NewTopic) -> Result<()> {
     Ok(())
 }
 
-/// The topics of a source that has `topic.creation.` keys.
+/// Creates topics for a source with `topic.creation.*` settings.
 pub(super) struct NewTopics {
     admin: Admin,
     creation: TopicCreation,

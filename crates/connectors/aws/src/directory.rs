@@ -76,7 +76,7 @@ fn write(mut folder: PathBuf, name: &Path, content: &mut dyn Read) -> io::Result
         File::open(&folder)?.sync_all()?;
         folder.push(parent);
     }
-    // A replay uses the same name, which cleans up after a killed task.
+    // A replay reuses this name, and so overwrites any temporary file left by a killed task.
     let unfinished = folder.join(format!(".{}.tmp", file_name.display()));
     let _ = fs::remove_file(&unfinished);
     let mut file = io::BufWriter::with_capacity(1 << 16, File::create_new(&unfinished)?);

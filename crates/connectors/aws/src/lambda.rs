@@ -1,5 +1,4 @@
-//! The sink that calls a function of AWS Lambda with each batch. Source: `Invoke` in the API
-//! Reference of AWS Lambda.
+//! A sink that invokes an AWS Lambda function per batch. Source: `Invoke` in the Lambda API.
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
@@ -117,7 +116,7 @@ fn check_invoke_response(reply: &Reply) -> Result<()> {
         return Ok(());
     }
     let kind = reply.header("x-amzn-errortype").and_then(|kind| kind.split(':').next()).unwrap_or_default();
-    // The further lines of a message repeat the request, with its session token.
+    // Keep only the first line, because the rest echoes the request, including its session token.
     let message = text(&json()["message"]) + &text(&json()["Message"]);
     let detail = format!("{kind}: {}", message.lines().next().unwrap_or_default());
     Err(match reply.status.as_u16() {

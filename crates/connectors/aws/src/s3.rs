@@ -17,7 +17,6 @@ use ottla_security::internal::http_client::ProxyMode;
 use crate::objects::{self, Content, Store, run_blocking};
 use crate::service::{self, CREDENTIALS_HINT};
 
-/// How much of an object is read at a time.
 const READ_CHUNK_BYTES: usize = 256 << 10;
 
 const ACLS: &[&str] = &[
@@ -133,7 +132,7 @@ impl Store for S3 {
 
     async fn beginning(&mut self, name: &str, bytes: usize) -> Result<Bytes> {
         self.bucket.get_partial_range(name, 0..bytes as u64).await.or_else(|error| match status_and_code(&error) {
-            // Only an object that exists can be in an archive class, such as Glacier.
+            // This error means that the object exists but is archived, for example in Glacier.
             Some((403, "InvalidObjectState")) => Err(ConnectError::failed(
                 "it exists, and is archived, so it cannot be compared. If the topic was made again, choose another topics.dir. \
                  To replace such objects, set enable.conditional.writes=false",

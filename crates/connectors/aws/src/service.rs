@@ -1,7 +1,7 @@
 //! Loads AWS credentials, and signs and sends requests to services other than S3.
 //!
-//! Invariant: credentials come from the config, the worker's variables, its profile or its web
-//! identity. No command runs, and no metadata address is asked.
+//! Invariant: credentials come only from the config, the environment, a profile or a web identity.
+//! No credential process is run, and the instance metadata service is never contacted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,7 +41,7 @@ pub(crate) fn endpoint(service: &str, region: &str) -> String {
     sts_url(Some(region), false).replacen("sts", service, 1)
 }
 
-/// Rejects text that would change the meaning of a host name.
+/// Rejects a region name that could redirect the endpoint to a different host.
 pub(crate) fn check_region(region: &str) -> Result<(), String> {
     let is_valid = !region.is_empty() && region.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
@@ -80,12 +80,12 @@ struct SigningScope {
     name: &'static str,
     region: String,
     server: String,
-    /// The path of the endpoint's URL, without a last slash.
+    /// The endpoint URL's path, without a trailing slash.
     prefix: String,
 }
 
 impl Service {
-    /// `endpoint` is the value of `key`, or else AWS's own.
+    /// `endpoint` is the value of the setting `key`, or the default AWS endpoint.
     pub(crate) fn new(
         config: &Config,
         proxy: &ProxyKeys,
@@ -115,7 +115,7 @@ impl Service {
             }
         };
         let (scope, body) = (Arc::clone(&self.scope), call.body.clone());
-        // To hash a large body takes tens of milliseconds.
+        // Sign on a blocking thread, because hashing a large body takes tens of milliseconds.
         let signed = tokio::task::spawn_blocking(move || scope.sign(call, &credentials, now_ms));
         let (url, headers) = signed.await.map_err(ConnectError::failed)??;
         self.client.send(Method::POST, &url, headers, body).await
@@ -128,7 +128,7 @@ impl SigningScope {
         let path = format!("{}{path}", self.prefix);
         let url = format!("{}{path}", self.server);
         headers.push(("host", self.server.rsplit('/').next().unwrap_or_default().to_owned()));
-        // All services but S3 sign a path that is escaped once more.
+        // SigV4 double-encodes the path for all services except S3.
         let canonical = path.replace('%', "%25");
         let request = SignedRequest { method: "POST", path: &canonical, query: Vec::new(), headers: headers.clone(), body: &body };
         headers.extend(Signer { credentials, region: &self.region, service: self.name, now_ms }.sign(request));

@@ -1,4 +1,4 @@
-//! The keys that all of Debezium's connectors for relational databases have.
+//! Config keys shared by Debezium's relational database connectors.
 //!
 //! Source: `CommonConnectorConfig`, `RelationalDatabaseConnectorConfig`.
 
@@ -99,7 +99,6 @@ pub fn config_def() -> ConfigDef {
         .with_prefix("snapshot.select.statement.overrides.")
 }
 
-/// Validates the constraints between the shared keys.
 pub fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut problems = incremental::config::problems(config);
     let is_given = |key: &str| config.originals().get(key).is_some_and(|value| !value.trim().is_empty());

@@ -186,7 +186,7 @@ impl Events {
         self.context.record(discrepancy, &self.place);
     }
 
-    /// Records a condition in the ledger, once.
+    /// Records an ongoing problem in the ledger. Repeated calls count once.
     pub fn note(&self, discrepancy: &Discrepancy) {
         self.context.note(discrepancy);
     }
@@ -208,9 +208,9 @@ impl Events {
         }
     }
 
-    /// Returns what replaces a value that its field cannot hold. Only an optional field has a
-    /// replacement, because anything but null would look like data. If a setting keeps such values,
-    /// `reason` ends with `, which needs` and that setting.
+    /// Returns null in place of an unconvertible value. Required fields have no substitute, because
+    /// any other value would look like data. If a setting would preserve the value, `reason` ends
+    /// with `, which needs` and that setting.
     pub fn handle_unconvertible(&mut self, table: &Table, column: usize, reason: &str) -> Result<Value> {
         let column = &table.columns[column];
         if self.on_failure == "fail" || column.schema.as_ref().is_some_and(|schema| !schema.optional) {
@@ -334,14 +334,14 @@ impl Events {
         }
     }
 
-    /// Changes the id that the open transaction's next records show.
+    /// Changes the transaction id used in the open transaction's subsequent records.
     pub fn rename_transaction(&mut self, id: impl FnOnce() -> String) {
         if let Some(open) = &mut self.transactions.id {
             *open = id();
         }
     }
 
-    /// Counts an event that is not a table's, and returns its `transaction`.
+    /// Counts a non-table event, and returns its `transaction` block.
     pub fn count(&mut self, collection: &str) -> Value {
         self.transactions.count(collection)
     }
@@ -373,7 +373,7 @@ struct Event {
     header: Option<Header>,
 }
 
-/// Comparing whole structs would also compare their schemas.
+/// Returns a struct's field values, so that they can be compared without the schema.
 fn values(value: &Value) -> &[Value] {
     match value {
         Value::Struct(fields) => fields.values(),

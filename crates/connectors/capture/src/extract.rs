@@ -37,7 +37,7 @@ pub const KEYS: &[ConfigKey] = &[
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum DeleteMode {
     Drop,
-    /// The value is null, and keeps the row's schema.
+    /// A delete becomes a null value with the row's schema.
     Null,
     Tombstone,
     /// The value is the old row, and every row gets a `__deleted` flag.

@@ -1,4 +1,4 @@
-//! Chooses tables and columns by lists of regular expressions.
+//! Filters tables and columns with include and exclude lists of regular expressions.
 //!
 //! Source: `RelationalTableFilters`, `Predicates`, `Key`.
 
@@ -27,12 +27,12 @@ impl Display for TableId {
     }
 }
 
-/// Expressions that match whole names, in any letter case.
+/// Case-insensitive regular expressions that must match the whole name.
 #[derive(Clone, Debug, Default)]
 pub struct Patterns(Vec<Pattern>);
 
 impl Patterns {
-    /// Splits a list. A comma that is part of an expression has a backslash before it.
+    /// Splits a comma-separated list of regular expressions. A backslash escapes a comma.
     pub fn expressions(list: &str) -> Vec<String> {
         let mut expressions = vec![String::new()];
         let mut characters = list.chars();
@@ -54,7 +54,7 @@ impl Patterns {
         Patterns::expressions(list).into_iter().map(compile).collect::<Result<_, _>>().map(Patterns)
     }
 
-    /// Reads the list in a key, which the config need not define.
+    /// Parses the pattern list in `key`, which need not be a defined config key.
     pub fn from_config(config: &Config, key: &str) -> Result<Patterns> {
         Patterns::parse(config.originals().get(key).map_or("", String::as_str)).map_err(|error| ConnectError::config(error).context(key))
     }
@@ -76,7 +76,6 @@ impl Patterns {
         Ok(None)
     }
 
-    /// Validates a list of regular expressions.
     pub fn check(list: &str) -> Result<(), String> {
         Patterns::parse(list).map(drop)
     }
@@ -113,7 +112,7 @@ pub struct Filter {
 }
 
 impl Filter {
-    /// `namespace` is `schema` or `database`, the first word of the keys that list them.
+    /// `namespace` is `schema` or `database`, as in `schema.include.list`.
     pub fn new(config: &Config, namespace: &str) -> Result<Filter> {
         let snapshot = Patterns::from_config(config, "snapshot.include.collection.list")?;
         let queries = config.with_prefix("snapshot.select.statement.overrides.");
@@ -122,7 +121,6 @@ impl Filter {
         Ok(Filter { namespaces, tables, snapshot, signals: signal_table(config), queries })
     }
 
-    /// Returns the query that the user has given for a table's snapshot.
     pub fn query_override(&self, table: &TableId) -> Option<&str> {
         let name = table.to_string();
         self.queries.iter().find(|(listed, _)| *listed == name).map(|(_, query)| query.as_str())
@@ -157,7 +155,6 @@ impl Filter {
         Ok(self.tables.include.position(&table.to_string())?.unwrap_or(0))
     }
 
-    /// Returns whether a snapshot reads the rows of a table.
     pub fn snapshots(&self, table: &TableId) -> Result<bool> {
         Ok(self.includes(table)? && (self.snapshot.is_empty() || self.snapshot.matches(&table.to_string())?))
     }
@@ -169,7 +166,7 @@ pub(crate) fn signal_table(config: &Config) -> Option<TableId> {
     name.split_once('.').map(|(namespace, name)| TableId::new(namespace, name))
 }
 
-/// Removes the quotation marks around the parts of a name. Inside them, a doubled mark is one.
+/// Unquotes each part of a qualified name. A doubled quote is an escaped quote.
 ///
 /// Source: `TableIdParser`.
 pub(crate) fn strip_quotes(name: &str) -> String {
@@ -187,7 +184,7 @@ pub(crate) fn strip_quotes(name: &str) -> String {
 /// A column in `message.key.columns`.
 pub(crate) struct KeyColumn {
     pub(crate) tables: Patterns,
-    /// The column as the config has it.
+    /// The column name as written in the config.
     pub(crate) name: String,
     pub(crate) qualified: Patterns,
 }

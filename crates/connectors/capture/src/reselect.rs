@@ -2,8 +2,8 @@
 //!
 //! Source: `PostProcessorRegistryServiceProvider`, `ReselectColumnsPostProcessor`.
 //!
-//! Differs: a key without `post.processors.` before its alias needs the alias `reselector`, which
-//! Debezium's manual has. A connector must know all prefixes of its keys beforehand.
+//! Differs: keys without the `post.processors.` prefix must use the alias `reselector` from
+//! Debezium's manual, because a connector must declare its key prefixes in advance.
 
 use ottla_connect_api::ConfigType::{Boolean, Class, String as Text};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, Properties, Result};

@@ -13,7 +13,7 @@ use crate::filter::{KeyColumn, Patterns, IncludeExcludeList, TableId, key_column
 use crate::names::{self, NameAdjustment};
 use crate::types::fallback_value;
 
-/// A mask longer than this is a mistake.
+/// A sanity limit on the configured mask length.
 const MAX_MASK_CHARS: usize = 1 << 20;
 
 #[derive(Clone, Debug)]
@@ -46,7 +46,6 @@ pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, Confi
     Ok(rules)
 }
 
-/// The config settings that apply to all tables.
 pub(crate) struct TableRules {
     prefix: String,
     delimiter: String,
@@ -76,7 +75,7 @@ impl TableRules {
         })
     }
 
-    /// `envelope` are the fields that follow `before` and `after`.
+    /// `envelope` holds the envelope fields that follow `before` and `after`.
     pub(crate) fn table(&self, id: TableId, columns: &[Column], primary_key: &[usize], envelope: &[Field]) -> Result<Table> {
         let topic = names::sanitize_topic(&[self.prefix.as_str(), &id.namespace, &id.name].join(&self.delimiter));
         let named = |fields, suffix| Schema::structure(fields).with_name(self.schema_names.schema(&format!("{topic}.{suffix}")));
@@ -144,7 +143,7 @@ impl TableRules {
         Ok(chosen)
     }
 
-    /// Returns the columns that `message.key.columns` names for a table, and that the table lacks.
+    /// Returns the `message.key.columns` entries that do not exist in the table.
     pub(crate) fn missing_key_columns(&self, id: &TableId, columns: &[Column]) -> Result<Vec<String>> {
         let mut missing = Vec::new();
         for key in &self.keys {
@@ -192,12 +191,11 @@ impl TableRules {
     }
 }
 
-/// A row has one value for each of the table's columns, also for those that events leave out.
+/// A captured table. Its rows have a value for every column, including excluded columns.
 #[derive(Debug)]
 pub struct Table {
     pub id: TableId,
     pub columns: Vec<Column>,
-    /// The indexes of the key columns.
     pub key_columns: Vec<usize>,
     /// Whether the key comes from `message.key.columns`.
     pub has_chosen_key: bool,
@@ -206,7 +204,7 @@ pub struct Table {
     pub(crate) key_schema: Option<SchemaRef>,
     pub(crate) envelope: SchemaRef,
     value_schema: SchemaRef,
-    /// For each field of the value, its column.
+    /// The source column index and mask of each value field.
     slots: Vec<(usize, Option<Mask>)>,
     is_needed: Vec<bool>,
     /// Whether a row can be used as the value unchanged.
@@ -220,7 +218,6 @@ impl Table {
         self.is_needed[column]
     }
 
-    /// Returns whether a column is masked with asterisks.
     pub fn is_column_masked(&self, column: usize) -> bool {
         let is_masked = self.slots.iter().any(|(index, mask)| *index == column && matches!(mask, Some(Mask::Stars(_))));
         is_masked && !self.key_columns.contains(&column)
@@ -242,7 +239,7 @@ impl Table {
     }
 }
 
-/// The old row of a delete may have only the key's columns.
+/// Fills in required fields, because a delete's old row may contain only the key columns.
 fn fill_required(schema: &Schema, values: &mut [Value]) {
     for (value, field) in values.iter_mut().zip(schema.fields()) {
         if value.is_null() && !field.schema.optional {

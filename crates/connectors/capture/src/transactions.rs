@@ -60,7 +60,7 @@ impl Transactions {
         record
     }
 
-    /// Counts an event, and returns its block. Outside a transaction that is null.
+    /// Counts an event and returns its `transaction` block, or null outside a transaction.
     pub(crate) fn count(&mut self, collection: &str) -> Value {
         let Some(id) = &self.id else { return Value::Null };
         let index = self.counts.get_index_of(collection).unwrap_or_else(|| self.counts.insert_full(collection.to_owned(), 0).0);

@@ -12,7 +12,7 @@ use ottla_java::time::calendar::{format_date, epoch_day};
 
 pub const DAY_MICROS: i64 = 86_400_000_000;
 
-/// A value, or why its field cannot hold it. The reason follows "the value", and quotes no data.
+/// A converted value, or an error phrase that completes "the value …" and contains no user data.
 pub type ConversionResult = Result<Value, &'static str>;
 
 #[derive(Clone, Copy, Debug)]
@@ -56,12 +56,11 @@ pub fn bits_schema(length: i64) -> Schema {
     logical_schema(Type::Bytes, "data.Bits").with_parameter("length", length.to_string())
 }
 
-/// `allowed` has commas between the labels.
+/// `allowed` is the comma-separated list of enum labels.
 pub fn enum_schema(allowed: &str) -> Schema {
     logical_schema(Type::String, "data.Enum").with_parameter("allowed", allowed)
 }
 
-/// Returns the schema of a decimal whose scale varies from value to value.
 pub fn variable_decimal() -> Schema {
     let fields = vec![Field::new("scale", Schema::shared(Type::Int32, false)), Field::new("value", Schema::shared(Type::Bytes, false))];
     let mut schema = logical_schema(Type::Struct(fields), "data.VariableScaleDecimal");
@@ -113,7 +112,7 @@ impl DecimalMode {
         }
     }
 
-    /// Converts a number as a database prints it: digits, perhaps with a sign and a point.
+    /// Converts a decimal string with an optional sign and decimal point.
     pub fn value(self, text: &str, scale: i32) -> ConversionResult {
         match self {
             DecimalMode::Precise => {
@@ -126,7 +125,7 @@ impl DecimalMode {
     }
 }
 
-/// Reads digits with a sign and a point. An exponent is rejected, because it could be any size.
+/// Parses a plain decimal string. Exponents are rejected, because they could be arbitrarily large.
 pub fn decimal(text: &str) -> Result<BigDecimal, &'static str> {
     let is_plain = text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'-' | b'.'));
     let number = if is_plain { parse_with_limits(text, usize::MAX, u64::MAX) } else { None };
@@ -159,7 +158,7 @@ impl BinaryMode {
     }
 }
 
-/// A `precision` is the number of digits that a column has after the seconds.
+/// `time.precision.mode`. In its methods, `precision` is the number of fractional second digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeMode {
     Adaptive,

@@ -11,17 +11,15 @@ use crate::filter::TableId;
 use crate::table::Table;
 
 const MAX_BYTES: usize = 16 << 20;
-/// The memory overhead of an entry.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
-/// Why a chunk has to be read again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RereadReason {
     /// A truncate or a migration.
     Replaced,
     TooManyChanges,
     OtherColumns,
-    /// A change does not tell which row it concerns.
+    /// A change could not be matched to a row.
     Unidentified,
 }
 
@@ -33,7 +31,7 @@ enum RowChange {
 }
 
 pub(crate) struct Window {
-    /// Whether the config lets an insert or an update go without an event.
+    /// Whether the config can suppress insert or update events.
     may_skip: bool,
     placeholder: Placeholder,
     open: Option<Box<OpenWindow>>,
@@ -105,7 +103,7 @@ impl OpenWindow {
             let lacks_values = row.iter().any(|value| placeholder.matches(value));
             let touch = match self.touched.get_mut(&name) {
                 _ if !lacks_values && !may_skip => RowChange::Superseded,
-                // The chunk's value may be older than the one that an event has had.
+                // The chunk's value may be older than a value that was already emitted.
                 Some(RowChange::Superseded) if lacks_values => RowChange::Superseded,
                 before => {
                     let mut values = if let Some(RowChange::Newer(values)) = before { std::mem::take(values) } else { Vec::new() };

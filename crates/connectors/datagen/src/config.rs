@@ -12,8 +12,8 @@ pub(crate) const MAX_INTERVAL: &str = "max.interval";
 pub(crate) const ITERATIONS: &str = "iterations";
 pub(crate) const SEED: &str = "random.seed";
 
-/// Keys of `ksql-datagen` and of Confluent Cloud, each with the key that does their job here.
-/// Confluent's own tutorials have them, although the Java connector ignores them too.
+/// `ksql-datagen` and Confluent Cloud keys, each with its equivalent here. Confluent's tutorials
+/// use them, although the Java connector ignores them too.
 const IGNORED_KEYS: [(&str, &str); 3] = [("maxInterval", MAX_INTERVAL), ("format", "value.converter"), ("output.data.format", "value.converter")];
 
 pub(crate) fn config_def() -> ConfigDef {

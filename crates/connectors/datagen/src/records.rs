@@ -1,4 +1,4 @@
-//! Finds the schema that a config names, and makes keys and values of it in Connect's types.
+//! Loads the configured schema, and generates Connect keys and values from it.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read};
@@ -43,7 +43,7 @@ impl RecordGenerator {
             _ => (value.to_owned(), None),
         };
         let schema = ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).map_err(|error| match source {
-            // The reason may quote the file, which could hold anything that the worker can read.
+            // Hide the parse error, which could leak the contents of any local file.
             SCHEMA_FILENAME => problem(format!("{value} holds no Avro schema; give its text as {SCHEMA_STRING} to see why")),
             _ => problem(error.to_string()),
         })?;
@@ -79,7 +79,7 @@ impl RecordGenerator {
         self.generator.continue_after(records);
     }
 
-    /// Returns a key, a value and about how many bytes they have.
+    /// Returns a key, a value and their approximate size in bytes.
     pub(crate) fn next(&mut self, random: &mut Random) -> Result<(Data, Data, usize)> {
         let json = self.generator.record(random).map_err(ConnectError::failed)?;
         let mut bytes = Vec::new();
@@ -93,7 +93,7 @@ impl RecordGenerator {
     }
 }
 
-/// Returns the one key that gives the schema.
+/// Returns the config key that supplies the schema. Exactly one must be set.
 fn source_of_schema(config: &Config) -> Result<&'static str, ConfigProblem> {
     let given: Vec<_> = [QUICKSTART, SCHEMA_STRING, SCHEMA_FILENAME].into_iter().filter(|key| config.optional(key).is_some()).collect();
     let [source] = given[..] else {
@@ -103,13 +103,13 @@ fn source_of_schema(config: &Config) -> Result<&'static str, ConfigProblem> {
     Ok(source)
 }
 
-/// Reads a regular file, or else the schema that the original's jar has under this name.
+/// Reads a regular file, falling back to the schema of that name bundled with the Java connector.
 fn read(path: &str) -> io::Result<String> {
     let metadata = match (fs::metadata(path), quickstarts::find_by_resource(path)) {
         (Err(error), Some(quickstart)) if error.kind() == ErrorKind::NotFound => return Ok(quickstart.schema.to_owned()),
         (metadata, _) => metadata?,
     };
-    // A pipe or a device may never end.
+    // Reading a pipe or device could block forever.
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }

@@ -13,7 +13,7 @@ fn config(more: &[(&str, &str)]) -> Config {
     config_def().parse(&usual.iter().chain(more).map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()).unwrap()
 }
 
-/// Returns the records of a task up to its limit, and adds their offsets.
+/// Runs a task to its iteration limit. Returns its records, and updates `offsets`.
 async fn run(task: u32, iterations: &str, offsets: &mut Offsets) -> Vec<Record> {
     let config = config(&[("quickstart", "ORDERS"), ("random.seed", "7"), ("iterations", iterations)]);
     let mut task = Datagen.start_task(&config, Context::new("c", Some(task), |_| {}), offsets.clone()).await.unwrap();
@@ -74,7 +74,7 @@ async fn validation_names_the_key_and_quotes_no_file() {
     for (properties, key, reason) in cases {
         let problems = Datagen.validate(&config(properties)).await;
         assert!(problems[0].key == key && problems[0].message.contains(reason) && !problems[0].message.contains("hunter2"), "{problems:?}");
-        // `ottla connect check` finds the same, but reads no file.
+        // Offline validation reports the same problems, except that it reads no file.
         assert_eq!(Datagen.problems(&config(properties)), if key == "schema.filename" { Vec::new() } else { problems });
     }
     assert_eq!(Datagen.validate(&config(&[("schema.filename", "users_schema.avro")])).await, []);

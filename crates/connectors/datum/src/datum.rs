@@ -13,7 +13,7 @@ use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, to_units, date_of, pa
 pub enum Datum<'a> {
     Boolean(bool),
     Integer(i64),
-    /// A float and its shortest text, which is the number that its writer meant.
+    /// A float, with the shortest decimal string that round-trips to it.
     Float(f64, String),
     Decimal(Cow<'a, BigDecimal>),
     Text(&'a str),
@@ -24,19 +24,19 @@ pub enum Datum<'a> {
     /// The time since midnight, or a length of time.
     Time(SignedDuration),
     Moment(Moment),
-    /// A date or timestamp whose year has more than four digits, as its distance from the epoch.
+    /// A date or timestamp whose year has more than four digits, as a duration since the epoch.
     Far(SignedDuration),
     /// An array, a map or a struct.
     Nested(&'a Value),
 }
 
-/// Returns the rest of the name of one of Debezium's schemas, such as `time.MicroTimestamp`.
+/// Returns a schema name without its `io.debezium.` prefix, such as `time.MicroTimestamp`.
 pub fn debezium_name(schema: &Schema) -> Option<&str> {
     schema.name.as_deref()?.strip_prefix("io.debezium.")
 }
 
 impl<'a> Datum<'a> {
-    /// Returns `None` for a null, and for a value that lacks a part of its logical type.
+    /// Returns `None` for null, or for an incomplete value of a logical type.
     pub fn from_value(schema: Option<&Schema>, value: &'a Value) -> Option<Datum<'a>> {
         let name = schema.and_then(debezium_name).unwrap_or_default();
         Some(match value {
@@ -46,7 +46,7 @@ impl<'a> Datum<'a> {
             Value::Float32(number) => Datum::Float((*number).into(), format!("{number:?}")),
             Value::Float64(number) => Datum::Float(*number, format!("{number:?}")),
             Value::Decimal(number) => Datum::Decimal(Cow::Borrowed(number)),
-            // These end in Z although their columns have no zone.
+            // Debezium's ISO strings end in `Z` even though their columns have no time zone.
             Value::String(text) if name.starts_with("time.Iso") => from_iso_text(name, text.trim_end_matches('Z')),
             Value::String(text) => Datum::Text(text),
             Value::Bytes(bytes) if name == "data.Bits" => {
@@ -115,7 +115,7 @@ fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
     }
 }
 
-/// Prints [`Datum::Bits`] as zeros and ones, the highest first.
+/// Formats [`Datum::Bits`] as a binary string, most significant bit first.
 pub fn bit_text(bytes: &[u8], length: usize) -> String {
     let is_set = |bit: usize| bytes.get(bit / 8).is_some_and(|byte| byte >> (bit % 8) & 1 == 1);
     (0..length).rev().map(|bit| if is_set(bit) { '1' } else { '0' }).collect()

@@ -14,6 +14,6 @@ pub use crate::placeholder::Placeholder;
 /// Marks a record that has all fields of its document, so that a missing field means removed.
 pub const WHOLE_DOCUMENT: &str = "ottla.whole.document";
 
-/// The header of a truncate whose source connector has transforms. Those may send other tables into
-/// its topic, which a sink cannot know.
+/// A header on truncate events from a source with transforms. It warns the sink that other tables
+/// may be routed to the same topic.
 pub const SHARED_TOPIC_HEADER: &str = "ottla.may.share.topic";

@@ -9,7 +9,6 @@ use crate::hex;
 
 const NAME: &str = "unavailable.value.placeholder";
 
-/// The placeholder's representation in each type.
 #[derive(Clone, Debug)]
 pub struct Placeholder {
     bytes: Vec<u8>,
@@ -35,7 +34,7 @@ impl Placeholder {
         Placeholder::parse(config.string(NAME)).unwrap_or_else(|| Placeholder::from_bytes(Vec::new()))
     }
 
-    /// Reads a string, or `hex:` and pairs of digits.
+    /// Parses a literal string, or `hex:` followed by hex bytes.
     pub fn parse(text: &str) -> Option<Placeholder> {
         text.strip_prefix("hex:").map_or_else(|| Some(text.into()), hex::decode).map(Placeholder::from_bytes)
     }
@@ -61,10 +60,10 @@ impl Placeholder {
 
     pub fn matches(&self, value: &Value) -> bool {
         match value {
-            // An empty placeholder would stand for every empty value.
+            // An empty placeholder would match every empty value.
             _ if self.bytes.is_empty() => false,
             Value::Array(items) => {
-                // An array of integers has the bytes, which are signed in Java.
+                // In an integer array, the placeholder is its bytes as signed Java values.
                 let numbers = self.bytes.iter().map(|byte| Some(i64::from(byte.cast_signed())));
                 matches!(&items[..], [only] if self.matches_item(only) || only.as_str() == Some(&self.uuid))
                     || items.iter().map(Value::as_i64).eq(numbers)

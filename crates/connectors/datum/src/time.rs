@@ -1,6 +1,6 @@
 //! Converts dates and times between database text formats and Connect's epoch counts.
 //!
-//! An instant is its distance from the epoch, because jiff's `Timestamp` ends before 9999-12-31,
+//! Instants are durations since the epoch, because jiff's `Timestamp` cannot represent 9999-12-31,
 //! which many tables use to mean "never".
 
 use jiff::civil::{Date, DateTime, Time, date};
@@ -23,14 +23,14 @@ pub enum Moment {
 }
 
 impl Moment {
-    /// Reads ISO 8601, where a space may stand for the `T`, and the time and offset may be absent.
-    /// It also reads PostgreSQL's years before Christ.
+    /// Parses ISO 8601 with `T` or a space, an optional time and offset, and PostgreSQL's `BC`
+    /// suffix.
     pub fn parse(text: &str) -> Option<Moment> {
         if let Some((year, rest)) = text.strip_suffix(" BC").and_then(|text| text.split_once('-')) {
             let year = 1 - i32::from(year.parse::<u16>().ok().filter(|year| *year > 0)?);
             return Moment::parse_iso(&format!("{year:+07}-{rest}"));
         }
-        // Change capture gives a negative year four digits, and jiff reads only six.
+        // CDC events write negative years with four digits, but jiff requires six.
         match text.strip_prefix('-').filter(|rest| rest.find('-') == Some(4)) {
             Some(rest) => Moment::parse_iso(&format!("-00{rest}")),
             None => Moment::parse_iso(text),
@@ -82,8 +82,7 @@ pub fn date_of(days: i64) -> Option<Date> {
     Some(EPOCH.checked_add(SignedDuration::from_secs(days.checked_mul(86_400)?)).ok()?.date())
 }
 
-/// Reads a date or timestamp in ISO 8601 whose year has a sign, and may be beyond 9999. Without an
-/// offset it is in UTC.
+/// Parses an ISO 8601 date or timestamp with a signed, extended year. The default offset is UTC.
 pub fn parse_extended_year(text: &str) -> Option<SignedDuration> {
     const GREGORIAN_CYCLE_SECS: i64 = 146_097 * 86_400;
     let (year, rest) = text.split_at(1 + text.strip_prefix(['+', '-'])?.find('-')?);

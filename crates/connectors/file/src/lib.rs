@@ -1,4 +1,4 @@
-//! Kafka's two example connectors: one follows a file line by line, the other appends to a file.
+//! Kafka's FileStream connectors: a source that tails a file, and a sink that appends to a file.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -16,7 +16,6 @@ pub fn plugins() -> Vec<Plugin> {
     ]
 }
 
-/// Runs disk or pipe I/O on a blocking thread.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)
 }

@@ -1,6 +1,6 @@
 //! Splits the bytes of a growing file into lines.
 //!
-//! As in Java, a line ends with LF, CR or both, and a last line counts only once it has its end.
+//! As in Java, lines end with LF, CR or CRLF, and an unterminated last line is not emitted.
 
 use ottla_connect_api::{ConnectError, Result};
 
@@ -17,7 +17,7 @@ pub(crate) struct Lines {
     searched: usize,
     /// Where the next line begins in the file.
     position: u64,
-    /// How many zeros the file begins with, until its first line is taken. They are not buffered.
+    /// The number of leading NUL bytes, which are not buffered. Cleared after the first line.
     hole: u64,
 }
 
@@ -35,8 +35,7 @@ impl Lines {
         self.position + self.hole + (self.buffer.len() - self.start) as u64
     }
 
-    /// Skips zeros at the start of the file. A writer that does not append leaves as many of them as
-    /// the file had bytes when it was truncated.
+    /// Skips leading NUL bytes, which a non-appending writer leaves after the file is truncated.
     pub(crate) fn push(&mut self, mut bytes: &[u8]) {
         if self.position == 0 && self.buffer.is_empty() {
             let zeros = bytes.iter().take_while(|byte| **byte == 0).count();

@@ -1,4 +1,4 @@
-//! The task of the sink whose file is a named pipe.
+//! The file sink task for named pipes.
 //!
 //! It uses non-blocking I/O, so tasks waiting for a reader hold no thread and can be stopped.
 
@@ -9,7 +9,7 @@ use ottla_connect_api::{ConnectError, Context, Rejection, Result, SinkRecord, Si
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe::{OpenOptions, Sender};
 
-/// The error number of a pipe without a reader, on Linux and on macOS.
+/// The errno for opening a pipe that has no reader, on Linux and macOS.
 const ENXIO: i32 = 6;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 

@@ -92,7 +92,7 @@ impl Task {
         run_blocking(move || work(&file)).await?.map_err(|error| ConnectError::failed(format!("cannot write to {}: {error}", self.name)))
     }
 
-    /// Opens the path again if it no longer leads to the open file, as after a rotation.
+    /// Reopens the path if it no longer refers to the open file, such as after log rotation.
     async fn reopen_if_rotated(&mut self) -> Result<()> {
         let Some(path) = self.path.clone() else { return Ok(()) };
         let named = path.clone();
@@ -128,7 +128,7 @@ impl SinkTask for Task {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;
             }
             self.is_synced = false;
-            // One write, so that the lines of several tasks do not mix.
+            // Use a single write, so that lines from different tasks do not interleave.
             self.with_file(move |mut file| file.write_all(text.as_bytes())).await?;
         }
         Ok(Vec::new())

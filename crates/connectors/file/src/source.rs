@@ -1,11 +1,10 @@
-//! The source that follows a file, or standard input.
+//! A source that tails a file or stdin.
 //!
 //! Source: `FileStreamSourceConnector`, `FileStreamSourceTask`.
 //!
-//! Differs: Java counts characters and then skips as many bytes, so after a restart it repeats parts
-//! of a file that is not ASCII. Here the position counts bytes. Java also waits silently at a
-//! position past the end of a file that was truncated, and loses the lines that are written before
-//! that position. Here such a file is read from its start.
+//! Differs: Java counts characters but seeks by bytes, so a restart repeats parts of a non-ASCII
+//! file. Here positions are in bytes. After a truncation, Java waits at the old position and loses
+//! the lines written before it. Here the file is re-read from the start.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read};
@@ -25,7 +24,7 @@ use crate::lines::Lines;
 const FILENAME: &str = "filename";
 const POSITION: &str = "position";
 const CHUNK_BYTES: usize = 256 << 10;
-/// How many of the last bytes are read again, to see that the file still has them.
+/// How many trailing bytes are re-read to detect that the file was truncated or rewritten.
 const TAIL_BYTES: usize = 256;
 /// How long a task waits at the end of its file.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -110,7 +109,6 @@ enum ReadResult {
     Replaced,
 }
 
-/// Returns how many bytes before `at` are read again.
 fn reread_byte_count(at: u64) -> usize {
     usize::try_from(at).map_or(TAIL_BYTES, |at| at.min(TAIL_BYTES))
 }
@@ -128,7 +126,7 @@ fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut byt
         (None, Some(_)) => Arc::new(File::open(path)?),
     };
     let opened = file.metadata()?;
-    // While the successor is empty, the writer may still have the old file open.
+    // While the new file is empty, the writer may still be writing to the rotated one.
     let has_successor = named.is_some_and(|named| (named.dev(), named.ino()) != (opened.dev(), opened.ino()) && named.len() > 0);
     if opened.len() < at || (opened.len() == at && has_successor) {
         return Ok(ReadResult::Replaced);
@@ -137,16 +135,15 @@ fn read_chunk(path: &str, open: Option<Arc<File>>, at: u64, tail: &[u8], mut byt
     let length = file.read_at(&mut bytes, at - reread_byte_count(at) as u64)?;
     bytes.truncate(length);
     let Some((found, unread)) = bytes.split_at_checked(reread_byte_count(at)) else { return Ok(ReadResult::Replaced) };
-    // A file may be truncated and grow past the position between two reads, as during a pause. If
-    // its writer does not append, that leaves zeros up to the old end. Those after the position
-    // stand for lines that were never read.
+    // A file may be truncated and regrow between two reads. A non-appending writer then leaves NULs
+    // up to the old end, and NULs after our position represent lost lines.
     let has_new_zeros = at > 0 && found != tail && found.iter().all(|byte| *byte == 0);
     let continues = if has_new_zeros { unread.first() != Some(&0) } else { found.ends_with(tail) };
     Ok(if continues { ReadResult::Bytes(file, bytes) } else { ReadResult::Replaced })
 }
 
-/// Returns what standard input gives within one pause. A read of it cannot be cancelled, so one thread
-/// reads it for the whole process.
+/// Returns the stdin bytes that arrive within one poll interval. Stdin reads cannot be cancelled,
+/// so one thread reads for the whole process.
 async fn read_stdin_chunk() -> Vec<u8> {
     static CHUNKS: LazyLock<Mutex<mpsc::Receiver<Vec<u8>>>> = LazyLock::new(|| {
         let (sender, receiver) = mpsc::channel(1);
@@ -208,11 +205,11 @@ impl Task {
             match self.lines.next() {
                 Ok(Some(line)) => records.push(Record::new(self.topic.clone(), Data::default(), Data::new(schema.clone(), line))),
                 Err(error) if records.is_empty() => return Err(error),
-                // The next call finds the error again.
+                // Any error is reported by the next call.
                 Ok(None) | Err(_) => break,
             }
         }
-        // The producer would add a time too, but only after the transforms.
+        // Set the timestamp now, so that transforms can see it.
         let now = SystemTime::UNIX_EPOCH.elapsed().ok().map(|since| since.as_millis() as i64);
         records.iter_mut().for_each(|record| record.timestamp = now);
         Ok(records)

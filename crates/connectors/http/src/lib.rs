@@ -1,6 +1,6 @@
 //! The HTTP sink of ottla's Kafka Connect.
 //!
-//! Invariant: a message names a server, and never the rest of a URL, which may hold a secret.
+//! Invariant: messages show only a URL's server, because the rest may contain a secret.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

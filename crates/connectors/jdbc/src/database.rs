@@ -61,7 +61,7 @@ pub(crate) fn table_kinds(config: &Config) -> Result<Vec<TableKind>, ConfigProbl
     config.list("table.types").iter().map(kind).collect()
 }
 
-/// Changes the kind `Data` to `Failed`, for an error that no single record has caused.
+/// Converts a `Data` error to `Failed`, for errors not caused by a single record.
 pub(crate) fn to_fatal_error(error: ConnectError) -> ConnectError {
     if error.kind() == ErrorKind::Data { ConnectError::failed(error) } else { error }
 }
@@ -75,7 +75,7 @@ pub(crate) struct Database {
 }
 
 impl Database {
-    /// Reads the keys of Confluent's connectors.
+    /// Parses the connection settings of Confluent's connectors.
     pub(crate) fn new(drivers: Drivers, config: &Config, creates: bool) -> Result<Database, ConfigProblem> {
         let database = Database::with_parameters(drivers, config, creates, "db.timezone", config.with_prefix("connection."))?;
         let needed = database.dialect().java_name();
@@ -85,7 +85,7 @@ impl Database {
         Ok(database)
     }
 
-    /// `parameters` replace those of the URL.
+    /// `parameters` override the URL's parameters.
     pub(crate) fn with_parameters(
         drivers: Drivers,
         config: &Config,
@@ -126,7 +126,7 @@ impl Database {
         Ok(Connection { session: run_with_timeout(limit, self.driver.connect(&self.login)).await.map_err(to_fatal_error)?, limit })
     }
 
-    /// Tries `connection.attempts` times, so its error is not retriable.
+    /// Retries up to `connection.attempts` times, so the returned error is fatal.
     pub(crate) async fn connect(&self, context: &Context) -> Result<Connection> {
         let mut attempt = 1;
         loop {
@@ -143,7 +143,7 @@ impl Database {
     }
 }
 
-/// After a retriable error the connection is in an unknown state, and its owner drops it.
+/// A database connection. It must be dropped after a retriable error, as its state is unknown.
 pub(crate) struct Connection {
     session: Box<dyn Session>,
     limit: Duration,

@@ -11,7 +11,6 @@ pub enum Dialect {
 }
 
 impl Dialect {
-    /// Returns the Cargo feature that has the driver.
     pub(crate) fn feature(self) -> &'static str {
         match self {
             Dialect::Postgres => "postgres",
@@ -59,7 +58,6 @@ impl Dialect {
     }
 }
 
-/// A table name, optionally qualified by database and schema.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TableId(Vec<String>);
 

@@ -14,7 +14,7 @@ pub struct ConnectOptions {
     pub url: Url,
     /// The query timeout. The server's lock timeout should not exceed it.
     pub limit: Duration,
-    /// Whether a database that is a file may be created.
+    /// Whether a missing database file may be created.
     pub creates: bool,
 }
 
@@ -36,8 +36,8 @@ pub trait Session: Send {
     /// Runs a statement that has no parameters and returns no rows.
     async fn command(&mut self, sql: &str) -> Result<()>;
 
-    /// Runs statements in their order, within a transaction that the caller has begun. Returns the
-    /// number of rows that each has inserted or found, even if it has left them as they were.
+    /// Runs statements in order, in the caller's transaction. Returns each statement's count of
+    /// inserted or matched rows, including unchanged rows.
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>>;
 
     /// Starts a query and returns its columns. The caller then reads all rows, or drops the session.
@@ -46,12 +46,12 @@ pub trait Session: Send {
     /// Returns the next row of the query. The driver holds only a few rows at a time.
     async fn next_row(&mut self) -> Result<Option<Row>>;
 
-    /// Lists the tables and views, except those of the system.
+    /// Lists the tables and views, excluding system tables.
     async fn tables(&mut self) -> Result<Vec<TableEntry>>;
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>>;
 
-    /// Returns whether the URL no longer leads to the open database, as with a deleted file.
+    /// Returns whether the open database was deleted or replaced, as can happen to a file.
     async fn is_replaced(&mut self) -> bool {
         false
     }
@@ -64,7 +64,7 @@ pub struct Statement {
 
 pub type Row = Vec<Cell>;
 
-/// A value on its way to or from a database. A value of any type may travel as its text.
+/// A value sent to or read from a database. Any type may be represented as text.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Cell {
     Null,
@@ -77,7 +77,6 @@ pub enum Cell {
 }
 
 impl Cell {
-    /// Returns roughly how much memory the value takes.
     pub fn size_bytes(&self) -> usize {
         size_of::<Cell>()
             + match self {
@@ -116,13 +115,13 @@ pub enum SqlType {
     /// PostgreSQL's `timestamptz`, with its fractional-second precision.
     ZonedTimestamp(u8),
     Array(Box<SqlType>),
-    /// A type whose text the server reads and prints, such as `uuid` or an enum.
+    /// A type exchanged in text format, such as `uuid` or an enum.
     Other,
-    /// A column of SQLite in which each value has its own type.
+    /// A dynamically typed SQLite column.
     Any,
     /// Like `Any`, but SQLite converts numeric-looking strings to numbers.
     Numeric,
-    /// MySQL's `BIGINT UNSIGNED`. This and the rest occur only in the description of a table.
+    /// MySQL's `BIGINT UNSIGNED`. This and later variants appear only in table descriptions.
     Unsigned,
     /// MySQL's `FLOAT(M,D)` and `DOUBLE(M,D)`, which round to `scale` digits.
     ScaledFloat {
@@ -137,7 +136,7 @@ pub enum SqlType {
     Bits {
         is_varying: bool,
     },
-    /// MySQL's `BINARY`, which fills a value with zeros up to this length.
+    /// MySQL's `BINARY`, which zero-pads values to this length.
     PaddedBytes(usize),
     /// MySQL's `ENUM`, or its `SET`.
     Labels {
@@ -158,7 +157,7 @@ pub enum SqlType {
     Hstore,
     /// PostgreSQL's own `point`.
     Point,
-    /// PostgreSQL's `box`, the one type that semicolons separate in an array.
+    /// PostgreSQL's `box`, the only type whose array delimiter is a semicolon.
     Rectangle,
     /// The spatial types of PostGIS and MySQL.
     Geometry,
@@ -184,20 +183,20 @@ pub struct Column {
     pub nullable: bool,
     pub has_default: bool,
     pub auto_increment: bool,
-    /// Whether the database computes it from other columns, and takes no value for it.
+    /// Whether this is a generated column, which cannot be written.
     pub is_computed: bool,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can give it a value.
     pub is_identity: bool,
 }
 
 impl Column {
-    /// Returns a column of which only the type is known, as in the result of a query.
+    /// Creates a column with only a name and type, as in a query result.
     pub fn new(name: impl Into<String>, ty: SqlType) -> Column {
         Column { name: name.into(), ty, nullable: true, has_default: false, auto_increment: false, is_computed: false, is_identity: false }
     }
 }
 
-/// Finds a column by its name, or else by that name in another letter case.
+/// Finds a column by name, falling back to a case-insensitive match.
 pub(crate) fn find_column<'a>(columns: &'a [Column], name: &str) -> Option<&'a Column> {
     columns.iter().find(|column| column.name == name).or_else(|| columns.iter().find(|column| column.name.eq_ignore_ascii_case(name)))
 }
@@ -215,7 +214,7 @@ impl TableKind {
     pub(crate) const ALL: [TableKind; 5] =
         [TableKind::Table, TableKind::Partitioned, TableKind::View, TableKind::MaterializedView, TableKind::Foreign];
 
-    /// Returns the word in `table.types`.
+    /// Returns the name used in `table.types`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             TableKind::Table => "TABLE",
@@ -233,7 +232,7 @@ pub struct TableEntry {
     pub kind: TableKind,
     /// The database that has the table.
     pub catalog: String,
-    /// Whether the URL names another database.
+    /// Whether the table is in a different database from the one in the URL.
     pub is_elsewhere: bool,
 }
 
@@ -241,8 +240,8 @@ pub struct TableEntry {
 pub struct Table {
     pub kind: TableKind,
     pub columns: Vec<Column>,
-    /// Whether a rollback undoes changes, which it does not with engines such as MyISAM.
+    /// Whether the storage engine supports rollback. MyISAM, for example, does not.
     pub has_transactions: bool,
-    /// The columns of each unique index. Only a database whose upsert names no key lists them.
+    /// The columns of each unique index, if the dialect's upsert has no conflict target.
     pub unique_keys: Option<Vec<Vec<String>>>,
 }

@@ -1,7 +1,7 @@
 //! The JDBC source and sink of ottla's Kafka Connect, without their drivers.
 //!
-//! A [`Driver`] runs statements and describes tables. All SQL that reads or writes rows is made
-//! here, in the [`Dialect`] that the [`Url`] names.
+//! A [`Driver`] runs statements and describes tables. This crate generates all SQL that reads or
+//! writes rows, in the [`Dialect`] selected by the [`Url`].
 //!
 //! Invariant: identifiers always pass through [`Dialect::quote`], and record values are parameters.
 //!
@@ -23,13 +23,13 @@ pub use crate::driver::{Cell, Column, Driver, ConnectOptions, Row, Session, SqlT
 use crate::sink::{JdbcSink, Flavor};
 pub use crate::url::{Parameters, Server, Url};
 
-/// Returns the sinks and the source, which reach the databases of these drivers.
+/// Returns the sink and source plugins, backed by `drivers`.
 pub fn plugins(drivers: &'static [&'static dyn Driver]) -> Vec<Plugin> {
     vec![
         Plugin::sink("io.confluent.connect.jdbc.JdbcSinkConnector", sink::confluent_keys, move || {
             Box::new(JdbcSink { drivers, original: Flavor::Confluent })
         })
-        // Stored configs have the short names, which Debezium's class would make ambiguous.
+        // Explicit short aliases for stored configs, as Debezium's class has the same simple name.
         .with_aliases(&["io.aiven.connect.jdbc.JdbcSinkConnector", "JdbcSinkConnector", "JdbcSink"]),
         Plugin::sink("io.debezium.connector.jdbc.JdbcSinkConnector", sink::debezium_keys, move || {
             Box::new(JdbcSink { drivers, original: Flavor::Debezium })

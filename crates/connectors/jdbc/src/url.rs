@@ -1,4 +1,4 @@
-//! JDBC URLs. No message repeats the address or a value, because either may hold a password.
+//! Parses JDBC URLs. Errors never include the address or values, which may contain a password.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Url {
             };
             parameters.set(name, if is_mariadb { value.to_owned() } else { percent_decode(&value.replace('+', " "))? });
         }
-        // The REST interface hides the passwords only of URLs that have slashes before their host.
+        // The REST API masks passwords only in URLs with `//` before the host.
         if !address.starts_with("//") && parameters.0.iter().any(|(name, _)| name.to_ascii_lowercase().ends_with("password")) {
             return Err("the config would show the password in a URL without //HOST; move it to connection.password".to_owned());
         }
@@ -92,7 +92,7 @@ fn percent_decode(text: &str) -> Result<String, String> {
     percent_decode_str(text).decode_utf8().map(Into::into).map_err(|_| "the URL has a % escape that is not UTF-8".to_owned())
 }
 
-/// The parameters that a driver has not read yet. Letter case does not matter in their names.
+/// The URL parameters that the driver has not consumed yet. Names are case-insensitive.
 #[derive(Clone)]
 pub struct Parameters(Vec<(String, String)>);
 
@@ -120,7 +120,7 @@ impl Parameters {
         self.choice(name, &[("true", true), ("false", false)])
     }
 
-    /// Removes a timeout parameter. 0 means unlimited in Java, and the default here.
+    /// Consumes a timeout parameter. 0 means unlimited in Java, but selects the default here.
     pub fn limit(&mut self, name: &str, unit: Duration) -> Result<Option<Duration>, String> {
         let Some(value) = self.take(name) else { return Ok(None) };
         let count: u32 = value.parse().map_err(|_| format!("the parameter {name} must be a whole number"))?;

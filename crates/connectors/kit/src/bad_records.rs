@@ -7,13 +7,12 @@ use ottla_connect_api::{
 
 use crate::keys::problem;
 
-/// A released logger name, which users' level settings refer to.
+/// This logger name must not change, because users' log level settings refer to it.
 const LOGGER: &str = "ottla_connector_http::bad_records";
 
-/// The meaning of a key such as `behavior.on.error`.
+/// The policy set by a key such as `behavior.on.error`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnBadRecord {
-    /// The worker fails the task.
     Fail,
     /// The worker skips the record, and writes it to the dead letter queue if there is one.
     Report,
@@ -47,7 +46,7 @@ impl OnBadRecord {
             OnBadRecord::Warn => tracing::warn!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index])),
             OnBadRecord::Ignore => tracing::debug!(target: LOGGER, "Skipped {}: {error}", describe_record(&records[index])),
         }
-        // The error may quote a value, so only the log has it.
+        // Keep the error out of the ledger, because it may contain record data.
         let problem = "the sink has skipped a record that it cannot write";
         let suggested_fix = "set errors.tolerance=all and errors.deadletterqueue.topic.name, which keeps such records with their errors";
         record_skip(&records[index], "skipped-record", problem, suggested_fix, context);
@@ -61,7 +60,7 @@ impl OnBadRecord {
 pub struct FatalOffsets(SinkOffsets);
 
 impl FatalOffsets {
-    /// Notes a bad record, if it fails the task.
+    /// Records a bad record's offset if the policy makes it fatal.
     pub fn add(&mut self, record: &SinkRecord, on_bad: OnBadRecord) {
         if on_bad == OnBadRecord::Fail {
             let offset = self.0.entry(TopicPartition::clone(&record.origin.partition)).or_insert(i64::MAX);
@@ -69,12 +68,11 @@ impl FatalOffsets {
         }
     }
 
-    /// Returns whether a record lies after a bad one, and must be left to the next task.
+    /// Returns whether a record follows a fatal record, and so must not be written.
     pub fn holds(&self, record: &SinkRecord) -> bool {
         self.0.get(&*record.origin.partition).is_some_and(|offset| record.origin.offset > *offset)
     }
 
-    /// Caps `offsets` at the fatal records.
     pub fn limit(&self, offsets: &mut SinkOffsets) {
         for (partition, offset) in offsets {
             *offset = self.0.get(partition).map_or(*offset, |stop| *stop.min(offset));
@@ -82,7 +80,6 @@ impl FatalOffsets {
     }
 }
 
-/// Describes a record's topic, partition and offset for messages.
 pub fn describe_record(record: &SinkRecord) -> String {
     let origin = &record.origin;
     format!("the record at offset {} of {}-{}", origin.offset, origin.partition.topic, origin.partition.partition)
@@ -93,8 +90,8 @@ pub fn shape_error(data: &Data, message: String) -> ConnectError {
     if data.schema.is_some() && !data.value.is_null() { ConnectError::failed(message) } else { ConnectError::data(message) }
 }
 
-/// Returns the error of a field that a value does not have. It blames the record only if another
-/// value of the same schema could have that field. Dots in `name` may lead into nested fields.
+/// Builds the error for a missing field, where `name` may be a dotted path. It is a data error only
+/// if other values with the same schema could have the field.
 pub fn missing_field(data: &Data, name: &str, message: String) -> ConnectError {
     fn may_have_field(schema: &Schema, name: &str) -> bool {
         let is_nested = |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have_field(&schema.fields()[at].schema, rest));
@@ -114,7 +111,7 @@ pub fn record_skipped_tombstone(record: &SinkRecord, deleting: Option<&str>, con
     record_skip(record, "skipped-tombstone", "a record without a value was skipped, so nothing was deleted", &suggested_fix, context);
 }
 
-/// Returns the error of a tombstone that `behavior.on.null.values=fail` forbids.
+/// Builds the error for a tombstone under `behavior.on.null.values=fail`.
 pub fn null_value_error(alternatives: &str) -> ConnectError {
     ConnectError::data(format!("the record's value is null; set behavior.on.null.values to {alternatives}"))
 }

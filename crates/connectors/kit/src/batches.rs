@@ -25,15 +25,15 @@ pub trait BatchDestination: Send {
     /// Returns `None` for a record that is to be skipped.
     fn prepare(&mut self, record: &SinkRecord) -> Result<Option<BatchItem>>;
 
-    /// Sends one request, with its retries. An error of kind `Data` blames one of the items.
+    /// Sends one request, with retries. A `Data` error means that one of the items is invalid.
     async fn send(&mut self, items: &[BatchItem]) -> Result<()>;
 }
 
 pub struct BatchLimits {
     pub records: usize,
-    /// A record that is larger is sent alone.
+    /// The maximum batch size. A larger record is sent alone.
     pub bytes: usize,
-    /// After this time a `put` asks to be called again, and the worker polls in between.
+    /// After this time, `put` yields so that the worker can poll, and is then retried.
     pub time_slice: Duration,
 }
 
@@ -48,7 +48,7 @@ pub struct BatchTask {
 }
 
 struct Progress {
-    /// The origins of the records that are done, which are the first ones of the `put`.
+    /// The origins of the completed records, which form a prefix of the `put` batch.
     done: Vec<Origin>,
     rejections: Vec<Rejection>,
 }
@@ -202,7 +202,7 @@ mod tests {
         (requests, rejections)
     }
 
-    /// As `put`, and also returns the number of calls.
+    /// Like `put`, but also returns the number of calls.
     async fn put_in_slices(letters: &str, on_error: OnBadRecord, time_slice: Duration) -> (String, Vec<usize>, usize) {
         let accepted = Arc::default();
         let receiver = Box::new(FlakyReceiver { accepted: Arc::clone(&accepted), was_away: false });

@@ -22,7 +22,6 @@ const MAX_EXCERPT_CHARS: usize = 400;
 #[derive(Clone)]
 pub struct Client(HttpClient);
 
-/// An HTTP response with any status.
 pub struct Reply {
     pub server: String,
     pub status: StatusCode,
@@ -93,7 +92,6 @@ impl Reply {
     }
 }
 
-/// Returns whether a status is transient, so that a retry may succeed.
 pub fn is_transient(status: u16) -> bool {
     matches!(status, 408 | 429 | 500 | 502..)
 }
@@ -107,12 +105,11 @@ pub fn excerpt(text: &str) -> String {
     }
 }
 
-/// Returns an `Authorization` header value for HTTP basic authentication.
 pub fn basic_auth(user: &str, password: &str) -> HeaderValue {
     HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(format!("{user}:{password}")))).expect("Base64 is valid in a header")
 }
 
-/// Returns the value of `Authorization` for a token.
+/// Returns an `Authorization` header value for a bearer token.
 pub fn bearer(token: &str) -> Result<HeaderValue> {
     HeaderValue::from_str(&format!("Bearer {token}")).map_err(|_| ConnectError::failed("the access token cannot be sent in a header"))
 }

@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError};
 
-/// Settings that are ready for use, or the first problem that a config has.
+/// Parsed settings, or the first validation error.
 pub type ConfigResult<T> = Result<T, ConfigProblem>;
 
 pub const fn text(name: &'static str, doc: &'static str) -> ConfigKey {
@@ -35,8 +35,7 @@ pub const fn default_only(name: &'static str, default: &'static str, reason: &'s
     text(name, "Only the default is supported.").default(default).fixed(reason)
 }
 
-/// Adds the keys that Confluent's commercial connectors require. They say where a licence is kept
-/// and how topics for responses are made, and neither exists here.
+/// Accepts the license and reporter topic keys of Confluent's commercial connectors, unused here.
 pub fn with_confluent_keys(def: ConfigDef) -> ConfigDef {
     const NO_EFFECT_DOC: &str = "Has no effect, because the connector needs no licence and writes no topic of responses.";
     const NO_REPORTS: &str = "responses are not written to a topic; errors.deadletterqueue.topic.name gets the records that fail";
@@ -50,12 +49,11 @@ pub fn with_confluent_keys(def: ConfigDef) -> ConfigDef {
     ])
 }
 
-/// Returns a problem whose message names its key. It does not repeat the value.
+/// Builds a validation error that names the key but omits its value.
 pub fn problem(key: &str, reason: &str) -> ConfigProblem {
     ConfigProblem::new(key, format!("Invalid configuration {key}: {reason}"))
 }
 
-/// Returns the error of a task that cannot start.
 pub fn config_error(problem: ConfigProblem) -> ConnectError {
     ConnectError::config(problem.message)
 }

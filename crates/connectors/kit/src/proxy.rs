@@ -6,7 +6,7 @@ use ottla_security::internal::http_client::Proxy;
 use crate::keys::{ConfigResult, problem, secret, text};
 
 pub struct ProxyKeys {
-    /// A host if there is a key for the port, and otherwise `[http://]HOST:PORT`.
+    /// The key for the proxy host, or for `[http://]HOST:PORT` if there is no separate port key.
     pub address: &'static str,
     pub port: Option<&'static str>,
     pub user: &'static str,
@@ -21,7 +21,7 @@ impl ProxyKeys {
         [text(self.address, address)].into_iter().chain(port).chain(login).collect()
     }
 
-    /// A connector uses no proxy of the worker's environment, which may be meant for other programs.
+    /// Ignores proxy environment variables, which may be meant for other programs.
     pub fn read(&self, config: &Config) -> ConfigResult<Option<Proxy>> {
         let Some(address) = config.optional(self.address) else { return Ok(None) };
         let missing = |key| problem(key, &format!("set it together with {}", self.address));

@@ -8,7 +8,6 @@ use ottla_wire::internal::Backoff;
 
 /// The maximum backoff, unless the initial one is longer.
 const MAX_BACKOFF: Duration = Duration::from_secs(20);
-/// The cap on a server's `Retry-After`.
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(60);
 
 /// The remaining retries. Each request starts from a copy of its task's value.
@@ -24,14 +23,14 @@ impl Retries {
         Retries { left: max, failures: 0, pauses: Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)) }
     }
 
-    /// Waits for the next try. It returns the error if that is not retriable, and fails the task if
-    /// no try is left. `asked` is the pause that the server wants.
+    /// Backs off before a retry. Returns non-retriable errors unchanged, and a fatal error once
+    /// retries are exhausted. `asked` is the server's `Retry-After`.
     pub async fn after(&mut self, error: ConnectError, asked: Option<Duration>, context: &Context) -> Result<()> {
         if error.kind() != ErrorKind::Retriable {
             return Err(error);
         }
         if self.left == 0 {
-            // The worker would repeat the call without end.
+            // Make the error fatal, or the worker would retry forever.
             return Err(ConnectError::failed(error));
         }
         self.left -= 1;

@@ -1,7 +1,7 @@
 //! How long a sink may work without returning to its worker.
 //!
-//! A task cannot take part in a rebalance during a `put`, and its group waits for it no longer than
-//! `max.poll.interval.ms`. After that it cannot commit, and its records are written again.
+//! A task cannot join a rebalance during `put`, and is evicted after `max.poll.interval.ms`. It
+//! then cannot commit, so its records are written twice.
 
 use std::time::Duration;
 

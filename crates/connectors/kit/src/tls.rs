@@ -1,4 +1,4 @@
-//! Kafka's `ssl.*` properties, below the prefix that a connector gives them.
+//! Kafka's `ssl.*` properties under a connector-specific prefix.
 
 use std::sync::Arc;
 
@@ -8,10 +8,10 @@ use ottla_security::tls::ClientTls;
 
 use crate::keys::ConfigResult;
 
-/// A released logger name, which users' level settings refer to.
+/// This logger name must not change, because users' log level settings refer to it.
 const LOGGER: &str = "ottla_connector_http::tls";
 
-/// Returns the keys of TLS for a prefix such as `"https."`.
+/// Expands to the TLS config keys for a prefix such as `"https."`.
 #[macro_export]
 macro_rules! tls_keys {
     ($prefix:literal) => {{

@@ -1,4 +1,4 @@
-//! Checks the URLs of configs, and escapes what goes into URLs and forms.
+//! URL validation, and percent-encoding for URLs and forms.
 
 use hyper::Uri;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -6,7 +6,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 /// All but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
-/// Parses an absolute URL. The error does not repeat it.
+/// Parses an absolute URL. The error message omits the URL.
 pub fn parse(text: &str) -> Result<Uri, &'static str> {
     const INVALID_URL_ERROR: &str = "expected http://HOST[:PORT][/PATH] or https://HOST[:PORT][/PATH]";
     let url: Uri = text.parse().map_err(|_| INVALID_URL_ERROR)?;
@@ -31,7 +31,7 @@ pub fn server(url: &Uri) -> String {
     format!("{}://{}", url.scheme_str().unwrap_or_default(), url.authority().map_or("", |authority| authority.as_str()))
 }
 
-/// Escapes text so that it stays one segment of a path, or one value of a query.
+/// Percent-encodes text as a single path segment or query value.
 pub fn escape(text: &str) -> String {
     utf8_percent_encode(text, RESERVED).to_string()
 }

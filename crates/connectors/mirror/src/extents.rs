@@ -10,7 +10,7 @@ use ottla_wire::internal::Collect;
 
 pub(crate) type OffsetRanges = BTreeMap<TopicPartition, Result<Range<i64>, ClientError>>;
 
-/// Leaves out the partitions that do not exist, for which a request for offsets would wait.
+/// Omits nonexistent partitions, because listing their offsets would block.
 pub(crate) async fn fetch_offset_ranges(admin: &Admin, mut partitions: BTreeSet<TopicPartition>) -> OffsetRanges {
     let mut extents = OffsetRanges::new();
     let mut topics: Vec<String> = partitions.iter().map(|partition| partition.topic.clone()).collect();

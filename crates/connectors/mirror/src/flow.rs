@@ -1,4 +1,4 @@
-//! A flow from one cluster to another: what it selects, and its clients.
+//! A replication flow between two clusters: its topic and group filters, and its clients.
 //!
 //! Source: `MirrorConnectorConfig`, `DefaultTopicFilter`, `DefaultGroupFilter`.
 
@@ -22,7 +22,7 @@ pub enum Side {
     Target,
 }
 
-/// Regular expressions for whole names.
+/// Regular expressions that must match the whole name.
 pub(crate) struct NamePatterns(Option<Pattern>);
 
 impl NamePatterns {
@@ -42,7 +42,7 @@ pub struct Flow {
     pub(crate) excluded_configs: NamePatterns,
     topics: [NamePatterns; 2],
     groups: [NamePatterns; 2],
-    /// The worker's own connection, for a config that names no target.
+    /// The worker's connection properties, used if the config has no target cluster.
     worker: Properties,
 }
 
@@ -133,8 +133,7 @@ impl Flow {
 
     pub fn copies(&self, topic: &str) -> bool {
         let is_heartbeats = self.policy.is_heartbeats(topic);
-        // Differs: Java copies heartbeats that get no prefix too, and two flows then pass each of
-        // them back and forth without end.
+        // Differs: Java also mirrors unprefixed heartbeat topics, which loop between two flows.
         if is_heartbeats && self.remote_topic(topic) == topic {
             return false;
         }
@@ -161,7 +160,7 @@ impl Flow {
         interval(&self.config, activity)
     }
 
-    /// Returns the cluster and the name of the topic of offset syncs.
+    /// Returns the cluster and name of the offset-syncs topic.
     pub(crate) fn offset_syncs(&self) -> (Side, String) {
         match self.config.string("offset-syncs.topic.location") {
             "source" => (Side::Source, self.policy.offset_syncs_topic(self.alias(Side::Target))),
@@ -173,7 +172,7 @@ impl Flow {
         self.policy.checkpoints_topic(self.alias(Side::Source))
     }
 
-    /// Returns the properties that the user has given a client.
+    /// Returns the user-configured properties for a client.
     pub fn properties(&self, side: Side, kind: ClientKind) -> Properties {
         let name = if side == Side::Source { "source" } else { "target" };
         let role = match kind {
@@ -194,7 +193,7 @@ impl Flow {
         properties
     }
 
-    /// The user's properties replace `defaults`, and `fixed` replaces the user's.
+    /// Builds a client config. Precedence, lowest first: `defaults`, user properties, `fixed`.
     pub fn client(&self, side: Side, kind: ClientKind, defaults: &[(&str, &str)], fixed: &[(&str, &str)]) -> Result<ClientConfig> {
         let mut properties = self.properties(side, kind);
         let name = self.config.originals().get("name").map_or("", String::as_str);
@@ -238,14 +237,14 @@ pub(crate) fn interval(config: &Config, activity: &str) -> Option<Duration> {
     config.boolean(&format!("{activity}.enabled")).then(|| Duration::from_secs(seconds).max(MIN_INTERVAL))
 }
 
-/// Splits the key of one of the connector's own clients into its prefix and the client's key.
+/// Splits a client config key into its prefix and the client property name.
 fn client_key(key: &str) -> Option<(&'static str, &str)> {
     let (prefix, rest) = CLIENT_PREFIXES.into_iter().find_map(|prefix| Some((prefix, key.strip_prefix(prefix)?)))?;
     let is_for_worker = rest.starts_with("override.") && !prefix.starts_with("source") && !prefix.starts_with("target");
     (!is_for_worker && !is_connector_key(key)).then_some((prefix, rest))
 }
 
-/// Returns why a key with the prefix of a client has no effect.
+/// Returns why a client-prefixed key is ignored, if it is.
 pub fn why_unused(key: &str) -> Option<String> {
     let (prefix, rest) = client_key(key)?;
     let kind = match prefix.rsplit('.').nth(1) {
@@ -258,7 +257,7 @@ pub fn why_unused(key: &str) -> Option<String> {
     if ["group.id", "transactional.id"].contains(&rest) {
         return Some("the worker manages offsets and transactions".to_owned());
     }
-    // Nothing connects to this address.
+    // A dummy address, used only to validate the property.
     let probe = || ClientConfig::builder(kind).flag("bootstrap.servers", "localhost:9092").property(rest, "1").build().ok();
     let is_applied = ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == rest);
     if is_applied { None } else { probe()?.warnings().first().cloned() }

@@ -1,4 +1,4 @@
-//! The records of the internal topics, and the offsets that the worker stores for the connectors.
+//! The formats of MirrorMaker's internal topic records and source offsets.
 //!
 //! Source: `OffsetSync`, `Checkpoint`, `Heartbeat`, `MirrorUtils`.
 //!
@@ -10,14 +10,14 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 
 use crate::runs::{OffsetPair, OffsetRun};
 
-/// Its value has four int64 for each run: `from`, `upstream`, `downstream` and `count`.
+/// The header with four int64 values per run: `from`, `upstream`, `downstream` and `count`.
 const RUNS_HEADER: &[u8] = b"ottla.runs";
 /// The header that holds the target cluster's id.
 const TARGET_HEADER: &[u8] = b"ottla.target";
-/// Its value has two int64: the fields of a [`TaskStart`].
+/// The header that holds a [`TaskStart`] as two int64 values.
 const START_HEADER: &[u8] = b"ottla.start";
 const VERSION: i16 = 0;
-/// No log gets this far, and the sum of two such numbers does not overflow.
+/// Larger than any real offset, but small enough that adding two cannot overflow.
 const MAX_OFFSET: i64 = 1 << 61;
 
 /// The Kafka protocol has already bounded the length of these strings.
@@ -48,7 +48,7 @@ pub(crate) fn sync_key(partition: &TopicPartition) -> Vec<u8> {
     key
 }
 
-/// Returns the value and the header of an offset sync. The value names the last record of the runs.
+/// Encodes an offset sync's value and header. The value holds the last record's offsets.
 pub(crate) fn sync_value(runs: &[OffsetRun]) -> Option<(Vec<u8>, RecordHeader)> {
     let end = runs.last()?.end();
     let numbers = runs.iter().flat_map(|run| [run.from, run.upstream, run.downstream, run.count]);
@@ -56,17 +56,17 @@ pub(crate) fn sync_value(runs: &[OffsetRun]) -> Option<(Vec<u8>, RecordHeader)> 
     Some(([end.upstream - 1, end.downstream - 1].map(i64::to_be_bytes).concat(), header))
 }
 
-/// Returns the header that tells the syncs of flows apart, if they share one topic.
+/// Returns the header that distinguishes flows sharing one offset-syncs topic.
 pub(crate) fn target_header(cluster_id: Option<String>) -> RecordHeader {
     RecordHeader { key: Bytes::from_static(TARGET_HEADER), value: cluster_id.map(Bytes::from) }
 }
 
-/// Returns whether a sync names a different target cluster. Java's syncs name none.
+/// Returns whether a sync is for a different target cluster. Java's syncs have no target.
 pub(crate) fn has_other_target(headers: &[RecordHeader], own: &RecordHeader) -> bool {
     own.value.is_some() && headers.iter().any(|header| header.key == own.key && header.value.is_some() && header.value != own.value)
 }
 
-/// A task's start, which orders the tasks that have copied a partition.
+/// Identifies when a task started, to order the tasks that have mirrored a partition.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TaskStart {
     /// The end offset of the offset-syncs topic when the task started.
@@ -156,12 +156,12 @@ fn record(topic: &str, key: Vec<u8>, value: Vec<u8>, timestamp: i64) -> Record {
     record
 }
 
-/// Returns a source partition or an offset in it, with its keys in this order.
+/// Builds a source partition or offset map, preserving key order.
 pub(crate) fn json_map(entries: &[(&str, serde_json::Value)]) -> JsonMap {
     entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
 }
 
-/// Checks the offsets that a user wants to store. `keys` are those of the connector's partitions.
+/// Validates user-supplied offsets. `keys` are the expected source partition keys.
 pub(crate) fn check_offsets(offsets: &[(JsonMap, Option<JsonMap>)], keys: &[&str], is_position: bool) -> Result<bool> {
     for (partition, offset) in offsets.iter().filter_map(|(partition, offset)| Some((partition, offset.as_ref()?))) {
         let fits = |key: &str| partition.get(key).is_some_and(|value| if key == "partition" { value.is_u64() } else { value.is_string() });

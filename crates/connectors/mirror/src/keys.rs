@@ -98,7 +98,7 @@ pub fn definition() -> ConfigDef {
     CLIENT_PREFIXES.into_iter().fold(ConfigDef::new(KEYS), ConfigDef::with_prefix)
 }
 
-/// Returns whether a key is the connectors' own, and not a client's.
+/// Returns whether a key is a connector setting rather than a client property.
 pub fn is_connector_key(key: &str) -> bool {
     KEYS.iter().any(|own| own.facts().name == key)
 }

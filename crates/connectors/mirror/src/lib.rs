@@ -1,9 +1,8 @@
 //! MirrorMaker 2, which copies topics and groups from one cluster to another.
 //!
-//! The connectors `source`, `checkpoint` and `heartbeat` share their `keys`, from which each reads
-//! its `flow`. `policy` names the topics, `formats` has the records of the internal ones, and
-//! `runs` translates offsets. A `window` keeps the recent values of a metric. `ottla mirror-maker`
-//! is in `crates/connect/start`.
+//! The `source`, `checkpoint` and `heartbeat` connectors share config `keys` that describe a
+//! `flow`. `policy` names topics, `formats` encodes internal records, and `runs` translates
+//! offsets. The `ottla mirror-maker` command is in `crates/connect/start`.
 //!
 //! Invariant: a translated offset never skips a record that the group has not read.
 //!

@@ -1,7 +1,7 @@
 //! Maps source offsets to target offsets, as runs of consecutive records.
 //!
-//! Differs: `OffsetSyncStore` keeps 64 single pairs of offsets, so a group goes back to the last
-//! pair before it. A run covers all records that follow each other on both sides.
+//! Differs: `OffsetSyncStore` keeps only 64 offset pairs, so groups rewind to the nearest earlier
+//! pair. A run exactly maps a range of records that is contiguous in both clusters.
 
 /// The lower bound of the per-partition run limit.
 pub(crate) const MIN_RUNS: usize = 64;
@@ -9,14 +9,14 @@ pub(crate) const MIN_RUNS: usize = 64;
 /// Records that have consecutive offsets in the source and in the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetRun {
-    /// The source has nothing to copy from this offset up to `upstream`.
+    /// Source offsets in `from..upstream` have no records to mirror.
     pub(crate) from: i64,
     pub(crate) upstream: i64,
     pub(crate) downstream: i64,
     pub(crate) count: i64,
 }
 
-/// A source offset, and a target offset from which a consumer misses none of its later records.
+/// A source offset, and a target offset at which a consumer can resume without missing records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetPair {
     pub(crate) upstream: i64,
@@ -48,14 +48,14 @@ pub(crate) enum Translation {
     },
 }
 
-/// The runs of one partition, which ascend on both sides.
+/// One partition's runs, sorted by both source and target offset.
 #[derive(Default)]
 pub(crate) struct OffsetRuns(Vec<OffsetRun>);
 
 impl OffsetRuns {
     /// Adds the newest run, and keeps at most `limit`.
     pub(crate) fn add(&mut self, run: OffsetRun, limit: usize) {
-        // A restarted task copies everything from there again, so the newer runs suffice.
+        // Drop overlapping runs, because a restarted task mirrors those records again.
         self.0.truncate(self.0.partition_point(|old| old.upstream < run.from));
         if let Some(last) = self.0.last_mut() {
             last.count = last.count.min(run.from - last.upstream);
@@ -70,7 +70,7 @@ impl OffsetRuns {
         self.limit(limit);
     }
 
-    /// Forgets every second run of the older half. A group there falls back to the run before.
+    /// Evicts every other run in the older half. Affected groups fall back to the preceding run.
     pub(crate) fn limit(&mut self, limit: usize) {
         while self.0.len() > limit.max(MIN_RUNS) {
             let (half, mut index) = (self.0.len() / 2, 0..);
@@ -112,7 +112,7 @@ mod tests {
     struct Model {
         source: Vec<i64>,
         target: Vec<Option<i64>>,
-        /// How many of the source's records the task has passed.
+        /// The number of source records that the task has processed.
         passed: usize,
         runs: OffsetRuns,
     }

@@ -28,7 +28,7 @@ pub(crate) fn topic_creation_error(flow: &Flow, side: Side, name: &str, key: &st
     flow.failure(side, &format!("create the topic {name}"), &format!("{}{advice}", error.to_string().trim_end_matches('.')))
 }
 
-/// Creates a compacted topic with one partition, unless it exists. `key` gives its replicas.
+/// Creates a single-partition compacted topic if missing. `key` sets its replication factor.
 pub(crate) async fn ensure_compacted(flow: &Flow, side: Side, admin: &Admin, name: &str, key: &str) -> Result<()> {
     // A user who may not create topics can still use those that exist.
     if admin.cluster().topic(name, AutoCreate::Never).await.is_ok() {

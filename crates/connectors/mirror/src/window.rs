@@ -1,4 +1,4 @@
-//! The recent values of a metric, as Java keeps them: in two samples of 30 seconds.
+//! Windowed metric statistics, kept in two 30-second samples as in Java.
 //!
 //! Source: `SampledStat`, `Rate`.
 
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 const SAMPLE_DURATION: Duration = Duration::from_secs(30);
 
-/// A summary of some numbers. All but `count` and `sum` mean nothing while `count` is 0.
+/// Summary statistics. While `count` is 0, only `count` and `sum` are meaningful.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Stats {
     count: u64,
@@ -73,8 +73,8 @@ impl Window {
         (recent, covered)
     }
 
-    /// Reports the last value under `name`, and the recent ones under `name_max`, `name_min` and
-    /// `name_avg`. Those are absent where Java has NaN.
+    /// Reports `name` (the last value), and `name_max`, `name_min` and `name_avg` unless they are
+    /// NaN.
     pub(crate) fn report_values(&self, gauge: Gauge<'_>, labels: &[(&str, &str)], now: Instant, report: &mut SampleCallback<'_>) {
         if self.total.count > 0 {
             report(gauge, labels, self.total.last);

@@ -18,7 +18,7 @@ pub(crate) const KEYS: [ConfigKey; 2] = [
     ConfigKey::new(TIMEOUT, ConfigType::Long, "The server response timeout.").default("60000").at_least(1000),
 ];
 
-/// Returns a key of the original that is accepted only with its default.
+/// Defines a Java connector key for which only the default value is supported.
 pub(crate) const fn default_only_key(name: &'static str, default: &'static str) -> ConfigKey {
     ConfigKey::new(name, ConfigType::String, "Only the default is supported.").default(default).fixed("only the default is supported")
 }
@@ -27,7 +27,7 @@ pub(crate) fn simple_name(class: &str) -> &str {
     class.rsplit('.').next().unwrap_or(class)
 }
 
-/// Returns the options in the URI that a key holds.
+/// Parses the connection URI in the config key `key`.
 pub(crate) async fn options(config: &Config, key: &str) -> Result<ClientOptions> {
     ClientOptions::parse(config.string(key)).await.map_err(|error| match *error.kind {
         ErrorKind::DnsResolve { .. } => failure(&error, key),
@@ -49,7 +49,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in, by the keys of MongoDB's own connector.
+    /// Connects and authenticates, using the config keys of MongoDB's own connector.
     pub(crate) async fn open(config: &Config) -> Result<Connection> {
         Connection::from_options(options(config, URI).await?, Some((config.millis(TIMEOUT), TIMEOUT)), URI).await
     }
@@ -79,7 +79,6 @@ impl Connection {
         }
     }
 
-    /// Completes when the server stops responding to pings.
     async fn ping_until_failure(&self) -> ConnectError {
         loop {
             tokio::time::sleep(PING_AFTER).await;
@@ -100,7 +99,7 @@ pub(crate) async fn validate(config: &Config) -> Vec<ConfigProblem> {
     Vec::from_iter(Connection::open(config).await.err().map(|error| ConfigProblem::new(URI, error.to_string())))
 }
 
-/// The driver has already done the safe retries, so the task fails and restarts.
+/// Converts to a fatal error, because the driver has already done all safe retries.
 fn failure(error: &Error, login: &str) -> ConnectError {
     ConnectError::failed(match &*error.kind {
         ErrorKind::Authentication { message, .. } => format!("MongoDB has refused the login in {login}: {message}"),

@@ -15,7 +15,6 @@ use crate::stream::SizedDocument;
 pub(crate) struct SnapshotDocument {
     pub(crate) namespace: Arc<Namespace>,
     pub(crate) read: SizedDocument,
-    /// Whether this is the snapshot's last document.
     pub(crate) is_last: bool,
 }
 
@@ -24,7 +23,7 @@ pub(crate) struct Copy {
     session: ClientSession,
     /// The cursor batch size, or `None` for the server's default.
     batch_size: Option<u32>,
-    /// The collections that are still to read, with their pipelines.
+    /// The collections left to read, with their pipelines.
     waiting: std::vec::IntoIter<(Namespace, Vec<Document>)>,
     cursor: Option<(Arc<Namespace>, SessionCursor<Document>)>,
     /// One document of lookahead, to detect the last one.
@@ -32,14 +31,14 @@ pub(crate) struct Copy {
 }
 
 impl Copy {
-    /// The copy has all changes up to `time`, where the change stream continues.
+    /// The snapshot includes all changes up to `time`, from which the change stream resumes.
     pub(crate) async fn new(
         connection: &Connection,
         collections: Vec<(Namespace, Vec<Document>)>,
         time: Option<Timestamp>,
         batch_size: Option<u32>,
     ) -> Result<Copy> {
-        // A secondary may lag behind the one that has given the token, and must then catch up first.
+        // A secondary may lag behind the member that issued the token, and must catch up first.
         let may_lag = connection.client.selection_criteria().is_some();
         let mut session = connection.call(connection.client.start_session().causal_consistency(may_lag)).await?;
         if let Some(time) = time {

@@ -8,7 +8,6 @@ use serde_json::{Value as Json, json};
 
 /// MongoDB's maximum nesting depth.
 const MAX_DEPTH: usize = 100;
-/// The keys of Extended JSON type wrappers.
 const TYPE_WRAPPER_KEYS: [&str; 16] = [
     "$binary",
     "$code",
@@ -71,13 +70,13 @@ fn increment_depth(depth: usize) -> Result<usize> {
     if depth < MAX_DEPTH { Ok(depth + 1) } else { Err(ConnectError::data(format!("the document nests deeper than {MAX_DEPTH} levels"))) }
 }
 
-/// Parses Extended JSON, also in the older form that the source writes by default.
+/// Parses Extended JSON, including the legacy format that the source writes by default.
 pub(crate) fn parse(text: &str) -> Result<Bson> {
     let json = serde_json::from_str(text).or_else(|error| serde_json::from_str(&with_wrapped_doubles(text)).map_err(|_| error));
     from_json(json.map_err(|error| ConnectError::data(format!("it is not JSON: {error}")))?)
 }
 
-/// Parses a pipeline in a config.
+/// Parses an aggregation pipeline from a config value.
 pub(crate) fn parse_pipeline(text: &str) -> Result<Vec<Document>> {
     let parsed = if text.is_empty() { Bson::Array(Vec::new()) } else { parse(text)? };
     let stages = parsed.as_array().and_then(|stages| stages.iter().map(|stage| stage.as_document().cloned()).collect());
@@ -105,7 +104,7 @@ fn unquoted_tokens(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Java's driver writes a double that is not finite as a bare word.
+/// Wraps the bare `NaN` and `Infinity` that Java's driver writes as Extended JSON doubles.
 fn with_wrapped_doubles(text: &str) -> String {
     let (mut json, mut done) = (String::new(), 0);
     for (start, word) in unquoted_tokens(text).filter(|(_, word)| ["NaN", "Infinity", "-Infinity"].contains(word)) {
@@ -154,7 +153,7 @@ fn from_json(json: Json) -> Result<Bson> {
                 (Some(ms), _) => DateTime::from_millis(ms).into(),
                 (_, Some(text)) => match text.parse::<jiff::Timestamp>() {
                     Ok(moment) => DateTime::from_millis(moment.as_millisecond()).into(),
-                    // jiff reads more forms, but not the last day of 9999.
+                    // A fallback for 9999-12-31, which jiff cannot parse.
                     Err(error) => DateTime::parse_rfc3339_str(text).map_err(|_| ConnectError::data(error))?.into(),
                 },
                 _ => serde_json::from_value(current).map_err(|error| ConnectError::data(format!("it is not Extended JSON: {error}")))?,

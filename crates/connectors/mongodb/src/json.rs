@@ -155,12 +155,11 @@ impl Writer {
         self.out += &quoted[done..];
     }
 
-    /// Writes an object whose members are all strings.
     fn strings(&mut self, members: &[(&str, &str)]) {
         self.object(|out| members.iter().for_each(|(name, text)| out.name(name).string(text)));
     }
 
-    /// Writes a string, with the name of its type unless the JSON is plain.
+    /// Writes a string inside the type wrapper `name`, or bare in simplified JSON.
     fn write_typed_string(&mut self, name: &str, text: &str) {
         if self.form.mode == Mode::Simplified { self.string(text) } else { self.strings(&[(name, text)]) }
     }
@@ -242,7 +241,7 @@ impl Writer {
     }
 
     fn pointer(&mut self, pointer: &Bson) {
-        // The driver shows a pointer's parts only to serde.
+        // The driver exposes a `DBPointer`'s fields only through serde.
         let json = serde_json::to_value(pointer).unwrap_or_default();
         let parts = |out: &mut Writer| {
             out.name("$ref").string(json["$dbPointer"]["$ref"].as_str().unwrap_or_default());

@@ -1,8 +1,7 @@
 //! The MongoDB connectors of ottla's Kafka Connect.
 //!
-//! `source` and `sink` have the class names and keys of MongoDB's own connector, and `debezium` and
-//! `transforms` those of Debezium's. Both sources run the same `task`, which copies collections and
-//! follows a change stream. They differ only in their records and offsets.
+//! `source` and `sink` are compatible with MongoDB's own connector, and `debezium` and `transforms`
+//! with Debezium's. Both sources share one `task`, and differ only in record and offset formats.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

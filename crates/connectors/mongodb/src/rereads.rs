@@ -1,14 +1,13 @@
-//! Keeps track of the requests of `ottla connect snapshot`.
+//! Tracks `ottla connect snapshot` requests.
 //!
-//! Invariant: a request is done only when the brokers have its last record. Until then the worker
-//! keeps it, so the next task reads the collection from its beginning.
+//! Invariant: a request completes only when its last record is acknowledged. If the task restarts
+//! earlier, it re-reads the whole collection.
 
 use std::collections::VecDeque;
 
 use ottla_connect_api::Context;
 use ottla_connect_api::internal::{SnapshotProgress, SnapshotRequest};
 
-/// A request, and the number of documents read for it.
 type RequestWithCount = (SnapshotRequest, u64);
 
 pub(crate) struct SnapshotRequests {
@@ -50,7 +49,7 @@ impl SnapshotRequests {
         }
     }
 
-    /// Notes the end of a poll.
+    /// Called at the end of each poll.
     pub(crate) fn polled(&mut self, has_records: bool, is_still_reading: bool) {
         self.sent += u64::from(has_records);
         if let Some((request, documents)) = &self.running {

@@ -1,4 +1,4 @@
-//! The part of a deployment that a source reads, and the collections in it.
+//! A source's scope (deployment, database or collection), and the collections in it.
 
 use std::fmt::{self, Display};
 
@@ -25,7 +25,7 @@ impl Namespace {
         Some(Namespace::new(database, collection))
     }
 
-    /// Reads `ns` or `to` of an event.
+    /// Parses a change event's `ns` or `to` field.
     pub(crate) fn from_event(event: &Document, field: &str) -> Option<Namespace> {
         let parts = event.get_document(field).ok()?;
         Some(Namespace::new(parts.get_str("db").ok()?, parts.get_str("coll").ok()?))

@@ -15,8 +15,7 @@ use crate::writes::{Command, DELETES, ID_STRATEGY, KEY_FIELDS, OVERWRITES, Strat
 const OVERRIDE: &str = "topic.override.";
 /// The size of MongoDB's largest document. A command may be a little larger.
 const MAX_BYTES: usize = 16 << 20;
-/// The error codes that concern a single document: a bad value, name, type, path, id or size, a
-/// failed validation, and a duplicate in a unique index.
+/// Error codes caused by a single document: invalid content, failed validation or a duplicate key.
 const BAD_DOCUMENT_CODES: [i32; 18] = [2, 9, 14, 15, 28, 40, 52, 53, 56, 57, 66, 121, 171, 10334, 11000, 16755, 17419, 17420];
 
 pub(crate) fn config_def() -> ConfigDef {
@@ -93,7 +92,6 @@ struct Task {
 type Namespace<'a> = (&'a str, &'a str);
 
 struct Statement {
-    /// The index of the statement's record.
     index: usize,
     command: Command,
     document: Document,
@@ -120,7 +118,8 @@ impl Task {
         }
     }
 
-    /// Sends one command. Returns the number of statements done, and any error of the last.
+    /// Sends one command. Returns the number of statements processed, and the last one's error, if
+    /// any.
     async fn send(&self, (database, collection): Namespace<'_>, statements: &[Statement]) -> Result<(usize, Option<ConnectError>)> {
         let ((command, list), mut bytes) = (statements[0].command, 0);
         let fits = |statement: &&Statement| {

@@ -1,4 +1,4 @@
-//! The source with the keys, records and offsets of MongoDB's own connector.
+//! The source that is compatible with the config, records and offsets of MongoDB's own connector.
 
 use mongodb::bson::{Document, Timestamp, doc};
 use mongodb::options::{ChangeStreamOptions, FullDocumentBeforeChangeType, FullDocumentType};
@@ -105,8 +105,8 @@ fn partition(config: &Config) -> JsonMap {
     JsonMap::from_iter([("ns".to_owned(), config.optional("offset.partition.name").map_or(own, str::to_owned).into())])
 }
 
-/// Refuses to begin again if there is an offset for the same data under other hosts. A user who has
-/// only replaced a member in the URI would silently miss the changes since that offset.
+/// Fails if an offset for the same data is stored under different hosts. Otherwise, replacing a
+/// replica set member in the URI would silently skip the changes since that offset.
 fn check_hosts(config: &Config, offsets: &Offsets) -> Result<()> {
     fn partition_namespace(partition: &JsonMap) -> Option<&str> {
         Some(partition.get("ns")?.as_str()?.split_once("://")?.1.split_once('/')?.1)
@@ -128,7 +128,7 @@ fn token(offset: &JsonMap) -> Option<Document> {
     parse(offset.get("_id")?.as_str()?).ok()?.as_document().filter(|token| token.contains_key("_data")).cloned()
 }
 
-/// A pipeline may have removed an event's type.
+/// Also handles events whose `operationType` was removed by a pipeline.
 fn is_deletion(event: &Document) -> bool {
     event.get_str("operationType").map_or_else(|_| !event.contains_key("fullDocument"), |operation| operation == "delete")
 }
@@ -224,7 +224,7 @@ fn change_stream_request(config: &Config) -> Result<Request> {
         scope,
         options,
         pipeline: parse_pipeline(config.string("pipeline"))?,
-        // A fragment's document would otherwise get the resume token for its key.
+        // Otherwise a document from a split event would be keyed by the resume token.
         joins_fragments: config.boolean(ONLY_DOCUMENTS),
         lost_history_advice: "stop the connector, reset its offsets, and use startup.mode=copy_existing",
         large_event_advice: r#"end pipeline with the stage {"$changeStreamSplitLargeEvent": {}}"#,
@@ -264,7 +264,7 @@ impl RecordBuilder {
         Some(parts.into_iter().flatten().collect::<Vec<_>>().join(separator))
     }
 
-    /// Returns the name under which the ledger has an event's collection.
+    /// Returns an event's collection name for ledger entries.
     fn table(&self, event: &Document) -> String {
         Namespace::from_event(event, "ns").map(|namespace| namespace.to_string()).or_else(|| self.topic(event)).unwrap_or_default()
     }
@@ -329,7 +329,7 @@ impl Format for RecordBuilder {
         !self.config.boolean(ONLY_DOCUMENTS)
     }
 
-    /// Turns each document into the event of an insert, which the user's pipeline then gets.
+    /// Builds a pipeline that wraps documents as insert events, then runs the user's stages.
     fn copy_pipeline(&self, namespace: &Namespace) -> Result<Vec<Document>> {
         let mut pipeline = parse_pipeline(self.config.string(COPY_PIPELINE))?;
         pipeline.push(doc! {"$replaceRoot": {"newRoot": {

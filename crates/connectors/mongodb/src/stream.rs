@@ -34,7 +34,7 @@ impl SizedDocument {
     }
 }
 
-/// Returns the time in a resume token, which follows the byte for its type.
+/// Extracts the timestamp that follows a resume token's type byte.
 pub(crate) fn token_timestamp(token: &Document) -> Option<Timestamp> {
     let digits = token.get_str("_data").ok()?.strip_prefix("82")?;
     let number = |from: usize| u32::from_str_radix(digits.get(from..from + 8)?, 16).ok();
@@ -54,13 +54,12 @@ fn is_token_not_found(error: &Error) -> bool {
     refusal.code == CHANGE_STREAM_FATAL_ERROR && refusal.message.contains("resume token was not found")
 }
 
-/// The parameters of a change stream.
 pub(crate) struct Request {
     pub(crate) scope: Scope,
     /// A start time applies only while there is no resume token.
     pub(crate) options: ChangeStreamOptions,
     pub(crate) pipeline: Vec<Document>,
-    /// Whether the fragments of a large event become one event again.
+    /// Whether to reassemble large events that the server has split.
     pub(crate) joins_fragments: bool,
     /// The advice to show when the resume token is no longer in the oplog.
     pub(crate) lost_history_advice: &'static str,
@@ -70,14 +69,13 @@ pub(crate) struct Request {
 pub(crate) struct Stream {
     pub(crate) connection: Connection,
     pub(crate) request: Request,
-    /// The resume token.
     pub(crate) token: Option<Document>,
-    /// Whether the last error was that the oplog lacks the token.
+    /// Whether the last error was that the resume token is no longer in the oplog.
     pub(crate) has_lost_history: bool,
     /// Whether the stream begins at the token's time, and has not yet passed the token.
     resumes_by_time: bool,
     cursor: Option<Cursor>,
-    /// The fragments so far of a large event.
+    /// The fragments of a split event received so far.
     partial: Option<SizedDocument>,
 }
 
@@ -86,7 +84,7 @@ impl Stream {
         Stream { connection, request, token, has_lost_history: false, resumes_by_time: false, cursor: None, partial: None }
     }
 
-    /// Opens the stream. Unless it starts at a given time, it has a token afterwards.
+    /// Opens the stream. A resume token is then available, unless a start time was given.
     pub(crate) async fn open(&mut self) -> Result<()> {
         let cursor = self.watch().await?;
         let needs_token = self.token.is_none() && self.request.options.start_at_operation_time.is_none();
@@ -106,7 +104,6 @@ impl Stream {
         (self.cursor, self.partial) = (None, None);
     }
 
-    /// Restarts the stream from the current time.
     pub(crate) async fn restart_from_now(&mut self) -> Result<()> {
         self.close();
         (self.token, self.request.options.start_at_operation_time) = (None, None);
@@ -129,8 +126,8 @@ impl Stream {
         }
     }
 
-    /// Passes an error on, unless a changed pipeline merely hides the token's event. MongoDB reports
-    /// that like a token that it has never had, and only a stream without a filter tells them apart.
+    /// Recovers if a changed pipeline filters out the resume token's event. MongoDB reports that as
+    /// an unknown token, so an unfiltered stream is needed to distinguish the two cases.
     async fn try_recover(&mut self, error: Error) -> Result<()> {
         if let Some(token) = self.token.clone().filter(|token| is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some()) {
             let mut options = ChangeStreamOptions::default();
@@ -176,13 +173,14 @@ impl Stream {
         let own = read.as_ref().and_then(|read| read.document.get_document("_id").ok().cloned());
         let token = own.or_else(|| serialize_to_document(&cursor.resume_token()?).ok());
         self.cursor = (read.is_some() || cursor.is_alive()).then_some(cursor);
-        // Tokens sort as their events do, and the events of a transaction share their time.
+        // Tokens sort in event order, whereas all events of a transaction share one timestamp.
         if self.resumes_by_time && token_position(token.as_ref()) <= token_position(self.token.as_ref()) {
             return Ok(None);
         }
         self.resumes_by_time = false;
         let event = read.and_then(|read| self.merge_fragments(read));
-        // A new stream must begin before the first fragment.
+        // Do not advance the token within a split event: a resume must start before its first
+        // fragment.
         if self.partial.is_none() && token.is_some() {
             self.token = token;
         }

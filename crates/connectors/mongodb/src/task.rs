@@ -1,8 +1,8 @@
-//! The task of both sources. It may first copy the documents that exist, and then follows a stream.
+//! The task shared by both sources. It optionally takes a snapshot, then tails a change stream.
 //!
-//! Invariant: the stream continues at a token from before each copy, also before an interrupted one.
-//! So no change is missed, and one that falls into the copy follows it and wins. A token that the
-//! oplog has lost is never passed over silently, whatever `errors.tolerance` says.
+//! Invariant: the stream resumes from a token taken before the snapshot, even an interrupted one,
+//! so concurrent changes are replayed after it. An expired token is never skipped silently,
+//! regardless of `errors.tolerance`.
 
 use std::time::{Duration, Instant};
 
@@ -36,12 +36,12 @@ pub(crate) trait Format: Send + 'static {
     /// Returns whether the initial snapshot reads a captured collection.
     fn copies(&self, namespace: &Namespace) -> Result<bool>;
 
-    /// Compares the names in the config with what the captured databases have.
+    /// Checks the configured names against the existing collections and views.
     fn check_names(&mut self, _collections: &[Namespace], _views: &[Namespace]) -> Result<()> {
         Ok(())
     }
 
-    /// Refuses to read a collection again if that would publish what the stream leaves out.
+    /// Rejects an ad hoc snapshot that would publish data that the stream filters out.
     fn check_reread(&self, _namespace: &Namespace) -> Result<()> {
         Ok(())
     }
@@ -49,7 +49,7 @@ pub(crate) trait Format: Send + 'static {
     /// Warns if a full snapshot would publish data that the stream filters out.
     fn warn_of_copy(&mut self, _namespaces: &[Namespace]) {}
 
-    /// Returns whether a drop is a record of its own.
+    /// Returns whether drop events are published as records.
     fn publishes_drops(&self) -> bool;
 
     fn copy_pipeline(&self, namespace: &Namespace) -> Result<Vec<Document>>;
@@ -117,7 +117,8 @@ impl<F: Format> Task<F> {
         Ok(self.stream.request.scope.includes(namespace) && self.format.captures(namespace)?)
     }
 
-    /// Returns the collections of a `type`. The user may have no rights in an excluded database.
+    /// Lists collections of one `type`. Skips excluded databases, where the user may lack
+    /// permission.
     async fn list(&mut self, kind: &str) -> Result<Vec<Namespace>> {
         let (scope, connection) = (&self.stream.request.scope, &self.stream.connection);
         let (databases, mut found) = (scope.databases(connection).await?, Vec::new());
@@ -194,7 +195,7 @@ impl<F: Format> Task<F> {
         Ok(())
     }
 
-    /// Appends the records of a copied document. It returns the bytes read, or `None` at the end.
+    /// Appends one snapshot document's records. Returns the bytes read, or `None` at the end.
     async fn step_copy(&mut self, mut copy: Copy, out: &mut Vec<Record>) -> Result<Option<usize>> {
         let copied = match copy.next().await {
             Ok(Some(copied)) => copied,
@@ -263,15 +264,16 @@ impl<F: Format> Task<F> {
 impl<F: Format> SourceTask for Task<F> {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
-        // The first batch has only an offset. Otherwise a task that fails over its first records would
-        // have stored none, and the next one would begin after them.
+        // The first batch has only an offset. Otherwise a failure on the first records would leave
+        // no stored offset, and the restarted task would skip them.
         if self.reported.is_some() || self.stream.token.is_none() {
             batch.records = self.records().await?;
         }
         if let Some(token) = &self.stream.token {
             let offset = self.format.offset(token, self.copy.is_some() && !self.rereads.is_running())?;
-            // No offset covers the records of a copy, so the worker does not repeat a failing one without
-            // end. But a transaction needs an offset to end within its timeout.
+            // Snapshot batches carry no offset, so that the worker does not retry a failing
+            // snapshot forever. With transactions they need one, to commit within the transaction
+            // timeout.
             let is_covered = self.copy.is_none() || self.is_transactional;
             if (is_covered && !batch.records.is_empty()) || self.reported.as_ref() != Some(&offset) {
                 batch.offsets.insert(self.format.partition(), offset.clone());

@@ -57,7 +57,7 @@ const WRITE_MODELS: [(&str, WriteModel); 6] = [
     ("ReplaceOneBusinessKeyStrategy", WriteModel::ReplaceByBusinessKey),
 ];
 
-/// A command, and the name of its list of statements.
+/// A command name, and the name of the field that holds its statements.
 pub(crate) type Command = (&'static str, &'static str);
 
 pub(crate) struct Strategy {
@@ -102,7 +102,7 @@ impl Change {
     }
 }
 
-/// A key, and what is wrong with it.
+/// A config key and its error message.
 type Problem = (&'static str, String);
 
 fn parse_choice<T: Copy>(config: &Config, key: &'static str, all: &[(&str, T)]) -> Result<T, Problem> {
@@ -135,7 +135,7 @@ impl Strategy {
             let message = || format!("the field {name} is missing, which {ID_STRATEGY} needs");
             found.ok_or_else(|| if schema_lacks_field(source, name) { ConnectError::failed(message()) } else { ConnectError::data(message()) })
         };
-        // As in the original, the fields keep the document's order.
+        // As in the Java connector, the fields keep the document's order.
         let part = |from: &Document| {
             self.fields.iter().try_for_each(|name| field(from, name).map(drop))?;
             Ok(Bson::Document(
@@ -144,7 +144,8 @@ impl Strategy {
         };
         match self.id {
             IdStrategy::Generated => Ok(ObjectId::new().into()),
-            // Topics merged by a transform would have colliding offsets.
+            // Use the original coordinates, because offsets would collide if a transform merges
+            // topics.
             IdStrategy::Coordinates => {
                 let origin = &record.origin;
                 Ok(format!("{}#{}#{}", origin.partition.topic, origin.partition.partition, origin.offset).into())
@@ -239,7 +240,7 @@ fn is_same_id(left: &Bson, right: &Bson) -> bool {
     }
 }
 
-/// If the schema is not a document's, later records fail too, so the error is not skippable.
+/// A non-document schema causes a fatal error, because all later records would fail too.
 fn to_document(data: &Data) -> Result<Document> {
     let may_be_one = matches!(data.value, Value::Null | Value::String(_) | Value::Bytes(_) | Value::Map(_) | Value::Struct(_));
     document(&data.value).map_err(|error| if may_be_one || data.schema.is_none() { error } else { ConnectError::failed(error) })

@@ -16,19 +16,19 @@ const KEEPALIVE: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum TlsMode {
     Disabled,
-    /// Encrypts if the server offers it, and checks nothing.
+    /// Uses TLS if the server offers it, without certificate verification.
     #[default]
     Preferred,
-    /// Encrypts, and checks nothing.
+    /// Requires TLS, without certificate verification.
     Required,
-    /// Checks who signed the server's certificate.
+    /// Verifies the server's certificate chain.
     VerifyCa,
-    /// Also checks that the certificate names the host.
+    /// Also verifies the host name.
     VerifyIdentity,
 }
 
 impl TlsMode {
-    /// Reads the words of MySQL's driver and of MariaDB's, in any letter case.
+    /// Parses the mode names of the MySQL and MariaDB drivers, ignoring case.
     pub(crate) fn parse(word: &str) -> Option<TlsMode> {
         Some(match word.to_ascii_lowercase().replace('-', "_").as_str() {
             "disabled" | "disable" => TlsMode::Disabled,
@@ -50,7 +50,7 @@ pub(crate) struct Options {
     pub(crate) password: Secret,
     pub(crate) database: Option<String>,
     pub(crate) tls: TlsMode,
-    /// The authorities to trust instead of the well-known ones.
+    /// The CA certificates to trust instead of the default roots.
     pub(crate) truststore: Option<PathBuf>,
     /// The client's key and certificates.
     pub(crate) keystore: Option<PathBuf>,
@@ -100,15 +100,15 @@ impl Options {
             .user(Some(&self.user))
             .pass(Some(self.password.expose()))
             .db_name(self.database.as_ref())
-            // Otherwise the driver moves to the socket file that the server names, behind which
-            // there may be another server if the address is a tunnel.
+            // Otherwise the driver switches to the server's Unix socket path, which may belong to a
+            // different server if the address is a tunnel.
             .prefer_socket(false)
             .tcp_keepalive(Some(KEEPALIVE))
             .max_allowed_packet(self.max_packet)
             .ssl_opts(tls)
-            // The sink must know whether an update has found its row, even if nothing has changed.
+            // The sink needs the count of matched rows, not changed rows.
             .client_found_rows(true)
-            // The driver runs them from the last to the first.
+            // The driver runs init statements in reverse order.
             .init(self.init.iter().rev().collect())
     }
 
@@ -130,7 +130,7 @@ impl Options {
     }
 }
 
-/// Shows the address alone.
+/// Shows only the address, without credentials.
 impl Display for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.host, self.port)
@@ -173,15 +173,15 @@ pub(crate) fn classify(error: &Error) -> ConnectError {
             match server.code {
                 1045 | 1698 => ConnectError::config(format!("{message}: check the user and the password")),
                 1044 | 1142 | 1143 | 1227 => ConnectError::config(format!("{message}: grant the user that privilege")),
-                // An unknown database, a host that may not connect, an expired password, a locked
-                // account, and a server that requires TLS.
+                // Unknown database, host not allowed, expired password, locked account, or TLS
+                // required.
                 1049 | 1130 | 1820 | 1862 | 3118 | 3159 | 4151 => ConnectError::config(message),
-                // Too many connections, a shutdown, a broken connection, a lock that timed out, a
-                // deadlock, a server that is read-only during a failover, and a killed statement.
+                // Transient errors: too many connections, shutdown, broken connection, lock
+                // timeout, deadlock, read-only during failover, or killed statement.
                 1040 | 1053 | 1152 | 1158..=1161 | 1203 | 1205 | 1213 | 1226 | 1290 | 1317 | 1836 | 1927 | 4031 => {
                     ConnectError::retriable(message)
                 }
-                // A null, a duplicate, a broken reference or check, and values that do not fit.
+                // Constraint violations (NOT NULL, unique, foreign key, CHECK) and invalid values.
                 1048 | 1062 | 1216 | 1217 | 1264 | 1265 | 1292 | 1364 | 1366 | 1367 | 1406 | 1416 | 1451 | 1452 | 1526 | 1586 | 1690
                 | 3140 | 3819 | 4025 => ConnectError::data(message),
                 _ => ConnectError::failed(message),
@@ -204,7 +204,6 @@ pub(crate) fn classify(error: &Error) -> ConnectError {
     }
 }
 
-/// Quotes the name of a database, a table or a column.
 pub(crate) fn quote(name: &str) -> String {
     format!("`{}`", name.replace('`', "``"))
 }

@@ -1,4 +1,4 @@
-//! The commands that store one record.
+//! Builds the Redis commands for one record.
 
 use std::borrow::Cow;
 
@@ -9,7 +9,6 @@ use redis::{Cmd, cmd};
 
 use crate::config::{Kind, Layout, MAX_TTL_SECONDS};
 
-/// Returns the Redis key that a record changes.
 pub(crate) fn key(record: &Record, layout: &Layout) -> Result<Vec<u8>> {
     let mut key = layout.keyspace.replace("${topic}", &record.topic).into_bytes();
     if !layout.kind.is_collection() {
@@ -76,7 +75,7 @@ fn shape_error(data: &Data, message: &str) -> ConnectError {
     if data.schema.is_some() { ConnectError::failed(message) } else { ConnectError::data(message) }
 }
 
-/// Returns strings and bytes as they are, and any other value as Java prints it.
+/// Returns strings and bytes unchanged, and formats other values like Java's `toString`.
 fn bytes(value: &Value) -> Cow<'_, [u8]> {
     match value {
         Value::String(text) => text.as_bytes().into(),

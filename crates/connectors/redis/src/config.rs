@@ -70,7 +70,7 @@ const PLAIN_SINK_KEYS: &[ConfigKey] = &[
         .fixed("a task notices a lost connection at its next write"),
 ];
 
-/// The keys of each class for TLS, and the properties of Kafka that mean the same.
+/// Pairs of a connector's TLS key and the equivalent Kafka property.
 type TlsKeys = &'static [(&'static str, &'static str)];
 
 const TYPED_TLS: TlsKeys = &[
@@ -101,7 +101,7 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    /// Replaces the names of Kafka's properties in a message.
+    /// Replaces Kafka's `ssl.*` property names in a message with the connector's key names.
     pub(crate) fn with_redis_keys(&self, message: &str) -> String {
         let message = message.replace("ssl.truststore.location", self.keys[0].0);
         self.keys.iter().fold(message, |message, (own, kafka)| message.replace(kafka, own))
@@ -140,7 +140,8 @@ impl Server {
         }
     }
 
-    /// Parses the URI, and returns whether it enables TLS. Config credentials override its own.
+    /// Parses the URI, and returns whether it enables TLS. Credentials in the config take
+    /// precedence.
     fn read_uri(&mut self, text: &str) -> Option<bool> {
         let uri = redis::parse_redis_url(text).filter(|uri| ["redis", "rediss"].contains(&uri.scheme()) && uri.query().is_none())?;
         let decoded = |text: &str| Some(percent_decode_str(text).decode_utf8_lossy().into_owned()).filter(|text| !text.is_empty());
@@ -154,7 +155,7 @@ impl Server {
     }
 }
 
-/// Shows the address alone.
+/// Shows only the address, without credentials.
 impl Display for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.host, self.port)
@@ -173,7 +174,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// Returns what `TYPE` answers for such a key.
+    /// Returns the name that Redis's `TYPE` command reports.
     pub(crate) fn type_name(self) -> &'static str {
         match self {
             Kind::String => "string",
@@ -196,12 +197,12 @@ pub(crate) struct Layout {
     pub(crate) kind: Kind,
     pub(crate) keyspace: String,
     pub(crate) separator: String,
-    /// The default of the time to live in seconds, if the class has one. Below 1 it means never.
+    /// The default TTL in seconds, if the connector class supports one. Below 1 means no expiry.
     pub(crate) ttl: Option<i64>,
     pub(crate) is_atomic: bool,
 }
 
-/// Maps the TLS keys to Kafka's properties. Fails if TLS is off, as the user expects it on.
+/// Maps the TLS keys to Kafka's properties. Fails if they are set while TLS is disabled.
 fn tls(config: &Config, switch: &str, is_on: bool, keys: TlsKeys) -> Result<Option<Tls>, ConfigProblem> {
     match keys.iter().find(|(key, _)| !is_on && config.optional(key).is_some()) {
         Some((key, _)) => Err(ConfigProblem::new(*key, format!("this key needs {switch}=true"))),

@@ -35,7 +35,7 @@ impl Connection {
         if server.database != 0 {
             login.cmd("SELECT").arg(server.database);
         }
-        // The ping shows whether a login is needed. A user who may only write cannot ping.
+        // Ping only without credentials, to detect required auth. A write-only user cannot ping.
         if login.is_empty() {
             login.cmd("PING");
         }
@@ -102,7 +102,7 @@ fn timeout_error(limit: Duration) -> ConnectError {
 }
 
 pub(crate) fn server_error(error: &ServerError) -> ConnectError {
-    // After these words the server repeats the arguments, which may be a password.
+    // Strip the echoed command arguments, which may include a password.
     let details = error.details().unwrap_or_default().split(", with args").next().unwrap_or_default();
     let message = format!("{} {}", error.code(), details.trim_end_matches('.'));
     match error.code() {

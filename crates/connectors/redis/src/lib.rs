@@ -1,9 +1,8 @@
-//! The Redis sink of ottla's Kafka Connect, under the names of two connectors. Each `put` is one
-//! pipeline, in which the records keep their order.
+//! The Redis sink, compatible with two Java connectors. Each `put` is one ordered pipeline.
 //!
 //! Source: jcustenborder's `kafka-connect-redis`, and Redis's `redis-kafka-connect`.
 //!
-//! Differs: both store their offsets in Redis too. Here only the consumer group has them.
+//! Differs: the Java connectors also store offsets in Redis. Ours uses only the consumer group.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
@@ -81,8 +80,8 @@ impl Task {
         }
     }
 
-    /// Returns the keys of another type that would get a time to live. Redis refuses to write to
-    /// such a key, but it would let the key expire. A user without the right to `TYPE` finds none.
+    /// Finds existing keys of the wrong type, where the write would fail but `EXPIRE` would
+    /// succeed. Returns none if the user lacks permission for `TYPE`.
     async fn wrong_type_keys(&self, connection: &mut Connection, records: &[SinkRecord]) -> Result<HashSet<Vec<u8>>> {
         let expiring = records.iter().filter(|sunk| commands::sets_expiry(&sunk.record, &self.layout));
         let keys = expiring.map(|sunk| commands::key(&sunk.record, &self.layout)).collect::<Result<BTreeSet<_>>>()?;
@@ -96,7 +95,7 @@ impl Task {
         Ok(keys.into_iter().zip(connection.send(&questions).await?).filter(|(_, reply)| is_foreign(reply)).map(|(key, _)| key).collect())
     }
 
-    /// Returns the commands, and for each of a record's commands the index of that record.
+    /// Builds the pipeline, and a map from each command to its record's index.
     fn pipeline(&self, records: &[SinkRecord], mut foreign: HashSet<Vec<u8>>) -> Result<(Pipeline, Vec<usize>)> {
         let (mut pipeline, mut owners, layout) = (Pipeline::new(), Vec::new(), &self.layout);
         if layout.is_atomic {
@@ -128,7 +127,7 @@ impl Task {
             Some(connection) => connection,
             None => {
                 let mut connection = Connection::open(&self.server).await?;
-                // While a replica is missing, each try would otherwise append its records once more.
+                // Check replicas first, or each retry during an outage would append duplicates.
                 connection.wait_for_replicas(&self.server).await?;
                 connection
             }
@@ -144,7 +143,7 @@ impl Task {
         };
         if !owners.is_empty() {
             let mut replies = connection.send(&pipeline).await?;
-            // The last reply of a transaction has those of its commands, unless one was rejected.
+            // The `EXEC` reply contains the commands' replies, unless a command was rejected.
             if self.layout.is_atomic
                 && let Some(Value::Array(results)) = replies.last_mut()
             {

@@ -1,4 +1,4 @@
-//! The keys, most of which are those of Confluent's Salesforce Bulk API source.
+//! The config keys, mostly taken from Confluent's Salesforce Bulk API source.
 
 use jiff::civil::Date;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};

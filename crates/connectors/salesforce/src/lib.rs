@@ -1,7 +1,7 @@
 //! The Salesforce source of ottla's Kafka Connect.
 //! Source: the REST API Developer Guide, and the SOQL Reference.
 //!
-//! A `reader` asks its `session` for the rows of an `object` that lie after a `position`.
+//! A `reader` uses a `session` to query the rows of an `object` after a `position`.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -1,4 +1,4 @@
-//! An object as `describe` shows it: its schema, its query, and the values of its rows.
+//! A Salesforce object's metadata from `describe`: its schema, query and value conversion.
 
 use jiff::Timestamp;
 use jiff::civil::{Date, Time};
@@ -11,7 +11,7 @@ use serde_json::Value as Json;
 use crate::keys::is_soql_identifier;
 use crate::position::Position;
 
-/// The fields by which rows can be ordered, the best one first.
+/// The timestamp fields to order rows by, in order of preference.
 const TIME_FIELDS: [&str; 3] = ["SystemModstamp", "LastModifiedDate", "CreatedDate"];
 /// Salesforce allows 16,384 bytes for a URL with its headers.
 const MAX_FIELDS_BYTES: usize = 12_000;
@@ -31,7 +31,8 @@ impl Object {
         let mut fields = Vec::new();
         for field in description["fields"].as_array().into_iter().flatten() {
             let schema = match field["type"].as_str().unwrap_or_default() {
-                // Compound fields also exist as parts. For a file, queries return only a URL.
+                // Skip compound fields, whose parts exist separately, and files, which return only
+                // a URL.
                 "address" | "location" | "base64" => continue,
                 "boolean" => Schema::new(Type::Boolean),
                 "int" => Schema::new(Type::Int32),
@@ -54,14 +55,15 @@ impl Object {
         }
     }
 
-    /// Returns the query for rows between `after` and `before`, and the most rows that it finds.
+    /// Returns the query for rows between `after` and `before`, and its row limit.
     pub(crate) fn query(&self, after: Option<&Position>, before: Timestamp, mut limit: usize) -> (String, usize) {
         let Object { name, time_field, .. } = self;
         let mut fields = self.schema.fields().iter().map(|field| field.name.as_str()).collect::<Vec<_>>().join(",");
         if escape(&fields).len() > MAX_FIELDS_BYTES {
             (fields, limit) = ("FIELDS(ALL)".to_owned(), limit.min(MAX_ROWS_OF_ALL_FIELDS));
         }
-        // Stamps have whole seconds, so a second that has not ended may still get rows with lower ids.
+        // Timestamps have second precision, so the current second may still get rows with lower
+        // ids.
         let before = Timestamp::from_second(before.as_second()).unwrap_or(before);
         let after = after.map(|position| position.condition(time_field) + " AND ").unwrap_or_default();
         (format!("SELECT {fields} FROM {name} WHERE {after}{time_field} < {before:.3} ORDER BY {time_field},Id LIMIT {limit}"), limit)
@@ -89,7 +91,7 @@ impl Object {
 }
 
 fn value(json: &Json, schema: &Schema) -> Option<Value> {
-    // An integer may come as 5.0.
+    // An integer may be serialized as 5.0.
     let integer =
         || json.as_i64().or_else(|| json.as_f64().filter(|number| number.fract() == 0.0 && number.abs() < 9e15).map(|it| it as i64));
     Some(match (&schema.ty, schema.logical()) {

@@ -1,11 +1,11 @@
-//! How far an object has been read, in the order of its rows' times and ids.
+//! The read position in an object, whose rows are ordered by timestamp and id.
 
 use jiff::Timestamp;
 use ottla_connect_api::{ConnectError, JsonMap, Result};
 
 use crate::keys::is_soql_identifier;
 
-/// The last row that was read. Without an id, all rows of this time are still to be read.
+/// The last row read. If it has no id, no row with this timestamp has been read yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) time: Timestamp,

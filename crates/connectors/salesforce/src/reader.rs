@@ -1,7 +1,6 @@
 //! Queries an object page by page, from the oldest change to the newest.
 //!
-//! Each page is a query of its own that begins after the last row, so there is no cursor that could
-//! expire, and a new task continues exactly where an offset points.
+//! Uses keyset pagination, so no cursor can expire and a task resumes exactly at its offset.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,7 @@ pub(crate) struct Reader {
     config: Config,
     context: Context,
     topic: Arc<str>,
-    /// The object, and Salesforce's time when it was asked for its description.
+    /// The object's metadata, and the server time at which it was requested.
     object: Option<(Object, Timestamp)>,
     position: Option<Position>,
 }
@@ -53,7 +52,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Sends batches until the task is gone, or an error must fail it.
+    /// Sends batches until the task stops or a fatal error occurs.
     pub(crate) async fn run(mut self, batches: mpsc::Sender<Result<SourceBatch>>) {
         loop {
             let page = self.next_page().await;
@@ -72,7 +71,7 @@ impl Reader {
         format!("/sobjects/{}/describe", self.config.string("salesforce.object"))
     }
 
-    /// Returns whether the object has changed.
+    /// Updates the object's metadata, and returns whether it changed.
     fn apply_describe_reply(&mut self, reply: &Reply) -> Result<bool> {
         if !reply.status.is_success() {
             return Err(response_error(reply));
@@ -130,7 +129,7 @@ impl Reader {
         }
     }
 
-    /// Runs a query, and follows its cursor past empty responses. A new query would get them again.
+    /// Runs a query, following its cursor past empty pages, which a new query would only repeat.
     async fn first_rows(&mut self, query: &str) -> Result<(Reply, serde_json::Value)> {
         let mut path = format!("/queryAll?q={}", escape(query));
         for _ in 0..MAX_EMPTY_RESPONSES {
@@ -166,7 +165,7 @@ impl Reader {
             }
             let rows = json["records"].as_array().ok_or_else(|| ConnectError::failed(reply.describe("the response has no records")))?;
             let page = self.batch(rows);
-            // A row that is younger than the description may have a field that the query lacks.
+            // A row newer than the cached metadata may have a field that the query does not select.
             let may_be_stale =
                 |(_, last): &(_, Option<Position>)| last.as_ref().is_some_and(|last| described.as_second() - last.time.as_second() < 2);
             if page.as_ref().map_or(true, may_be_stale) && self.describe().await? {
@@ -179,7 +178,7 @@ impl Reader {
         }
     }
 
-    /// Returns the records of rows, and the position of the last one.
+    /// Converts rows to a batch, and returns the last row's position.
     fn batch(&self, rows: &[serde_json::Value]) -> Result<(SourceBatch, Option<Position>)> {
         let (object, _) = self.object.as_ref().expect("rows come from the query of an object");
         let (mut batch, mut last) = (SourceBatch::default(), None);

@@ -20,7 +20,7 @@ const ASSERTION_SECONDS: i64 = 150;
 const CREDENTIALS_HINT: &str = "salesforce.instance, salesforce.grant.type and the keys of the login";
 
 enum Grant {
-    /// The whole body of the request.
+    /// The complete form body of the token request.
     Form(String),
     Jwt {
         keystore: String,
@@ -36,7 +36,7 @@ pub(crate) struct Session {
     version: String,
     /// The URL of the org, and the value of `Authorization`.
     access: Option<(String, HeaderValue)>,
-    /// The server's time in its last response, and when that came.
+    /// The server time from the last response, and when that response arrived.
     clock: Option<(Timestamp, Instant)>,
     /// The org's requests in the last 24 hours, and its limit.
     pub(crate) usage: Option<(u64, u64)>,
@@ -83,7 +83,7 @@ impl Session {
         })
     }
 
-    /// Returns Salesforce's time, by which rows are stamped. The worker's clock may differ from it.
+    /// Returns the server's time, which row timestamps use. The worker's clock may differ.
     pub(crate) fn now(&self) -> Timestamp {
         self.clock.and_then(|(time, seen)| time.checked_add(seen.elapsed()).ok()).unwrap_or_else(Timestamp::now)
     }
@@ -152,14 +152,13 @@ fn parse_api_usage(header: &str) -> Option<(u64, u64)> {
     used.parse().ok().zip(limit.parse().ok())
 }
 
-/// Returns the code of the first error of a response.
 pub(crate) fn error_code(reply: &Reply) -> String {
     reply.json()[0]["errorCode"].as_str().unwrap_or_default().to_owned()
 }
 
 pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     let (code, json) = (error_code(reply), reply.json());
-    // The first lines of a message repeat the query.
+    // Keep only the last line, because the earlier lines echo the query.
     let detail = format!("{code} {}", json[0]["message"].as_str().unwrap_or_default().lines().last().unwrap_or_default());
     match code.as_str() {
         "QUERY_TIMEOUT" => ConnectError::retriable(reply.describe(&detail)),

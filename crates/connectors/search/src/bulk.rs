@@ -12,8 +12,8 @@ use crate::operation::{Action, Operation};
 
 const PATH: &str = "/_bulk?filter_path=items.*.status,items.*.error,items.*._index";
 
-/// The types of error that blame a document. Any other one stops the task, so that a closed index or
-/// a full disk does not send every record to the dead letter queue.
+/// Error types caused by a document. All others fail the task, so that a closed index or a full
+/// disk does not send every record to the dead letter queue.
 const MALFORMED: [&str; 8] = [
     "action_request_validation_exception",
     "document_parsing_exception",
@@ -34,7 +34,7 @@ pub(crate) enum Outcome {
     Malformed(String),
     /// The document exists, or has a higher version.
     Conflict {
-        /// The index itself, if the operation has named an alias or a data stream.
+        /// The concrete index, even if the operation targeted an alias or a data stream.
         index: String,
         version: Option<i64>,
     },
@@ -73,13 +73,13 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
                     delayed.insert(&operation.address);
                     again.push(place);
                 }
-                // A later write to the same document is repeated too, so that it stays the last.
+                // Also retry later writes to the same document, to preserve their order.
                 Ok(_) if !operation.address.1.is_empty() && delayed.contains(&operation.address) => again.push(place),
                 Ok(outcome) => outcomes[place] = outcome,
             }
         }
         if let Some(error) = busy {
-            // A cluster that takes some of the documents is only slow.
+            // Partial progress means that the cluster is only slow, not failing.
             if again.len() < sent.len() {
                 retries = cluster.retries;
             }
@@ -91,7 +91,7 @@ pub(crate) async fn write(cluster: &mut Cluster, operations: &[Operation]) -> Re
     Ok(outcomes)
 }
 
-/// The outer error stops the task. The inner one says why the operation should be sent again.
+/// The outer error is fatal. The inner error means that the operation should be retried.
 fn outcome(operation: &Operation, item: &Value) -> Result<Result<Outcome>> {
     let result = item.as_object().and_then(|item| item.values().next()).unwrap_or(&Value::Null);
     let (status, error) = (result["status"].as_u64().and_then(|status| u16::try_from(status).ok()).unwrap_or(0), &result["error"]);
@@ -103,7 +103,7 @@ fn outcome(operation: &Operation, item: &Value) -> Result<Result<Outcome>> {
     match status {
         409 if operation.action == Action::Update => Ok(Err(ConnectError::retriable(message))),
         409 if kind == "version_conflict_engine_exception" => {
-            // The reason begins with the id, which may be any text.
+            // Search from the end, because the reason starts with the arbitrary document id.
             let version = reason.rsplit_once("current version [").and_then(|(_, rest)| rest.split_once(']')?.0.parse().ok());
             Ok(Ok(Outcome::Conflict { index: result["_index"].as_str().unwrap_or_default().to_owned(), version }))
         }

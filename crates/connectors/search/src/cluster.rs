@@ -20,7 +20,7 @@ use crate::settings::Flavor;
 
 pub(crate) struct Cluster {
     client: Client,
-    /// The first one is in use.
+    /// The node URLs. The first is the current node.
     urls: Vec<String>,
     headers: HeaderMap,
     compresses: bool,
@@ -39,7 +39,7 @@ impl Cluster {
         if is_confluent && config.string("elastic.security.protocol") == "SSL" && urls.iter().any(|url| !url.starts_with("https")) {
             return Err(problem("connection.url", "with elastic.security.protocol=SSL each URL must begin with https://"));
         }
-        // The tasks spread over the nodes.
+        // Spread the tasks across the nodes.
         let first = context.task.unwrap_or(0) as usize % urls.len();
         urls.rotate_left(first);
         let mut headers = HeaderMap::new();
@@ -51,7 +51,7 @@ impl Cluster {
         let tls = client_tls(config, if is_confluent { "elastic.https." } else { "connection." }, &[])?;
         Ok(Cluster {
             client: Client::new(PROXY.read(config)?, tls, config.millis("connection.timeout.ms"), config.millis("read.timeout.ms")),
-            // Each node gets a try.
+            // Allow enough retries to try every node.
             retries: Retries::new(config.count("max.retries").max(urls.len() - 1), config.millis("retry.backoff.ms")),
             urls,
             headers,
@@ -99,12 +99,11 @@ fn gzip(body: &[u8]) -> Vec<u8> {
     encoder.write_all(body).and_then(|()| encoder.finish()).expect("a vector takes any write")
 }
 
-/// Returns the error of a response that has failed as a whole.
+/// Returns the error for a request that failed entirely.
 pub(crate) fn response_error(reply: &Reply) -> ConnectError {
     reply.error(&format_server_error(&reply.json()["error"]), "connection.username and connection.password")
 }
 
-/// Returns the type and the reason of a server's error, and the reason of its cause.
 pub(crate) fn format_server_error(error: &Value) -> String {
     let parts = [error, &error["type"], &error["reason"], &error["caused_by"]["reason"]];
     parts.into_iter().filter_map(Value::as_str).collect::<Vec<_>>().join(": ")

@@ -16,7 +16,6 @@ use crate::settings::{Settings, TIMESTAMP, TimestampSource};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// A field's name, schema, value and encoding.
 type Member<'a> = (&'a str, Option<&'a Schema>, &'a Value, &'a Encoding);
 
 pub(crate) fn check_shape(settings: &Settings, record: &Record) -> Result<()> {
@@ -28,7 +27,7 @@ pub(crate) fn check_shape(settings: &Settings, record: &Record) -> Result<()> {
     }
 }
 
-/// Returns whether a field has a placeholder, for which the document needs its earlier version.
+/// Returns whether any field is a placeholder, which must be filled from the stored document.
 pub(crate) fn has_placeholder(value: &Value, placeholder: &Placeholder) -> bool {
     let lacks = |value| placeholder.matches(value) || has_placeholder(value, placeholder);
     match value {
@@ -42,9 +41,8 @@ pub(crate) struct Writer<'a> {
     settings: &'a Settings,
     record: &'a Record,
     index: &'a str,
-    /// Whether dates and maps get the shape that a mapping from the schema describes.
+    /// Whether to format dates and maps to match a schema-derived mapping.
     is_mapped: bool,
-    /// The path of the field being written.
     path: Vec<&'a str>,
     out: Vec<u8>,
     losses: Vec<Discrepancy>,
@@ -85,9 +83,9 @@ impl<'a> Writer<'a> {
         Ok((self.out, self.losses))
     }
 
-    /// Writes the time of a data stream's document. Null stands for the record's own.
+    /// Writes a data stream document's timestamp. If `value` is null, uses the record's timestamp.
     fn timestamp(&mut self, schema: Option<&Schema>, value: &Value) -> Result<()> {
-        // The server reads a number as milliseconds, and these two types as they are.
+        // The server treats numbers as milliseconds, so only these two types need no conversion.
         let is_read = matches!(schema.and_then(debezium_name), Some("time.Timestamp" | "time.ZonedTimestamp"));
         match value {
             Value::Null => self.plain(&self.record.timestamp.into()),
@@ -133,8 +131,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes the stored value of a field that the record lacks. An older release may have stored
-    /// the placeholder itself.
+    /// Copies an unavailable field from the stored document, where it may itself be a placeholder.
     fn write_stored_value(&mut self, earlier: Option<&RawValue>) {
         let is_placeholder = |json: &str| serde_json::from_str::<&str>(json).is_ok_and(|text| text == self.settings.placeholder.text());
         if let Some(json) = earlier.map(RawValue::get).filter(|json| !is_placeholder(json)) {
@@ -151,7 +148,7 @@ impl<'a> Writer<'a> {
                 self.list(items, |writer, item| writer.value(Some(schema), item, form, None))
             }
             (_, _, Encoding::Decoded(meaning)) => self.write_logical_value(*meaning, schema, value),
-            // The server reads the number in a date as milliseconds.
+            // The server interprets a numeric date as epoch milliseconds.
             (Value::Date(days), ..) if self.is_mapped => self.plain(&(i64::from(*days) * DAY_MS).into()),
             (_, ty, _) => match (self.members(schema, value, form), value, ty) {
                 (Some(members), ..) => self.object(members, earlier),
@@ -218,7 +215,7 @@ impl<'a> Writer<'a> {
         serde_json::to_writer(&mut self.out, text).expect("a vector takes any write");
     }
 
-    /// A bulk request has each document on one line, and JSON has line breaks only between tokens.
+    /// Writes JSON on one line, as `_bulk` requires. Newlines occur only between tokens.
     fn raw(&mut self, json: &str) {
         self.out.extend(json.bytes().map(|byte| if byte == b'\n' || byte == b'\r' { b' ' } else { byte }));
     }

@@ -11,11 +11,11 @@ pub(crate) enum LogicalType {
     Decimal,
     /// A date or a timestamp.
     Date,
-    /// A time of day that the record has as a number.
+    /// A time of day, stored in the record as a number.
     Clock,
     Bits,
     Json,
-    /// A string that is searched as a whole.
+    /// An exact-match string, which is not tokenized.
     Keyword,
 }
 
@@ -40,12 +40,12 @@ impl LogicalType {
             LogicalType::Clock | LogicalType::Bits => json!({"type": "keyword"}),
             // Queries written for a text mapping use its `keyword` subfield.
             LogicalType::Keyword => json!({"type": "keyword", "fields": {"keyword": {"type": "keyword"}}}),
-            // Any other mapping refuses some JSON: a scalar, or a name whose type differs between rows.
+            // Any other mapping would reject scalars, or fields whose type varies between
+            // documents.
             LogicalType::Json => json!({"type": "object", "enabled": false}),
         }
     }
 
-    /// Returns whether a field with this mapping accepts the decoded value.
     fn matches_mapping(self, mapped: &Value) -> bool {
         let ty = mapped["type"].as_str().unwrap_or("object");
         let is_object = ["object", "nested", "flattened", "flat_object"].contains(&ty);
@@ -98,14 +98,13 @@ pub(crate) fn governs_new_fields(mapped: &Value) -> bool {
 
 pub(crate) struct EncodingChoice {
     pub(crate) form: Encoding,
-    /// The mapping that the index must get first.
+    /// The mapping to add to the index before writing.
     pub(crate) missing: Option<Value>,
     /// The fields that keep their raw representation.
     pub(crate) kept: Vec<String>,
 }
 
-/// `mapped` has the mapping of the field `name` in each index that has one, because an alias or a
-/// data stream has several. `may_map` says whether the sink may add to them.
+/// `mapped` holds the field's mapping in each backing index. `may_map` allows adding mappings.
 pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], may_map: bool) -> EncodingChoice {
     let plain = |kept| EncodingChoice { form: Encoding::Plain, missing: None, kept };
     match (LogicalType::from_schema(schema), &schema.ty) {
@@ -114,7 +113,7 @@ pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], ma
         }
         (Some(_), _) if mapped.is_empty() => plain(Vec::new()),
         (Some(meaning), _) if mapped.iter().all(|it| meaning.matches_mapping(it)) => EncodingChoice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) },
-        // A user maps JSON as text in order to search its words.
+        // Users map JSON as text deliberately, for full-text search.
         (Some(LogicalType::Json), _) => plain(Vec::new()),
         (Some(_), _) => plain(vec![name.to_owned()]),
         (None, Type::Array(items)) => choose_encoding(name, items, mapped, may_map),
@@ -134,7 +133,7 @@ pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], ma
     }
 }
 
-/// The server reads the dots of a field's name as a path.
+/// The server treats dots in a field name as path separators.
 fn find_field_mapping<'a>(mapped: &'a Value, name: &str) -> Option<&'a Value> {
     name.split('.').try_fold(mapped, |outer, part| outer["properties"].get(part))
 }

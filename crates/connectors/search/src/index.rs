@@ -14,8 +14,8 @@ use crate::settings::{Naming, Settings};
 const MAX_NAME_BYTES: usize = 255;
 const MAX_NAMESPACE_BYTES: usize = 100;
 
-/// Returns the name as the originals make it. A transform can put anything into a topic's name, so
-/// this rejects what a server would read as several indexes, or as a pattern.
+/// Derives the index name as the Java connectors do. Rejects names that the server would treat as
+/// an index list or pattern, because transforms can produce arbitrary topic names.
 pub(crate) fn name(naming: &Naming, topic: &str) -> Result<String> {
     let cut = |text: &str, bytes| text[..text.floor_char_boundary(bytes)].to_owned();
     let index = || {
@@ -66,7 +66,7 @@ pub(crate) async fn ensure_index(cluster: &mut Cluster, settings: &Settings, nam
     if !current.status.is_success() {
         return Err(response_error(&current));
     }
-    // A data stream begins with a mapping of its time field.
+    // A new data stream already has a mapping for its timestamp field.
     let own_fields = usize::from(settings.is_stream);
     let is_mapped = |index: &Value| {
         let mappings = &index["mappings"];
@@ -85,8 +85,8 @@ pub(crate) async fn ensure_index(cluster: &mut Cluster, settings: &Settings, nam
     create(cluster, &path, Some(&mapping)).await
 }
 
-/// Returns the form in which an index takes a schema's values. With `may_map`, the index first gets
-/// the logical types that it lacks, because the server would infer others.
+/// Chooses how to encode a schema's values for an index. With `may_map`, first adds missing
+/// mappings for logical types, which dynamic mapping would get wrong.
 pub(crate) async fn resolve_encoding(cluster: &mut Cluster, name: &str, schema: &Schema, may_map: bool) -> Result<Encoding> {
     if !forms::has_logical_types(schema) {
         return Ok(Encoding::Plain);

@@ -1,8 +1,7 @@
 //! The Elasticsearch and OpenSearch sink of ottla's Kafka Connect.
 //!
-//! A `task` turns each record into an `operation`, prepares its `index` with a `mapping`, writes
-//! its `document` in the `forms` that the index takes, and sends it in a `bulk` request to the
-//! `cluster`.
+//! A `task` turns each record into an `operation`, prepares the `index`, serializes the `document`,
+//! and sends `bulk` requests to the `cluster`.
 //!
 //! Invariant: a task has one request in flight, so the writes to a document keep their order.
 //!

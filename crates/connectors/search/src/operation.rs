@@ -1,4 +1,4 @@
-//! Turns a record into the one or two lines that it has in a bulk request.
+//! Converts a record to its action and document lines in a bulk request.
 
 use std::sync::Arc;
 

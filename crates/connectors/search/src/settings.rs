@@ -9,7 +9,6 @@ use ottla_connector_kit::keys::{ConfigResult, problem};
 
 pub(crate) const TIMESTAMP: &str = "@timestamp";
 
-/// Which Java connector's config keys are in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flavor {
     Confluent,
@@ -24,7 +23,7 @@ pub(crate) enum IdStrategy {
     ByServer,
 }
 
-/// Where the records of a topic go.
+/// How topics map to indexes or data streams.
 pub(crate) enum Naming {
     Index,
     /// Index name overrides, by topic.
@@ -40,20 +39,20 @@ pub(crate) enum Naming {
         template: Option<String>,
         time_field: String,
     },
-    /// Each topic with a resource that must exist.
+    /// Maps each topic to a pre-existing resource.
     Existing(Vec<(String, String)>),
 }
 
-/// Where a document of a data stream gets `@timestamp`.
+/// The source of a data stream document's `@timestamp`.
 pub(crate) enum TimestampSource {
-    /// The document has its time, or needs none.
+    /// The document has its own timestamp, or needs none.
     Own,
     /// The record's timestamp, unless the document has that field.
     Record,
     Fields(Vec<String>),
 }
 
-/// A flag for all topics, or else for some.
+/// A flag that is enabled either for all topics or for the listed topics.
 pub(crate) struct TopicFlag(bool, Vec<String>);
 
 impl TopicFlag {

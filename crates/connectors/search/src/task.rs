@@ -1,10 +1,9 @@
 //! Writes the records of each `put`, and resolves version conflicts.
 //!
-//! A document's version is its record's offset. A record meets a higher version in a replay, but also
-//! if its key has moved to another partition, or its topic was made again. The task cannot tell these
-//! apart at once, so the operation waits, and holds back its partition's commit. In a replay, the
-//! record that wrote the higher version follows and makes it obsolete. An operation that nothing has
-//! made obsolete is the latest of its key, and is written with the version that the document has.
+//! A document's version is its record's offset. Conflicts occur in a replay, but also if a key
+//! changed partition or the topic was re-created. So a conflicting write is deferred, and blocks
+//! its partition's commit. In a replay, a later record supersedes it. Otherwise it is the key's
+//! latest value, and is written with the document's current version.
 //!
 //! The higher version may also come from a task that has taken over the partition. So a waiting
 //! operation is written only after a successful commit, which proves ownership.
@@ -33,12 +32,11 @@ use crate::index;
 use crate::operation::{Action, DocumentKey, Operation, Version};
 use crate::settings::{IdStrategy, Settings};
 
-/// The longest that operations wait while records keep arriving.
+/// The maximum time that writes stay deferred while records keep arriving.
 const MAX_WAIT: Duration = Duration::from_secs(10);
 const MAX_WAITING_BYTES: usize = 32 << 20;
 /// Bounds memory when topic names keep changing, as with daily topics.
 const MAX_KNOWN_TOPICS: usize = 10_000;
-/// The maximum number of cached schemas per topic.
 const MAX_KNOWN_SCHEMAS: usize = 64;
 
 struct KnownIndex {
@@ -62,7 +60,6 @@ impl KnownIndex {
     }
 }
 
-/// The operations of a `put` that are not sent yet.
 #[derive(Default)]
 struct PendingOperations {
     operations: Vec<Operation>,
@@ -81,7 +78,7 @@ impl PendingOperations {
 
 struct DeferredWrite {
     operation: Operation,
-    /// Whether a commit has succeeded since the task met the document's version.
+    /// Whether a commit has succeeded since the version conflict, which proves partition ownership.
     is_cleared: bool,
 }
 
@@ -91,7 +88,7 @@ pub(crate) struct SearchTask {
     indexes: HashMap<Arc<str>, KnownIndex>,
     /// The latest conflicting operation of each document, updated to the document's version.
     waiting: HashMap<DocumentKey, DeferredWrite>,
-    /// Since when operations wait, and how many bytes have been added to them.
+    /// When the first write was deferred, and the bytes deferred since.
     wait: Option<(Instant, usize)>,
 }
 
@@ -100,7 +97,7 @@ impl SearchTask {
         SearchTask { settings, cluster, indexes: HashMap::new(), waiting: HashMap::new(), wait: None }
     }
 
-    /// Adds a record's operation, after it has made sure that the index exists.
+    /// Ensures that the index exists, then adds the record's operation.
     async fn add(&mut self, given: &SinkRecord, place: usize, pending: &mut PendingOperations) -> Result<()> {
         let (settings, cluster, record) = (&self.settings, &mut self.cluster, &given.record);
         if !self.indexes.contains_key(&record.topic) {
@@ -120,7 +117,7 @@ impl SearchTask {
         let unprepared = |error: ConnectError| error.context(format!("Cannot prepare the index {index}"));
         if !known.is_prepared {
             index::ensure_index(cluster, settings, &index, record.value.schema.as_deref().filter(|_| may_map)).await.map_err(unprepared)?;
-            // A deletion has no schema from which to make the mapping.
+            // A delete has no schema to derive the mapping from.
             known.is_prepared = operation.action != Action::Delete;
         }
         if operation.action != Action::Delete {
@@ -142,7 +139,7 @@ impl SearchTask {
         Ok(())
     }
 
-    /// Returns the number of operations that the next request takes.
+    /// Returns how many operations fit in the next request.
     fn batch_length(&self, operations: &[Operation]) -> usize {
         let mut bytes = 0;
         let fits = |operation: &&Operation| {
@@ -167,7 +164,7 @@ impl SearchTask {
         let unknown = || ConnectError::failed(format!("the index {} reports a conflict without a version", operation.address.0));
         operation.version = Version::Offset(version.ok_or_else(unknown)?);
         self.wait.get_or_insert_with(|| (Instant::now(), 0)).1 += operation.document.len();
-        // Otherwise a key that has a record in every poll would wait forever.
+        // Keep the flag, or a key that is updated in every poll would be deferred forever.
         let is_cleared = self.waiting.get(&operation.address).is_some_and(|it| it.is_cleared && it.operation.version == operation.version);
         self.waiting.insert(operation.address.clone(), DeferredWrite { operation, is_cleared });
         Ok(())
@@ -175,7 +172,7 @@ impl SearchTask {
 
     /// Writes the waiting operations that were not superseded and that a commit has cleared.
     async fn flush_deferred(&mut self) -> Result<()> {
-        // They stay in the map until they are written, so that a failure leaves their commits held.
+        // Keep the entries until they are written, so that commits stay blocked after a failure.
         let operations: Vec<Operation> = self.waiting.values().filter(|it| it.is_cleared).map(|it| it.operation.clone()).collect();
         if operations.is_empty() {
             return Ok(());
@@ -199,12 +196,12 @@ impl SearchTask {
         Ok(())
     }
 
-    /// Compares operations with the documents that a data stream already has under their ids, and
-    /// returns those that differ. The others are replays.
+    /// Returns the operations that differ from the data stream's stored documents, i.e.
+    /// non-replays.
     async fn find_differing_documents(&mut self, mut existing: Vec<(Operation, String)>) -> Result<Vec<Operation>> {
         let mut find_differing_documents = Vec::new();
         while !existing.is_empty() {
-            // A hundred documents fit into a response.
+            // Fetch 100 documents at a time, to bound the response size.
             let some: Vec<_> = existing.drain(..existing.len().min(100)).collect();
             let wanted: Vec<Value> = some.iter().map(|(operation, index)| json!({"_index": index, "_id": operation.address.1})).collect();
             let reply = self.cluster.call(Method::POST, "/_mget", Some(&json!({"docs": wanted}))).await?;
@@ -230,7 +227,7 @@ impl SearchTask {
     }
 }
 
-/// Returns the document that an index has. An alias of several indexes does not show one.
+/// Fetches a stored document. Returns `None` for an alias of several indexes.
 async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Result<Option<Box<RawValue>>> {
     let reply = cluster.call(Method::GET, &format!("/{}/_doc/{}", escape(index), escape(id)), None).await?;
     if reply.status == 400 || reply.status == 404 {
@@ -242,7 +239,7 @@ async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Res
     }
 }
 
-/// Returns whether `fetch_document` contains all of `own`. An ingest pipeline may add fields.
+/// Returns whether `stored` contains all fields of `own`. An ingest pipeline may add more.
 fn contains_all_fields(stored: &Value, own: &Value) -> bool {
     match (stored, own) {
         (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| contains_all_fields(it, own))),
@@ -283,7 +280,7 @@ impl SinkTask for SearchTask {
                 (Outcome::Conflict { index, version }, None) => match operation.version {
                     Version::Offset(_) => self.defer_write(operation, version)?,
                     Version::None => existing.push((operation, index)),
-                    // The user's versions say that the record is out of date.
+                    // According to the user-supplied version, the record is outdated.
                     Version::Header(_) => skip("raise the version in external.version.header with each change"),
                 },
                 (Outcome::Conflict { .. }, Some(word)) => {

@@ -19,7 +19,7 @@ pub(crate) fn tables(connection: &Connection) -> Result<Vec<TableEntry>> {
 }
 
 pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<Table>> {
-    // This query also makes the connection notice that another one has changed a table.
+    // This query also reloads the schema if another connection has altered a table.
     let sql = "SELECT type FROM sqlite_schema WHERE name = ?1 COLLATE NOCASE AND type IN ('table', 'view') AND ?2 = 'main'";
     let word = connection.query_row(sql, [id.name(), id.qualifier().unwrap_or("main")], |row| row.get::<_, String>(0)).optional()?;
     let Some(word) = word else { return Ok(None) };
@@ -37,7 +37,7 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
     Ok(Some(Table { kind: kind(&word), columns: columns.collect::<Result<_>>()?, has_transactions: true, unique_keys: None }))
 }
 
-/// Follows SQLite's rules of affinity, and then the names that programs use for other types.
+/// Applies SQLite's type affinity rules, then conventional names for other types.
 pub(crate) fn sql_type(declared: &str) -> SqlType {
     let declared = declared.to_ascii_uppercase();
     let has = |words: &[&str]| words.iter().any(|word| declared.contains(word));

@@ -18,7 +18,7 @@ use rusqlite::{Connection, ErrorCode, InterruptHandle, OpenFlags};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::spawn_blocking;
 
-/// The size of the rows that the reading thread hands over at once.
+/// The size of each chunk of rows sent by the reader thread.
 const CHUNK_BYTES: usize = 64 << 10;
 
 pub struct SqliteDriver;
@@ -89,7 +89,7 @@ impl Driver for SqliteDriver {
     }
 }
 
-/// Returns the device and the inode to which a path leads.
+/// Returns a path's device and inode numbers.
 fn file_identity(path: &str) -> Option<(u64, u64)> {
     std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
 }
@@ -98,9 +98,8 @@ struct SqliteSession {
     connection: Arc<Mutex<Connection>>,
     interrupt: InterruptHandle,
     path: String,
-    /// The identity of the file that is open.
     file: Option<(u64, u64)>,
-    /// The rows of the query, of which an empty chunk marks the end.
+    /// The current query's rows. An empty chunk marks the end.
     chunks: Option<mpsc::Receiver<Result<Vec<Row>>>>,
     rows: std::vec::IntoIter<Row>,
 }
@@ -123,7 +122,7 @@ impl Drop for SqliteSession {
 impl Session for SqliteSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
         let (sql, is_commit) = (sql.to_owned(), sql == "COMMIT");
-        // SQLite alone rejects a rollback outside a transaction.
+        // Unlike other databases, SQLite rejects a rollback outside a transaction.
         self.call(
             move |connection| if sql == "ROLLBACK" && connection.is_autocommit() { Ok(()) } else { connection.execute(&sql, []).map(drop) },
         )
@@ -184,7 +183,7 @@ fn reader_exited_error() -> ConnectError {
     ConnectError::failed("the SQLite reader thread exited unexpectedly")
 }
 
-/// Sends the columns and the rows of a query, until they end or nobody takes them.
+/// Sends a query's columns and rows, until they run out or the receiver is dropped.
 fn read(
     connection: &Connection,
     sql: &str,
@@ -235,7 +234,7 @@ fn value(cell: Cell) -> Value {
 }
 
 fn to_connect_error(error: rusqlite::Error) -> ConnectError {
-    // The text of this error has the whole statement, which may be a masked query.
+    // The full error text includes the SQL, which may be a query that must stay masked.
     if let rusqlite::Error::SqlInputError { msg, .. } = error {
         return ConnectError::failed(msg);
     }

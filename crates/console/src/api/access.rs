@@ -1,4 +1,4 @@
-//! ACLs, SCRAM users and quotas.
+//! API routes for ACLs, SCRAM users and quotas.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ async fn fetch_acls(call: &ApiCall) -> Result<Vec<AclBinding>> {
 pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     let (mut acls, topic) = (fetch_acls(call).await?, call.maybe_name("topic")?);
     acls.shared_sort_by(|one, other| acl_cells(one).cmp(&acl_cells(other)));
-    // The search looks at both the principal and the resource.
+    // The search term is matched against both the principal and the resource.
     let meant = acls.iter().filter(|acl| topic.is_none_or(|topic| acl_is_about_topic(acl, topic)));
     let meant: Vec<(String, AclBinding)> =
         meant.map(|acl| (format!("{} {}", acl.entry.principal, acl.pattern.name), acl.clone())).collect();
@@ -83,7 +83,7 @@ pub(crate) async fn acls(call: &ApiCall) -> Result<Value> {
     Ok(page.answer(page.rows.iter().map(|(_, acl)| acl_row(acl)).collect(), acls.len()))
 }
 
-/// Returns the ACLs of a request, their table, and the commands that add or remove them.
+/// Parses a request's ACLs. Also returns the preview table and the equivalent CLI commands.
 fn requested_acls(call: &ApiCall, action: &str) -> Result<(Vec<AclBinding>, Vec<Vec<String>>, String)> {
     let acls =
         call.items("acls")?.iter().map(|acl| parse_acl(acl, acl.text("pattern")?, acl.text("permission")?)).collect::<Result<Vec<_>>>()?;
@@ -214,7 +214,6 @@ async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, Str
     Ok((user, mechanism, iterations, format!("{} --alter --entity-type users{}", call.tool("kafka-configs"), flag("entity-name", user))))
 }
 
-/// Returns a warning if the user also has a password for another mechanism.
 async fn other_mechanism_warning(call: &ApiCall, user: &str, mechanism: Mechanism) -> Result<Option<String>> {
     let users = credentials(call).await?;
     let other = users.get(user).into_iter().flatten().find(|(name, _)| *name != mechanism.name());
@@ -228,7 +227,7 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Upsertion { mechanism, iterations, password }])].into();
     let apply =
         async move { single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password.")) };
-    // Without a password in it, the command asks for one.
+    // Omit the password from the CLI command, which then prompts for it.
     let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
     let plan = ChangePlan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
     let shut_out = old.map(|_| format!("Clients with the old password can no longer authenticate with {name}"));

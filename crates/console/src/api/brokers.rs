@@ -1,4 +1,4 @@
-//! The brokers, the quorum, the features, the balancer, and the moves of leaders and replicas.
+//! API routes for brokers, the quorum, features, the balancer, leader elections and reassignments.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
         // Both requests need the same permission, so report only one failure.
         balancer = moves.as_ref().and_then(|_| answers.4.map_err(|error| note(error, "the balancer")).ok());
     }
-    // For each broker: the partitions that it leads, has, and leads without being preferred.
+    // Per-broker partition counts: leaders, replicas and non-preferred leaders.
     let mut counts: BTreeMap<i32, [usize; 3]> = view.snapshot.brokers.iter().map(|id| (*id, [0; 3])).collect();
     counts.extend(registered.iter().flat_map(RegisteredBrokers::all).map(|broker| (broker.id, [0; 3])));
     for partition in view.snapshot.topics.iter().flat_map(|topic| &topic.metadata.partitions) {
@@ -155,7 +155,7 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
     }
     for wanted in call.items("moves")? {
         let partition = TopicPartition::new(wanted.name("topic")?, wanted.int("partition")?);
-        // A move is cancelled only by an explicit null, and not by a field that was left out.
+        // Only an explicit null cancels a reassignment. A missing field does not.
         let replicas = (wanted.get("replicas") != Some(&Value::Null)).then(|| wanted.ints("replicas")).transpose()?;
         if replicas.as_ref().is_some_and(|ids| ids.is_empty() || ids.len() > 100 || (1..ids.len()).any(|at| ids[..at].contains(&ids[at]))) {
             return Err(invalid_field("replicas", "a list of distinct brokers"));

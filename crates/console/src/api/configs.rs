@@ -1,4 +1,4 @@
-//! The configs of a topic, a broker or a group.
+//! API routes for topic, broker and group configs.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     Ok(json!({"rows": describe(call, &resource).await?.iter().map(row).collect::<Value>()}))
 }
 
-/// Reads configs, whose durations and sizes may have a unit as in the tools.
+/// Parses config values. As in the CLI, durations and sizes may have a unit suffix.
 pub(super) fn parse_config_values(call: &ApiCall, field: &str) -> Result<BTreeMap<String, Option<String>>> {
     let mut configs = call.pairs(field)?;
     for (name, value) in &mut configs {

@@ -1,7 +1,7 @@
 //! Kafka Connect connectors and their dead-letter queues.
 //!
-//! Apache's workers show passwords, so the console hides them itself. It sends back the stored config
-//! with only the user's changes, so a secret that was hidden is never saved in its hidden form.
+//! Apache Kafka's workers return passwords in clear text, so the console redacts them. Updates
+//! apply only the user's edits to the stored config, so a redaction mask is never saved.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,12 +29,12 @@ use crate::rest::RestClient;
 use crate::snapshot::{Group, Snapshot};
 use crate::work::now_ms;
 
-/// Connector states are shown without lag after this time, such as when the brokers are down.
+/// The timeout for fetching lag. If it expires, connector states are shown without lag.
 const LAG_TIMEOUT: Duration = Duration::from_secs(1);
 const DEAD_LETTER_TIMEOUT: Duration = Duration::from_secs(60);
 const CLASS: &str = "connector.class";
 
-/// A proxy would resolve a name of dots as a step in the path.
+/// URL-encodes a name. Rejects `.` and `..`, which a proxy would treat as relative paths.
 fn encode_path_segment(name: &str) -> Result<String> {
     if name.trim_matches('.').is_empty() { Err(invalid_field("connector", "more than dots")) } else { Ok(encode_segment(name).to_string()) }
 }
@@ -117,7 +117,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (names, expanded, progress, snapshot) =
         tokio::join!(rest.get("/connectors"), rest.get("/connectors?expand=info&expand=status"), rest.get("/progress"), snapshot(call));
     let (names, expanded, progress) = (names?, expanded?, progress.unwrap_or_default());
-    // The expanded list lacks a connector that has no status yet.
+    // Connect's expanded list omits connectors that have no status yet.
     let both = |name: &Value| {
         expanded.get(str_or_empty(name)).filter(|both| both.is_object()).cloned().unwrap_or_else(|| json!({"info": {"name": name}}))
     };
@@ -205,12 +205,12 @@ struct ConfigEdit {
     stored: Option<Value>,
     config: Value,
     secrets: SecretKeys,
-    /// The worker's answer to the validation.
+    /// The worker's config validation response.
     checked: Value,
 }
 
 impl ConfigEdit {
-    /// A validation may connect to the hosts that the config names, so it counts as configuring.
+    /// Validates an edit. This can contact hosts in the config, so it is restricted like a change.
     async fn check(call: &ApiCall, rest: &RestClient) -> Result<ConfigEdit> {
         call.clients().require_connectors_allowed()?;
         let (write_access, changes) = (call.clients().write_access(rest).await?, call.pairs("changes")?);
@@ -267,7 +267,7 @@ pub(crate) async fn validate(call: &ApiCall) -> Result<Value> {
     Ok(json!({"errors": errors.collect::<Value>(), "keys": keys.collect::<Value>()}))
 }
 
-/// Returns a warning if the connector is paused or stopped, which only resuming ends.
+/// Returns a warning if the connector is paused or stopped, and stays so until it is resumed.
 async fn paused_warning(call: &ApiCall, rest: &RestClient) -> Result<Option<String>> {
     let status = rest.get(&connector_path(call, "/status")?).await.unwrap_or_default();
     let state = str_or_empty(&status["connector"]["state"]);

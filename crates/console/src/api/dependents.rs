@@ -18,7 +18,7 @@ use crate::problem::{Cause, Result};
 const TIMEOUT: Duration = Duration::from_secs(8);
 const CONCURRENCY: usize = 8;
 const MAX_NAMES: usize = 10;
-/// The keys in which the usual source connectors name their topic.
+/// The config keys that common source connectors use for their target topic.
 const TOPIC_KEYS: [&str; 3] = ["topic", "topics", "kafka.topic"];
 
 /// Returns a sentence that ends with names, as in "It is read by the groups 'a' and 'b'".
@@ -53,7 +53,7 @@ async fn connectors(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let infos: Vec<&Value> = all.as_object().into_iter().flatten().map(|(_, it)| &it["info"]).collect();
     let (mut readers, mut writers, mut queues, mut unknown) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     for some in infos.chunks(CONCURRENCY) {
-        // A worker remembers the topics that a connector has used, which its config may not show.
+        // Also fetch each connector's active topics, which its config may not list.
         let ask = async |info: &Value| rest.get(&format!("/connectors/{}/topics", encode_segment(str_or_empty(&info["name"])))).await;
         for (info, used) in some.iter().zip(join_all(some.iter().copied().map(&ask)).await) {
             let name = str_or_empty(&info["name"]);

@@ -1,4 +1,4 @@
-//! The list of groups, one group with its lag, and resets of its offsets.
+//! API routes to list groups, show a group's lag, and reset offsets.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -18,11 +18,11 @@ use crate::work::now_ms;
 const MAX_LINKS: usize = 10;
 const MAX_SEARCH_RESULTS: usize = 30;
 const TOP_LIST_LEN: usize = 5;
-/// Keeps a slow service from delaying the results that the snapshot already has.
+/// The timeout for service requests, so that a slow service cannot delay cached results.
 const SERVICE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Twice a task's default maximum retry backoff.
+/// How long a task error counts as recent: twice the default maximum retry backoff.
 const RECENT_ERROR_MS: i64 = 120_000;
-/// From the best to the worst, as in `ottla health`.
+/// The health statuses from best to worst, as in `ottla health`.
 const STATUSES: [&str; 5] = ["n/a", "ok", "warning", "unknown", "problem"];
 
 fn link(page: &str, name: &str) -> Value {
@@ -59,7 +59,7 @@ fn from_health_check(check: &Value) -> Value {
     shown
 }
 
-/// Returns a finding about these `names`, if there are any. `page` is also their noun.
+/// Builds a finding that lists `names`, unless empty. `page` doubles as the noun in the message.
 fn finding(severity: &str, page: &str, names: &[&str], [state, advice]: [&str; 2]) -> Option<Value> {
     let more = if names.len() > 3 { format!(" and {} more", names.len() - 3) } else { String::new() };
     let named: Vec<String> = names.iter().take(3).map(ottla_cli::exit::excerpt).collect();

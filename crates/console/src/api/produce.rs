@@ -29,7 +29,7 @@ const MAX_IMPORTED_RECORDS: usize = 100_000;
 const MAX_QUOTED_BYTES: usize = 4096;
 const JSON_INPUT: &str = " --input json";
 
-/// Tells the page whether the topic's keys and values have a schema.
+/// Returns whether the topic's keys and values have a registered schema.
 pub(crate) async fn subjects(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
     let [key, value] = PartSchema::for_key_and_value(call, &topic.name).await.map(|it| it.latest.map(|latest| latest.map(|_| it.subject)));
@@ -49,7 +49,7 @@ async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: O
             if format == Format::HEX { "pairs of hexadecimal digits".to_owned() } else { format!("of the format {}", format.name()) };
         return Ok(Some(format.bytes_of(text).ok_or_else(|| invalid_field(field, &expected))?.into()));
     }
-    // An edited record keeps its schema version, unless it fits only the latest one.
+    // Encode an edited record with its original schema version, falling back to the latest.
     if let Some((original, bytes)) = original.and_then(|it| Some((it, key_or_value(it, typed.part)?)))
         && let Some(writer) = typed.writer_for_record(&original.headers, bytes).await?
     {
@@ -62,7 +62,7 @@ async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: O
     typed.writer().await?.encode_typed(typed.part, text).map(Some)
 }
 
-/// Reads the field `headers`, in which a number stands for that header of the original.
+/// Parses the `headers` field. A number is an index into the original record's headers.
 fn headers(call: &ApiCall, original: &[RecordHeader]) -> Result<Vec<RecordHeader>> {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let header = |header: &Value| match header.as_u64() {
@@ -72,7 +72,7 @@ fn headers(call: &ApiCall, original: &[RecordHeader]) -> Result<Vec<RecordHeader
     call.items("headers")?.iter().map(header).collect()
 }
 
-/// Returns a command to which more flags can be added.
+/// Returns the equivalent CLI producer command. The caller may append more flags.
 fn producer_command(call: &ApiCall, topic: &str, flags: &str) -> String {
     if topic.starts_with('-') {
         return format!("{}{}{flags}", call.tool("ottla produce"), flag("topic", topic));
@@ -258,7 +258,7 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }
     }
     let copy = if record == original { "A copy" } else { "A changed copy" };
-    // The key may belong to another partition by now.
+    // Remember the original partition, because the key may now hash to a different one.
     let home = (to == from && record.key == original.key).then_some(partition);
     record.partition = home.filter(|_| record.key.is_none());
     let others = [

@@ -1,4 +1,4 @@
-//! Scans, the live view, the table of keys, single records, and exports.
+//! API routes for record scans, the live view, the latest-by-key table, record details and exports.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -20,12 +20,12 @@ use crate::records::matcher::{ExportFormat, Matcher};
 use crate::records::scan::{Row, Scan};
 
 const EVENT_INTERVAL: Duration = Duration::from_millis(200);
-/// After this time a scan ends with its cursor, and a table or an export fails.
+/// The scan time limit. On expiry, a scan returns a resume cursor, and a table or export fails.
 const SCAN_TIME_LIMIT: Duration = Duration::from_secs(120);
 /// The maximum number of records that the live view sends per second and per event.
 const LIVE_ROWS_PER_SEC: f64 = 100.0;
 const MAX_EXPORTED_RECORDS: usize = 100_000;
-/// The same as the import limit.
+/// The maximum size of an export, which equals the import limit.
 const MAX_EXPORTED_BYTES: usize = 16_000_000;
 /// The memory limit for the keys of the table view, each counted with [`KEY_OVERHEAD`].
 const MAX_TABLE_BYTES: usize = 48 << 20;
@@ -95,7 +95,6 @@ pub(crate) async fn scan(call: &ApiCall, events: &EventStream) -> Result<()> {
     }
 }
 
-/// A token bucket that limits the live view's rows per second.
 struct RowRateLimit {
     rows: f64,
     at: Instant,
@@ -113,7 +112,7 @@ impl RowRateLimit {
 /// Tails the topic. Without a filter, it skips to the newest records if there are too many.
 async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata, mut judge: Matcher) -> Result<()> {
     let (admin, chosen) = (call.admin().await?, call.maybe_int("partition")?);
-    // For each partition, the offsets that were covered.
+    // The scanned offset range of each partition.
     let mut covered: BTreeMap<i32, std::ops::Range<i64>> = BTreeMap::new();
     let (mut scanned, mut skipped, mut told) = (0, 0, None::<Instant>);
     let mut allowance = RowRateLimit { rows: LIVE_ROWS_PER_SEC, at: Instant::now() };
@@ -151,7 +150,8 @@ async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata,
             }
             let is_over = scan.is_over() || (is_backward && rows.len() == room);
             skipped += if is_over { scan.left() } else { 0 };
-            // A quiet topic gets an event now and then, which keeps proxies from closing the stream.
+            // Send occasional keep-alive events for an idle topic, so proxies do not close the
+            // stream.
             let pause = if rows.is_empty() && scan.scanned == 0 { 25 * EVENT_INTERVAL } else { EVENT_INTERVAL / 2 };
             if (is_over && !rows.is_empty()) || ((is_over || !is_backward) && told.is_none_or(|told| told.elapsed() > pause)) {
                 let range = |(partition, it): (&i32, &std::ops::Range<i64>)| json!({"partition": partition, "from": long_as_string(it.start), "to": long_as_string(it.end)});
@@ -173,7 +173,7 @@ async fn tail_topic(call: &ApiCall, events: &EventStream, first: &TopicMetadata,
     Ok(())
 }
 
-/// Compaction works within a partition, so a key that is in two has two rows.
+/// Streams the latest record per key and partition, since compaction works per partition.
 pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Result<()> {
     let (first, limit) = (call.count("offset", 0, usize::MAX)?, call.count("limit", DEFAULT_ROWS, MAX_ROWS)?);
     let (mut judge, topic, admin) = (Matcher::read(call)?, call.topic(call.name("topic")?).await?, call.admin().await?);
@@ -208,7 +208,7 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     let mut rows = Vec::new();
     for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
         let (found, _) = fetch::first_record(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
-        // Compaction may have removed it for a newer record meanwhile.
+        // The record may have been compacted away since the scan.
         if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
             rows.push(judge.row(&record, outcome).await);
         }
@@ -255,7 +255,7 @@ pub(crate) async fn export(call: &ApiCall) -> Result<Download> {
     }
     let is_too_large = bytes > MAX_EXPORTED_BYTES && rows.len() > 1;
     rows.truncate(rows.len() - usize::from(is_too_large));
-    // An import must write the records of a key in their order.
+    // Sort by offset, so that importing the file preserves the order of each key's records.
     rows.shared_sort_by_key(|row| (row.partition, row.offset));
     crate::records::order::merge_by_timestamp(&mut rows, |row| (Some(row.partition), Some(row.time)));
     let content = [heading].into_iter().chain(rows.iter().map(|row| row.text.as_str())).collect::<String>().into_bytes();

@@ -1,4 +1,4 @@
-//! The subjects of the schema registry, and their versions.
+//! API routes for Schema Registry subjects and versions.
 
 use futures_util::future::join_all;
 use ottla_schema::SchemaType;
@@ -74,7 +74,7 @@ fn references(call: &ApiCall) -> Result<Vec<Reference>> {
         .collect()
 }
 
-/// The schema's imports come from the registry alone, and never from a file.
+/// Checks the request's schema. Its imports are resolved from the registry, never from files.
 async fn check_compatibility(call: &ApiCall) -> Result<(LocalSchema, SchemaVerdict)> {
     let (registry, subject) = (call.clients().registry()?, call.name("subject")?);
     let schema_type = SchemaType::from_name(call.text("type")?).ok_or_else(|| invalid_field("type", "AVRO, PROTOBUF or JSON"))?;
@@ -127,7 +127,7 @@ pub(crate) async fn set_level(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let level = Level::from_name(call.text("level")?)
         .ok_or_else(|| invalid_field("level", &format!("one of {}", Level::ALL.map(Level::name).join(", "))))?;
     reject_alias(call, subject).await?;
-    // A registry would keep a level for a misspelt subject.
+    // Check that the subject exists, since the registry would store a level for any name.
     registry.versions(subject, false).await?;
     let (old, new) = (level_of_subject(registry, subject).await?, level.name());
     let apply = async move { Ok(registry.set_level(Some(subject), level).await.map(|()| format!("'{subject}' has the level {new}."))?) };

@@ -1,4 +1,4 @@
-//! The list of topics, one topic, and the changes of a whole topic.
+//! API routes to list, describe and modify topics.
 
 use std::collections::BTreeMap;
 
@@ -46,7 +46,7 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let name = call.name("topic")?;
     if call.sampler.view().await?.snapshot.topic(name).is_none() {
-        // The list omits unauthorized topics. This request reports whether that is the reason.
+        // The topic may be unlisted because access is denied. Describe it to get the real error.
         call.topic(name).await?;
     }
     let view = call.sampler.view_with(|snapshot| snapshot.topic(name).is_some()).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     Ok(view.add_freshness(answer))
 }
 
-/// Lists the producers that have written last.
+/// Lists the topic's most recently active producers.
 pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
     let topic = call.topic(call.name("topic")?).await?;
     let led = topic.partitions.iter().filter(|it| it.leader.is_some()).map(|it| TopicPartition::new(&topic.name, it.partition));

@@ -110,7 +110,7 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
         if !OPEN_STATES.contains(&described.state) {
             return Err(Cause::NotFound.because(format!("'{id}' has no open transaction")).advise("the transaction has already ended"));
         }
-        // Fencing waits for such a transaction to end as it was decided, and then succeeds.
+        // A transaction in PrepareCommit cannot be aborted. Fencing would just wait for the commit.
         if described.state == TransactionState::PrepareCommit {
             let problem = Cause::Failed.because(format!("the transaction of '{id}' is committed, and can no longer be aborted"));
             return Err(problem.advise("it completes automatically once all its partitions have leaders and enough replicas"));

@@ -1,6 +1,6 @@
 //! Writes a record as a line of CSV for a spreadsheet.
 //!
-//! Invariant: no cell is a formula, also for a spreadsheet that splits lines at semicolons.
+//! Invariant: no cell can be read as a formula, even by a spreadsheet that splits on semicolons.
 
 use ottla_cli::time::TimeFormat;
 use ottla_record_tools::readable;
@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::formats::{Format, Formats};
 
-/// Without the byte order mark, Excel does not read the file as UTF-8.
+/// The CSV header. It starts with a byte order mark, so that Excel reads the file as UTF-8.
 pub(crate) const HEADER_ROW: &str = "\u{feff}partition,offset,timestamp,key,value,headers\r\n";
 
 fn text(bytes: &[u8], format: Format) -> String {

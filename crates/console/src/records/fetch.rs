@@ -1,8 +1,8 @@
 //! Fetches batches from all leaders concurrently, and determines their transaction outcomes.
 //!
-//! A consumer either hides aborted records or cannot tell them from others. A broker names the
-//! aborted transactions only to a `read_committed` fetch, and answers that only below the last stable
-//! offset. So offsets before it are fetched in that way, and later ones as `read_uncommitted`.
+//! A consumer cannot label aborted records. Brokers list aborted transactions only in
+//! `read_committed` fetches, which stop at the last stable offset. This module therefore uses
+//! `read_committed` below that offset, and `read_uncommitted` from there on.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::Range;
@@ -22,7 +22,7 @@ use ottla_wire::protocol::records::Records;
 
 use crate::problem::{Cause, Problem, Result, single_result};
 
-/// A broker with the records on its disk answers at once. One with tiered storage needs the time.
+/// The fetch wait time. Only tiered storage reads need it, since local reads return immediately.
 const MAX_WAIT_MS: i32 = 2000;
 /// The maximum number of fetches to find one record. Each is four times as large as the last.
 const MAX_FETCHES_PER_RECORD: usize = 6;
@@ -37,7 +37,6 @@ pub(crate) enum TxnOutcome {
     Open,
 }
 
-/// The offsets of a partition.
 #[derive(Clone, Debug)]
 pub(crate) struct OffsetBounds {
     pub(crate) offsets: Range<i64>,
@@ -45,7 +44,7 @@ pub(crate) struct OffsetBounds {
     pub(crate) stable: i64,
 }
 
-/// Returns the offsets of one partition or all, and a note about those that cannot be read.
+/// Returns the offset bounds of `chosen` or all partitions, and a note on unreadable partitions.
 pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<i32>) -> Result<(BTreeMap<i32, OffsetBounds>, Option<String>)> {
     if let Some(partition) = chosen.filter(|partition| topic.partition(*partition).is_none()) {
         return Err(Cause::NotFound.because(format!("topic '{}' has no partition {partition}", topic.name)));
@@ -84,16 +83,15 @@ pub(crate) struct FetchSpec {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) max_bytes: usize,
-    /// Whether the offset is before the last stable one.
+    /// Whether the fetch offset is below the last stable offset.
     pub(crate) is_stable: bool,
 }
 
-/// One partition's data from a fetch response.
 pub(crate) struct FetchedPartition {
     topic: Arc<str>,
     partition: i32,
     bytes: Bytes,
-    /// `None` beyond the last stable offset.
+    /// The aborted transactions, or `None` for a fetch beyond the last stable offset.
     aborted: Option<Vec<AbortedTransaction>>,
 }
 
@@ -171,7 +169,7 @@ async fn send(
 
 enum BatchContent<'a> {
     Batch(BatchView<'a>),
-    /// The format before Kafka 0.11, which upgraded clusters still have.
+    /// A message in the pre-0.11 format, which upgraded clusters may still store.
     Old(OldMessage),
 }
 
@@ -287,7 +285,7 @@ pub(crate) async fn first_record(cluster: &Cluster, topic: &str, wanted: FetchSp
     first_record_before(cluster, topic, wanted, wanted.offset).await
 }
 
-/// Like [`first_record`], but fetches on towards `end` while it gets only markers and emptied batches.
+/// Like [`first_record`], but skips control batches and empty batches until `end`.
 pub(crate) async fn first_record_before(
     cluster: &Cluster,
     topic: &str,
@@ -315,7 +313,6 @@ pub(crate) async fn first_record_before(
     Ok((None, bytes))
 }
 
-/// Returns the record at an offset.
 pub(crate) async fn record_at(admin: &Admin, topic: &TopicMetadata, partition: i32, offset: i64) -> Result<(ConsumerRecord, TxnOutcome)> {
     let (bounds, _) = bounds(admin, topic, Some(partition)).await?;
     let missing = |advice: &str| Cause::NotFound.because(format!("partition {partition} has no record at offset {offset}")).advise(advice);

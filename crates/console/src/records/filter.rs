@@ -1,7 +1,7 @@
-//! Reads the filter of a request.
+//! Parses a request's record filter.
 //!
-//! Invariant: only `where` is a program, in the tools' jq, which reads nothing but the record and
-//! ends within its limits. A path and a value reach it only as literals.
+//! Invariant: only `where` is evaluated as jq code, which can read only the record and has resource
+//! limits. Field paths and values are passed to jq only as literals.
 
 use ottla_record_tools::console_consumer::deserializer::Deserializer;
 use ottla_record_tools::lens::Search;
@@ -22,7 +22,7 @@ fn split_indexes(step: &str) -> Option<(Value, String)> {
     Some((name.into(), indexes.collect::<Option<_>>()?))
 }
 
-/// Returns the condition for a comparison of a field.
+/// Translates a field comparison from the filter form into a jq condition.
 ///
 /// The form has no type selector. So digits in a path match an index or a name, an unquoted value
 /// also matches a string, and `http.status` matches a dotted name if there is no `http`.
@@ -38,7 +38,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
     };
     let (string, typed) = (Value::from(text), serde_json::from_str::<Value>(text));
     let literal = match &typed {
-        // The digits as they were typed, because a float would round them.
+        // Keep the number as typed, because parsing it as a float could round it.
         Ok(Value::Number(_)) => text.trim().to_owned(),
         Ok(value) => value.to_string(),
         Err(_) => string.to_string(),
@@ -48,7 +48,7 @@ fn to_jq_condition(field: &Value) -> Result<String> {
         (is @ ("==" | "!="), Ok(Value::String(_)) | Err(_)) => format!(". {is} {literal}"),
         (is @ ("==" | "!="), _) => format!(r#"if type == "string" then . {is} {string} else . {is} {literal} end"#),
         (is, Ok(Value::Number(_))) => format!(r#"if type == "string" then tonumber? else . end | type == "number" and . {is} {literal}"#),
-        // In jq a missing field is less than every string.
+        // Exclude missing fields, because jq orders null before every string.
         (is, _) => format!(". != null and . {is} {literal}"),
     };
     let steps: Vec<&str> = steps.collect();
@@ -68,7 +68,7 @@ fn key_search(text: &str, format: Format) -> std::result::Result<Search, String>
     search.ok_or_else(|| format!("the key does not fit the format {}", format.name()))
 }
 
-/// Returns one search for each part of a filter. A key is typed in `key_format`.
+/// Returns one search per filter clause. A key is parsed according to `key_format`.
 pub(crate) fn parse_searches(filter: &Value, key_format: Format) -> Result<Vec<Search>> {
     let is_known = |part: &String| ["text", "regex", "key", "field", "where"].contains(&part.as_str());
     if !filter.is_null() && !filter.as_object().is_some_and(|parts| parts.keys().all(is_known)) {

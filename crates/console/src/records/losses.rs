@@ -10,7 +10,6 @@ use serde_json::value::RawValue;
 use super::typed::{PartSchema, key_or_value};
 use crate::problem::{Cause, Result};
 
-/// The maximum number of schema ids looked up per file.
 const MAX_SCHEMA_LOOKUPS: usize = 20;
 
 /// A value that differs after a conversion.
@@ -20,11 +19,11 @@ enum Change {
         before: String,
         after: String,
     },
-    /// Avro's JSON has bytes as Latin-1, and Protobuf's as base64.
+    /// A bytes field changed, because Avro JSON uses Latin-1 and Protobuf JSON uses base64.
     Bytes {
         field: String,
     },
-    /// The copy has the field under another name, as after an alias or a map's key `01`.
+    /// A field or map key was renamed, for example by an alias or by normalizing the key `01`.
     Renamed {
         field: String,
     },
@@ -39,7 +38,7 @@ pub(crate) async fn decoding_warning(typed: &PartSchema<'_>, original: &ParsedRe
     Some(format!("The copy lacks {lost} bytes of the {part} that its JSON does not show, such as fields that its schema lacks"))
 }
 
-/// Compares records before and after another schema has encoded them.
+/// Compares records before and after re-encoding with a different schema.
 pub(crate) struct Comparison<'a> {
     typed: &'a PartSchema<'a>,
     decoder: Option<Decoder>,
@@ -84,7 +83,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Warns if the file was exported with another schema: it does not mark which strings are bytes.
+/// Warns if the file was exported with a different schema, as bytes fields may then be misread.
 pub(crate) async fn file_schema_warning(typed: &PartSchema<'_>, file: &str) -> Option<String> {
     let (part, subject) = (typed.part.name(), &typed.subject);
     let id_at = |rest: &str| rest.trim_start_matches([':', ' ']).split(|c: char| !c.is_ascii_digit()).next()?.parse().ok();
@@ -122,7 +121,7 @@ fn compare(before: &RawValue, after: &RawValue, field: &str, changes: &mut Vec<C
                 }
             }
         }
-        // The one member may name the branch of a union.
+        // A single-member object may be a tagged union, so compare its inner value.
         (Some(old), None) if old.len() == 1 => old.values().for_each(|member| compare(member, after, field, changes)),
         _ => match (items(before), items(after)) {
             (Some(old), Some(new)) => old.iter().zip(new).for_each(|(old, new)| compare(old, new, field, changes)),

@@ -1,4 +1,4 @@
-//! Applies a request's filter to records, and turns its hits into rows.
+//! Applies a request's filter to records, and renders the matches as rows.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -23,9 +23,9 @@ const MAX_TIME_FOR_FETCH: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ExportFormat {
-    /// Lines of JSON with the stored bytes.
+    /// JSON Lines with the raw key and value bytes.
     Stored,
-    /// Lines of JSON with keys and values as they are decoded.
+    /// JSON Lines with decoded keys and values.
     Decoded,
     Csv,
 }
@@ -41,7 +41,7 @@ pub(crate) struct Matcher {
     pub(crate) undecoded: BTreeSet<(i32, i64)>,
     /// Why a record cannot be exported.
     refusal: Option<Problem>,
-    /// The time that conditions have taken since the last check, and since the last yield.
+    /// The time spent in jq conditions since the last check and since the last yield.
     spent: Option<[Duration; 2]>,
 }
 
@@ -97,7 +97,7 @@ impl Matcher {
         self.export.is_none() || txn_outcome != TxnOutcome::Aborted
     }
 
-    /// Returns a record as JSON, or as the line of a file.
+    /// Renders a record as a JSON row, or as a line of the export file.
     pub(crate) async fn row(&mut self, record: &ConsumerRecord, txn_outcome: TxnOutcome) -> String {
         let shown = hidden(record);
         let record = shown.as_ref().unwrap_or(record);

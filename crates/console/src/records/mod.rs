@@ -3,7 +3,7 @@
 //! `fetch` gets batches, `scan` reads all partitions and resumes from a `cursor`, `secrets` redacts
 //! records, `matcher` applies the `filter`, and `show` or `csv` renders them in the `formats`.
 //!
-//! For new records, `typed` knows a topic's schemas and `placement` finds the partitions of keys.
+//! For producing, `typed` encodes with a topic's schemas and `placement` chooses partitions.
 
 pub(crate) mod csv;
 pub(crate) mod cursor;

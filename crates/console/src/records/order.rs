@@ -1,4 +1,4 @@
-//! Puts the records of several partitions into one order, for a file or another topic.
+//! Merges records from several partitions into one sequence, for a file or another topic.
 
 use std::collections::HashMap;
 
@@ -21,8 +21,8 @@ pub(crate) fn merge_by_timestamp<T>(records: &mut Vec<T>, place: impl Fn(&T) -> 
     records.extend(timed.into_iter().map(|(_, record)| record));
 }
 
-/// Merges the records of each key that lies in several partitions by their own times, because one
-/// record with a fast clock holds back its whole partition. Returns the number of those keys.
+/// Reorders by timestamp the records of each key that spans partitions, since one future timestamp
+/// delays its whole partition in the merge. Returns the number of such keys.
 pub(crate) fn order_spread_keys(records: &mut [ParsedRecord]) -> usize {
     let mut places: HashMap<_, Vec<usize>> = HashMap::new();
     for (at, record) in records.iter().enumerate().filter(|(_, it)| it.key.is_some() && it.partition.is_some()) {

@@ -26,9 +26,8 @@ use crate::problem::{Cause, Result};
 /// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 const TOMBSTONE_TIMEOUT: Duration = Duration::from_secs(15);
-/// The number of keys sampled to detect the partitioner.
 const SAMPLE_SIZE: usize = 200;
-/// A non-Java partitioner is assumed only if the odds of a chance match are at most 1 in this.
+/// A non-Java partitioner is inferred only if the odds of a chance match are at most 1 in 100.
 const MIN_DETECTION_ODDS: usize = 100;
 
 type Partitioner = fn(&[u8], usize) -> i32;
@@ -55,9 +54,8 @@ struct NewestRecord {
     has_value: bool,
 }
 
-/// The results of searching a topic for keys.
 struct KeySearch {
-    /// For each key of the new records, its newest record in each partition.
+    /// For each key being produced, the newest existing record in each partition.
     found: HashMap<Bytes, BTreeMap<i32, NewestRecord>>,
     sampled: usize,
     /// For each of [`PARTITIONERS`], whether it matches the partitions of all sampled keys.
@@ -82,7 +80,7 @@ impl KeySearch {
         places.entry(record.partition).and_modify(|it| *it = if it.offset < seen.offset { seen } else { *it }).or_insert(seen);
     }
 
-    /// Reads from the newest record back. After an error, and if it is dropped, it keeps what it saw.
+    /// Scans the topic backward. Partial results are kept on error or cancellation.
     async fn read(&mut self, call: &ApiCall, topic: &TopicMetadata) -> Result<()> {
         let admin = call.admin().await?;
         let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call)?);
@@ -100,7 +98,7 @@ impl KeySearch {
         (0..PARTITIONERS.len()).find(|at| self.fitting[*at] && (*at == 0 || is_telling)).map(|at| PARTITIONERS[at])
     }
 
-    /// Returns the partitions that have a value of a key, the one with the newest last.
+    /// Returns the partitions that hold a value for `key`, ordered from oldest to newest value.
     fn places(&self, key: &[u8]) -> Vec<i32> {
         let mut places: Vec<_> = self.found.get(key).into_iter().flatten().filter(|(_, it)| it.has_value).collect();
         places.shared_sort_by_key(|(_, it)| it.time);
@@ -108,7 +106,7 @@ impl KeySearch {
     }
 }
 
-/// The partitions of each record. The producer chooses one for a record without any.
+/// The target partitions of each record. If a record has none, the producer chooses.
 #[derive(Default)]
 pub(crate) struct Placement {
     partitions: Vec<Vec<i32>>,
@@ -117,7 +115,7 @@ pub(crate) struct Placement {
     pub(crate) differs: bool,
 }
 
-/// The keys to which a warning applies, and the partitions of one of them.
+/// The keys that a warning applies to, and the partitions of one example key.
 #[derive(Default)]
 struct AffectedKeys<'a>(HashSet<&'a [u8]>, Vec<i32>);
 
@@ -227,7 +225,7 @@ impl Placement {
         placement
     }
 
-    /// Returns the partitions as text, so that the change need not search again.
+    /// Serializes the chosen partitions, so that applying the plan need not repeat the search.
     pub(crate) fn pinned(&self) -> String {
         self.partitions.iter().map(join_with_commas).collect::<Vec<_>>().join(" ")
     }
@@ -242,7 +240,7 @@ impl Placement {
         (partitions.len() == records).then(|| Placement { partitions, ..Placement::default() })
     }
 
-    /// Returns the records with their partitions. Only a tombstone is repeated.
+    /// Assigns partitions to the records. A tombstone is duplicated for each of its partitions.
     pub(crate) fn apply(&self, records: Vec<ParsedRecord>) -> Vec<ParsedRecord> {
         let mut placed = Vec::with_capacity(records.len());
         for (record, partitions) in records.into_iter().zip(&self.partitions) {

@@ -1,4 +1,4 @@
-//! Reads all partitions of a topic at once, towards older or newer records.
+//! Scans all partitions of a topic concurrently, forward or backward.
 //!
 //! Kafka only reads forward, so a backward scan reads chunks, sized by the bytes per offset so far.
 //!
@@ -25,12 +25,12 @@ use crate::problem::{Cause, Problem, Result, single_result};
 const ROUND_BYTES: usize = 8 << 20;
 const FIRST_CHUNK_SIZE: usize = 8 << 10;
 const MAX_CHUNK_SIZE: usize = 512 << 10;
-/// The number of rows that all partitions together read ahead at first.
+/// The initial number of rows to read ahead, across all partitions.
 const READ_AHEAD_ROWS: usize = 1000;
 /// The maximum bytes kept from one partition fetch, and the maximum bytes of buffered rows.
 const MAX_BYTES_PER_FETCH: usize = 8 << 20;
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
-/// After this many records, or 256 times as many bytes, a scan looks whether it was cancelled.
+/// A scan checks for cancellation after this many records, or 256 times as many bytes.
 const YIELD_AFTER_RECORDS: usize = 16 << 10;
 const MAX_ATTEMPTS: u8 = 3;
 const MAX_NOTES: usize = 10;
@@ -46,7 +46,7 @@ pub(crate) struct Row {
 pub(crate) type Observer<'a> = &'a mut dyn FnMut(&ConsumerRecord, TxnOutcome, bool);
 
 struct PartitionScan {
-    /// All offsets of the scan, with those that earlier requests have covered.
+    /// The scan's full offset range, including offsets covered by earlier requests.
     whole: Range<i64>,
     unread: Range<i64>,
     stable: i64,
@@ -96,7 +96,8 @@ impl PartitionScan {
         }
     }
 
-    /// Continues or ends the chunk, of which `reading` is the next part.
+    /// Adds fetched rows to the current chunk of a backward scan, and finishes the chunk if
+    /// complete.
     fn add_backward(&mut self, reading: FetchedRows) {
         let from = self.next_offset(true);
         let mut chunk = self.chunk.take().unwrap_or(Chunk { from, at: from, bytes: 0, rows: VecDeque::new(), has_dropped_rows: false });
@@ -119,7 +120,7 @@ impl PartitionScan {
             self.keep *= if chunk.has_dropped_rows { 4 } else { 1 };
             self.rows = chunk.rows;
         } else if remaining / 8 > advanced {
-            // The chunk was planned in a gap of a compacted log, and reaches into dense records.
+            // Shrink the chunk: it was sized for a compaction gap, but extends into dense records.
             self.span = remaining / 2;
         } else {
             self.chunk = Some(chunk);
@@ -127,18 +128,17 @@ impl PartitionScan {
     }
 }
 
-/// The rows from one fetch of a partition.
 struct FetchedRows {
     /// The rows in offset order.
     rows: Vec<Row>,
     has_dropped_rows: bool,
     first_offset: i64,
-    /// The offset after all that was read.
+    /// The next offset to read.
     position: i64,
     bytes: usize,
 }
 
-/// Returns the memory that a record holds. Even an empty header takes some.
+/// Estimates a record's memory use, including the overhead of each header.
 fn record_memory_bytes(record: &ConsumerRecord) -> usize {
     let length = |part: &Option<Bytes>| part.as_ref().map_or(0, Bytes::len);
     let headers: usize = record.headers.iter().map(|it| size_of_val(it) + it.key.len() + length(&it.value)).sum();
@@ -152,12 +152,12 @@ pub(crate) struct Scan<'a> {
     lanes: BTreeMap<i32, PartitionScan>,
     max_kept: usize,
     pub(crate) scanned: i64,
-    /// Why records may be missing.
+    /// User-facing notes on why records may be missing from the results.
     pub(crate) notes: Vec<String>,
 }
 
 impl<'a> Scan<'a> {
-    /// `limit` is the number of rows that the caller wants.
+    /// Creates a scan for up to `limit` rows.
     pub(crate) fn new(
         admin: &'a Admin,
         topic: &'a TopicMetadata,
@@ -204,7 +204,7 @@ impl<'a> Scan<'a> {
             let lane = self.lanes.remove(&partition);
             let mut lane = lane.ok_or_else(|| Cause::Unreachable.because(format!("partition {partition} cannot be read now")))?;
             let unread = if self.is_backward { start..edge } else { edge..end };
-            // The first fetch detects retention, but the log may also have been truncated.
+            // Clamp the end in case the log was truncated. The first fetch handles retention.
             lane.unread = unread.start..unread.end.min(lane.whole.end).max(unread.start);
             lane.whole = start..end;
             lanes.insert(partition, lane);
@@ -233,7 +233,8 @@ impl<'a> Scan<'a> {
         self.lanes.values().all(|lane| lane.rows.is_empty() && !lane.needs_fetch())
     }
 
-    /// Returns the next row by time. With `in_order` it returns none while a partition has to be read.
+    /// Takes the next row by timestamp. With `in_order`, returns `None` if a partition needs a
+    /// fetch.
     pub(crate) fn take(&mut self, in_order: bool) -> Option<Row> {
         if in_order && self.lanes.values().any(PartitionScan::needs_fetch) {
             return None;
@@ -312,7 +313,7 @@ impl<'a> Scan<'a> {
         (lane.readings, lane.failures, lane.batch_bytes) = (lane.readings + 1, 0, first.bytes.max(FIRST_CHUNK_SIZE));
         lane.keep = lane.keep.min(self.max_kept);
         let offset = lane.next_offset(self.is_backward);
-        // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
+        // Extend a new chunk back to the start of its first batch, which was fetched anyway.
         let offsets = if self.is_backward && lane.chunk.is_none() { lane.unread.start } else { offset }..lane.unread.end;
         let mut reading = FetchedRows { rows: Vec::new(), has_dropped_rows: false, first_offset: offset, position: offset, bytes: 0 };
         let (mut found, mut found_bytes, mut effort) = (VecDeque::<(ConsumerRecord, TxnOutcome)>::new(), 0, 0);

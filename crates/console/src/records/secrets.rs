@@ -1,4 +1,4 @@
-//! Hides the secrets in the records that Connect and SQL write for themselves.
+//! Redacts secrets in the records of Connect's and SQL's internal topics.
 //!
 //! Invariant: filters and queries see only redacted records, so they cannot probe for a secret.
 

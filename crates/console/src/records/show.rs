@@ -1,4 +1,4 @@
-//! Turns a record into text, so that the browser parses nothing and rounds no number.
+//! Renders records as text on the server, so that the browser cannot round numbers.
 
 use ottla_client::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::lens::RecordInspector;
@@ -35,7 +35,7 @@ impl TextSpans {
                 &escape::escaped(&String::from_utf8_lossy(beginning), if layout == Layout::Indented { &['\n', '\t'][..] } else { &[] }),
             );
         } else if let Some(text) = readable::as_text(bytes).filter(|_| format != Format::HEX) {
-            // Keep all of what may be JSON, because a truncated text would not parse.
+            // Do not truncate text that may be JSON yet, or it would fail to parse.
             let end = if text.trim_ascii_start().starts_with(['{', '[']) { text.len() } else { text.floor_char_boundary(room + 4) };
             readable::render_tokens(&bytes[..end], layout, &mut |kind, text| {
                 let name = match kind {

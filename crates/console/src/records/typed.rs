@@ -28,13 +28,13 @@ pub(crate) fn key_or_value(record: &ParsedRecord, part: Part) -> Option<&Bytes> 
     if part == Part::Key { record.key.as_ref() } else { record.value.as_ref() }
 }
 
-/// Replaces a key or value. Readers prefer an id in a header, so the old one would mislead them.
+/// Replaces a key or value and drops its schema id header, which would override the new id.
 pub(crate) fn replace(record: &mut ParsedRecord, part: Part, bytes: Option<Bytes>) {
     *(if part == Part::Key { &mut record.key } else { &mut record.value }) = bytes;
     record.headers.retain(|header| header.key != part.header().as_bytes());
 }
 
-/// Turns JSON into the bytes of one schema.
+/// Encodes JSON with one schema.
 pub(crate) struct Writer {
     encoder: Encoder,
     pub(super) is_protobuf: bool,
@@ -56,7 +56,7 @@ impl Writer {
         Ok(bytes.into())
     }
 
-    /// Encodes what a user has typed. A key that is a string needs no quotes.
+    /// Encodes user input. Quotes are optional for string keys.
     pub(crate) fn encode_typed(&self, part: Part, text: &str) -> Result<Bytes> {
         let mut bytes = Vec::new();
         match part {
@@ -72,7 +72,6 @@ fn to_problem(error: SerdesError) -> Problem {
     if matches!(error, SerdesError::Config(_)) { Cause::Unsupported.because(error.to_string()) } else { error.into() }
 }
 
-/// The subject and schema of a topic's keys or values.
 pub(crate) struct PartSchema<'a> {
     topic: &'a str,
     pub(crate) part: Part,
@@ -134,7 +133,7 @@ impl<'a> PartSchema<'a> {
         self.writer_for_schema(schema).await.map(Some)
     }
 
-    /// Returns a key or value as JSON, if it names a schema that decodes it.
+    /// Decodes a key or value to JSON. Returns `None` if it has no usable schema id.
     pub(crate) async fn decoded(&self, record: &ParsedRecord) -> Option<Vec<u8>> {
         self.decode(&mut self.decoder()?, record).await
     }
@@ -143,13 +142,13 @@ impl<'a> PartSchema<'a> {
         Some(Decoder::new(self.registry.clone().ok()?.clone(), self.part, CodecOptions { plain_json: true, ..CodecOptions::default() }))
     }
 
-    /// Returns a decoder whose JSON is the same for equal values of any schema.
+    /// Returns a decoder that gives identical JSON for equal values, regardless of their schema.
     pub(super) fn comparing_decoder(&self) -> Option<Decoder> {
         let options = CodecOptions { bare_values: true, marks_bytes: true, both_field_names: true, ..CodecOptions::default() };
         Some(Decoder::new(self.registry.clone().ok()?.clone(), self.part, options))
     }
 
-    /// Returns whether an id is known to be that of a version of the subject.
+    /// Returns whether the schema id is known to belong to this subject.
     pub(super) async fn has_id(&self, id: Option<i32>) -> bool {
         let (Ok(registry), Some(id)) = (&self.registry, id) else { return false };
         self.has_version(registry, SchemaId::Id(id)).await.unwrap_or(false)
@@ -163,7 +162,7 @@ impl<'a> PartSchema<'a> {
         matches!(decoder.decode(self.topic, &record.headers, bytes, &mut json), Ok(Decoded::Json { .. })).then_some(json)
     }
 
-    /// Returns whether a schema is a version of the subject, also a deleted one.
+    /// Returns whether the schema is a version of this subject, including deleted versions.
     async fn has_version(&self, registry: &Registry, id: SchemaId) -> Result<bool> {
         let found = match id {
             SchemaId::Id(id) => registry.usages(id, Some(&self.subject), true).await.map(|all| all.iter().any(|it| it.0 == self.subject)),
@@ -204,7 +203,7 @@ async fn recent_record(call: &ApiCall, topic: &TopicMetadata) -> Option<ParsedRe
     let admin = call.admin().await.ok()?;
     let (bounds, _) = fetch::bounds(admin, topic, None).await.ok()?;
     let (partition, bounds) = bounds.into_iter().max_by_key(|(_, it)| it.offsets.end - it.offsets.start)?;
-    // The last offset may be the marker of a transaction.
+    // Go back two offsets, because the last offset may be a transaction marker.
     let offset = Some((bounds.offsets.end - 2).max(bounds.offsets.start)).filter(|_| !bounds.offsets.is_empty())?;
     let wanted = FetchSpec { partition, offset, max_bytes: 64 << 10, is_stable: false };
     let (record, _) = fetch::first_record_before(admin.cluster(), &topic.name, wanted, bounds.offsets.end - 1).await.ok()?.0?;
@@ -219,7 +218,8 @@ pub(crate) async fn warnings(call: &ApiCall, topic: &TopicMetadata, parts: &[Par
         let names = |record: &ParsedRecord| key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
         let (count, schema) = match typed.count_mismatches(records).await {
             Ok(count) if typed.has_schema() => (count, format!("the schema of subject '{subject}'")),
-            // The topic's subject may have another name, or be in a registry that the console lacks.
+            // The topic uses schemas, but under another subject name or in an unconfigured
+            // registry.
             _ if neighbour.as_ref().and_then(names) == Some(true) && !typed.has_schema() => {
                 (records.iter().filter(|record| names(record) == Some(false)).count(), "a schema, as the topic's others are".to_owned())
             }

@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use crate::problem::Problem;
 
-/// The longest time until a new ACL shows in the lists.
+/// How long a denial is cached, and thus the maximum delay before a new ACL affects the lists.
 const DENIAL_TTL: Duration = Duration::from_secs(300);
 
 #[derive(Clone)]
 pub(super) struct Denials {
     since: Instant,
     pub(super) sizes: Option<Problem>,
-    /// The topics whose configs were denied, and the last of these denials.
+    /// The topics whose configs the user may not read, and the most recent such error.
     pub(super) configs: BTreeSet<String>,
     pub(super) of_configs: Option<Problem>,
-    /// The topics whose records were denied.
+    /// The topics whose records the user may not read.
     pub(super) records: BTreeSet<String>,
 }
 

@@ -17,16 +17,15 @@ use crate::plan::pluralize;
 use crate::problem::{Cause, Problem, Result};
 use crate::work::now_ms;
 
-/// The number of topics in one request, which bounds the memory of its answer.
+/// The maximum number of topics per request, to limit the response size.
 const TOPICS_PER_REQUEST: usize = 1000;
-/// A cluster with more topics is asked for sizes and configs only every [`DETAILS_INTERVAL`].
+/// Above this topic count, sizes and configs are refreshed only every [`DETAILS_INTERVAL`].
 const SMALL_CLUSTER_TOPICS: usize = 1000;
 const DETAILS_INTERVAL: Duration = Duration::from_secs(60);
-/// The limits for looking up the next records of groups in one snapshot.
+/// The per-snapshot limits for fetching each group's next unread records.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const LOOKUP_BYTES: usize = 16 << 20;
 
-/// Returns a snapshot with nothing but the names of topics and groups.
 pub(super) async fn names_snapshot(admin: &Admin) -> Result<Snapshot> {
     let began = Instant::now();
     let mut listings = admin.list_topics().await?;
@@ -68,7 +67,7 @@ pub(super) async fn full_snapshot(admin: &Admin, old: Option<&Snapshot>, follows
     if let Some(old) = old.filter(|_| !follows_change) {
         new.denials = old.denials.at(new.began);
     }
-    // Committed offsets come first, so that none is beyond the end of its partition.
+    // Fetch committed offsets before end offsets, so that lag is never negative.
     let mut groups: Vec<GroupStatus> = new.groups.drain(..).map(|group| group.current).collect();
     if let Err(error) = load::load_members_and_offsets(admin, &mut groups).await {
         new.gaps.push(Problem::from(error).of("failed to load the members or lag of some groups"));
@@ -139,7 +138,7 @@ fn partition_mut<'a>(topics: &'a mut [Topic], partition: &TopicPartition) -> Opt
 }
 
 async fn add_offsets(admin: &Admin, new: &mut Snapshot) {
-    // All batches share one time limit, so that a silent broker costs it once.
+    // Share one deadline across batches, so an unresponsive broker causes only one timeout.
     let admin = Admin::new(admin.cluster().until(tokio::time::Instant::now() + 2 * admin.cluster().call_timeout()));
     let mut failure = None;
     for &(spec, isolation, _) in load::ALL_OFFSETS {
@@ -199,7 +198,6 @@ async fn add_sizes(admin: &Admin, new: &mut Snapshot) {
     new.detail_gaps.extend(gap);
 }
 
-/// Adds the remote storage state of each tiered partition.
 async fn add_tiered_state(admin: &Admin, new: &mut Snapshot) {
     let mut specs = BTreeMap::new();
     for topic in new.topics.iter().filter(|topic| topic.is_tiered) {

@@ -1,7 +1,7 @@
-//! The topics and groups of a cluster as one principal sees them, with the history of an hour.
+//! A cached view of a cluster's topics and groups for one principal, with one hour of history.
 //!
-//! Lists read a `Snapshot` and never wait for the cluster, so their speed does not depend on its
-//! size or its health. The `Sampler` renews it with `gather`.
+//! List routes read a `Snapshot` instead of querying the cluster, so they stay fast on large or
+//! unhealthy clusters. The `Sampler` refreshes the snapshot using `gather`.
 
 mod denials;
 mod gather;

@@ -16,16 +16,16 @@ use crate::problem::{Problem, to_sentence};
 
 /// The number of recent samples kept at full resolution, and shown in a sparkline.
 const RECENT_SAMPLES: usize = 30;
-/// Older samples are this far apart, so a series has at most 150 values.
+/// The interval between older, downsampled values. It limits a series to 150 values.
 const DOWNSAMPLE_INTERVAL_MS: i64 = 30_000;
 const HISTORY_MS: i64 = 3_600_000;
 
-/// A value for each of a snapshot's times. One that is not known is NaN.
+/// A time series with one value per snapshot timestamp. Unknown values are NaN.
 #[derive(Clone, Default)]
 pub(crate) struct Series(pub(crate) Vec<f32>);
 
 impl Series {
-    /// Returns the values that `samples_to_keep` marks, and a new one.
+    /// Builds the next series from the old values selected by `kept`, followed by `value`.
     pub(super) fn next(old: Option<&Series>, kept: &[bool], value: Option<f64>) -> Series {
         let old = |at: usize| old.and_then(|old| old.0.get(at)).copied().unwrap_or(f32::NAN);
         let mut values = Vec::with_capacity(kept.len() + 1);
@@ -51,7 +51,6 @@ fn nan_to_none(value: &f32) -> Option<f64> {
     value.is_finite().then(|| (f64::from(*value) * 100.0).round() / 100.0)
 }
 
-/// Returns which of these times the next snapshot keeps.
 pub(super) fn samples_to_keep(times: &[i64], now_ms: i64) -> Vec<bool> {
     let mut last = i64::MIN;
     let is_kept = |(at, &time): (usize, &i64)| {
@@ -87,7 +86,7 @@ pub(crate) struct Topic {
     pub(crate) readers: usize,
 }
 
-/// Returns the sum of the values that are known, if one is.
+/// Sums the known values. Returns `None` if all are unknown.
 pub(super) fn sum(values: impl Iterator<Item = Option<i64>>) -> Option<i64> {
     values.flatten().reduce(i64::saturating_add)
 }
@@ -125,7 +124,6 @@ impl Topic {
         self.metadata.partitions.iter().filter(|it| it.leader.is_some() && it.isr.len() < it.replicas.len()).count()
     }
 
-    /// Returns whether this is an internal topic of the brokers or a service.
     pub(crate) fn is_internal(&self) -> bool {
         self.metadata.is_internal || self.keeper.is_some() || self.name().starts_with('_')
     }

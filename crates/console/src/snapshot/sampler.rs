@@ -68,14 +68,13 @@ pub(crate) struct Sampler {
     is_checking: AtomicBool,
 }
 
-/// A snapshot and its staleness.
 pub(crate) struct SnapshotView {
     pub(crate) snapshot: Arc<Snapshot>,
     pub(crate) stale: Option<Problem>,
 }
 
 impl SnapshotView {
-    /// Adds the fields of `Freshness` to an answer.
+    /// Adds the snapshot's `Freshness` fields to a response.
     pub(crate) fn add_freshness(&self, mut answer: Value) -> Value {
         let Snapshot { sampled, gaps, detail_gaps, detailed, .. } = &*self.snapshot;
         answer["ageMs"] = (sampled.elapsed().as_millis() as u64).into();
@@ -125,7 +124,7 @@ impl Sampler {
         self.view().await
     }
 
-    /// Lets the next list show a change that the user has just made.
+    /// Marks the snapshot as stale, so that the next list reflects the user's change.
     pub(crate) async fn mark_changed(&self) {
         if self.visits.lock().is_running {
             sleep(PROPAGATION_DELAY).await;
@@ -186,7 +185,7 @@ fn next_refresh_delay(began: Instant) -> Duration {
     (began.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, MAX_REFRESH_DELAY)
 }
 
-/// Ends an hour after the last visit, or when the principal's last session has ended.
+/// Refreshes the snapshot until it is unused for an hour or the principal's last session ends.
 async fn refresh_loop(sampler: Weak<Sampler>, wake: Arc<Notify>) {
     while let Some(sampler) = sampler.upgrade().filter(|sampler| sampler.visits.lock().should_continue(Instant::now())) {
         let began = Instant::now();

@@ -6,7 +6,7 @@ use ottla_java::decimal::{self, MAX_SCALE};
 
 use crate::{BigDecimal, ConnectError, Result, Schema};
 
-/// PostgreSQL's longest number has 61,229 bytes.
+/// Large enough for PostgreSQL's longest number, which takes 61,229 bytes.
 const MAX_BYTES: usize = 65_536;
 
 fn scale_of(schema: &Schema) -> Result<i64> {
@@ -19,7 +19,7 @@ fn scale_of(schema: &Schema) -> Result<i64> {
 
 /// Returns the unscaled value in two's complement.
 ///
-/// Differs: Java rejects any scale but the schema's. This fails only if a digit would be lost.
+/// Differs: Java rejects a scale other than the schema's. Here that is an error only if it rounds.
 pub(crate) fn to_bytes(schema: &Schema, number: &BigDecimal) -> Result<Vec<u8>> {
     let (scale, wanted) = (number.fractional_digit_count(), scale_of(schema)?);
     if scale == wanted {

@@ -7,22 +7,22 @@ pub type Result<T, E = ConnectError> = std::result::Result<T, E>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// A record cannot be converted, transformed or written, however often the worker tries.
-    /// `errors.tolerance=all` skips such a record, so an error that would strike every record, such
-    /// as a wrong password or a missing table, must not have this kind.
+    /// A record cannot be converted, transformed or written, and retrying will not help.
+    /// `errors.tolerance=all` skips the record, so do not use this kind for errors that affect
+    /// every record, such as a wrong password or a missing table.
     Data,
-    /// The other system is unavailable or busy. The worker repeats a task's `poll` or `put` until
-    /// it succeeds, so a task that wants to give up returns `Failed`. It repeats a converter's or a
-    /// transform's call for as long as `errors.retry.timeout` allows.
+    /// The external system is unavailable or busy. The worker retries a task's `poll` or `put`
+    /// indefinitely, so return `Failed` to give up. Converters and transforms are retried until
+    /// `errors.retry.timeout` expires.
     Retriable,
-    /// A setting is wrong.
+    /// The configuration is invalid.
     Config,
     /// The task cannot continue. It fails, and a new one starts from the stored offsets.
     Failed,
 }
 
-/// A failure. Its message appears in the log, in the status and over REST, so it names the cause and
-/// the next step, and holds no secret.
+/// A Connect error. The message appears in logs, task status and REST responses, so it should state
+/// the cause and the fix, and must not contain secrets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectError {
     kind: ErrorKind,

@@ -1,4 +1,4 @@
-//! Prints a value as Java's `toString` does, which `StringConverter` and the file sink show.
+//! Formats values like Java's `toString`, for `StringConverter` and the file sink.
 //!
 //! Differs: Java prints an array of bytes as its address. Here it is Base64.
 

@@ -3,8 +3,8 @@
 //!
 //! `ottla_schema` implements the wire formats. This crate maps values onto them.
 //!
-//! The crate `ottla` re-exports the types at this root as `ottla::connect`. The modules have no API:
-//! any release may change them.
+//! The crate `ottla` re-exports the types at this root as `ottla::connect`. The modules are
+//! internal and may change in any release.
 //!
 //! Source: `org.apache.kafka.connect.data`.
 

@@ -12,12 +12,12 @@ use crate::Value;
 
 pub type Entries = Vec<(Value, Value)>;
 
-/// Returns the capacity with which Java 17's `new HashMap<>(map)` begins.
+/// Returns the initial capacity of Java 17's `new HashMap<>(map)`.
 pub fn hash_map_copy_capacity(len: usize) -> usize {
     if len == 0 { 16 } else { len * 4 / 3 + 1 }
 }
 
-/// Sorts entries from insertion order into that of a Java `HashMap` with this initial capacity.
+/// Sorts entries into the iteration order of a Java `HashMap` with the given initial capacity.
 pub fn sort_as_hash_map(entries: &mut Entries, capacity: usize) {
     let buckets = capacity.max((entries.len() * 4).div_ceil(3)).next_power_of_two();
     entries.sort_by_cached_key(|(key, _)| {
@@ -26,7 +26,7 @@ pub fn sort_as_hash_map(entries: &mut Entries, capacity: usize) {
     });
 }
 
-/// Returns Java's `hashCode` of a simple value. Other keys keep their order.
+/// Returns Java's `hashCode` for a primitive key. Other key types stay in insertion order.
 fn java_hash_code(key: &Value) -> u32 {
     let long = |bits: u64| (bits ^ (bits >> 32)) as u32;
     match *key {

@@ -1,4 +1,4 @@
-//! The schemas of Connect's data.
+//! The schema types of the Connect data model.
 //!
 //! Source: `ConnectSchema`, `SchemaBuilder`, `Decimal`, `Date`, `Time`, `Timestamp`.
 
@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 
 use crate::value::Value;
 
-/// Records share their schemas, so a cache can recognize one by its address.
+/// A schema shared between records. Caches can use its address as a key.
 pub type SchemaRef = Arc<Schema>;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -23,7 +23,7 @@ pub enum Type {
     String,
     Bytes,
     Array(SchemaRef),
-    /// The schemas of the keys and of the values.
+    /// A map, with its key schema and value schema.
     Map(SchemaRef, SchemaRef),
     Struct(Vec<Field>),
 }
@@ -61,7 +61,7 @@ impl Field {
     }
 }
 
-/// The four named schemas whose values have their own variants of [`Value`].
+/// The four logical types. Each has its own [`Value`] variant.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Logical {
     Decimal,
@@ -110,12 +110,12 @@ impl PartialEq for Schema {
 }
 
 impl Schema {
-    /// Returns a required schema without a name.
+    /// Creates an unnamed, non-optional schema.
     pub fn new(ty: Type) -> Schema {
         Schema { ty, optional: false, default: None, name: None, version: None, doc: None, parameters: IndexMap::new() }
     }
 
-    /// Returns the shared schema of a primitive type, and a new one for any other.
+    /// Returns a cached schema for a primitive type, or a new schema for other types.
     pub fn shared(ty: Type, optional: bool) -> SchemaRef {
         static PRIMITIVES: LazyLock<[[SchemaRef; 2]; 9]> = LazyLock::new(|| {
             use Type::{Boolean, Bytes, Float32, Float64, Int8, Int16, Int32, Int64, String};
@@ -173,7 +173,7 @@ impl Schema {
         self
     }
 
-    /// Returns the fields of a struct. Other types have none.
+    /// Returns a struct's fields, or an empty slice for other types.
     pub fn fields(&self) -> &[Field] {
         match &self.ty {
             Type::Struct(fields) => fields,
@@ -195,7 +195,7 @@ impl Schema {
         }
     }
 
-    /// Returns the number of digits after the point of a decimal.
+    /// Returns a decimal's scale (the number of fractional digits).
     pub fn scale(&self) -> Option<i32> {
         self.parameters.get("scale")?.parse().ok()
     }

@@ -1,4 +1,4 @@
-//! Checks that a value fits its schema, with Java's messages.
+//! Validates a value against its schema, using Java's error messages.
 //!
 //! Source: `ConnectSchema.validateValue`, `Struct.validate`.
 
@@ -9,7 +9,6 @@ use crate::error::{ConnectError, Result};
 use crate::schema::{Logical, Schema, Type};
 use crate::value::Value;
 
-/// Returns the value's Java class name, for error messages.
 pub fn java_class(value: &Value) -> &'static str {
     match value {
         Value::Null => "null",
@@ -52,7 +51,7 @@ pub fn has_type(schema: &Schema, value: &Value) -> bool {
     }
 }
 
-/// Validates a value recursively. `field` is the name of its field, if it has one.
+/// Validates a value recursively. `field` is the field name for error messages, if any.
 pub fn validate_value(schema: &Schema, value: &Value, field: Option<&str>) -> Result<()> {
     match field {
         Some(field) => check(schema, value, format_args!("field: \"{field}\"")),
@@ -75,7 +74,7 @@ fn check(schema: &Schema, value: &Value, place: Arguments<'_>) -> Result<()> {
             check(values, value, format_args!("value of map {place}"))
         }),
         (Value::Struct(given), Type::Struct(fields)) => {
-            // Compare only fields: a struct's default cannot have its enclosing schema.
+            // Compare only the fields, because a struct default cannot refer to its own schema.
             if !std::ptr::eq(Arc::as_ptr(given.schema()), schema) && given.schema().ty != schema.ty {
                 return Err(ConnectError::data("Struct schemas do not match."));
             }

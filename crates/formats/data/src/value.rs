@@ -1,4 +1,4 @@
-//! The values of Connect's data.
+//! The value types of the Connect data model.
 //!
 //! Source: `Struct`, `ConnectSchema`.
 
@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::schema::SchemaRef;
 
-/// A value, with or without a schema. Its `Display` is Java's `toString`.
+/// A Connect value, with or without a schema. `Display` matches Java's `toString`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Value {
     #[default]
@@ -22,7 +22,7 @@ pub enum Value {
     String(String),
     Bytes(Bytes),
     Array(Vec<Value>),
-    /// The entries in their order. No key occurs twice. An object without a schema is a map.
+    /// Ordered entries with unique keys. Schemaless objects are also represented as maps.
     Map(Vec<(Value, Value)>),
     Struct(Struct),
     Decimal(Box<BigDecimal>),
@@ -46,7 +46,7 @@ impl Value {
         }
     }
 
-    /// Returns an integer of any width.
+    /// Returns the value as an `i64` if it is any integer type.
     pub fn as_i64(&self) -> Option<i64> {
         match *self {
             Value::Int8(number) => Some(number.into()),
@@ -57,8 +57,7 @@ impl Value {
         }
     }
 
-    /// Returns a field of a struct, or the entry of a map whose key is this string. A null stays
-    /// null, even if the field has a default.
+    /// Looks up a struct field or a string-keyed map entry. Field defaults are not applied.
     pub fn get(&self, name: &str) -> Option<&Value> {
         match self {
             Value::Struct(fields) => fields.get(name),
@@ -87,7 +86,7 @@ impl<T: Into<Value>> From<Option<T>> for Value {
     }
 }
 
-/// One value for each field of a schema.
+/// A struct value: a schema and one value per field.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Struct {
     schema: SchemaRef,
@@ -95,7 +94,7 @@ pub struct Struct {
 }
 
 impl Struct {
-    /// Takes the values in the order of the fields. Fields after the last value are null.
+    /// Creates a struct from values in field order. Missing trailing values are set to null.
     ///
     /// # Panics
     /// If there are more values than fields.
@@ -121,7 +120,7 @@ impl Struct {
         self.values
     }
 
-    /// Returns a field's value. A null stays null, even if the field has a default.
+    /// Returns a field's value. A null is not replaced with the field's default.
     pub fn get(&self, field: &str) -> Option<&Value> {
         self.values.get(self.schema.index_of(field)?)
     }

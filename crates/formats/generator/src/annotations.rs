@@ -8,7 +8,7 @@ use ottla_java::json::Json;
 use crate::template::{Counter, RangeBound, SteppedRange, DEFAULT_RANGE_WIDTH, Template, LengthRange, StringTemplate, parse_decimal, array_items, unit_for_scale};
 
 pub(crate) const ANNOTATION_KEY: &str = "arg.properties";
-/// The maximum number of generated digits in a decimal. They fit in 64 bits.
+/// The maximum number of random digits in a decimal, chosen to fit in 64 bits.
 const MAX_DECIMAL_DIGITS: i64 = 18;
 /// The maximum number of generated decimal places if there is no range.
 const DEFAULT_SCALE: i64 = 4;
@@ -70,7 +70,7 @@ impl<'a> Annotations<'a> {
         }
     }
 
-    /// A decimal beyond `MAX_DECIMAL_DIGITS` is padded with zeros, so that it spans its range.
+    /// Builds a decimal template. Digits beyond `MAX_DECIMAL_DIGITS` are filled with zeros.
     pub(crate) fn decimal(&mut self, precision: i64, scale: i64) -> Result<Template, String> {
         let whole = precision - scale;
         let before_point = |end: Option<BigDecimal>| match end {
@@ -86,7 +86,7 @@ impl<'a> Annotations<'a> {
         self.multiples(unit_for_scale(places), (-largest, largest), (0, DEFAULT_RANGE_WIDTH))
     }
 
-    /// Returns the multiples of `unit` in the range. `bounds` and `usual` count in that unit.
+    /// Builds a template for multiples of `unit`. `bounds` and `usual` are measured in `unit`s.
     fn multiples(&mut self, unit: BigDecimal, bounds: (i64, i64), usual: (i64, i64)) -> Result<Template, String> {
         let Some(range) = self.object("range", &["min", "max"])? else {
             let [min, max] = [usual.0, usual.1].map(|end| end.clamp(bounds.0, bounds.1));
@@ -111,7 +111,7 @@ impl<'a> Annotations<'a> {
         if min < max { Ok(Template::Real { min, max, is_float }) } else { Err(empty_range_error()) }
     }
 
-    /// Returns the `iteration`. `bounds` are those of its type, if that is an integer.
+    /// Parses the `iteration` annotation. `bounds` is the value range of an integer type.
     fn counter(&mut self, bounds: Option<(i64, i64)>) -> Result<Option<Counter>, String> {
         let Some(iteration) = self.object("iteration", &["start", "restart", "step", "initial"])? else { return Ok(None) };
         let member = |name: &str| {

@@ -1,7 +1,7 @@
 //! Compiles an Avro schema into value templates (`Template`).
 //!
-//! Differs from avro-random-generator: a value without annotations is one that people can read, and
-//! is valid for its logical type. An annotation without effect gets a warning.
+//! Differs from avro-random-generator: unannotated types get human-readable values that are valid
+//! for their logical type. Ignored annotations produce a warning.
 
 use std::collections::HashMap;
 
@@ -76,7 +76,7 @@ impl<'a> SchemaCompiler<'a> {
         self.shapes.warnings.extend(annotations.unused().map(warning));
     }
 
-    /// Returns the text of an option, if it is a value of its type.
+    /// Validates an entry of the `options` annotation against its type, and returns it as JSON.
     fn option(&self, type_id: TypeId, option: &Json<'_>) -> Result<String, String> {
         let (node, text) = (&self.types[type_id], option.to_string());
         if decimal_type(node).is_some() {
@@ -152,7 +152,6 @@ impl<'a> SchemaCompiler<'a> {
     }
 }
 
-/// Returns the precision and the scale of a valid decimal.
 fn decimal_type(node: &Node) -> Option<(u32, i64)> {
     let (precision, scale) = (u32::try_from(node.long_property("precision")?).ok()?, node.long_property("scale").unwrap_or(0));
     let is_decimal = matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) && node.text_property("logicalType") == Some("decimal");

@@ -12,7 +12,7 @@ use ottla_schema::{Dependency, excerpt_with_limit};
 
 use crate::template::{Id, LETTERS, RangeBound, Member, SteppedRange, Template, Templates, LengthRange, StringTemplate, DEFAULT_TIME_RANGE_SECS, UUID, parse_decimal, array_items, unit_for_scale};
 
-/// The maximum number of subschemas to visit. Alternatives multiply them.
+/// The maximum number of subschemas to visit. Nested `oneOf` and `anyOf` can grow exponentially.
 const MAX_STEPS: usize = 500_000;
 
 /// Keywords that imply a type if the schema has no `type`.
@@ -26,7 +26,7 @@ const TYPE_HINTS: [(&str, &str); 7] = [
     ("maximum", "number"),
 ];
 
-/// The addresses in these formats are reserved for examples.
+/// Patterns for `format` strings. They generate only addresses reserved for documentation.
 const FORMATS: [(&str, &str); 8] = [
     ("uuid", UUID),
     ("email", r"[a-z]{4,10}@example\.com"),
@@ -89,7 +89,7 @@ impl<'a> AllOf<'a> {
         self.keyword_values(keyword).find_map(|it| it.json.as_str())
     }
 
-    /// Returns the types that every part allows.
+    /// Returns the JSON types allowed by all of the subschemas.
     fn types(&self) -> Vec<&'a str> {
         let listed =
             |place: Subschema<'a>| Vec::from_iter(place.json.as_str().into_iter().chain(array_items(place.json).iter().filter_map(Json::as_str)));
@@ -159,14 +159,14 @@ impl<'a> AllOf<'a> {
 struct SchemaCompiler<'a> {
     others: &'a [(&'a str, Json<'a>)],
     shapes: Templates,
-    /// Caches shapes by the addresses of their subschemas and resolved alternatives.
+    /// Caches templates, keyed by the addresses of their subschemas and resolved alternatives.
     known: HashMap<(Vec<usize>, Vec<usize>), Id>,
     waiting: Vec<(Id, AllOf<'a>)>,
     steps: usize,
 }
 
 impl<'a> SchemaCompiler<'a> {
-    /// Returns the shape of a value that matches these subschemas and those that they reference.
+    /// Returns the template for values that match all these subschemas and their references.
     fn template_id(&mut self, mut unseen: Vec<Subschema<'a>>, decided: Vec<usize>) -> Result<Id, String> {
         let mut parts = IndexMap::new();
         unseen.reverse();
@@ -221,7 +221,7 @@ impl<'a> SchemaCompiler<'a> {
         if typed.len() > 1 {
             return Ok(Template::OneOf(typed.into_iter().map(|shape| self.shapes.add(shape)).collect()));
         }
-        // If no value can match, the validator reports the location.
+        // If no type is possible, generate null and let the validator report the error location.
         Ok(typed.pop().unwrap_or_else(Template::null))
     }
 
@@ -248,7 +248,7 @@ impl<'a> SchemaCompiler<'a> {
     }
 
     fn object(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
-        // Each property has its subschemas, and whether it is required.
+        // Maps each property name to its subschemas and whether it is required.
         let mut properties: IndexMap<&str, (Vec<Subschema<'a>>, bool)> = IndexMap::new();
         for place in all.keyword_values("properties") {
             for (name, json) in place.json.members().into_iter().flatten() {

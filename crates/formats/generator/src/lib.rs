@@ -1,11 +1,11 @@
-//! Makes random records as JSON text, for `ottla produce --generate` and the Datagen connector.
+//! Generates random JSON records for `ottla produce --generate` and the Datagen connector.
 //!
-//! `avro`, `json_schema` and `samples` each turn their input into the shapes of `template`, and
-//! `writer` makes a record from those. The caller encodes it with the schema's codec.
+//! `avro`, `json_schema` and `samples` compile their input into templates (`template`), from which
+//! `writer` generates a record. The caller encodes the record with the schema's codec.
 //!
-//! Invariant: a record depends only on the seed and on how many came before it. No clock is read.
+//! Invariant: a record depends only on the seed and its sequence number, never on the clock.
 //!
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! This crate is internal: it may change in any release, and `ottla` does not re-export it.
 
 mod annotations;
 mod avro;
@@ -33,16 +33,16 @@ const TRIAL_RECORD_COUNT: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnionEncoding {
-    /// As the value alone, for a topic of plain JSON.
+    /// Writes a union value without its branch name, for plain JSON topics.
     Bare,
-    /// Tagged with the branch name if there are several, or an encoder would pick the first match.
+    /// Adds the branch name if there are several branches, so that the encoder need not guess.
     Named,
 }
 
-/// Makes records. Each error is one line for the user.
+/// Generates random records. Errors are one-line, user-facing messages.
 pub struct Generator {
     shapes: Templates,
-    /// How often each shape has been used, which is the state of a counter.
+    /// The number of times each template was used. Counters derive their next value from it.
     uses: Vec<u64>,
     validator: Option<Box<dyn Codec>>,
 }
@@ -65,12 +65,12 @@ impl Generator {
         Generator::new(samples::infer_templates(&samples::parse_samples(text)?, StringMode::Varied)?, None)
     }
 
-    /// Like `of_samples`, but the records must also match `schema`.
+    /// Like `from_samples`, but the records must also match `schema`.
     pub fn from_samples_and_schema(text: &str, schema: &dyn Schema) -> Result<Generator, String> {
         let samples = samples::parse_samples(text)?;
         let mut varied = Generator::new(samples::infer_templates(&samples, StringMode::Varied)?, None)?;
         let codec = schema.codec(&CodecOptions { plain_json: true, validate: true, ..CodecOptions::default() });
-        // If a sample itself does not fit, the encoder says why.
+        // If the sample itself violates the schema, let the encoder report the error later.
         let Some(codec) = codec.ok().filter(|codec| codec.encode(&samples[0].to_string(), &mut Vec::new()).is_ok()) else {
             return Ok(varied);
         };
@@ -82,23 +82,23 @@ impl Generator {
 
     fn new(shapes: Templates, validator: Option<Box<dyn Codec>>) -> Result<Generator, String> {
         let mut generator = Generator { uses: vec![0; shapes.len()], shapes, validator };
-        // A schema that allows no record fails here, before anything is sent.
+        // Generate a trial record, so that an unsatisfiable schema fails before anything is sent.
         generator.record(&mut Random::new(0))?;
         generator.continue_after(0);
         Ok(generator)
     }
 
-    /// Returns a line for each annotation that has no effect.
+    /// Returns one warning per ignored annotation.
     pub fn warnings(&self) -> &[String] {
         &self.shapes.warnings
     }
 
-    /// Sets each counter as if it had been used once in each of this many records.
+    /// Advances all counters as if `records` records had each used them once.
     pub fn continue_after(&mut self, records: u64) {
         self.uses.fill(records);
     }
 
-    /// Returns the next record as one line of JSON. Avro's times are numbers in it.
+    /// Returns the next record as one line of JSON. Avro time types are written as numbers.
     pub fn record(&mut self, random: &mut Random) -> Result<String, String> {
         let mut writer = Writer::new(&self.shapes, &mut self.uses, random);
         let mut refusal = String::new();
@@ -120,7 +120,6 @@ impl Generator {
     }
 }
 
-/// Returns a top-level field of a record.
 pub fn extract_field<'a>(record: &'a str, name: &str) -> Option<Json<'a>> {
     json::read(record, Dialect::STANDARD).ok()?.get(name).cloned()
 }

@@ -6,7 +6,7 @@ use regex_syntax::ParserBuilder;
 use regex_syntax::hir::{Class, ClassUnicode, ClassUnicodeRange, Hir, HirKind, Look};
 
 pub(crate) const UNLIMITED: usize = usize::MAX;
-/// How often `*` and `+` repeat beyond their minimum, unless a length is asked for.
+/// The maximum extra repetitions for `*` and `+` when no length is specified.
 const EXTRA_REPEATS: usize = 8;
 /// The maximum regex length. The parser needs several kilobytes per class, such as `\w`.
 const MAX_BYTES: usize = 20_000;
@@ -94,8 +94,8 @@ impl Pattern {
         self.shortest <= max && self.longest >= min
     }
 
-    /// Appends a match, and aims at a length from `min` to `max`. It can miss, as `(ab)*` must for
-    /// an odd length. Returns the length, or `None` if the steps are used up.
+    /// Appends a matching string with a best-effort length of `min..=max` (`(ab)*` cannot have an
+    /// odd length). Returns the actual length, or `None` if the work budget is exhausted.
     pub(crate) fn write(&self, min: usize, max: usize, draft: &mut MatchBuilder<'_>) -> Option<usize> {
         *draft.steps = draft.steps.checked_sub(1)?;
         match &self.part {
@@ -151,7 +151,7 @@ fn size_of_class(class: &ClassUnicode) -> u64 {
     class.iter().map(|range| range.len() as u64).sum()
 }
 
-/// Leaves out the characters that nobody wants in test data, unless there are no others.
+/// Removes unreadable characters from a class, unless that would leave it empty.
 fn restrict_to_readable(class: ClassUnicode) -> ClassUnicode {
     let has_controls = class.iter().any(|range| range.start() < ' ');
     if size_of_class(&class) <= LARGE_CLASS_CHARS && !has_controls {

@@ -23,7 +23,7 @@ pub(crate) fn parse_samples(text: &str) -> Result<Vec<Json<'_>>, String> {
     while samples.is_empty() || parser.peek().is_some() {
         samples.push(parser.value().map_err(|error| error.to_string())?);
     }
-    // Most programs save their records as one array.
+    // Treat a single top-level array as a list of samples, since most tools export that way.
     match &samples[..] {
         [Json::Array(records)] if records.is_empty() => Err("the array has no records".to_owned()),
         [Json::Array(records)] if records.iter().all(|record| record.members().is_some()) => Ok(records.to_vec()),
@@ -37,7 +37,7 @@ pub(crate) fn infer_templates(samples: &[Json<'_>], texts: StringMode) -> Result
     Ok(shapes)
 }
 
-/// Adds the shape inferred from the sample values at one JSON path.
+/// Adds the template inferred from the sample values at one JSON path.
 fn add_inferred(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templates) -> Result<Id, String> {
     let id = shapes.reserve();
     let mut kinds: IndexMap<_, Vec<_>> = IndexMap::new();
@@ -76,7 +76,7 @@ fn number_template(values: &[&Json<'_>]) -> Option<Template> {
     let (min, max) = (numbers.iter().min()?.clone(), numbers.iter().max()?.clone());
     let (min, max) = match &numbers[..] {
         [lone] if lone.abs() >= LARGE_NUMBER => {
-            // A consumer may store the number in 32 bits.
+            // Do not grow a 32-bit sample past `i32::MAX`, as consumers may store it in an int.
             let (grown, largest_int) = (max + lone.abs() * unit_for_scale(3), BigDecimal::from(i32::MAX));
             (min, if *lone <= largest_int { grown.min(largest_int) } else { grown })
         }
@@ -149,7 +149,7 @@ fn object_template(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templat
     for (name, value) in values.iter().filter_map(|value| value.members()).flatten() {
         by_name.entry(name).or_default().push(value);
     }
-    // JsonConverter writes each payload after its schema, which no sink could read if it varied.
+    // Do not randomize the schema in a JsonConverter envelope, or sinks could not read it.
     let is_envelope = by_name.len() == 2 && by_name.contains_key("payload");
     let mut members = Vec::new();
     for (name, found) in by_name {

@@ -7,33 +7,33 @@ use ottla_java::json::Json;
 
 use crate::pattern::Pattern;
 
-/// The position of a shape in [`Templates`]. Shapes name each other by it, so they can form cycles.
+/// An index into [`Templates`]. Templates refer to each other by index, which allows recursion.
 pub(crate) type Id = usize;
 
 pub(crate) const ROOT: Id = 0;
-/// How many numbers there are to choose from if a bound is missing.
+/// The width of a numeric range whose lower or upper bound is unspecified.
 pub(crate) const DEFAULT_RANGE_WIDTH: i64 = 100_000;
-/// Dates and times without a range lie in 2024 and 2025. These are seconds since the epoch.
+/// The default range for dates and times: the years 2024 and 2025, in epoch seconds.
 pub(crate) const DEFAULT_TIME_RANGE_SECS: (i64, i64) = (1_704_067_200, 1_767_225_599);
 pub(crate) const DAY_SECONDS: i64 = 86_400;
 pub(crate) const LETTERS: &str = "[a-z]*";
 pub(crate) const UUID: &str = "[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}";
-/// The digits and the exponent of a number in a schema or a sample. Every double fits.
+/// The limit on a number's digit count and exponent in a schema or sample. Covers all doubles.
 const MAX_DIGITS: usize = 400;
 
 pub(crate) enum Template {
-    /// One of these JSON texts.
+    /// A random choice from these JSON literals.
     Literals(Vec<String>),
-    /// The odds of `true`.
+    /// A boolean that is `true` with this probability.
     Boolean(f64),
     Number(SteppedRange),
-    /// A number from `min` to below `max`.
+    /// A floating-point number in `min..max`.
     Real {
         min: f64,
         max: f64,
         is_float: bool,
     },
-    /// Alternating booleans, starting with this one.
+    /// Alternating booleans, starting with the given value.
     Alternating(bool),
     Counter(Box<Counter>),
     Text(Box<StringTemplate>),
@@ -42,7 +42,7 @@ pub(crate) enum Template {
         between: (i64, i64),
         format: String,
     },
-    /// An array whose first items have shapes of their own.
+    /// An array. Its leading items may each have their own template.
     List {
         first: Vec<Id>,
         items: Id,
@@ -66,13 +66,12 @@ impl Template {
         Ok(Template::Text(Box::new(StringTemplate::new(regex, length)?)))
     }
 
-    /// Returns whether a value of this shape can hold others.
     pub(crate) fn is_container(&self) -> bool {
         matches!(self, Template::List { .. } | Template::Map { .. } | Template::Object(_) | Template::OneOf(_))
     }
 }
 
-/// The numbers from `min` times the unit to `max` times the unit.
+/// The multiples of `unit` from `min * unit` to `max * unit`.
 pub(crate) struct SteppedRange {
     pub(crate) unit: BigDecimal,
     pub(crate) min: i64,
@@ -85,7 +84,7 @@ pub(crate) struct RangeBound {
 }
 
 impl SteppedRange {
-    /// Returns the multiples of a positive unit within all these limits, if there are any.
+    /// Returns the multiples of `unit` (positive) that satisfy all bounds, or `None` if none do.
     pub(crate) fn from_bounds(unit: BigDecimal, lower: &[RangeBound], upper: &[RangeBound]) -> Option<SteppedRange> {
         let factor = |limit: &RangeBound, rounding, inwards: i64| {
             let exact = &limit.value / &unit;
@@ -102,7 +101,7 @@ impl SteppedRange {
     }
 }
 
-/// Counts from `initial` by `step`, and begins at `start` again before it reaches `restart`.
+/// Counts from `initial` by `step`, and wraps around to `start` at `restart` (exclusive).
 pub(crate) struct Counter {
     pub(crate) start: BigDecimal,
     pub(crate) initial: BigDecimal,
@@ -138,7 +137,7 @@ impl StringTemplate {
     }
 }
 
-/// A number of items or characters, with both ends included.
+/// An inclusive range of lengths, in items or characters.
 #[derive(Clone, Copy)]
 pub(crate) struct LengthRange {
     pub(crate) min: usize,
@@ -178,7 +177,7 @@ impl Templates {
         self.all.len() - 1
     }
 
-    /// Returns the id for a shape that is set later.
+    /// Reserves an id for a template that is filled in later.
     pub(crate) fn reserve(&mut self) -> Id {
         self.add(Template::Boolean(0.0))
     }
@@ -196,7 +195,6 @@ impl Index<Id> for Templates {
     }
 }
 
-/// Returns a JSON number with all its digits.
 pub(crate) fn parse_decimal(json: &Json<'_>) -> Option<BigDecimal> {
     let is_number = matches!(json, Json::Number(_) | Json::Double(_));
     is_number.then(|| ottla_java::decimal::parse_with_limits(&json.to_string(), MAX_DIGITS, MAX_DIGITS as u64))?
@@ -207,7 +205,7 @@ pub(crate) fn unit_for_scale(places: i64) -> BigDecimal {
     BigDecimal::new(1.into(), places)
 }
 
-/// Returns the items of an array, and none for any other value.
+/// Returns an array's items, or an empty slice for any other value.
 pub(crate) fn array_items<'j, 't>(json: &'j Json<'t>) -> &'j [Json<'t>] {
     if let Json::Array(items) = json { items } else { &[] }
 }

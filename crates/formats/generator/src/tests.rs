@@ -174,7 +174,7 @@ fn generated_strings_match_random_regexes() {
     }
 }
 
-/// The generator validates each record, so this shows that it finds some, and that they differ.
+/// The generator validates its own output, so this only checks that it produces distinct records.
 #[test]
 fn json_schemas_give_varied_records() {
     let mut schemas = vec![

@@ -1,4 +1,4 @@
-//! Writes one random record of given shapes.
+//! Generates one random record from compiled templates.
 
 use std::collections::HashSet;
 
@@ -12,10 +12,10 @@ use crate::template::{Id, Member, SteppedRange, ROOT, Template, Templates, Lengt
 
 /// The work budget for one record. One step is about one byte.
 const MAX_STEPS: usize = 16 << 20;
-/// Below this depth a value is made as small as it may be, so that a recursive one ends.
+/// Values nested deeper than this are kept minimal, so that recursive schemas terminate.
 const SHRINK_DEPTH: usize = 12;
 const MAX_DEPTH: usize = 200;
-/// How many matches of an expression are tried until one has the wanted length.
+/// The maximum number of attempts to generate a regex match of the requested length.
 const MAX_REGEX_ATTEMPTS: usize = 100;
 
 pub(crate) struct Writer<'a> {
@@ -108,7 +108,7 @@ impl<'a> Writer<'a> {
         &choices[self.random.below(choices.len() as u64) as usize]
     }
 
-    /// Returns a number from 0 to below 1.
+    /// Returns a random number in `0.0..1.0`.
     fn fraction(&mut self) -> f64 {
         (self.random.next_u64() >> 11) as f64 / (1_u64 << 53) as f64
     }
@@ -135,7 +135,7 @@ impl<'a> Writer<'a> {
     }
 
     fn real(&mut self, min: f64, max: f64, is_float: bool) {
-        // The difference of the two ends can overflow, and this sum cannot.
+        // Interpolate with a weighted sum, because `max - min` can overflow.
         let share = self.fraction();
         let number = (min * (1.0 - share) + max * share).clamp(min, max);
         if is_float { json::real(&mut self.out, number as f32) } else { json::real(&mut self.out, number) }
@@ -166,7 +166,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes `count` entries, or fewer if a key comes twice.
+    /// Writes up to `count` map entries, skipping duplicate keys.
     fn map(&mut self, keys: Id, values: Id, count: usize, depth: usize) -> Result<(), String> {
         self.charge_budget(count.saturating_add(2))?;
         self.out.push(b'{');

@@ -1,7 +1,7 @@
 //! Java-compatible `BigDecimal` operations, with limits that keep the arithmetic fast.
 //!
-//! The type's own `digits` and `with_scale_round` equal `precision` and `setScale`. Its `parse` and
-//! its formatting differ from Java's, so use those of this module.
+//! The Rust type's `digits` and `with_scale_round` match Java's `precision` and `setScale`. Its
+//! parsing and formatting differ from Java's, so use this module's functions instead.
 
 pub use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
@@ -11,15 +11,15 @@ use crate::string::digit_value;
 
 /// The maximum scale, which is PostgreSQL's limit.
 pub const MAX_SCALE: u64 = 16_383;
-/// Jackson's limit for the characters of a number.
+/// The maximum length of a number in characters, as in Jackson.
 pub const MAX_NUMBER_CHARS: usize = 1000;
 
-/// Parses as `new BigDecimal(text)` does. A number beyond the limits is `None`.
+/// Parses like Java's `new BigDecimal(text)`. Returns `None` if the size limits are exceeded.
 pub fn parse(text: &str) -> Option<BigDecimal> {
     parse_with_limits(text, MAX_NUMBER_CHARS, MAX_SCALE)
 }
 
-/// Parses a number of at most `max_digits` digits, whose scale is at most `max_scale` away from 0.
+/// Parses a number with at most `max_digits` digits and an absolute scale of at most `max_scale`.
 pub fn parse_with_limits(text: &str, max_digits: usize, max_scale: u64) -> Option<BigDecimal> {
     if !text.is_ascii() {
         let to_ascii = |other: char| if other.is_ascii() { Some(other) } else { digit_value(other).map(|value| char::from(b'0' + value)) };
@@ -50,14 +50,13 @@ pub fn to_bytes(number: &BigDecimal) -> Vec<u8> {
     number.as_bigint_and_scale().0.to_signed_bytes_be()
 }
 
-/// Returns the digits before the point, which are 0 or fewer for a number below 1.
+/// Returns the number of digits before the decimal point (zero or negative for numbers below 1).
 pub fn integer_digit_count(number: &BigDecimal) -> i64 {
     if number.is_zero() { 0 } else { (number.digits() as i64).saturating_sub(number.fractional_digit_count()) }
 }
 
-/// Returns the same number with another scale, unless that would round it, as `setScale` does
-/// without a mode. The cost is that of the result's digits, so check [`integer_digit_count`] of untrusted
-/// input.
+/// Rescales a number like Java's `setScale`, or returns `None` if that needs rounding. The cost
+/// grows with the result's length, so check [`integer_digit_count`] first for untrusted input.
 pub fn set_scale(number: &BigDecimal, scale: i64) -> Option<BigDecimal> {
     if scale >= number.fractional_digit_count() || number.is_zero() {
         return Some(number.with_scale(scale));
@@ -66,10 +65,10 @@ pub fn set_scale(number: &BigDecimal, scale: i64) -> Option<BigDecimal> {
     (integer_digit_count(number).saturating_add(scale) > 0).then(|| number.with_scale(scale)).filter(|scaled| scaled == number)
 }
 
-/// Returns the lowest 64 bits of the whole part, as `longValue` does.
+/// Returns the low 64 bits of the integer part, like Java's `longValue`.
 pub fn long_value(number: &BigDecimal) -> i64 {
     let (unscaled, scale) = number.as_bigint_and_scale();
-    // Ten to the 64th is a multiple of two to the 64th, and a digit needs more than three bits.
+    // The result is 0 for a multiple of 10^64 (and so of 2^64), or if all digits are fractional.
     if scale <= -64 || scale > (unscaled.bits() / 3) as i64 {
         return 0;
     }
@@ -82,13 +81,13 @@ pub fn long_value(number: &BigDecimal) -> i64 {
 pub fn double_value(number: &BigDecimal) -> f64 {
     let (unscaled, scale) = number.as_bigint_and_scale();
     match unscaled.to_i64() {
-        // Both sides of the division are exact, so it rounds once.
+        // Fast path: both operands are exact doubles, so the quotient is correctly rounded.
         Some(small) if small.unsigned_abs() < 1 << 53 && (0..=18).contains(&scale) => small as f64 / 10_i64.pow(scale as u32) as f64,
         _ => float_text(number).parse().unwrap_or(f64::NAN),
     }
 }
 
-/// Returns a text from which `f32` and `f64` parse their nearest value.
+/// Formats the number as a string that parses to the nearest `f32` or `f64`.
 pub fn float_text(number: &BigDecimal) -> String {
     let (unscaled, scale) = number.as_bigint_and_scale();
     format!("{unscaled}e{}", -i128::from(scale))
@@ -116,7 +115,7 @@ pub fn to_java_string(number: &BigDecimal) -> String {
 
 /// Prints without an exponent, as `toPlainString` does.
 pub fn to_plain_string(number: &BigDecimal) -> String {
-    // The type's own method prints `0E+3` as `0000`.
+    // Special-case zero, because the Rust library prints `0E+3` as `0000`.
     if number.is_zero() && number.fractional_digit_count() < 0 { "0".to_owned() } else { number.to_plain_string() }
 }
 

@@ -1,5 +1,5 @@
-//! Prints a double with the digits of Java 17, on which ksqlDB runs. In SQL the digits are part of
-//! a key's bytes, so they decide its partition and what it joins.
+//! Formats doubles exactly like Java 17, which ksqlDB runs on. In SQL, the digits become part of
+//! the serialized key, so they affect partitioning and joins.
 
 use std::cmp::Ordering;
 
@@ -8,8 +8,8 @@ use ottla_wire::internal::java::number::double;
 
 const FRACTION_BITS: i32 = 52;
 
-/// `Double.toString`. For most numbers those are the fewest digits that identify the number; for
-/// some very large or small ones Java 17 prints one or two more, such as `1.9999999999999998E23`.
+/// Implements `Double.toString`. The result is usually the shortest string that round-trips, but
+/// Java 17 adds a digit or two to some very large or small numbers (`1.9999999999999998E23`).
 pub fn double_text(value: f64) -> String {
     if value == 0.0 || !value.is_finite() || (1e-3..1e15).contains(&value.abs()) {
         let shortest = double(value);
@@ -27,12 +27,12 @@ pub fn double_text(value: f64) -> String {
 /// Returns the decimal places if two shortest representations tie. Java rounds to even.
 fn tie_decimal_places(value: f64) -> Option<usize> {
     let bits = value.abs().to_bits();
-    // A fraction has as many decimal places as binary ones, and the last is a 5.
+    // A fraction with n binary places has exactly n decimal places and ends in 5.
     let exact = 1075usize.checked_sub((bits >> FRACTION_BITS) as usize + (bits | 1 << FRACTION_BITS).trailing_zeros() as usize)?;
     (exact <= 21 && value.to_string().split_once('.')?.1.len() + 1 == exact).then(|| exact - 1)
 }
 
-/// The digits of a positive number, and the power of ten of the first.
+/// Returns the decimal digits of a positive number and the exponent of the first digit.
 fn digits_and_exponent(value: f64) -> (String, i32) {
     let (stored, biased) = (value.to_bits() & ((1 << FRACTION_BITS) - 1), (value.to_bits() >> FRACTION_BITS) as i32);
     let mantissa = if biased == 0 { stored } else { stored | 1 << FRACTION_BITS };
@@ -81,7 +81,7 @@ mod tests {
 
     use super::*;
 
-    /// The texts are what Java 17 prints.
+    /// The expected strings are Java 17's output.
     #[test]
     fn some_doubles_print_extra_digits_like_java_17() {
         for text in [

@@ -1,9 +1,9 @@
 //! Java-compatible JSON (as in Jackson), date patterns, decimals and strings.
 //!
 //! Regular expressions, hashes and float formatting are in `ottla_wire::internal::java`, because
-//! the broker and the client need them too. They need nothing from here, so they do not compile it.
+//! the broker and the client need them too. That way, neither has to depend on this crate.
 //!
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! This crate is internal: it may change in any release, and `ottla` does not re-export it.
 
 pub mod decimal;
 pub mod double;

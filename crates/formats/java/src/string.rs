@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 use std::cmp::Ordering;
 
-/// Returns the length in UTF-16 units.
 pub fn utf16_len(text: &str) -> usize {
     if text.is_ascii() { text.len() } else { text.chars().map(char::len_utf16).sum() }
 }
@@ -20,7 +19,7 @@ pub fn from_utf16(units: impl IntoIterator<Item = u16>) -> String {
     char::decode_utf16(units).map(|character| character.unwrap_or('?')).collect()
 }
 
-/// Orders by UTF-16 units, which differs from the order of UTF-8 only from U+E000 on.
+/// Compares strings by UTF-16 units, like Java. UTF-8 order differs only at U+E000 and above.
 pub fn compare_text(left: &str, right: &str) -> Ordering {
     match left.bytes().zip(right.bytes()).find(|(left, right)| left != right) {
         Some((0xEE.., 0xEE..)) => left.encode_utf16().cmp(right.encode_utf16()),
@@ -31,7 +30,7 @@ pub fn compare_text(left: &str, right: &str) -> Ordering {
 
 /// Returns the value of a decimal digit as `Character.digit` does for one UTF-16 unit.
 pub(crate) fn digit_value(character: char) -> Option<u8> {
-    /// The zero of each script. Its other digits follow it.
+    /// The code point of the digit 0 in each Unicode script. Digits 1 to 9 follow consecutively.
     const ZEROS: [u32; 37] = [
         0x30, 0x660, 0x6F0, 0x7C0, 0x966, 0x9E6, 0xA66, 0xAE6, 0xB66, 0xBE6, 0xC66, 0xCE6, 0xD66, 0xDE6, 0xE50, 0xED0, 0xF20, 0x1040,
         0x1090, 0x17E0, 0x1810, 0x1946, 0x19D0, 0x1A80, 0x1A90, 0x1B50, 0x1BB0, 0x1C40, 0x1C50, 0xA620, 0xA8D0, 0xA900, 0xA9D0, 0xA9F0,

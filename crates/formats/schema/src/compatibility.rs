@@ -1,6 +1,6 @@
 //! Compatibility levels: which earlier versions a new schema is checked against, and how.
 
-/// How strictly JSON Schemas are compared. The other formats have one set of rules.
+/// The strictness of JSON Schema compatibility checks. Does not affect Avro or Protobuf.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Policy {
     #[default]
@@ -32,7 +32,6 @@ impl Level {
         Level::FullTransitive,
     ];
 
-    /// Returns the registry's name for the level.
     pub fn name(self) -> &'static str {
         match self {
             Level::None => "NONE",
@@ -45,22 +44,22 @@ impl Level {
         }
     }
 
-    /// Returns the level with this name in any case.
+    /// Parses a level name, ignoring case.
     pub fn from_name(name: &str) -> Option<Level> {
         Level::ALL.into_iter().find(|level| level.name().eq_ignore_ascii_case(name))
     }
 
-    /// Returns whether the new version must read what the old ones wrote.
+    /// Returns whether the new schema must be able to read data written with old schemas.
     pub fn is_backward(self) -> bool {
         matches!(self, Level::Backward | Level::BackwardTransitive | Level::Full | Level::FullTransitive)
     }
 
-    /// Returns whether the old versions must read what the new one writes.
+    /// Returns whether old schemas must be able to read data written with the new schema.
     pub fn is_forward(self) -> bool {
         matches!(self, Level::Forward | Level::ForwardTransitive | Level::Full | Level::FullTransitive)
     }
 
-    /// Returns whether all earlier versions count, and not only the latest.
+    /// Returns whether all earlier versions are checked, not just the latest.
     pub fn is_transitive(self) -> bool {
         matches!(self, Level::BackwardTransitive | Level::ForwardTransitive | Level::FullTransitive)
     }

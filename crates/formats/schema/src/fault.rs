@@ -1,4 +1,4 @@
-//! Why a record of Avro or Protobuf cannot be read or written, and where in it.
+//! Encoding and decoding errors for Avro and Protobuf records, with the path of the failing field.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! The fields of the JSON objects in a registry's requests, responses and records. Clients rely on
+//! Reads JSON fields in Schema Registry requests, responses and records. Clients rely on
 //! Confluent's leniency: `"1"` is a valid number, `1` a valid string, and `null` means absent.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,17 +11,17 @@ pub fn object_without_empty(fields: Vec<(&str, Value)>) -> Value {
     Value::Object(fields.into_iter().filter(|(_, value)| !is_empty(value)).map(|(name, value)| (name.to_owned(), value)).collect())
 }
 
-/// Reads the fields of an object. An error names the field and what it should hold.
+/// Typed access to a JSON object's fields. Errors include the field name and expected type.
 #[derive(Clone, Copy, Debug)]
 pub struct Fields<'a>(&'a Map<String, Value>);
 
 impl<'a> Fields<'a> {
-    /// `what` names the value in the error.
+    /// Wraps a JSON object. `what` describes the value in the error if it is not an object.
     pub fn from_value(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
         value.as_object().map(Fields).ok_or_else(|| format!("{what} must be a JSON object"))
     }
 
-    /// Returns whether the field is there, even as null.
+    /// Returns whether the field is present, even if it is null.
     pub fn has(self, name: &str) -> bool {
         self.0.contains_key(name)
     }
@@ -47,7 +47,7 @@ impl<'a> Fields<'a> {
         flag.map(Some).ok_or_else(|| format!("'{name}' must be true or false"))
     }
 
-    /// Returns the one of `choices` that the field holds.
+    /// Reads a string field whose value must be one of `choices`.
     pub fn choice(self, name: &str, choices: &[&'static str]) -> Result<Option<&'static str>, String> {
         let Some(value) = self.get(name) else { return Ok(None) };
         let choice = choices.iter().copied().find(|choice| value == choice);

@@ -1,5 +1,4 @@
-//! What makes two schemas the same for a registry: the text, the references, the metadata and the
-//! rules. The MD5 of the four is the schema's GUID.
+//! Schema identity: the text, references, metadata and rules, whose MD5 hash is the schema's GUID.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::fields::{Fields, object_without_empty};
 
-/// The id that a schema has in every registry.
+/// A content-based schema id that is the same in every registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Guid(pub [u8; 16]);
 
@@ -63,7 +62,7 @@ impl fmt::Display for Guid {
     }
 }
 
-/// Java sorts by UTF-16 units, which puts an emoji before U+E000.
+/// Sorts strings by UTF-16 units like Java, which puts emoji before U+E000.
 fn sort_like_java<'a>(texts: impl Iterator<Item = &'a String>) -> Vec<&'a String> {
     let mut texts: Vec<_> = texts.collect();
     texts.shared_sort_by(|a, b| ottla_java::string::compare_text(a, b));
@@ -81,18 +80,18 @@ fn digest_map(md5: &mut Md5, map: &BTreeMap<String, String>) {
     }
 }
 
-/// A schema's pointer to a version of a subject.
+/// A reference from one schema to another, by subject and version.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Reference {
     /// An Avro type, the path of an import, or the URL of a `$ref`.
     pub name: String,
     pub subject: String,
-    /// -1 for the latest.
+    /// The referenced version, or -1 for the latest.
     pub version: i32,
 }
 
 impl Reference {
-    /// A missing field becomes empty or 0, which names no version.
+    /// Parses leniently. Missing fields default to "" or 0, which matches no version.
     pub fn from_json(value: &Value) -> Result<Reference, String> {
         let fields = Fields::from_value(value, "a reference")?;
         Ok(Reference {
@@ -113,10 +112,9 @@ impl Reference {
     }
 }
 
-/// User-defined schema metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
-    /// The tags of each path of fields.
+    /// Maps field paths to their tags.
     pub tags: BTreeMap<String, BTreeSet<String>>,
     pub properties: BTreeMap<String, String>,
     /// The names of the properties that are secret.
@@ -159,7 +157,7 @@ pub struct RuleSet {
     enable_at: Option<&'static str>,
 }
 
-/// The field of each list of rules, its name in errors, and the modes that its rules may have.
+/// For each rule phase: its JSON field, its name in error messages, and its allowed rule modes.
 const RULE_PHASES: [(&str, &str, [&str; 3]); 3] = [
     ("migrationRules", "Migration", ["UPGRADE", "DOWNGRADE", "UPDOWN"]),
     ("domainRules", "Domain", ["WRITE", "READ", "WRITEREAD"]),
@@ -182,7 +180,7 @@ impl RuleSet {
         object_without_empty(lists.chain([("enableAt", json!(self.enable_at))]).collect())
     }
 
-    /// Returns the rules of both. A rule of `newer` replaces the one of its name, and comes last.
+    /// Merges two rule sets. Rules from `newer` are appended and replace rules with the same name.
     pub fn merge(mut self, newer: RuleSet) -> RuleSet {
         for (rules, added) in self.phases.iter_mut().zip(newer.phases) {
             let replaced: BTreeSet<&str> = added.iter().map(|rule| rule.name.as_str()).collect_set();

@@ -1,12 +1,11 @@
 //! Parses Avro, Protobuf and JSON Schema like a Schema Registry, computes canonical texts, checks
 //! compatibility, and converts records to and from JSON. Start with [`parse`].
 //!
-//! Invariant: it opens no socket or file and reads no clock. A `$ref` or an import can only name a
-//! [`Dependency`] that the caller has passed.
+//! Invariant: no I/O or clock access. A `$ref` or import only resolves to a given [`Dependency`].
 //!
 //! Invariant: input is untrusted, and [`limits`] are checked before time, memory or stack is spent.
 //!
-//! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
+//! This crate is internal: it may change in any release, and `ottla` does not re-export it.
 
 pub mod avro;
 pub mod compatibility;
@@ -29,7 +28,7 @@ pub use self::model::{
     BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, Incompatibility, FIELD_NAME_SEPARATOR, Schema, SchemaError, SchemaType, Strictness,
 };
 
-/// Parses a schema. `dependencies` are its transitive references, each after its own dependencies.
+/// Parses a schema. `dependencies` lists its transitive references in dependency order.
 pub fn parse(
     schema_type: SchemaType,
     text: &str,
@@ -55,7 +54,7 @@ pub fn find_tags(schema: &dyn Schema) -> Result<Vec<tags::EntityTags>, SchemaErr
     Ok(found.into_list())
 }
 
-/// Returns the schema's text after some tags are added, and then others removed.
+/// Applies `added` and then `removed` to the schema's tags, and returns the new schema text.
 pub fn edit_tags(schema: &dyn Schema, added: &[tags::EntityTags], removed: &[tags::EntityTags]) -> Result<String, SchemaError> {
     let edits = tags::group_edits_by_path(added, removed);
     match schema.schema_type() {

@@ -2,7 +2,7 @@
 
 use crate::model::{Dependency, SchemaError};
 
-/// The maximum size of a schema's text. A broker accepts records of 1 MiB by default.
+/// The maximum size of a schema's text. Well above the broker's default record limit of 1 MiB.
 pub const TEXT_BYTES: usize = 8 << 20;
 /// The maximum size of a schema together with all its dependencies.
 pub const TOTAL_BYTES: usize = 32 << 20;
@@ -10,26 +10,25 @@ pub const TOTAL_BYTES: usize = 32 << 20;
 pub const DEPENDENCIES: usize = 1_000;
 /// The maximum nesting of types and values. It fits a 2 MiB stack, even in a debug build.
 pub const DEPTH: usize = 100;
-/// JSON Schema: the subschemas that a schema reaches, those of its dependencies included.
+/// The maximum number of reachable subschemas in a JSON Schema, including its dependencies.
 pub const JSON_SUBSCHEMAS: usize = 250_000;
-/// JSON Schema: the bytes of a `$ref` or an `$id`, together with its base.
+/// The maximum length of a JSON Schema `$ref` or `$id`, including its base URI.
 pub const JSON_URI_BYTES: usize = 2_048;
 /// The maximum steps of a JSON Schema comparison: about one per subschema pair or difference.
 pub const JSON_COMPARE_STEPS: usize = 2_000_000;
-/// JSON Schema: the bytes of messages after which a comparison lists no further differences.
+/// The maximum total size of the messages from one JSON Schema comparison. The rest is omitted.
 pub const JSON_REPORT_BYTES: usize = 1 << 20;
-/// JSON Schema: how often one match of a pattern may backtrack.
+/// The maximum number of backtracks in one JSON Schema pattern match.
 pub const JSON_BACKTRACKS: usize = 100_000;
 /// The maximum number of JSON bytes copied to locate a validation error.
 pub const JSON_ERROR_BYTES: usize = 16 << 20;
-/// JSON Schema: the estimated states of all the patterns that a validator compiles.
+/// The maximum estimated number of regex states across all patterns of a JSON Schema.
 pub const JSON_PATTERN_STATES: usize = 5_000_000;
-/// JSON Schema: the depth of a validated record, times the longest chain of subschemas that apply
-/// to one value through `$ref`, `allOf` and the like.
+/// The maximum recursion depth of JSON Schema validation: the record's depth times the longest
+/// chain of subschemas applied to one value through `$ref`, `allOf` and similar keywords.
 pub const JSON_VALIDATION_DEPTH: usize = 600;
-/// JSON Schema: the subschemas with `unevaluatedProperties` or `unevaluatedItems` on one such
-/// chain, which here also leads through `contains`. Each validates those after it again to learn
-/// what they evaluated, which can double the time.
+/// The maximum number of `unevaluatedProperties` or `unevaluatedItems` subschemas in one chain,
+/// following `contains` too. Each revalidates the rest of the chain, which can double the time.
 pub const JSON_UNEVALUATED_DEPTH: usize = 12;
 /// The maximum total of subschemas and properties that `unevaluated` keywords depend on.
 pub(crate) const JSON_UNEVALUATED_INPUTS: usize = 2_000_000;
@@ -39,26 +38,26 @@ pub(crate) fn json_validation_steps(size: usize) -> usize {
     size.saturating_mul(200).saturating_add(5_000_000).min(200_000_000)
 }
 
-/// JSON Schema: returns how many subschemas may apply to one value of a record. References can
-/// apply one many times, and each item of a record pays for that again.
+/// Returns the maximum number of JSON subschemas applied to one value. References can apply the
+/// same subschema many times, and that cost repeats for every item in a record.
 pub const fn max_applied_subschemas(subschemas: usize) -> usize {
     10 * subschemas + 10_000
 }
 
-/// Avro: how deep the values of a record nest, and how deep a comparison follows types by name. It
-/// replaces [`DEPTH`] there. A union counts as a level, so a linked list may have 499 nodes.
+/// The maximum nesting of Avro values, and of named types during a comparison. Used instead of
+/// [`DEPTH`]. A union counts as a level, so a linked list may have 499 nodes.
 pub const AVRO_DEPTH: usize = 1_000;
-/// Avro: the types, fields and values that checking the defaults, or comparing two schemas, visits.
+/// The maximum number of Avro types, fields and values visited per default check or comparison.
 pub const AVRO_STEPS: usize = 2_000_000;
-/// Avro: the incompatibilities that one comparison reports. It leaves out further ones.
+/// The maximum number of incompatibilities reported by one Avro comparison.
 pub const AVRO_INCOMPATIBILITIES: usize = 1_000;
-/// Avro: the bytes of a full name, of a field's name and of a symbol.
+/// The maximum length in bytes of an Avro full name, field name or enum symbol.
 pub const AVRO_NAME_BYTES: usize = 4_096;
-/// Avro: the characters of a number in JSON. A decimal of a higher scale counts as bytes.
+/// The maximum length of a number in Avro JSON. Decimals with a larger scale are treated as bytes.
 pub const AVRO_DIGITS: usize = 1_000;
 
-/// Avro: returns the bytes to which a record of `size` bytes may grow when it is converted. Nulls and
-/// empty records take no bytes, and defaults no text, so the input alone sets no bound.
+/// Returns the maximum converted size of an Avro record of `size` bytes. A limit is needed because
+/// nulls, empty records and defaults produce output without consuming input.
 pub const fn avro_converted_bytes(size: usize) -> usize {
     size.saturating_mul(256).saturating_add(8 << 20)
 }

@@ -19,7 +19,6 @@ pub enum SchemaType {
 impl SchemaType {
     pub const ALL: [SchemaType; 3] = [SchemaType::Avro, SchemaType::Json, SchemaType::Protobuf];
 
-    /// Returns the registry's name for the format.
     pub fn name(self) -> &'static str {
         match self {
             SchemaType::Avro => "AVRO",
@@ -47,12 +46,12 @@ pub struct Dependency {
     pub text: Arc<str>,
 }
 
-/// How much a parser checks. A registry must go on reading what it once accepted.
+/// The parser's validation level. Stored schemas must stay readable even if rules get stricter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strictness {
-    /// For a schema that a registry holds already.
+    /// Lenient validation, for a schema that is already registered.
     Stored,
-    /// For a schema that is about to be registered.
+    /// Full validation, for a schema that is about to be registered.
     New,
 }
 
@@ -80,17 +79,17 @@ impl From<SyntaxError> for SchemaError {
     }
 }
 
-/// One reason why a reader cannot read all that a writer writes.
+/// One incompatibility between a reader schema and a writer schema.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incompatibility {
     /// The registry's `errorType`, such as `READER_FIELD_MISSING_DEFAULT_VALUE`.
     pub kind: &'static str,
     /// The readable field path, such as `Order.customer.email`.
     pub field: String,
-    /// The reason in plain words, which call the two schemas "the reader" and "the writer".
+    /// A human-readable explanation that refers to the schemas as "the reader" and "the writer".
     pub reason: String,
-    /// The entry for `messages` in a verbose response. [`READER`](Self::READER) and
-    /// [`WRITER`](Self::WRITER) stand in it for the words "new" and "old".
+    /// The `messages` entry of a verbose compatibility response. [`READER`](Self::READER) and
+    /// [`WRITER`](Self::WRITER) are placeholders, to be replaced with "new" and "old".
     pub message: String,
 }
 
@@ -109,23 +108,24 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
     /// Returns the text that a registry stores under `normalize=true`.
     fn normalized(&self) -> Result<String, SchemaError>;
 
-    /// Returns the text for the query parameter `format`; the canonical one for an unknown format.
+    /// Returns the schema text for the `format` query parameter. Defaults to the canonical text.
     fn formatted(&self, format: &str) -> Result<String, SchemaError>;
 
-    /// Returns the canonical text on several lines, for people to read and compare.
+    /// Returns the canonical text pretty-printed, for display and diffs.
     fn pretty(&self) -> String {
         ottla_java::json::pretty_print(self.canonical())
     }
 
-    /// Returns the full name of the record or the first message, or the title.
+    /// Returns the full name of the Avro record or first Protobuf message, or the JSON Schema
+    /// title.
     fn name(&self) -> Option<String>;
 
     fn has_top_level_field(&self, name: &str) -> bool;
 
-    /// Returns why this schema cannot read all that `writer` writes. Both are of one format.
+    /// Checks this schema as a reader of `writer`'s records. Both must have the same format.
     fn incompatibilities(&self, writer: &dyn Schema, policy: Policy) -> Result<Vec<Incompatibility>, SchemaError>;
 
-    /// Returns the converter for records of this schema. Making one can be slow, so keep it.
+    /// Builds a record codec for this schema. This can be slow, so reuse the result.
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError>;
 }
 
@@ -138,33 +138,33 @@ impl dyn Schema {
 /// The Unicode noncharacter that prefixes byte strings if [`CodecOptions::marks_bytes`] is set.
 pub const BYTES_MARK: char = '\u{fdd0}';
 
-/// With [`CodecOptions::both_field_names`], the noncharacter between a field's names.
+/// Separates a field's JSON and declared names if [`CodecOptions::both_field_names`] is set.
 pub const FIELD_NAME_SEPARATOR: char = '\u{fdd1}';
 
 pub(crate) fn to_marked_string(bytes: &[u8]) -> String {
     [BYTES_MARK].into_iter().chain(bytes.iter().map(|byte| char::from(*byte))).collect()
 }
 
-/// The settings of a [`Codec`]. Each format reads those that concern it.
+/// The options of a [`Codec`]. Each format ignores the options that do not apply to it.
 #[derive(Clone, Debug, Default)]
 pub struct CodecOptions {
-    /// Avro: unions are written without the name of their branch, and logical types as people read
-    /// them. Without it the text is that of Apache Avro's JSON encoding. With it `encode` also
-    /// takes a union with its name and a time as a number, but no decimal or UUID as bytes.
-    /// Protobuf: the JSON has just what the record has, unlike that of Confluent's tools.
+    /// Use plain JSON instead of the format of Confluent's tools. For Avro, unions are untagged and
+    /// logical types are human-readable. `encode` still accepts tagged unions and numeric times,
+    /// but not decimals or UUIDs as bytes. For Protobuf, the JSON shows exactly the record's
+    /// content.
     pub plain_json: bool,
-    /// Decoding gives values that a condition can compare, although they may not read back: an Avro
-    /// union never names its branch, and Protobuf's integers of 64 bits are numbers, not strings.
+    /// Decode to values that filters can compare, even if they do not round-trip: Avro unions are
+    /// never tagged, and 64-bit Protobuf integers are numbers instead of strings.
     pub bare_values: bool,
-    /// Decoding writes bytes in one way for all formats: [`BYTES_MARK`], and then each as Latin-1.
+    /// Decode byte values the same way in all formats: [`BYTES_MARK`] followed by Latin-1 text.
     pub marks_bytes: bool,
-    /// Protobuf: the full name of the message to use without indexes. Defaults to the first.
+    /// The full name of the Protobuf message to use if no indexes are given. Defaults to the first.
     pub message: Option<String>,
-    /// Protobuf: fields keep their names instead of getting them in camel case.
+    /// Keep Protobuf field names as declared instead of converting them to camel case.
     pub preserve_field_names: bool,
     /// Protobuf: print each field's JSON name and declared name, separated by [`FIELD_NAME_SEPARATOR`].
     pub both_field_names: bool,
-    /// JSON Schema: validate records.
+    /// Whether to validate records against a JSON Schema.
     pub validate: bool,
 }
 
@@ -173,8 +173,7 @@ pub struct CodecOptions {
 #[error("{0}")]
 pub struct CodecError(pub String);
 
-/// Converts between the bytes of a record, without the schema's id, and one line of JSON. After an
-/// error, `out` may end in a part of the result.
+/// Converts between record payloads and one-line JSON. On error, `out` may hold partial output.
 pub trait Codec: Send + Sync {
     /// Appends the record to `out` as JSON. `message_path` holds the indexes of a Protobuf message,
     /// and is empty if the record has none.
@@ -185,7 +184,7 @@ pub trait Codec: Send + Sync {
         self.decode(message_path, bytes, out).map(|()| 0)
     }
 
-    /// Appends the record that the JSON text describes to `out`.
+    /// Encodes JSON text as a record and appends it to `out`.
     fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<(), CodecError>;
 
     /// Checks that the bytes are a valid record. `scratch` is a reusable buffer.
@@ -199,7 +198,7 @@ pub trait Codec: Send + Sync {
         None
     }
 
-    /// Returns a warning about what `encode` must assume because the schema is ambiguous.
+    /// Returns a warning if the schema is ambiguous, so that `encode` has to guess the encoding.
     fn write_warning(&self) -> Option<String> {
         None
     }

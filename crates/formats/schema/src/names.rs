@@ -1,12 +1,12 @@
-//! The names of subjects and contexts. `:.staging:orders` is the subject `orders` in the context
-//! `.staging`. With an empty name it stands for the context itself, so "" is the default context.
+//! Parses context-qualified subject names. `:.staging:orders` is the subject `orders` in the
+//! context `.staging`. An empty subject denotes the context itself, so "" is the default context.
 
 pub const DEFAULT_CONTEXT: &str = ".";
 /// The context whose config and mode apply to all others.
 pub const GLOBAL_CONTEXT: &str = ".__GLOBAL";
 pub const ANY_CONTEXT: &str = "*";
 
-/// Returns the context of a subject, and its name there.
+/// Splits a qualified subject into its context and its unqualified name.
 pub fn split(subject: &str) -> (&str, &str) {
     if is_qualified(subject) { subject[1..].split_once(':').unwrap_or((&subject[1..], "")) } else { (DEFAULT_CONTEXT, subject) }
 }
@@ -21,12 +21,12 @@ pub fn is_qualified(subject: &str) -> bool {
     has_context(subject) || subject.starts_with(":*:")
 }
 
-/// Returns whether a name begins with a context, which may be the default one.
+/// Returns whether a name has an explicit context prefix, even for the default context.
 pub fn has_context(name: &str) -> bool {
     name.starts_with(":.")
 }
 
-/// Returns whether a name stands for a whole context, as `:.staging:` does.
+/// Returns whether a name denotes a context instead of a subject, such as `:.staging:`.
 pub fn is_context(name: &str) -> bool {
     has_context(name) && without_context(name).is_empty()
 }
@@ -40,8 +40,8 @@ pub fn without_context(name: &str) -> &str {
     if has_context(name) { split(name).1 } else { name }
 }
 
-/// Returns the subject that a client must ask for when `referrer` refers to `subject`. Unlike
-/// [`resolve_relative`], it keeps a default context that is spelt out, so that a registry searches no other.
+/// Returns the subject to request for a reference from `referrer` to `subject`. Unlike
+/// [`resolve_relative`], keeps an explicit default context, so other contexts are not searched.
 pub fn qualify_reference(referrer: &str, subject: &str) -> String {
     if has_context(referrer) && !has_context(subject) { format!(":{}:{subject}", context_of(referrer)) } else { subject.to_owned() }
 }
@@ -79,20 +79,20 @@ pub fn resolve_relative(parent: &str, subject: &str) -> String {
     normalize(&join(if context_of(subject) == DEFAULT_CONTEXT { context_of(parent) } else { DEFAULT_CONTEXT }, subject))
 }
 
-/// Returns whether a `subjectPrefix` covers subjects of the context, and how their names start.
+/// Returns the unqualified part of a `subjectPrefix`, or `None` if it does not cover `context`.
 pub fn prefix_within_context<'a>(prefix: &'a str, context: &str) -> Option<&'a str> {
     let (wanted, start) = split(prefix);
     let ends_within_context = has_context(prefix) && !prefix[1..].contains(':');
     (wanted == ANY_CONTEXT || wanted == context || ends_within_context && context.starts_with(wanted)).then_some(start)
 }
 
-/// Returns whether a config or a mode may be stored under the name.
+/// Returns whether the subject name is valid for storing a config or mode.
 pub fn is_valid(subject: &str) -> bool {
     let (context, name) = split(subject);
     !subject.contains(char::is_control) && context != ANY_CONTEXT && name != "__GLOBAL" && name != "__EMPTY"
 }
 
-/// Returns whether no schema may be registered under the name.
+/// Returns whether the subject name is reserved and cannot be used to register schemas.
 pub fn is_reserved(subject: &str) -> bool {
     !is_valid(subject) || context_of(subject) == GLOBAL_CONTEXT
 }

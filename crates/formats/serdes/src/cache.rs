@@ -7,7 +7,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const MAX_ENTRIES: usize = 10_000;
-/// The maximum total size of the cached schemas' texts.
 const MAX_TOTAL_BYTES: usize = 64 << 20;
 
 #[derive(Debug)]
@@ -37,7 +36,7 @@ impl<K, V> Cache<K, V> {
 }
 
 impl<K: Clone + Eq + Hash, V> Cache<K, V> {
-    /// Reads the clock only for an entry that expires.
+    /// Returns an unexpired entry. Skips the clock read for entries without an expiry.
     pub fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: std::borrow::Borrow<Q>,

@@ -6,21 +6,20 @@ use crate::config::{RegistryConfig, URL, registry_properties};
 use crate::error::SerdesError;
 use crate::registry::Registry;
 
-/// The connections to a Schema Registry, for any number of serializers and deserializers. Clones
-/// share them. It connects when a schema is first needed, which must be on a Tokio runtime.
+/// A Schema Registry client that serializers and deserializers can share. Clones share connections.
+/// It connects lazily, when a schema is first needed, and requires a Tokio runtime at that point.
 #[derive(Clone, Debug)]
 pub struct RegistryClient(pub(crate) Registry);
 
 impl RegistryClient {
-    /// Takes one URL, or several of one registry with commas between them. A URL may have a path,
-    /// and `USER:PASSWORD@` in front of its host.
+    /// Creates a client from a URL, or from comma-separated URLs of the same registry. A URL may
+    /// include a path and `USER:PASSWORD@` credentials.
     pub fn new(urls: &str) -> Result<RegistryClient, SerdesError> {
         RegistryClient::from_properties([(URL, urls)])
     }
 
-    /// Takes `schema.registry.url` and the other properties of Confluent's clients for
-    /// authentication, TLS and retries. It ignores those of Kafka, so that one file can serve both
-    /// clients.
+    /// Creates a client from `schema.registry.url` and Confluent's authentication, TLS and retry
+    /// properties. Kafka client properties are ignored, so both clients can share one file.
     pub fn from_properties<K: Into<String>, V: Into<String>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<RegistryClient, SerdesError> {

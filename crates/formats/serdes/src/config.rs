@@ -20,14 +20,14 @@ use crate::url::RegistryUrl;
 
 pub const URL: &str = "schema.registry.url";
 pub const USER_INFO: &str = "basic.auth.user.info";
-/// Confluent's property that turns all rules of data contracts off.
+/// Confluent's property for disabling all data contract rules.
 pub const RULES_DISABLED: &str = "rule.executors._default_.disabled";
 
 const PREFIX: &str = "schema.registry.";
 const BASIC_SOURCE: &str = "basic.auth.credentials.source";
 const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
 const TOKEN: &str = "bearer.auth.token";
-/// The properties that Confluent Cloud wants beside a token, and their headers.
+/// The extra properties that Confluent Cloud needs with a bearer token, and their HTTP headers.
 const TOKEN_HEADERS: [(&str, &str); 2] =
     [("bearer.auth.logical.cluster", "target-sr-cluster"), ("bearer.auth.identity.pool.id", "confluent-identity-pool-id")];
 
@@ -57,7 +57,6 @@ pub fn is_auth_property(key: &str) -> bool {
     ["basic.auth.", "bearer.auth."].iter().any(|group| unprefixed_name(key).starts_with(group))
 }
 
-/// Returns whether a property holds the password or the token.
 pub fn is_credential(key: &str) -> bool {
     [USER_INFO, TOKEN].contains(&unprefixed_name(key))
 }
@@ -66,7 +65,7 @@ fn unprefixed_name(key: &str) -> &str {
     key.strip_prefix(PREFIX).unwrap_or(key)
 }
 
-/// Keeps the properties of the registry, and replaces the `${provider:...}` references in them.
+/// Selects the registry client's properties and resolves their `${provider:...}` references.
 pub fn registry_properties(mut properties: BTreeMap<String, String>) -> Result<BTreeMap<String, String>> {
     properties.retain(|key, _| is_registry_property(key) || key.starts_with("config.providers"));
     if properties.contains_key("config.providers") {
@@ -89,12 +88,12 @@ pub struct RegistryConfig {
     pub(crate) ignores_rules: bool,
     /// The timeout for one call, including its retries.
     pub call_limit: Option<Duration>,
-    /// One-line warnings about properties that were accepted.
+    /// One-line warnings about non-fatal configuration problems.
     pub warnings: Vec<String>,
 }
 
 impl RegistryConfig {
-    /// Reads the result of [`registry_properties`].
+    /// Parses the properties returned by [`registry_properties`].
     pub fn new(properties: &BTreeMap<String, String>) -> Result<RegistryConfig> {
         RegistryConfig::read(&Properties(properties)).map_err(|error| SerdesError::Config(error.0))
     }
@@ -111,7 +110,7 @@ impl RegistryConfig {
             instances.push((url, login));
         }
         let millis = |key, default| properties.number(key, default).map(|millis| Duration::from_millis(millis.into()));
-        // In Java, a timeout of zero never ends.
+        // As in Java, zero means no timeout.
         let timeout = |key, default| millis(key, default).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
         Ok(RegistryConfig {
             instances,
@@ -221,7 +220,6 @@ impl Properties<'_> {
     }
 }
 
-/// Adds the registry prefix to the `ssl.*` property names in a TLS error message.
 pub(crate) fn prefix_property_names(message: &str) -> String {
     let prefixed = |word: &str| match word.trim_start_matches('(').starts_with("ssl.") {
         true => word.replacen("ssl.", "schema.registry.ssl.", 1),

@@ -20,17 +20,16 @@ use crate::schema::{Schema, expect_type, message_path};
 use crate::wire::{Framed, Part, SchemaId};
 use crate::writers::{self, WriterSchemaCache};
 
-/// Deserializes values of one type. It asks the registry once for each topic and schema, and tasks
-/// can share it.
+/// Deserializes values of type `T`. Fetches each schema once per topic. Tasks can share it.
 pub struct Deserializer<T> {
     core: UntypedCore,
-    /// Reads what [`WriterSchema::resolved_payload`] returns.
+    /// Decodes the output of [`WriterSchema::resolved_payload`].
     read: Box<DecodeFn<T>>,
 }
 
 type DecodeFn<T> = dyn Fn(&[u8]) -> Result<T> + Send + Sync;
 
-/// The part of a deserializer that does not depend on its type, so that it is compiled once.
+/// The non-generic part of a deserializer, split out so that it is compiled only once.
 struct UntypedCore {
     registry: Registry,
     part: Part,
@@ -57,8 +56,9 @@ enum WriterSchema {
 }
 
 impl<T> Deserializer<T> {
-    /// Reads Avro into a serde type that `schema` describes. A record of another version is resolved
-    /// against it: unknown fields are dropped, and missing ones get their defaults.
+    /// Creates an Avro deserializer for a serde type, with `schema` as the reader schema. For
+    /// records of other schema versions, unknown fields are dropped and missing fields get their
+    /// defaults.
     pub fn avro(registry: &RegistryClient, schema: &Schema) -> Result<Deserializer<T>, SerdesError>
     where
         T: DeserializeOwned,
@@ -67,7 +67,7 @@ impl<T> Deserializer<T> {
         Ok(Deserializer { core: UntypedCore::new(registry, Format::Avro(Arc::clone(&own))), read: Box::new(move |data| own.read(data)) })
     }
 
-    /// Reads the prost message that `schema` describes. A record of another message is an error.
+    /// Creates a deserializer for the prost message in `schema`. Other message types are rejected.
     pub fn protobuf(registry: &RegistryClient, schema: &Schema) -> Result<Deserializer<T>, SerdesError>
     where
         T: prost::Message + Default,
@@ -77,7 +77,7 @@ impl<T> Deserializer<T> {
         Ok(Deserializer { core, read: Box::new(|data| T::decode(data).map_err(invalid_record)) })
     }
 
-    /// Reads JSON into a serde type.
+    /// Creates a JSON deserializer for a serde type.
     pub fn json(registry: &RegistryClient) -> Deserializer<T>
     where
         T: DeserializeOwned,
@@ -86,7 +86,7 @@ impl<T> Deserializer<T> {
         Deserializer { core, read: Box::new(|data| serde_json::from_slice(data).map_err(invalid_record)) }
     }
 
-    /// As [`Deserializer::json`], but refuses a record that its own schema does not allow.
+    /// Like [`Deserializer::json`], but also validates each record against its writer schema.
     pub fn validated_json(registry: &RegistryClient) -> Deserializer<T>
     where
         T: DeserializeOwned,
@@ -94,13 +94,14 @@ impl<T> Deserializer<T> {
         Deserializer { core: UntypedCore::new(registry, Format::Json { validates: true }), ..Deserializer::json(registry) }
     }
 
-    /// Deserializes keys instead of values, which have another header.
+    /// Deserializes keys instead of values. Keys use a different schema id header.
     pub fn for_keys(mut self) -> Deserializer<T> {
         self.core.part = Part::Key;
         self
     }
 
-    /// Deserializes the value, or the key, of a record. Returns `None` for `None`, as in a tombstone.
+    /// Deserializes a record's key or value. Returns `None` if `bytes` is `None`, as in a
+    /// tombstone.
     pub async fn deserialize(&self, topic: &str, headers: &[RecordHeader], bytes: Option<&[u8]>) -> Result<Option<T>, SerdesError> {
         let Some(bytes) = bytes else { return Ok(None) };
         let part = self.core.part;

@@ -1,4 +1,4 @@
-//! Turns JSON text into keys or values, for the tools.
+//! Encodes JSON text as record keys or values, for the CLI tools.
 
 use ottla_schema::{Codec, CodecOptions, Schema};
 use ottla_wire::protocol::batch::RecordHeader;
@@ -25,7 +25,7 @@ impl Encoder {
         Ok(Encoder { frame: permit.frame(registered, place, self.codec.message_path())?, ..self })
     }
 
-    /// Appends the record to `out`. After an error `out` is as it was before.
+    /// Appends the encoded record to `out`. On error, `out` is left unchanged.
     pub fn encode(&self, json: &str, out: &mut Vec<u8>) -> Result<()> {
         let before = out.len();
         out.extend_from_slice(&self.frame.prefix);
@@ -39,7 +39,7 @@ impl Encoder {
     pub fn encode_key(&self, text: &str, out: &mut Vec<u8>) -> Result<()> {
         self.encode(text, out).or_else(|as_json| {
             let looks_like_json = text.trim_start().starts_with(['{', '[', '"']) || serde_json::from_str::<Value>(text).is_ok();
-            // A string in quotes that does not fit must not be stored with its quotes.
+            // Do not retry an already quoted string, or the quotes would become part of the key.
             if serde_json::from_str::<String>(text).is_ok() {
                 return Err(as_json);
             }

@@ -34,7 +34,7 @@ pub struct SchemaText {
 }
 
 impl SchemaText {
-    /// Leaves out what has its default, because old registries refuse fields that they do not know.
+    /// Builds the request body. Omits default values, because old registries reject unknown fields.
     pub(crate) fn to_json(&self) -> Value {
         let mut json = json!({"schema": &*self.text});
         if self.schema_type != SchemaType::Avro {
@@ -56,7 +56,7 @@ pub struct RegisteredSchema {
     pub id: Option<i32>,
     pub guid: Option<Guid>,
     pub schema: SchemaText,
-    /// The other fields of the answer, such as `metadata`, `ruleSet`, `ts` and `deleted`.
+    /// The remaining response fields, such as `metadata`, `ruleSet`, `ts` and `deleted`.
     pub others: serde_json::Map<String, Value>,
 }
 
@@ -82,7 +82,7 @@ pub struct References {
     pub dependencies: Vec<Dependency>,
 }
 
-/// A registered schema with everything that parsing it needs.
+/// A registered schema together with all its dependencies.
 #[derive(Clone, Debug)]
 pub struct ResolvedSchema {
     pub registered: RegisteredSchema,

@@ -1,39 +1,39 @@
-//! The one error of this crate.
+//! The crate's error type.
 
-/// Why a call has failed. The message is one line, and contains no password or token.
+/// A serialization or registry error. The message is one line and contains no credentials.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SerdesError {
-    /// A property or an argument is wrong.
+    /// A configuration property or argument is invalid.
     #[error("{0}")]
     Config(String),
     /// The registry did not respond, or the request was skipped after earlier failures.
     #[error("{0}")]
     Unavailable(String),
-    /// TLS has failed, or the server is not a Schema Registry.
+    /// A TLS error occurred, or the server is not a Schema Registry.
     #[error("{0}")]
     Protocol(String),
-    /// The registry has answered with an error.
+    /// The registry returned an error response.
     #[error("{message}")]
     #[non_exhaustive]
     Registry {
         /// The HTTP status.
         status: u16,
-        /// The registry's code, such as 40401 for an unknown subject. Without one it is the status.
+        /// The registry's error code, such as 40401 (unknown subject). Defaults to the HTTP status.
         error_code: i32,
         message: String,
     },
-    /// A schema is invalid, too large, or of another format.
+    /// A schema is invalid, too large, or in the wrong format.
     #[error("{0}")]
     Schema(String),
-    /// A record has no schema id, or does not fit its schema.
+    /// A record has no schema id, or does not match its schema.
     #[error("{0}")]
     Record(String),
 }
 
 impl SerdesError {
-    /// Returns whether the same call may succeed later. A consumer should then keep the record and
-    /// try again, and not skip it.
+    /// Returns whether the error is transient. If so, consumers should retry the record, not skip
+    /// it.
     pub fn is_retriable(&self) -> bool {
         matches!(self, SerdesError::Unavailable(_) | SerdesError::Registry { status: 408 | 429 | 500 | 502..=504, .. })
     }
@@ -66,7 +66,7 @@ impl SerdesError {
 
 pub(crate) type Result<T, E = SerdesError> = std::result::Result<T, E>;
 
-/// A future that is compiled in this crate, and not in each one that awaits it.
+/// A boxed future. Boxing compiles it once in this crate instead of in every calling crate.
 pub type BoxedFuture<'a, T> = std::pin::Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 pub(crate) fn invalid_schema(cause: impl ToString) -> SerdesError {

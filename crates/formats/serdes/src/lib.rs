@@ -1,12 +1,12 @@
-//! Serializers for Avro, Protobuf and JSON Schema, with a client of the Schema Registry.
+//! Serializers for Avro, Protobuf and JSON Schema, and a Schema Registry client.
 //!
-//! A [`Serializer`] turns a program's values into the bytes of a record, which name their [`Schema`]
-//! by its id in a registry. A [`Deserializer`] turns them back. Both reach the registry through a
-//! [`RegistryClient`], and write and read what Confluent's clients do. Programs use this crate as
-//! `ottla::serdes`; `docs/rust/serializers.md` has examples.
+//! A [`Serializer`] converts Rust values to record bytes tagged with the registry id of their
+//! [`Schema`], and a [`Deserializer`] converts them back. Both use a [`RegistryClient`] and are
+//! wire-compatible with Confluent's clients. Applications use this crate as `ottla::serdes`. See
+//! `docs/rust/serializers.md` for examples.
 //!
-//! Invariant: records and their schemas are untrusted. Neither can make a deserializer use more
-//! memory, stack or requests than the limits on that page allow.
+//! Invariant: records and schemas are untrusted. They cannot make a deserializer exceed the memory,
+//! stack and request limits in `docs/rust/serializers.md`.
 
 // The public API.
 mod client;
@@ -40,7 +40,7 @@ mod url;
 mod wire;
 mod writers;
 
-/// The version of prost that [`Serializer::protobuf`] and [`Schema::from_descriptor`] take.
+/// Re-exports the prost versions used by [`Serializer::protobuf`] and [`Schema::from_descriptor`].
 pub use {prost, prost_reflect};
 
 pub use self::client::RegistryClient;

@@ -14,13 +14,12 @@ use crate::registry::Registry;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PublishMode {
-    /// Registers what the registry lacks.
+    /// Registers any schemas that are not yet in the registry.
     Register,
-    /// Changes nothing, and fails if the registry lacks something.
+    /// Only looks schemas up, and fails if any is not registered.
     LookUp,
 }
 
-/// A parsed schema with all its dependencies.
 #[derive(Clone, Debug)]
 pub struct LocalSchema {
     pub parsed: Arc<dyn Schema>,
@@ -34,7 +33,7 @@ pub struct LocalSchema {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Import {
-    /// The name under which other schemas reference it.
+    /// The reference name that other schemas use for this import.
     pub(crate) name: String,
     /// The subject. As in other clients, it equals `name` unless that is a relative `$ref`.
     pub(crate) subject: String,
@@ -56,7 +55,7 @@ pub(crate) struct UnversionedRef {
 }
 
 impl LocalSchema {
-    /// Parses a text that refers only to schemas in the registry.
+    /// Parses a schema whose references are all already registered.
     pub fn new(schema_type: SchemaType, text: &str, registered: References) -> Result<LocalSchema> {
         LocalSchema::with_imports(schema_type, text.into(), Vec::new(), Vec::new(), registered)
     }
@@ -68,17 +67,17 @@ impl LocalSchema {
         imports: Vec<Import>,
         registered: References,
     ) -> Result<LocalSchema> {
-        // The registry decides how strict it is with a new schema.
+        // Parse leniently, and leave strict validation of new schemas to the registry.
         let parsed = ottla_schema::parse(schema_type, &text, &dependencies(&registered, &needs, &imports), Strictness::Stored);
         Ok(LocalSchema { parsed: parsed.map_err(invalid_schema)?, text, needs, imports, registered })
     }
 
-    /// Returns all schemas that this one needs, from the registry and from files.
+    /// Returns all dependencies, both from the registry and from local files.
     pub fn dependencies(&self) -> Vec<Dependency> {
         dependencies(&self.registered, &self.needs, &self.imports)
     }
 
-    /// Returns the version of `subject` that has this schema.
+    /// Registers or looks up this schema under `subject`, and returns the registered version.
     pub fn publish<'a>(
         &'a self,
         registry: &'a Registry,
@@ -152,7 +151,7 @@ struct ImportPublisher<'a> {
     normalize: bool,
     /// A subject name that identifies the registry context of the imports.
     home: String,
-    /// The subject and the version of each import so far, unless the registry lacks it.
+    /// The subject and version of each import processed so far, or `None` if it is not registered.
     versions: Vec<Option<(String, i32)>>,
     /// The transitive references of the latest version, fetched lazily.
     in_use: Option<Vec<Reference>>,
@@ -164,7 +163,7 @@ impl<'a> ImportPublisher<'a> {
         Ok(ImportPublisher { schema, registry, subject, normalize, home, versions: Vec::new(), in_use: None })
     }
 
-    /// Returns a text with its references, unless the registry lacks one of them.
+    /// Attaches versioned references to a schema text. Returns `None` if any is not registered.
     fn text(&self, text: &Arc<str>, needs: &[UnversionedRef]) -> Option<SchemaText> {
         let mut references = Vec::new();
         for UnversionedRef { name, import } in needs {
@@ -179,9 +178,9 @@ impl<'a> ImportPublisher<'a> {
         Some(SchemaText { schema_type: self.schema.parsed.schema_type(), text: Arc::clone(text), references })
     }
 
-    /// Chooses an import's subject. For a `$ref` that depends on the include folders, so keep the
-    /// subject under which the latest version references this name and schema. Older releases and
-    /// other clients use the name as the subject: keep that too if it has the schema or is
+    /// Chooses an import's subject. A `$ref`'s default subject varies with the include directories,
+    /// so prefer the subject that the latest version uses for this name and schema. Older releases
+    /// and other clients use the name as the subject, which is kept if it has the schema or is
     /// referenced.
     ///
     /// A plain path such as `common.json` may be another project's subject. If it has only other
@@ -196,7 +195,7 @@ impl<'a> ImportPublisher<'a> {
         }
         let in_use = self.in_use.as_deref().unwrap_or_default();
         let mut choices: Vec<&String> = in_use.iter().filter(|used| used.name == *name).map(|used| &used.subject).collect();
-        // Two files may have one name and one text, and then each keeps its own subject.
+        // Prefer the import's own subject, because two files can have the same name and content.
         choices.shared_sort_by_key(|choice| (*choice != subject, *choice));
         choices.dedup();
         let unshared = absolute_path(subject).is_none().then(|| format!("{}:{subject}", without_context(self.subject)));
@@ -250,7 +249,7 @@ fn none_if_inaccessible<T>(answer: Result<T>) -> Result<Option<T>> {
     }
 }
 
-/// Lists the transitive imports in dependency order. As in a registry, the first of a name wins.
+/// Lists transitive imports in dependency order. For duplicate names, the first wins.
 pub(crate) fn transitive_imports<'a>(needs: &'a [UnversionedRef], imports: &'a [Import]) -> Vec<(&'a str, usize)> {
     let (mut order, mut names) = (Vec::new(), HashSet::new());
     let mut path = vec![(None, needs.iter())];
@@ -281,7 +280,7 @@ async fn publish(
     normalize: bool,
 ) -> Result<RegisteredSchema> {
     let published = match registry.look_up(subject, schema, normalize).await {
-        // Some registries do not use 404 for an unknown schema, and some users may only write.
+        // Try registering: some registries do not use 404 here, and the user may lack read access.
         Err(SerdesError::Registry { status: 403..=500, .. }) if publication == PublishMode::Register => {
             registry.register(subject, schema, normalize).await
         }

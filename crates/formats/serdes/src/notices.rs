@@ -10,7 +10,7 @@ use crate::error::excerpt;
 
 /// The logger name. Services log it unchanged, so users can set its level.
 const LOGGER: &str = "ottla::serdes";
-/// Further notices are dropped, because a topic may have any number of schemas.
+/// The maximum number of distinct notices. Needed because a topic can have any number of schemas.
 const MAX_NOTICES: usize = 20;
 /// The higher limit for long-running services, which see more schemas than CLI tools.
 const MAX_LOGGED_NOTICES: usize = 1_000;
@@ -22,7 +22,7 @@ pub struct Notice {
     pub is_hint: bool,
 }
 
-/// The notices of some readers. Clones share them.
+/// A set of deduplicated notices. Clones share the same set.
 #[derive(Clone, Default)]
 pub struct Notices(Arc<Shared>);
 
@@ -40,7 +40,7 @@ impl Notices {
         Notices(Arc::new(Shared { is_logged: true, ..Shared::default() }))
     }
 
-    /// Returns the new notices. Without any it takes no lock, so it may follow each record.
+    /// Takes the pending notices. Lock-free if there are none, so it is cheap to call per record.
     pub fn take(&self) -> Vec<Notice> {
         if !self.0.has_new.load(Ordering::Relaxed) {
             return Vec::new();

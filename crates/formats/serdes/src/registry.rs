@@ -21,13 +21,13 @@ use crate::transport::Transport;
 use crate::url::RegistryUrl;
 use crate::wire::SchemaId;
 
-/// The cache TTL. A hard-deleted version can be registered again with a different schema.
+/// How long references are cached. They can change if a version is hard-deleted and re-registered.
 const REFERENCE_CACHE_TTL: Duration = Duration::from_secs(60);
 
-/// A function that is called before each change. An error is the reason not to send the request.
+/// A callback that runs before each write request. Returning an error cancels the request.
 pub type ChangeGuard = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
 
-/// The client of one registry. Clones share their connections.
+/// A Schema Registry REST client. Clones share connections.
 #[derive(Clone)]
 pub struct Registry(Arc<Shared>, PerCloneFlags);
 
@@ -50,7 +50,7 @@ impl fmt::Debug for Registry {
 }
 
 impl Registry {
-    /// Connects only when the first request is sent.
+    /// Creates a client that connects lazily, on the first request.
     pub fn new(config: RegistryConfig, guard: Option<ChangeGuard>) -> Registry {
         let marks = PerCloneFlags { is_discovered: false, ignores_rules: config.ignores_rules };
         Registry(Arc::new(Shared { transport: Transport::new(config), guard, referenced: Mutex::default() }), marks)
@@ -65,17 +65,16 @@ impl Registry {
         self.1.is_discovered
     }
 
-    /// Does what [`RULES_DISABLED`](crate::config::RULES_DISABLED) does, if `ignores` is true.
+    /// If `ignores` is true, disables rules like [`RULES_DISABLED`](crate::config::RULES_DISABLED).
     pub fn ignoring_rules(self, ignores: bool) -> Registry {
         Registry(self.0, PerCloneFlags { ignores_rules: ignores || self.1.ignores_rules, ..self.1 })
     }
 
-    /// Returns whether writers may leave out the rules of schemas.
     pub fn ignores_rules(&self) -> bool {
         self.1.ignores_rules
     }
 
-    /// Returns the instance that has answered last, or the first one.
+    /// Returns the URL of the instance that responded last, or else the first configured URL.
     pub fn url(&self) -> &RegistryUrl {
         self.0.transport.url()
     }
@@ -88,7 +87,8 @@ impl Registry {
     pub async fn subjects(&self, prefix: Option<&str>, deleted: bool) -> Result<Vec<String>> {
         let answer = self.get(with_query("/subjects".to_owned(), &[("subjectPrefix", prefix), query_flag("deleted", deleted)])).await?;
         let mut subjects = self.list(answer, |subject| subject.as_str().map(str::to_owned))?;
-        // Some registries ignore the prefix. One with a context is not a plain prefix.
+        // Filter locally, as some registries ignore the prefix. Context prefixes cannot be matched
+        // here.
         if let Some(prefix) = prefix.filter(|prefix| !prefix.starts_with(':')) {
             subjects.retain(|subject| subject.starts_with(prefix) || has_context(subject));
         }
@@ -105,7 +105,7 @@ impl Registry {
         self.expect_valid(RegisteredSchema::from_json(self.get(path).await?))
     }
 
-    /// As [`Registry::version`], but a subject of the same name in another context does not count.
+    /// Like [`Registry::version`], but never falls back to a same-named subject in another context.
     pub fn version_in_context<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let found = self.version(subject, version, deleted).await?;
@@ -167,7 +167,8 @@ impl Registry {
         Box::pin(async move {
             let is_foreign = |other: &String| is_in_other_context(other) && other != subject;
             let Some(other) = found.subject.clone().filter(is_foreign) else { return Ok(found) };
-            // Aliases and URL contexts also change the name. The version list follows only those.
+            // An alias or URL context also changes the name. Check the version list, which has no
+            // fallback.
             if let Some(number) = self.versions(subject, true).await?.pop()
                 && self.version(subject, Version::Number(number), true).await?.subject.as_ref() == Some(&other)
             {
@@ -177,7 +178,7 @@ impl Registry {
         })
     }
 
-    /// Adds the schema to the subject unless it is there, and returns its version.
+    /// Registers the schema under the subject if necessary, and returns the registered version.
     pub fn register<'a>(&'a self, subject: &'a str, schema: &'a SchemaText, normalize: bool) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let path = with_query(format!("/subjects/{}/versions", encode_path_segment(subject)?), &[query_flag("normalize", normalize)]);
@@ -185,7 +186,7 @@ impl Registry {
             let id = self.expect_valid(as_i32(&answer["id"]))?;
             let registered = match RegisteredSchema::from_json(answer) {
                 Some(registered) if registered.version.is_some_and(|version| version > 0) => registered,
-                // Older registries answer with the id alone.
+                // Older registries return only the id, so look up the version.
                 _ => self.look_up(subject, schema, normalize).await?,
             };
             Ok(RegisteredSchema { id: Some(id), subject: registered.subject.or_else(|| Some(subject.to_owned())), ..registered })
@@ -202,7 +203,7 @@ impl Registry {
         Ok(CompatibilityResult { is_compatible: self.expect_valid(answer["is_compatible"].as_bool())?, messages })
     }
 
-    /// Returns the versions that were deleted. A permanent deletion must follow a soft one.
+    /// Deletes a subject and returns its version numbers. A hard delete needs a soft delete first.
     pub async fn delete_subject(&self, subject: &str, permanent: bool) -> Result<Vec<i32>> {
         let path = with_query(format!("/subjects/{}", encode_path_segment(subject)?), &[query_flag("permanent", permanent)]);
         self.list(self.change(Method::DELETE, path, None).await?, |version| as_i32(&version))
@@ -213,13 +214,13 @@ impl Registry {
         self.change(Method::DELETE, path, None).await.map(drop)
     }
 
-    /// Returns the settings of a subject, or of the registry, as the registry sends them; the level
-    /// is in `compatibilityLevel`. Returns `None` if the subject has none and `inherited` is false.
+    /// Returns the raw subject or global config, with the level in `compatibilityLevel`. Returns
+    /// `None` if the subject has no config of its own and `inherited` is false.
     pub async fn config(&self, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
         self.setting("/config", subject, inherited).await
     }
 
-    /// Returns the subject for which an alias stands, if the user may read its config.
+    /// Returns the target subject if `subject` is an alias and the user may read its config.
     pub async fn alias(&self, subject: &str) -> Result<Option<String>> {
         match self.config(Some(subject), false).await {
             Ok(config) => Ok(config.and_then(|config| config["alias"].as_str().filter(|alias| !alias.is_empty()).map(str::to_owned))),
@@ -228,7 +229,7 @@ impl Registry {
         }
     }
 
-    /// Returns a name in the context of `subject`'s references, which an alias can change.
+    /// Returns a subject name whose context is used for `subject`'s references, following aliases.
     pub fn home<'a>(&'a self, subject: &'a str) -> BoxedFuture<'a, Result<String>> {
         Box::pin(async move {
             let target = self.alias(subject).await?.filter(|target| is_in_other_context(target));
@@ -240,17 +241,16 @@ impl Registry {
         self.change(Method::PUT, scoped_path("/config", subject)?, Some(json!({"compatibility": level.name()}))).await.map(drop)
     }
 
-    /// Removes all settings of a subject, or of the registry.
     pub async fn delete_config(&self, subject: Option<&str>) -> Result<()> {
         self.change(Method::DELETE, scoped_path("/config", subject)?, None).await.map(drop)
     }
 
-    /// Returns the mode, such as `READWRITE`, in the same way as [`Registry::config`].
+    /// Returns the mode, such as `READWRITE`. The parameters work as in [`Registry::config`].
     pub async fn mode(&self, subject: Option<&str>, inherited: bool) -> Result<Option<String>> {
         Ok(self.setting("/mode", subject, inherited).await?.and_then(|answer| answer["mode"].as_str().map(str::to_owned)))
     }
 
-    /// Always forces the mode `IMPORT`, because a registry otherwise destroys what is soft deleted.
+    /// Sets the mode. `IMPORT` is always forced, or the registry would purge soft-deleted versions.
     pub async fn set_mode(&self, subject: Option<&str>, mode: &str) -> Result<()> {
         let path = with_query(scoped_path("/mode", subject)?, &[query_flag("force", mode == "IMPORT")]);
         self.change(Method::PUT, path, Some(json!({"mode": mode}))).await.map(drop)
@@ -260,7 +260,7 @@ impl Registry {
         self.change(Method::DELETE, scoped_path("/mode", Some(subject))?, None).await.map(drop)
     }
 
-    /// Fetches the schemas to which a registered schema refers.
+    /// Fetches a registered schema's transitive references.
     pub async fn resolve(&self, registered: RegisteredSchema) -> Result<ResolvedSchema> {
         let references = self.references(registered.subject.as_deref().unwrap_or_default(), registered.schema.references.clone()).await?;
         Ok(ResolvedSchema { registered, dependencies: references.dependencies })
@@ -271,7 +271,7 @@ impl Registry {
         Box::pin(async move {
             let (mut dependencies, mut names, mut bytes) = (Vec::new(), HashSet::new(), 0);
             let mut roots = direct.clone().into_iter();
-            // The schemas whose references are being followed, each with the ones that are left.
+            // The traversal stack: each schema with its unvisited references.
             let mut path: Vec<(Reference, Arc<str>, std::vec::IntoIter<Reference>)> = Vec::new();
             loop {
                 let (referrer, next) = match path.last_mut() {
@@ -315,7 +315,7 @@ impl Registry {
 
     async fn setting(&self, root: &str, subject: Option<&str>, inherited: bool) -> Result<Option<Value>> {
         match self.get(with_query(scoped_path(root, subject)?, &[query_flag("defaultToGlobal", inherited)])).await {
-            // Some registries ignore `defaultToGlobal`.
+            // Fall back to the global setting, because some registries ignore `defaultToGlobal`.
             Err(error) if error.is_not_found() && subject.is_some() && inherited => self.get(root.to_owned()).await.map(Some),
             // With a context in the URL, the top level may have no setting either.
             Err(error) if error.is_not_found() && !inherited => Ok(None),
@@ -342,8 +342,8 @@ impl Registry {
     }
 }
 
-/// Puts back the `:.:` that a registry drops from the name that was asked for. Without it, the
-/// references would be looked up in the context of the URL.
+/// Restores the `:.:` prefix that the registry strips from the requested subject. Otherwise,
+/// references would be resolved in the URL's context.
 fn with_default_context(asked: Option<&str>, mut found: RegisteredSchema) -> RegisteredSchema {
     if let Some(asked) = asked.filter(|asked| has_context(asked) && !is_in_other_context(asked)) {
         found.subject = found.subject.map(|subject| qualify_reference(asked, &subject));

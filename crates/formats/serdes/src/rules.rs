@@ -1,7 +1,7 @@
 //! Detects data contract rules, such as field encryption, which ottla does not run.
 //!
-//! Invariant: the [`Frame`] of a registered schema comes only from a [`NoWriteRules`], so no writer leaves
-//! out a rule unless the user has set [`RULES_DISABLED`](crate::config::RULES_DISABLED).
+//! Invariant: building a registered schema's [`Frame`] requires a [`NoWriteRules`], so writers
+//! never skip a rule unless the user sets [`RULES_DISABLED`](crate::config::RULES_DISABLED).
 
 use std::collections::HashSet;
 use std::fmt;
@@ -19,13 +19,13 @@ pub const DISABLE_RULES_HINT: &str = "set rule.executors._default_.disabled=true
 
 /// A data contract rule. It stays raw JSON, so that an unknown keyword cannot hide a rule.
 pub struct Rule<'a> {
-    /// The list that has it, such as `domainRules`.
+    /// The rule list that contains this rule, such as `domainRules`.
     phase: &'a str,
     json: &'a Value,
 }
 
 impl<'a> Rule<'a> {
-    /// Returns the rules of a version. `others` are its fields besides the schema.
+    /// Returns all rules of a schema version. `others` holds the version's extra response fields.
     pub fn all(others: &'a Map<String, Value>) -> impl Iterator<Item = Rule<'a>> {
         others.get("ruleSet").into_iter().flat_map(Rule::from_rule_set)
     }
@@ -40,7 +40,7 @@ impl<'a> Rule<'a> {
         self.json["disabled"] != true
     }
 
-    /// Returns the tags by which it selects fields.
+    /// Returns the tags that select the fields to which this rule applies.
     pub fn tags(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         self.json["tags"].as_array().into_iter().flatten().filter_map(Value::as_str)
     }
@@ -57,7 +57,6 @@ impl fmt::Display for Rule<'_> {
     }
 }
 
-/// Returns whether a version has data contract metadata.
 pub fn has_metadata(others: &Map<String, Value>) -> bool {
     others.get("metadata").and_then(Value::as_object).is_some_and(|metadata| !metadata.is_empty())
 }
@@ -70,11 +69,11 @@ pub struct NoWriteRules {
 }
 
 impl NoWriteRules {
-    /// Refuses a subject whose next version would get a rule that runs on a write: from its latest
-    /// version, or from the default and override of its config. An older version without that rule
-    /// would put the same secrets into the same topic.
+    /// Fails if the subject has a write rule in its latest version, or in its config's default or
+    /// override rule set. This applies even when writing an older version without the rule, which
+    /// would put the same sensitive data in the topic unprotected.
     ///
-    /// `advice` tells the user how to turn rules off. A refusal is a [`SerdesError::Config`].
+    /// `advice` tells the user how to disable rules. The error is a [`SerdesError::Config`].
     pub fn verify<'a>(registry: &'a Registry, subject: Option<&'a str>, advice: &'static str) -> BoxedFuture<'a, Result<NoWriteRules>> {
         Box::pin(async move {
             if registry.ignores_rules() {
@@ -92,7 +91,7 @@ impl NoWriteRules {
         })
     }
 
-    /// Creates a permit for a schema id given without a registry, whose rules cannot be checked.
+    /// Skips the rule check, for a schema id that was given without a registry.
     pub fn without_registry() -> NoWriteRules {
         NoWriteRules { advice: None }
     }
@@ -115,7 +114,7 @@ impl NoWriteRules {
     }
 }
 
-/// Adds a notice if the schema that wrote a record has a rule for readers, unless rules are off.
+/// Adds a notice if a record's writer schema has a read rule, unless rules are disabled.
 pub fn warn_about_read_rules(registry: &Registry, id: SchemaId, registered: &RegisteredSchema, notices: &Notices) {
     if let Some(rule) = first_rule(&[rule_set(registered)], |mode| mode != "WRITE").filter(|_| !registry.ignores_rules()) {
         notices.warn(&format!(
@@ -128,14 +127,14 @@ fn rule_set(registered: &RegisteredSchema) -> &Value {
     registered.others.get("ruleSet").unwrap_or(&Value::Null)
 }
 
-/// Returns whether a rule mode applies to writes. Unknown modes are assumed to.
+/// Returns whether a rule mode applies to writes. Unknown modes count as write modes.
 fn runs_on_write(mode: &str) -> bool {
     !matches!(mode, "READ" | "UPGRADE" | "DOWNGRADE" | "UPDOWN")
 }
 
 /// Describes the first enabled rule with a `wanted` mode. Later layers override rules by name.
 fn first_rule(layers: &[&Value], wanted: fn(&str) -> bool) -> Option<String> {
-    // Clients skip these rules too, because another party runs them, or none.
+    // Like other clients, skip rules that are disabled or run on a gateway or server.
     if matches!(layers.iter().rev().find_map(|layer| layer["enableAt"].as_str()), Some("GATEWAY" | "SERVER" | "NONE")) {
         return None;
     }

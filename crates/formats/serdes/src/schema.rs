@@ -1,4 +1,4 @@
-//! The schema of a program's own type.
+//! The schema that describes an application's Rust type.
 
 use std::path::{Path, PathBuf};
 
@@ -28,13 +28,14 @@ impl Schema {
         Schema::parse(SchemaType::Json, text)
     }
 
-    /// Parses the text of a `.proto` file that imports only well-known types. It stands for the
-    /// first message, unless [`Schema::message`] names another.
+    /// Parses a `.proto` file that imports only well-known types. The first message is used, unless
+    /// [`Schema::message`] selects another.
     pub fn protobuf(text: &str) -> Result<Schema, SerdesError> {
         Schema::parse(SchemaType::Protobuf, text)
     }
 
-    /// Takes a compiled Protobuf message, with its file and that file's imports.
+    /// Creates a schema from a compiled Protobuf message, including its file and that file's
+    /// imports.
     pub fn from_descriptor(message: &MessageDescriptor) -> Result<Schema, SerdesError> {
         let mut imports = Vec::new();
         let Import { text, needs, .. } = build_import(&message.parent_file(), &mut imports)?;
@@ -42,8 +43,8 @@ impl Schema {
         Ok(Schema { local, message: Some(message.full_name().to_owned()) })
     }
 
-    /// Reads an `.avsc`, `.proto` or `.json` file. What it imports or refers to must lie in one of
-    /// the `include_folders` or in its own folder.
+    /// Loads an `.avsc`, `.proto` or `.json` file. Its imports and references must be in the file's
+    /// own directory or in one of the `include_folders`.
     pub fn load(path: impl AsRef<Path>, include_folders: &[PathBuf]) -> Result<Schema, SerdesError> {
         Ok(Schema { local: load_schema(path.as_ref(), None, include_folders, References::default())?, message: None })
     }
@@ -55,7 +56,7 @@ impl Schema {
     }
 
     fn parse(schema_type: SchemaType, text: &str) -> Result<Schema> {
-        // `include_str!` keeps the byte order mark of a file.
+        // Strip the byte order mark, which `include_str!` preserves.
         Ok(Schema { local: LocalSchema::new(schema_type, text.trim_start_matches('\u{feff}'), References::default())?, message: None })
     }
 

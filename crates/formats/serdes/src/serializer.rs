@@ -27,17 +27,18 @@ use crate::wire::{Frame, IdLocation, Part};
 const LATEST_VERSION_TTL: Duration = Duration::from_secs(60);
 const FAILURE_CACHE_TTL: Duration = Duration::from_secs(5);
 
-/// Which version of its subject a serializer writes.
+/// Selects the schema version that a serializer writes with.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SchemaChoice {
-    /// Its own schema, which it registers if the subject lacks it (`auto.register.schemas=true`).
+    /// Use the serializer's schema, and register it if necessary (`auto.register.schemas=true`).
     #[default]
     Register,
-    /// Its own schema, which must be registered already (`auto.register.schemas=false`).
+    /// Use the serializer's schema, which must already be registered
+    /// (`auto.register.schemas=false`).
     LookUp,
-    /// The latest version, which must be able to hold its values (`use.latest.version=true`). It
-    /// asks again every minute.
+    /// Use the subject's latest version (`use.latest.version=true`), which must be able to
+    /// represent the values. The version is refreshed every minute.
     Latest,
 }
 
@@ -46,11 +47,11 @@ pub enum SchemaChoice {
 #[non_exhaustive]
 pub struct Serialized {
     pub bytes: Vec<u8>,
-    /// The headers that the record needs. There is one after [`Serializer::id_in_header`].
+    /// The headers to add to the record. Empty unless [`Serializer::id_in_header`] is used.
     pub headers: Vec<RecordHeader>,
 }
 
-/// Serializes values of one type. It asks the registry once for each topic, and tasks can share it.
+/// Serializes values of type `T`. Queries the registry once per topic. Tasks can share it.
 pub struct Serializer<T> {
     core: UntypedCore,
     write: Box<EncodeFn<T>>,
@@ -58,7 +59,7 @@ pub struct Serializer<T> {
 
 type EncodeFn<T> = dyn Fn(&T, &mut Vec<u8>) -> Result<()> + Send + Sync;
 
-/// The part of a serializer that does not depend on its type, so that it is compiled once.
+/// The non-generic part of a serializer, split out so that it is compiled only once.
 struct UntypedCore {
     registry: Registry,
     schema: Schema,
@@ -71,7 +72,6 @@ struct UntypedCore {
     targets: Mutex<Cache<String, Result<Arc<TopicEncoding>>>>,
 }
 
-/// How the records of one topic are written.
 struct TopicEncoding {
     frame: Frame,
     finish: PostProcessing,
@@ -86,7 +86,7 @@ enum PostProcessing {
 }
 
 impl<T> Serializer<T> {
-    /// Writes a serde type as Avro.
+    /// Creates an Avro serializer for a serde type.
     pub fn avro(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
     where
         T: Serialize,
@@ -96,7 +96,7 @@ impl<T> Serializer<T> {
         Ok(Serializer { core, write: Box::new(move |value, out| own.write(value, out)) })
     }
 
-    /// Writes a prost message, which must be the one that `schema` describes.
+    /// Creates a Protobuf serializer for a prost message, which must match `schema`.
     pub fn protobuf(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
     where
         T: prost::Message,
@@ -105,7 +105,7 @@ impl<T> Serializer<T> {
         Ok(Serializer { core: UntypedCore::new(registry, schema, None), write: Box::new(|value, out| value.encode(out).map_err(invalid_record)) })
     }
 
-    /// Writes a serde type as JSON, and refuses a value that the schema does not allow.
+    /// Creates a JSON serializer for a serde type. Values that violate the schema are rejected.
     pub fn json(registry: &RegistryClient, schema: &Schema) -> Result<Serializer<T>, SerdesError>
     where
         T: Serialize,
@@ -115,7 +115,7 @@ impl<T> Serializer<T> {
         Ok(Serializer { core: UntypedCore::new(registry, schema, None), write })
     }
 
-    /// Serializes keys instead of values, which have another subject and another header.
+    /// Serializes keys instead of values. Keys use a different subject and schema id header.
     pub fn for_keys(self) -> Serializer<T> {
         self.with(|core| core.part = Part::Key)
     }
@@ -128,7 +128,8 @@ impl<T> Serializer<T> {
         self.with(|core| core.choice = choice)
     }
 
-    /// Lets the registry normalize the schema, so that differences in spelling make no new version.
+    /// Makes the registry normalize the schema, so that cosmetic changes do not create a new
+    /// version.
     pub fn normalize(self) -> Serializer<T> {
         self.with(|core| core.normalize = true)
     }

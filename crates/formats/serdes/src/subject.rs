@@ -1,9 +1,9 @@
-//! The names of subjects.
+//! Subject name strategies.
 
 use crate::error::{Result, SerdesError};
 use crate::wire::Part;
 
-/// How a serializer names the subject of its schema. All versions of a subject must be compatible.
+/// How a serializer derives the subject name. Compatibility is enforced per subject.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SubjectNameStrategy {
@@ -12,7 +12,7 @@ pub enum SubjectNameStrategy {
     TopicName,
     /// The full name of the Avro record or Protobuf message, or the title of the JSON Schema.
     RecordName,
-    /// `TOPIC-NAME`: a topic has several types, which evolve apart from those of other topics.
+    /// `TOPIC-NAME`: a topic can have several record types, which evolve independently per topic.
     TopicRecordName,
 }
 

@@ -1,7 +1,7 @@
-//! Sends a request to the first instance of a registry that answers, and reads its JSON.
+//! Sends registry requests with failover between instances, and parses the JSON responses.
 //!
-//! Invariant: a deletion that may have arrived is never repeated, because a second deletion of the
-//! latest version would delete another one.
+//! Invariant: a DELETE that may have reached the server is never retried, because deleting `latest`
+//! twice would remove two versions.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -23,7 +23,7 @@ const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 pub(crate) struct Transport {
     pub(crate) config: RegistryConfig,
     http: HttpClient,
-    /// The instance that has answered last.
+    /// The index of the instance that responded last.
     current: AtomicUsize,
 }
 
@@ -96,7 +96,7 @@ fn build_request(method: &Method, url: &RegistryUrl, path: &str, login: &HeaderM
         .uri(format!("{url}{path}"))
         .header(USER_AGENT, "ottla")
         .header(ACCEPT, "application/vnd.schemaregistry.v1+json, application/json")
-        // Without this, Confluent's registry leaves out newer fields such as the GUID.
+        // Without this header, Confluent's registry omits newer fields such as the GUID.
         .header("confluent-accept-unknown-properties", "true");
     if body.is_some() {
         request = request.header(CONTENT_TYPE, MEDIA_TYPE);
@@ -110,7 +110,6 @@ fn unreachable_error(error: &HttpError, url: &RegistryUrl) -> SerdesError {
     if error.kind.may_pass() { SerdesError::Unavailable(message) } else { SerdesError::Protocol(message) }
 }
 
-/// Returns one error for the failures of all instances.
 fn combine_errors(mut failures: Vec<SerdesError>) -> SerdesError {
     if failures.len() == 1 {
         return failures.remove(0);
@@ -128,7 +127,7 @@ fn parse_response(response: &Response<Bytes>, url: &RegistryUrl, login: &HeaderM
         return if response.body().is_empty() { Ok(Value::Null) } else { json.map_err(foreign) };
     }
     if status.is_redirection() {
-        // Drop the query: that of a login page may contain a token.
+        // Strip the query string, because a login redirect may contain a token.
         let target = response.headers().get(LOCATION).and_then(|target| target.to_str().ok()?.split('?').next()).unwrap_or("elsewhere");
         return Err(SerdesError::Protocol(format!("{url} redirects to {}; give the URL of the registry itself", excerpt(target))));
     }

@@ -1,6 +1,6 @@
-//! The URLs in `schema.registry.url`.
+//! Parses the URLs in `schema.registry.url`.
 //!
-//! Invariant: no message repeats a URL as it was given, because it may contain a password.
+//! Invariant: error messages never include the raw URL, because it may contain a password.
 
 use std::fmt;
 
@@ -15,7 +15,7 @@ pub struct RegistryUrl {
     pub(crate) is_secure: bool,
     /// `HOST:PORT`, even if the URL has no port.
     pub address: String,
-    /// The path without a slash at its end.
+    /// The URL path without a trailing slash.
     path: String,
     /// `USER:PASSWORD`.
     pub user_info: Option<Secret>,
@@ -23,7 +23,7 @@ pub struct RegistryUrl {
 }
 
 impl RegistryUrl {
-    /// Reads URLs that are separated by commas. There is at least one.
+    /// Parses a comma-separated list of URLs. The result is never empty.
     pub fn parse_list(text: &str) -> Result<Vec<RegistryUrl>, &'static str> {
         let urls = text.split(',').map(str::trim).filter(|url| !url.is_empty()).map(RegistryUrl::parse);
         Some(urls.collect::<Result<Vec<_>, _>>()?).filter(|urls| !urls.is_empty()).ok_or(URL_FORMAT_ERROR)
@@ -60,12 +60,12 @@ impl RegistryUrl {
         })
     }
 
-    /// Returns the context with which the path ends, as in `/contexts/.staging`.
+    /// Returns the context name if the path ends in one, as in `/contexts/.staging`.
     pub fn context(&self) -> Option<String> {
         parse_context_segment(&percent_decode_str(self.path.rsplit_once("/contexts/")?.1).decode_utf8_lossy()).ok()
     }
 
-    /// Returns whether `other` is this URL or below it, and so may receive its credentials.
+    /// Returns whether `other` is this URL or a subpath, and may therefore receive its credentials.
     pub fn covers(&self, other: &RegistryUrl) -> bool {
         let is_below = other.path.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with("/contexts/"));
         self.is_secure == other.is_secure && self.address == other.address && is_below && !other.path.contains("..")

@@ -5,9 +5,9 @@
 //! | In front of the data | 0, and the id as 4 bytes |
 //! | In the header `__key_schema_id` or `__value_schema_id` | 1, and the GUID as 16 bytes |
 //!
-//! A reader takes both forms in both places. For Protobuf the path of the message in its file
-//! follows: a count and that many indexes as zigzag varints, or one zero for the first message.
-//! Some clients, such as that of KafkaJS, write no path.
+//! Readers accept both forms in both places. For Protobuf, the message indexes follow as zigzag
+//! varints: a count and then the indexes, or a single zero for the first message. Some clients,
+//! such as KafkaJS, omit the indexes.
 
 use std::fmt;
 
@@ -34,7 +34,7 @@ impl Part {
         }
     }
 
-    /// Returns the name of the header that may name the schema.
+    /// Returns the name of the schema id header for keys or values.
     pub fn header(self) -> &'static str {
         match self {
             Part::Key => "__key_schema_id",
@@ -62,7 +62,7 @@ impl fmt::Display for SchemaId {
 pub enum IdLocation {
     #[default]
     Prefix,
-    /// The GUID is in the header for this part.
+    /// The schema GUID is stored in the key's or value's schema id header.
     Header(Part),
 }
 
@@ -80,17 +80,17 @@ pub(crate) type PathBuffer = [i32; limits::DEPTH];
 
 pub(crate) const FIRST_MESSAGE: &[i32] = &[0];
 
-/// The lowest byte with which a Protobuf message can begin, because fields count from 1.
+/// The smallest possible first byte of a Protobuf message, since field numbers start at 1.
 const LOWEST_TAG: u8 = 1 << 3;
 
 impl<'a> Framed<'a> {
-    /// Returns `None` if neither a header nor the bytes have the form of an id.
+    /// Reads the schema id from the headers or the byte prefix. Returns `None` if there is none.
     pub fn read(part: Part, headers: &'a [RecordHeader], bytes: &'a [u8]) -> Option<Framed<'a>> {
         let header = headers.iter().rfind(|header| header.key == part.header().as_bytes()).and_then(|header| header.value.as_deref());
         Framed::with_header(header, bytes)
     }
 
-    /// As [`Framed::read`], with the value of the last header that has the name of [`Part::header`].
+    /// Like [`Framed::read`], but takes the value of the record's last [`Part::header`] header.
     #[inline]
     pub(crate) fn with_header(header: Option<&'a [u8]>, bytes: &'a [u8]) -> Option<Framed<'a>> {
         let (id, after_id) = match header.unwrap_or(bytes) {
@@ -106,12 +106,12 @@ impl<'a> Framed<'a> {
         self.apart.is_some() || matches!(self.id, SchemaId::Id(1..0x10_0000))
     }
 
-    /// Returns the data of an Avro or JSON record.
+    /// Returns the payload of an Avro or JSON record.
     pub fn data(&self) -> &'a [u8] {
         self.apart.unwrap_or(self.after_id)
     }
 
-    /// Returns the path and the data of a Protobuf message.
+    /// Returns the message indexes and payload of a Protobuf record.
     pub fn message<'b>(&self, buffer: &'b mut PathBuffer) -> Result<(&'b [i32], &'a [u8])> {
         let invalid = || invalid_record("the schema id is not followed by the path of a Protobuf message");
         let mut input = Input::new(self.after_id, 0);
@@ -151,7 +151,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// `path` is empty unless the record is a Protobuf message.
+    /// Creates a schema id prefix. `path` holds the Protobuf message indexes, if any.
     pub fn new_prefix(id: i32, path: &[i32]) -> Frame {
         Frame { prefix: append_message_indexes([&[0][..], &id.to_be_bytes()].concat(), path), header: None }
     }

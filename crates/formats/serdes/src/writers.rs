@@ -18,14 +18,13 @@ use crate::wire::{Part, SchemaId};
 const FAILURE_CACHE_TTL: Duration = Duration::from_secs(30);
 const OUTAGE_BACKOFF: Duration = Duration::from_secs(5);
 
-/// The hash of a topic, and an id. Topics in different contexts may use one id for two schemas.
+/// A topic hash and a schema id. The topic is needed because ids are only unique per context.
 type Key = (u64, SchemaId);
 
-/// A cache of per-schema reader state.
 pub struct WriterSchemaCache<T> {
     hasher: RandomState,
     found: Cache<Key, T>,
-    /// Failures have their own cache, so that they never displace a schema.
+    /// Failed lookups, cached separately so that they never evict a schema.
     failed: Cache<Key, SerdesError>,
     outage: Option<(SerdesError, Instant)>,
 }
@@ -37,7 +36,7 @@ impl<T> Default for WriterSchemaCache<T> {
 }
 
 impl<T> WriterSchemaCache<T> {
-    /// Returns `None` if the registry has to be asked.
+    /// Returns the cached result, or `None` if the schema must be fetched.
     pub fn get(&self, topic: &str, id: SchemaId) -> Option<Result<&T>> {
         let key = self.key(topic, id);
         if let Some(found) = self.found.get(&key) {
@@ -89,7 +88,7 @@ pub fn fetch<'a>(
 mod tests {
     use super::*;
 
-    /// Reads records with these ids, and returns how often the registry is asked.
+    /// Simulates reading records with these ids, and returns the number of registry requests.
     fn count_requests(writers: &mut WriterSchemaCache<()>, ids: impl Iterator<Item = i32>, answer: &SerdesError) -> usize {
         let asks = |id: &SchemaId| {
             let is_asked = writers.get("t", *id).is_none();

@@ -1,4 +1,4 @@
-//! The configuration of an instance, under the keys of Confluent's registry.
+//! The registry's configuration, using Confluent's property names.
 
 mod unused_keys;
 
@@ -24,13 +24,13 @@ use ottla_wire::common::config_providers;
 use crate::store::{SearchLimits, Settings};
 
 pub(crate) const DEFAULT_PORT: u16 = 8081;
-/// The variable in which Confluent's scripts take the options for Java.
+/// The environment variable from which Confluent's scripts read JVM options.
 pub(crate) const JAVA_OPTIONS: &str = "SCHEMA_REGISTRY_OPTS";
 pub(crate) const BOOTSTRAP_SERVERS: &str = "kafkastore.bootstrap.servers";
 
 pub(crate) struct Config {
     pub(crate) listeners: Vec<Endpoint>,
-    /// The index of the listener on which the other instances call this one.
+    /// The index of the listener used for requests between instances.
     pub(crate) inter_instance: usize,
     pub(crate) host_name: String,
     pub(crate) host_port: Option<u16>,
@@ -51,9 +51,9 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    /// `is_deployed` means that the properties come from a file or a container, where Confluent's
-    /// defaults hold: the instance listens on all addresses, and waits for its brokers. `users` may
-    /// log in if the properties name no others.
+    /// Parses the configuration. `is_deployed` (properties from a file or container) selects
+    /// Confluent's defaults: listen on all addresses, and wait for the brokers. `users` are the
+    /// accounts to use if the properties configure none.
     pub(crate) fn new(mut properties: BTreeMap<String, String>, is_deployed: bool, users: Option<Users>) -> anyhow::Result<Config> {
         let mut warnings = config_providers::resolve_strictly(&mut properties, |_| true)?;
         properties.retain(|key, _| !key.starts_with("config.providers"));
@@ -132,7 +132,7 @@ fn inter_instance_listener(keys: &mut Keys, listeners: &[Endpoint]) -> anyhow::R
 }
 
 fn http_config(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyhow::Result<http_server::Options> {
-    // A registry needs few files besides its connections.
+    // Allow connections half of the file descriptors, since the registry opens few files.
     let mut limits = http_server::Limits::with_fd_fraction(2);
     limits.read_timeout = keys.number("idle.timeout.ms")?.map_or(limits.read_timeout, Duration::from_millis);
     if keys.boolean("size.limit.filter.enabled")? == Some(true) {
@@ -143,7 +143,7 @@ fn http_config(keys: &mut Keys, users: Option<Users>, own: Vec<String>) -> anyho
     Ok(http_server::Options { name, names, logins: access::logins(keys, users, name, JAVA_OPTIONS)?, cors: access::cors(keys)?, limits })
 }
 
-/// Takes all remaining `kafkastore.*` as the properties of the client.
+/// Builds the Kafka client config from the remaining `kafkastore.*` properties.
 fn client_config(keys: &mut Keys) -> anyhow::Result<ClientConfig> {
     let protocol = keys.0.get("kafkastore.security.protocol").map_or("PLAINTEXT", |protocol| protocol.trim()).to_owned();
     let servers = match keys.list(BOOTSTRAP_SERVERS) {

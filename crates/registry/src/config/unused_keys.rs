@@ -29,7 +29,7 @@ const SECURITY_PREFIXES: [&str; 22] = [
     "ssl.",
 ];
 
-/// Values of those keys that enable no security. Confluent's sample file has the last three.
+/// Values of security keys that enable nothing. The last three are in Confluent's sample config.
 const HARMLESS_VALUES: [&str; 4] = [
     "false",
     "REPLACE_ME_WITH_HIGH_ENTROPY_STRING",

@@ -19,11 +19,11 @@ const FORBIDDEN: u16 = 40301;
 #[derive(Clone, Copy)]
 pub(super) enum Permission {
     Nothing,
-    /// This operation on the subject in the path, and read access to the body's references.
+    /// Requires this operation on the path's subject, and read access to the body's references.
     Subject(AclOperation),
     /// Like `Subject`, but needs `Describe` on the subject's own topic, as it exposes all versions.
     AllVersions,
-    /// This operation on the subject in the path, or on the cluster for a wider change.
+    /// Requires this operation on the path's subject, or on the cluster for wider scopes.
     Scope(AclOperation),
     Cluster(AclOperation),
 }
@@ -36,8 +36,8 @@ fn forbidden_error(denied: Denied) -> ApiError {
     ApiError::new(FORBIDDEN, denied.0)
 }
 
-/// A user sees the subjects of the topics that they may describe, and the versions that those refer to,
-/// because a schema is of no use without its references. A deleted schema still decodes old records.
+/// Returns whether the caller may describe the version's topic, or can see a version that
+/// references it. Deleted schemas count too, because they are needed to decode old records.
 pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Version) -> bool {
     let (mut waiting, mut visited) = (vec![version], BTreeSet::new());
     while let Some(version) = waiting.pop() {
@@ -49,7 +49,6 @@ pub(super) fn can_see_version(store: &Store, call: &ApiRequest, version: &Versio
     false
 }
 
-/// Returns whether the caller sees any version of the subject.
 pub(super) fn can_see_subject(store: &Store, call: &ApiRequest, subject: &str) -> bool {
     may_describe(call, subject) || store.versions(subject).any(|version| can_see_version(store, call, version))
 }
@@ -70,7 +69,7 @@ pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Versio
     if can_see_version(store, call, version) { Ok(()) } else { require_on_topic(call, AclOperation::Describe, &version.subject) }
 }
 
-/// Returns the version, or one of another subject with the same id, if the caller sees that.
+/// Returns `version` if the caller may see it, or else a visible version with the same id.
 pub(super) fn visible_version_with_id<'a>(store: &'a Store, call: &ApiRequest, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
     let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.versions_holding_id(version.id));
     let why = || format!("{} may describe no topic that has the schema {}; ask an administrator for that ACL", call.caller, version.id);
@@ -97,15 +96,16 @@ pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Resul
         Permission::Subject(operation) => {
             let subject = call.subject(store);
             require(store, call, operation, &subject)?;
-            // The handler refuses a body that is malformed.
+            // Ignore a malformed body here. The handler rejects it later.
             let body = call.json().unwrap_or_default();
             if operation == AclOperation::Write && call.flag("force") {
-                // The request bypasses the subject's compatibility check.
+                // Bypassing the subject's compatibility check requires AlterConfigs.
                 require_on_topic(call, AclOperation::AlterConfigs, &subject)?;
             }
             let id = Fields::from_value(&body, "the body").and_then(|fields| fields.int("id")).unwrap_or_default();
             if operation == AclOperation::Write && id.is_some_and(|id| id >= 0) {
-                // Ids are shared by all subjects, and claiming the highest one would exhaust them.
+                // Choosing an id needs cluster permission: the maximum id would block all
+                // registrations.
                 on_cluster(AclOperation::AlterConfigs)?;
             }
             let references = Fields::from_value(&body, "the body").and_then(|fields| fields.list("references")).unwrap_or_default();

@@ -29,7 +29,7 @@ pub(super) fn format_content(schemas: Schemas<'_>, call: &ApiRequest, version: &
     Ok(content)
 }
 
-/// Adds to a body the records and fields that have one of the tags in `findTags`, or any for `*`.
+/// Adds the records and fields that match the `findTags` parameter (`*` for any tag) to `body`.
 pub(super) fn add_matching_tags(schemas: Schemas<'_>, call: &ApiRequest, version: &Version, mut body: Value) -> Result<Value> {
     let wanted: BTreeSet<&str> = call.texts("findTags").collect_set();
     if wanted.is_empty() {
@@ -53,7 +53,7 @@ fn state_fields(version: &Version) -> [(&'static str, Value); 2] {
     [("ts", json!(version.timestamp)), ("deleted", json!(version.timestamp.map(|_| version.deleted)))]
 }
 
-/// The answer to a request for a version, and an entry of `/schemas`.
+/// Builds the response body for one version, which is also the format of `/schemas` entries.
 pub(super) fn version(version: &Version, content: &SchemaContent, aliases: &[String]) -> Value {
     let mut fields = vec![("subject", json!(*version.subject)), ("version", json!(version.number)), ("id", json!(version.id))];
     fields.push(("guid", version.guid.to_string().into()));

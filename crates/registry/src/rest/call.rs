@@ -14,7 +14,7 @@ use crate::store::{SearchLimits, Store};
 pub(super) struct ApiRequest {
     /// The decoded segments of the path.
     pub(super) path: Vec<String>,
-    /// The context of the prefix `/contexts/NAME`.
+    /// The context named by a `/contexts/NAME` path prefix, if any.
     context: Option<String>,
     query: Vec<(String, String)>,
     pub(super) body: Bytes,
@@ -48,7 +48,7 @@ impl ApiRequest {
         Ok(call)
     }
 
-    /// Puts a subject or a prefix into the context of the path, unless it names its own.
+    /// Qualifies a subject or prefix with the URL's context, unless it already has a context.
     pub(super) fn qualify(&self, subject: &str) -> String {
         match &self.context {
             Some(context) if !names::is_qualified(subject) => names::join(context, subject),
@@ -60,7 +60,7 @@ impl ApiRequest {
         self.context.is_some()
     }
 
-    /// Returns the subject that follows `subjects` in the path, or the one that it is an alias of.
+    /// Returns the subject in `/subjects/{subject}`, resolving aliases.
     pub(super) fn subject(&self, store: &Store) -> String {
         store.resolve_alias(&self.qualify(self.segment_after_subjects(1)))
     }
@@ -79,7 +79,7 @@ impl ApiRequest {
         self.segment(usize::from(self.segment(0) == "compatibility") + distance)
     }
 
-    /// Returns a segment of the path, or "" beyond its end.
+    /// Returns the path segment at `index`, or "" if there is none.
     pub(super) fn segment(&self, index: usize) -> &str {
         self.path.get(index).map_or("", String::as_str)
     }
@@ -89,7 +89,7 @@ impl ApiRequest {
         names::normalize(&self.qualify(self.segment(1)))
     }
 
-    /// Returns the id in `/schemas/ids/{id}`, and the subject or context in which it is looked for.
+    /// Returns the id in `/schemas/ids/{id}`, and the subject or context to search.
     pub(super) fn id(&self, store: &Store) -> Result<(i32, String)> {
         let id = self.segment(2).parse().map_err(|_| ApiError::no_such_path())?;
         Ok((id, store.resolve_alias(&self.qualify(self.text("subject").unwrap_or_default()))))
@@ -103,7 +103,7 @@ impl ApiRequest {
         self.texts(name).next()
     }
 
-    /// As in Java, whatever is not `true` is false.
+    /// Reads a boolean query parameter. As in Java, any value other than `true` is false.
     pub(super) fn flag(&self, name: &'static str) -> bool {
         self.text(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
@@ -112,7 +112,6 @@ impl ApiRequest {
         self.text("format").filter(|format| !format.trim().is_empty())
     }
 
-    /// Returns whether the query parameters require parsing the schema.
     pub(super) fn needs_parser(&self) -> bool {
         self.format().is_some() || self.text("findTags").is_some()
     }
@@ -126,7 +125,7 @@ impl ApiRequest {
     fn offset_and_limit(&self, limits: SearchLimits) -> Result<(usize, usize)> {
         let number = |name| match self.text(name).filter(|text| !text.is_empty()) {
             None => Ok(0),
-            // JAX-RS answers a parameter that it cannot convert with 404.
+            // Like JAX-RS, respond with 404 to an unparsable query parameter.
             Some(text) => text.parse::<i32>().map_err(|_| ApiError::no_such_path()),
         };
         let offset = usize::try_from(number("offset")?).map_err(|_| ApiError::bad_request("'offset' must not be negative".to_owned()))?;

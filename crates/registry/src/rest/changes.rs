@@ -21,7 +21,6 @@ fn fields(body: &Value) -> Result<Fields<'_>> {
     Fields::from_value(body, "the body").map_err(ApiError::bad_request)
 }
 
-/// Parses a registration request and its tag edits.
 fn parse_registration(store: &Store, call: &ApiRequest, body: &Value) -> Result<(Registration, TagEdits)> {
     let fields = fields(body)?;
     let tagging = TagEdits {
@@ -48,7 +47,7 @@ fn tag_list(fields: Fields<'_>, name: &str) -> Result<Vec<EntityTags>> {
     entries.iter().map(|entry| EntityTags::from_json(entry).map_err(|cause| ApiError::bad_request(format!("In '{name}': {cause}")))).collect()
 }
 
-/// Answers a registration that needs neither a parser nor a write.
+/// Handles a registration without parsing or writing, if possible.
 pub(super) fn register_fast_path(store: &Store, call: &ApiRequest) -> Option<String> {
     let (registration, tagging) = parse_registration(store, call, &call.json().ok()?).ok()?;
     let Registration { subject, content, id: None, version: None, .. } = registration else { return None };
@@ -59,7 +58,7 @@ pub(super) fn register_fast_path(store: &Store, call: &ApiRequest) -> Option<Str
     Some(bodies::serialize(&bodies::registration_response(&version, &version.content)))
 }
 
-/// Answers a registration that needs no write.
+/// Returns the response if the schema is already registered, so that no write is needed.
 pub(super) fn register_if_existing(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Option<String>> {
     let body = call.json()?;
     let (mut registration, tagging) = parse_registration(&schemas.read(), call, &body)?;
@@ -103,7 +102,7 @@ pub(super) fn edit_tags(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut Writ
     registration_body(schemas, call, &registration.plan(schemas, plan)?)
 }
 
-/// Returns the rules that an edit names in full, or as changes to those of the latest version.
+/// Returns a tag edit's rule set, given either in full or as changes to the latest version.
 fn edited_rules(fields: Fields<'_>, latest: Option<&SchemaContent>) -> Result<Option<RuleSet>> {
     let rule_set = |name| fields.get(name).map(RuleSet::from_json).transpose().map_err(ApiError::bad_request);
     let (whole, merged) = (rule_set("ruleSet")?, rule_set("rulesToMerge")?);
@@ -143,7 +142,7 @@ pub(super) fn update_config(schemas: Schemas<'_>, call: &ApiRequest, plan: &mut 
     let body = call.json()?;
     let config = scopes::update_config(&schemas.read(), &call.scope(), fields(&body)?, plan)?;
     let mut answer = object_without_empty(config.to_fields(REQUEST_LEVEL_KEY));
-    // An empty text removes a field as null does, but clients expect it back.
+    // An empty string clears a field like null, but clients expect it echoed in the response.
     for name in ["alias", "aliasForDeks", "compatibilityGroup"].into_iter().filter(|name| body[*name] == "") {
         answer[name] = json!("");
     }

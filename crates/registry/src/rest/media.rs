@@ -5,10 +5,10 @@ use hyper::header::{ACCEPT, CONTENT_TYPE};
 
 use crate::rules::error::{ApiError, Result};
 
-/// The types of a response, the preferred one first. The body is the same for all.
+/// The supported response media types, in order of preference. All use the same body.
 pub(super) const TYPES: [&str; 3] = ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
 
-/// Returns the type that the request gives the highest weight.
+/// Returns the supported media type with the highest weight in the `Accept` header.
 pub(super) fn negotiate(headers: &HeaderMap) -> Result<&'static str> {
     let ranges = headers.get_all(ACCEPT).iter().flat_map(|value| value.to_str().unwrap_or_default().split(','));
     let mut ranges = ranges.filter(|range| !range.trim().is_empty()).peekable();

@@ -1,5 +1,5 @@
-//! The REST API. This file runs a request: it catches up with the topic, takes the write lock or
-//! forwards to the leader, and moves slow work off the threads that serve connections.
+//! The REST API. This file dispatches requests: it catches up with the topic, takes the write lock
+//! or forwards to the leader, and moves slow work off the connection threads.
 
 mod bodies;
 mod call;
@@ -34,9 +34,9 @@ use crate::rules::parser::{Cache, Schemas};
 use crate::rules::plan::WritePlan;
 use crate::store::Store;
 
-/// Marks a request that an instance has forwarded, so that no other one forwards it again.
+/// The header that marks a forwarded request, to prevent forwarding loops.
 const FORWARDED_HEADER: &str = "x-forward";
-/// Up to this size, a body is read and hashed on the thread of its connection.
+/// The maximum size of a body that is parsed and hashed inline on the connection thread.
 const MAX_FAST_PATH_BYTES: usize = 64 << 10;
 
 type Response = hyper::Response<Bytes>;
@@ -47,7 +47,7 @@ pub(crate) struct Router(Arc<Api>);
 struct Api {
     backend: Arc<dyn Backend<Store>>,
     cache: Cache,
-    /// Bounds the slow work that runs at once, and with it the memory of the parsers.
+    /// Limits concurrent slow requests, which also bounds parser memory.
     workers: FairSemaphore,
     /// Queues changes fairly, so that one busy client cannot starve others.
     changes: FairSemaphore,
@@ -56,7 +56,7 @@ struct Api {
 impl Router {
     pub(crate) fn new(backend: Arc<dyn Backend<Store>>) -> Router {
         let cache = Cache::new(backend.store().read().settings().cache_size);
-        // With at least two, one slow schema does not hold up all others.
+        // Use at least two workers, so that one slow schema cannot block all others.
         let workers = std::thread::available_parallelism().map_or(2, NonZero::get).clamp(2, 8);
         Router(Arc::new(Api { backend, cache, workers: FairSemaphore::new(workers, workers), changes: FairSemaphore::new(usize::from(u16::MAX), 2) }))
     }
@@ -161,7 +161,7 @@ impl Api {
         call: &Arc<ApiRequest>,
         work: impl FnOnce(Schemas<'_>, &ApiRequest) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        // The work goes on if its client leaves, so it holds the permit itself.
+        // The blocking task owns the permit, because it keeps running if the client disconnects.
         let permit = self.workers.take(call.caller.holder()).await;
         let (api, call) = (self.clone(), call.clone());
         let task = tokio::task::spawn_blocking(move || {
@@ -193,7 +193,7 @@ impl Api {
             }
             Err(error) => error,
         };
-        // The request may come back to this instance, if it has become the leader.
+        // Release the permit first: the request comes back here if this instance becomes leader.
         drop(own_turn);
         Err(match error {
             WriteError::NotLeader(url) if !head.headers.contains_key(FORWARDED_HEADER) => {
@@ -211,7 +211,7 @@ impl Api {
         let response = self.backend.forward(url, Request::from_parts(head, body)).await;
         let response =
             response.map_err(|cause| ApiError::new(50003, format!("Error while forwarding the request to the leader: {cause}")))?;
-        // The client's next request may be for an id that it has just deleted.
+        // Catch up after a forwarded write, so that the client cannot read an id it just deleted.
         if response.status().is_success() {
             self.backend.catch_up().await;
         }

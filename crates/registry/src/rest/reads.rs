@@ -103,7 +103,7 @@ pub(super) fn find_identical_version(store: &Store, call: &ApiRequest, subject: 
     if normalizes || call.format().is_some() { None } else { lookup::find_identical(store, subject, content, false) }
 }
 
-/// Answers a look-up if that needs no parser.
+/// Handles a schema lookup without parsing, if possible.
 pub(super) fn look_up_fast_path(store: &Store, call: &ApiRequest) -> Option<String> {
     let version = find_identical_version(store, call, &call.subject(store), &requested_content(call).ok()?)?;
     Some(bodies::serialize(&bodies::version(&version, &version.content, &[])))
@@ -262,8 +262,8 @@ pub(super) fn contexts(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String
     to_json_array(call.page(store.contexts().map(|(name, _)| name).filter(|name| name.starts_with(prefix)), store.settings().context_search)?)
 }
 
-/// Current serializers ask for a topic's associations before they choose its subject. If the topic
-/// `_schemas` has some, "none" would make them use the wrong one.
+/// Handles the associations query that newer serializers use to choose a subject. If `_schemas`
+/// contains associations, an empty result would make them pick the wrong subject.
 pub(super) fn associations(schemas: Schemas<'_>, _: &ApiRequest) -> Result<String> {
     if schemas.read().has_associations() {
         return Err(ApiError::unsupported("associations, and its topic has some; set the client's subject name strategy"));

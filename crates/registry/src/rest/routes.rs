@@ -19,11 +19,11 @@ pub(super) type WriteHandler = fn(Schemas<'_>, &ApiRequest, &mut WritePlan) -> R
 pub(super) enum Handler {
     Constant(&'static str),
     ClusterId,
-    /// Reads what never changes, so a hit needs no catching up.
+    /// A read of immutable data. If it is found locally, no catch-up with the topic is needed.
     ById(ReadHandler),
-    /// Reads little, and parses only for a `format` or `findTags`.
+    /// A cheap read. It parses schemas only for the `format` or `findTags` parameters.
     Read(ReadHandler),
-    /// Parses, or reads much.
+    /// An expensive read that parses schemas or scans many entries.
     SlowRead(ReadHandler),
     LookUp,
     Register,
@@ -32,7 +32,7 @@ pub(super) enum Handler {
 
 const VERSION: &str = concat!(r#"{"version":""#, env!("CARGO_PKG_VERSION"), r#"","commitId":"unknown"}"#);
 
-/// Handlers that list subjects or find them by id omit those that the caller may not see.
+/// The route table. Listings and id lookups filter out subjects that the caller may not see.
 const ROUTES: &[Route<(Handler, Permission)>] = &[
     route("GET", "schemas/ids/*", READS, (ById(reads::schema), Nothing)),
     route("GET", "schemas/ids/*/schema", READS, (ById(reads::schema_text), Nothing)),
@@ -81,12 +81,12 @@ const ROUTES: &[Route<(Handler, Permission)>] = &[
 
 pub(super) enum RouteMatch {
     Route((Handler, Permission)),
-    /// The path has only these methods.
+    /// The path exists, but supports only these HTTP methods.
     Methods(Vec<&'static str>),
 }
 
-/// Returns a route's rules, ignoring a `/contexts/NAME` prefix. Authorization does not use them, so
-/// a needlessly escaped path may miss. It is then logged as a change unless its method is safe.
+/// Returns a route's rules, ignoring a `/contexts/NAME` prefix. An over-escaped path may not match,
+/// and is then logged as a change unless its method is safe. Authorization is unaffected.
 pub(crate) fn rules(method: &Method, path: &str) -> Option<Rules> {
     let path = segments(path.trim_start_matches('/'));
     let below = if path.len() > 2 && path[0] == "contexts" { &path[2..] } else { &path };

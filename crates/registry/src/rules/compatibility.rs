@@ -11,7 +11,6 @@ use super::error::{ApiError, Result};
 use super::parser::{self, ParsedSchema, Schemas};
 use crate::store::version::{SchemaContent, Version};
 
-/// How many characters of the earlier schema the reasons quote.
 const MAX_QUOTED_CHARS: usize = 10 << 10;
 
 pub(crate) fn parse_policy(name: Option<&str>) -> Result<Policy> {

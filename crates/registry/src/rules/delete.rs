@@ -10,7 +10,7 @@ use crate::store::Store;
 use crate::store::records::{self, Key};
 use crate::store::version::Version;
 
-/// Returns the number of the deleted version.
+/// Deletes a version and returns its version number.
 pub(crate) fn version(store: &Store, subject: &str, number: i32, permanent: bool, plan: &mut WritePlan) -> Result<i32> {
     let version = store.version(subject, number, true);
     let version = version.ok_or_else(|| lookup::not_found_error(store, subject, true, ApiError::version_not_found(number)))?;
@@ -35,7 +35,7 @@ pub(crate) fn version(store: &Store, subject: &str, number: i32, permanent: bool
     Ok(version.number)
 }
 
-/// Returns the numbers of the deleted versions.
+/// Deletes a subject and returns the deleted version numbers.
 pub(crate) fn subject(store: &Store, subject: &str, permanent: bool, plan: &mut WritePlan) -> Result<Vec<i32>> {
     let highest = store.versions(subject).next_back().ok_or_else(|| ApiError::subject_not_found(subject))?;
     let versions: Vec<_> = store.versions(subject).filter(|version| permanent || !version.deleted).collect();
@@ -52,18 +52,19 @@ pub(crate) fn subject(store: &Store, subject: &str, permanent: bool, plan: &mut 
         }
     }
     if permanent {
-        // A version can refer to earlier ones, so the latest goes first.
+        // Delete the newest version first, because it may reference earlier versions.
         versions.iter().rev().for_each(|version| plan.remove_version(store, version));
         remove_config_and_mode(store, subject, plan);
     } else {
-        // Compaction keeps only the last such record, so it must also cover what earlier ones deleted.
+        // Compaction keeps only the last DELETE_SUBJECT record, so it must cover earlier deletes
+        // too.
         plan.put(&Key::DeleteSubject { subject: subject.to_owned() }, records::delete_subject_value(subject, highest.number));
     }
     Ok(versions.iter().map(|version| version.number).collect())
 }
 
 fn remove_config_and_mode(store: &Store, subject: &str, plan: &mut WritePlan) {
-    // The config and the mode under an empty name are those of the whole context.
+    // Keep the config and mode of an empty subject name: they apply to the whole context.
     if names::split(subject).1.is_empty() {
         return;
     }
@@ -75,7 +76,7 @@ fn remove_config_and_mode(store: &Store, subject: &str, plan: &mut WritePlan) {
     }
 }
 
-/// `scope` is the context as in `:.staging:`.
+/// Deletes a context. `scope` has the form `:.staging:`.
 pub(crate) fn context(store: &Store, scope: &str, plan: &mut WritePlan) -> Result<()> {
     if store.versions_in(scope).next().is_some() {
         return Err(ApiError::new(42211, format!("The specified context '{scope}' is not empty.")));

@@ -1,10 +1,10 @@
-//! The errors of the API, with Confluent's codes and words.
+//! REST API errors, using Confluent's error codes and messages.
 
 use crate::store::version::Version;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ApiError {
-    /// An HTTP status, or one with two more digits.
+    /// The error code: an HTTP status, optionally followed by two more digits, as in 40401.
     pub(crate) code: u16,
     pub(crate) message: String,
 }
@@ -50,7 +50,7 @@ impl ApiError {
         ApiError::new(42205, message)
     }
 
-    /// For a feature of Confluent's registry that this one lacks. Clients retry a status of 5xx.
+    /// The error for an unsupported Confluent feature. Avoids 5xx, which clients would retry.
     pub(crate) fn unsupported(feature: &str) -> ApiError {
         ApiError::not_permitted(format!("This registry does not support {feature}"))
     }

@@ -1,5 +1,5 @@
-//! Finds the version that a request means: by number, by id, or by its schema. A subject without a
-//! context is looked for in the default context first, and then in the others.
+//! Looks up schema versions by number, id or content. An unqualified subject is searched in the
+//! default context first, and then in the other contexts.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use crate::store::Store;
 use crate::store::config::Config;
 use crate::store::version::{SchemaContent, Version};
 
-/// The property with which a client pins the number of the version that it registers.
+/// The metadata property that a client sets to request a specific version number.
 const VERSION_PROPERTY: &str = "confluent:version";
 
-/// Returns the subjects that a name can mean, in the order in which they are tried.
+/// Returns the qualified subjects that a name may refer to, in search order.
 fn candidate_subjects<'a>(store: &'a Store, subject: &'a str) -> impl Iterator<Item = String> + 'a {
     let (context, name) = names::split(subject);
     let others =
@@ -41,7 +41,7 @@ pub(crate) fn by_id_in_scope<'a>(store: &'a Store, id: i32, scope: &str) -> Opti
     context.subject_version_with_id(id, if names::split(scope).1.is_empty() { &context.versions_holding_id(id).next()?.subject } else { scope })
 }
 
-/// Returns a version with the id. A subject without a context only helps to find the context.
+/// Finds a version by schema id. An unqualified subject is only a hint for choosing the context.
 pub(crate) fn by_id<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
     if scope.is_empty() || names::is_qualified(scope) {
         return by_id_in_scope(store, id, scope);
@@ -57,7 +57,7 @@ pub(crate) fn find_identical(store: &Store, subject: &str, content: &SchemaConte
     matching.max_by_key(|version| (!version.deleted, version.number)).map(|version| Version { timestamp: None, ..Version::clone(version) })
 }
 
-/// Returns the version of a schema under a subject, as `POST /subjects/{subject}` finds it.
+/// Finds a subject's version by its schema, for `POST /subjects/{subject}`.
 pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &SchemaContent, normalize: bool, with_deleted: bool) -> Result<Version> {
     if !content.is_blank() {
         let store = schemas.read();
@@ -67,12 +67,13 @@ pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &SchemaCon
         for candidate in subjects {
             match find_with_optional_defaults(schemas, &candidate, content, normalize, with_deleted) {
                 Ok(Some(version)) => return Ok(version),
-                // The references need not exist in the other contexts.
+                // Ignore invalid-schema errors in fallback contexts, where the references may not
+                // exist.
                 Err(error) if error.code != INVALID_SCHEMA || candidate == subject => return Err(error),
                 _ => {}
             }
         }
-        // The search was lenient, so that it finds whatever an earlier registry has accepted.
+        // Validate now. The search parsed leniently, to match schemas from older registries.
         schemas.check_valid(subject, content)?;
     }
     Err(not_found_error(&schemas.read(), subject, with_deleted, ApiError::schema_not_found()))
@@ -108,7 +109,7 @@ pub(crate) fn find_in_subject(schemas: Schemas<'_>, subject: &str, parsed: &Pars
     find_equivalent(schemas, parsed, &versions)
 }
 
-/// Returns the last of the versions that differs from the schema only in how it is written.
+/// Returns the latest of `versions` that equals the schema apart from cosmetic differences.
 pub(crate) fn find_equivalent(schemas: Schemas<'_>, new: &ParsedSchema, versions: &[Arc<Version>]) -> Option<Version> {
     let mut comparable = versions.iter().rev().filter(|old| is_comparable(&new.content, old)).peekable();
     comparable.peek()?;
@@ -120,7 +121,7 @@ pub(crate) fn find_equivalent(schemas: Schemas<'_>, new: &ParsedSchema, versions
     found.map(|version| Version::clone(version))
 }
 
-/// Returns whether all but the text matches. A schema without references may inline the old ones.
+/// Returns whether everything but the text matches. `new` may inline `old`'s references.
 fn is_comparable(new: &SchemaContent, old: &Version) -> bool {
     let pinned = |content: &SchemaContent| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
     let unpinned = |content: &SchemaContent| {

@@ -1,8 +1,8 @@
-//! What a registry accepts, and which records a change writes.
+//! The registry's business logic: validates requests and plans the records to write.
 //!
-//! These functions wait for nothing. They hold the store's lock only to copy what they need, and
-//! never while they parse. One that returns a [`plan::WritePlan`] must run under the write lock, so that
-//! the store stays as it is until the plan is written.
+//! These functions do no I/O. They hold the store's lock only to copy data, never while parsing.
+//! Functions that build a [`plan::WritePlan`] must run under the write lock, so that the store does
+//! not change before the plan is written.
 
 pub(crate) mod compatibility;
 pub(crate) mod delete;

@@ -13,7 +13,7 @@ use super::strict;
 use crate::store::Store;
 use crate::store::version::{SchemaContent, Version};
 
-/// The bytes of text in one generation of the cache. A parsed schema is several times its text.
+/// The schema text size per cache generation. Parsed schemas use several times more memory.
 const CACHE_GENERATION_BYTES: usize = 2 << 20;
 
 /// The store together with the cache of parsed schemas.
@@ -23,7 +23,6 @@ pub(crate) struct Schemas<'a> {
     pub(crate) cache: &'a Cache,
 }
 
-/// Why a schema from a request is parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ParsePurpose {
     /// Parsed leniently, because it may match an old stored schema.
@@ -46,12 +45,12 @@ impl<'a> Schemas<'a> {
         self.parse(&version.subject, &version.content, Strictness::Stored, true)
     }
 
-    /// Parses a schema from a request as it is, with the checks of a stored one.
+    /// Parses a request's schema unchanged, with the lenient validation used for stored schemas.
     pub(crate) fn parse_leniently(self, subject: &str, content: &SchemaContent) -> Result<Arc<dyn Schema>> {
         self.parse(subject, content, Strictness::Stored, true)
     }
 
-    /// Gives a schema its canonical or normalized text, and its references their versions.
+    /// Converts a schema to its canonical or normalized text, and resolves its reference versions.
     pub(crate) fn canonicalize(self, subject: &str, content: &SchemaContent, purpose: ParsePurpose, normalize: bool) -> Result<ParsedSchema> {
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
@@ -67,7 +66,7 @@ impl<'a> Schemas<'a> {
         }
         drop(store);
 
-        // Of the formats, only Avro has checks that `validateNewSchemas` turns off.
+        // `validateNewSchemas=false` only relaxes validation for Avro.
         let is_strict = validates || is_new && content.schema_type != SchemaType::Avro.name();
         let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
         if validates_fields {
@@ -82,7 +81,7 @@ impl<'a> Schemas<'a> {
         } else {
             content.text = schema.canonical().into();
         }
-        // A Protobuf text of only comments has no canonical text, and the store takes no such record.
+        // A comment-only Protobuf schema has an empty canonical text, which cannot be stored.
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
         }
@@ -146,7 +145,7 @@ pub(crate) struct Cache {
     generations: Mutex<CacheGenerations>,
 }
 
-/// When the young generation is full, it replaces the old one.
+/// A two-generation cache. When the young generation fills up, it replaces the old generation.
 #[derive(Default)]
 struct CacheGenerations {
     young: HashMap<CacheKey, Arc<dyn Schema>>,

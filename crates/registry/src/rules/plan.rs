@@ -1,6 +1,6 @@
 //! The records that one registry change writes to the topic.
 //!
-//! Invariant: the store is consistent after each of them, because a write can be cut short.
+//! Invariant: the store is consistent after every record, because a write can be interrupted.
 
 use ottla_schema::names;
 use ottla_wire::internal::SharedSort;
@@ -22,8 +22,8 @@ impl WritePlan {
         self.records.push(Record { key: key.to_bytes(), value: Some(value) });
     }
 
-    /// Adds a tombstone for each spelling of the key. A value under another spelling would survive
-    /// compaction, and come back when the tombstone expires.
+    /// Adds a tombstone for every serialized form of the key. Otherwise a value with differently
+    /// formatted key bytes would survive compaction, and reappear once the tombstone expires.
     pub(crate) fn remove(&mut self, store: &Store, key: &Key) {
         let keys = store.spellings(key).iter().cloned().chain([key.to_bytes()]);
         self.records.extend(keys.map(|key| Record { key, value: None }));

@@ -1,4 +1,4 @@
-//! Registers a schema: gives it an id and a version, or finds those that it has.
+//! Schema registration: assigns an id and version, or returns the existing id and version.
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,7 +21,7 @@ pub(crate) struct Registration {
     /// The required version number. Negative means the next one, even if an older version matches.
     pub(crate) version: Option<i32>,
     pub(crate) normalize: bool,
-    /// Whether the check of compatibility is skipped.
+    /// Whether to skip the compatibility check.
     pub(crate) force: bool,
 }
 
@@ -126,12 +126,12 @@ impl Registration {
     }
 }
 
-/// Returns the id that the content has in the subject's context.
+/// Returns the schema's existing id in the subject's context, if any.
 fn known_id(store: &Store, subject: &str, content: &SchemaContent) -> Option<i32> {
     store.context_of(subject)?.ids_of(content.guid()).find(|(_, known)| *known == content).map(|(id, _)| id)
 }
 
-/// Refuses an import that would change what an id or a version in use stands for.
+/// Rejects an import that would assign a different schema to an existing id or version.
 fn check_overwrite(store: &Store, new: &Version) -> Result<()> {
     let holder = store.context_of(&new.subject).and_then(|context| context.versions_holding_id(new.id).next());
     if holder.is_some_and(|holder| holder.content != new.content) {
@@ -155,14 +155,14 @@ fn add_records(store: &Store, new: &Version, plan: &mut WritePlan) {
     }
     plan.put_version(store, new);
 
-    // Remove soft-deleted versions with this id last, so that it survives an interrupted write.
+    // Remove soft-deleted versions with this id last, so an interrupted write cannot lose the id.
     let is_replaced =
         |old: &&Arc<Version>| old.deleted && old.id == new.id && old.number < new.number && store.referrers(old).next().is_none();
     let replaced: Vec<_> = store.versions(&new.subject).filter(is_replaced).collect();
     for old in &replaced {
         plan.remove_version(store, old);
     }
-    // At a tombstone, Confluent's reader forgets the references of the id until it sees them again.
+    // Rewrite the version, because a tombstone makes Confluent's registry drop the id's references.
     if !replaced.is_empty() && !new.content.references.is_empty() {
         plan.put_version(store, new);
     }

@@ -27,7 +27,7 @@ fn check_name(scope: &str) -> Result<()> {
     if names::is_valid(scope) { Ok(()) } else { Err(ApiError::invalid_subject(scope)) }
 }
 
-/// Returns the config as it is after the change.
+/// Updates a scope's config and returns the new config.
 pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, plan: &mut WritePlan) -> Result<Config> {
     if changes.text(REQUEST_LEVEL_KEY).map_err(ApiError::bad_request)?.is_some_and(|name| Level::from_name(&name).is_none()) {
         let levels = "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive";
@@ -47,7 +47,7 @@ pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, pla
     Ok(config)
 }
 
-/// Returns the config as it was.
+/// Deletes a scope's config and returns the previous config.
 pub(crate) fn delete_config(store: &Store, scope: &str, plan: &mut WritePlan) -> Result<Config> {
     let config = store.own_config(scope).ok_or_else(|| ApiError::subject_not_found(scope))?;
     check_writable(store, scope)?;

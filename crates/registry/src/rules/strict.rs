@@ -13,7 +13,7 @@ pub(super) fn check(schema: &dyn Schema, dependencies: &[Dependency]) -> Result<
     }
 }
 
-/// Only the properties of a plain object count, as in Confluent's registry.
+/// Checks JSON Schema property names. Like Confluent, only inspects plain object schemas.
 fn check_property_names(text: &str) -> Result<(), SchemaError> {
     let root: Value = serde_json::from_str(text).unwrap_or_default();
     let is_object = root["type"].is_null() || root["type"] == "object";

@@ -1,4 +1,4 @@
-//! Reads the tags in the text of a version, and changes those of a schema before it is registered.
+//! Reads tags from stored schemas, and applies tag edits to a schema before registration.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -30,12 +30,12 @@ impl TagEdits {
         propagates.then(|| store.version(subject, -1, false)).flatten().filter(|latest| may_have_tags(&latest.content)).cloned()
     }
 
-    /// Edits the text. As in Confluent's registry, a propagated tag comes back if it was removed.
+    /// Applies the tag edits. As in Confluent, propagation restores tags that the request removed.
     pub(crate) fn apply(&self, schemas: Schemas<'_>, subject: &str, content: &mut SchemaContent) -> Result<()> {
         if self.edits() {
             edit(schemas, subject, content, &self.added, &self.removed)?;
         }
-        // A registration without a text gets the latest one, and so its tags.
+        // A request without schema text reuses the latest text, which already has the tags.
         let source = self.source(&schemas.read(), subject).filter(|_| !content.is_blank());
         let Some(source) = source else { return Ok(()) };
         let mut propagated = version_tags(schemas, &source)?;
@@ -71,7 +71,7 @@ fn find(schema: &dyn Schema, content: &SchemaContent) -> Result<Vec<EntityTags>>
     ottla_schema::find_tags(schema).map_err(|error| parser::invalid(content, &error.to_string()))
 }
 
-/// Returns false if a stored schema certainly has no tags, which needs no parser.
+/// A cheap check without parsing. Returns `false` only if the schema definitely has no tags.
 fn may_have_tags(content: &SchemaContent) -> bool {
     let has_referred_records = content.schema_type == SchemaType::Avro.name() && !content.references.is_empty();
     has_referred_records || content.text.contains("confluent:tags") || content.text.contains("_meta") && content.text.contains("tags")

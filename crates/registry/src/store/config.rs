@@ -30,15 +30,15 @@ impl Mode {
         all.into_iter().find(|mode| mode.name().eq_ignore_ascii_case(name))
     }
 
-    /// Returns whether schemas come from another registry, with their ids and as they are.
+    /// Returns whether this mode imports schemas unchanged, keeping their original ids.
     pub(crate) fn imports(self) -> bool {
         matches!(self, Mode::Import | Mode::Forward)
     }
 }
 
-/// The name of the level in records and in the responses to GET and DELETE.
+/// The JSON key of the compatibility level in stored records and in GET and DELETE responses.
 pub(crate) const STORED_LEVEL_KEY: &str = "compatibilityLevel";
-/// The name of the level in a PUT and its response.
+/// The JSON key of the compatibility level in PUT requests and responses.
 pub(crate) const REQUEST_LEVEL_KEY: &str = "compatibility";
 
 #[derive(Clone, Debug, Default)]
@@ -52,7 +52,7 @@ pub(crate) struct Config {
     pub(crate) level: Option<Level>,
     /// The compatibility policy, in upper case.
     pub(crate) policy: Option<String>,
-    /// The property of the metadata that tells which versions must be compatible with each other.
+    /// The metadata property that groups versions. Compatibility is only checked within a group.
     pub(crate) group: Option<String>,
     pub(crate) default_metadata: Option<Metadata>,
     pub(crate) override_metadata: Option<Metadata>,
@@ -119,7 +119,8 @@ impl Config {
         ]
     }
 
-    /// Fills in those fields that a config inherits from the top level. The level is not one of them.
+    /// Fills unset inheritable fields from the top-level config. The compatibility level is
+    /// excluded.
     pub(super) fn inherit(mut self, top: &Config) -> Config {
         self.normalize = self.normalize.or(top.normalize);
         self.validate_fields = self.validate_fields.or(top.validate_fields);
@@ -130,7 +131,6 @@ impl Config {
         self
     }
 
-    /// Returns whether it adds metadata or rules to the schemas that are registered.
     pub(crate) fn adds_metadata_or_rules(&self) -> bool {
         self.default_metadata.is_some()
             || self.override_metadata.is_some()

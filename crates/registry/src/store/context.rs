@@ -1,4 +1,4 @@
-//! The schemas of one context, with their indexes. Each context counts its own ids.
+//! The schemas of one context and their indexes. Each context has its own id sequence.
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
@@ -9,7 +9,7 @@ use ottla_wire::internal::java::hash;
 
 use super::version::{SchemaContent, Version};
 
-/// The versions of a subject by their numbers, with the soft-deleted ones.
+/// A subject's versions by version number, including soft-deleted versions.
 pub(crate) type Versions = BTreeMap<i32, Arc<Version>>;
 
 /// Orders the versions of one id like Confluent: by the subject's Java hash bucket, then by subject
@@ -22,11 +22,11 @@ fn sort_key(subject: &Arc<str>, number: i32) -> SortKey {
 
 #[derive(Debug, Default)]
 pub(crate) struct Context {
-    /// Whether the topic has a CONTEXT record for it.
+    /// Whether the topic has a CONTEXT record for this context.
     pub(crate) is_listed: bool,
-    /// The highest id that any record has shown.
+    /// The highest schema id seen in any record.
     pub(crate) highest_id: i32,
-    /// The id in the context's [mark](super::records::Key::HighestId).
+    /// The id stored in the context's [highest-id marker](super::records::Key::HighestId).
     pub(crate) marked_id: i32,
     /// The versions by qualified subject name. No entry is empty.
     pub(super) subjects: BTreeMap<Arc<str>, Versions>,
@@ -74,7 +74,7 @@ impl Context {
         Some(version)
     }
 
-    /// Returns whether compaction could remove the last trace of the highest id.
+    /// Returns whether compaction could remove the last record that contains the highest id.
     pub(super) fn needs_max_id_marker(&self) -> bool {
         self.highest_id > self.marked_id && !self.ids.contains_key(&self.highest_id)
     }
@@ -83,7 +83,7 @@ impl Context {
         self.ids.len()
     }
 
-    /// Returns the versions that hold an id. Those of one subject follow each other.
+    /// Returns the versions with this schema id, grouped by subject.
     pub(crate) fn versions_holding_id(&self, id: i32) -> impl Iterator<Item = &Arc<Version>> {
         self.ids.get(&id).into_iter().flat_map(BTreeMap::values)
     }
@@ -95,12 +95,11 @@ impl Context {
         versions_holding_id.map(|(_, version)| version).max_by_key(|version| !version.deleted)
     }
 
-    /// Returns the ids of a GUID, highest first. Only an import gives a schema a second one.
+    /// Returns the ids for a GUID, highest first. Only imports can give a schema several ids.
     pub(crate) fn ids_of(&self, guid: Guid) -> impl Iterator<Item = (i32, &SchemaContent)> {
         self.guids.range((guid, i32::MIN)..=(guid, i32::MAX)).rev().map(|((_, id), (content, _))| (*id, &**content))
     }
 
-    /// Returns the subjects whose qualified name starts with the prefix.
     pub(super) fn subjects_with_prefix(&self, prefix: String) -> impl Iterator<Item = (&Arc<str>, &Versions)> {
         let from = self.subjects.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         from.take_while(move |(subject, _)| subject.starts_with(&prefix))

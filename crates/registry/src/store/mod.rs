@@ -24,7 +24,7 @@ type SubjectVersion = (String, i32);
 #[derive(Debug)]
 pub(crate) struct Store {
     settings: Settings,
-    /// The default context sorts first.
+    /// The contexts by name. The default context sorts first.
     contexts: BTreeMap<String, Context>,
     configs: BTreeMap<String, Config>,
     modes: BTreeMap<String, Mode>,
@@ -32,17 +32,17 @@ pub(crate) struct Store {
     referrers: HashMap<SubjectVersion, BTreeSet<SubjectVersion>>,
     /// The contexts for which [`Context::needs_max_id_marker`] holds.
     unmarked: BTreeSet<String>,
-    /// The highest version of each subject whose record was skipped. A new version with its number
-    /// would make compaction remove the record.
+    /// Each subject's highest version whose record was skipped. The number must not be reused, or
+    /// compaction would delete the skipped record.
     skipped_versions: HashMap<String, i32>,
-    /// The keys in the topic that old releases or other programs have spelled differently.
+    /// Non-canonical serializations of each key, written by old releases or other programs.
     spellings: HashMap<Key, Vec<Vec<u8>>>,
     /// The keys of Confluent's associations, which this registry does not serve.
     associations: HashSet<Vec<u8>>,
     version_count: usize,
 }
 
-/// The size of a store, for metrics. Soft-deleted versions count.
+/// Store size metrics, including soft-deleted versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Counts {
     pub(crate) subjects: usize,
@@ -67,8 +67,8 @@ impl Store {
         }
     }
 
-    /// Applies the next record of the topic. It must get every one, also those of the type NOOP. An
-    /// error says why the record was skipped; an id in it will still not be given again.
+    /// Applies the next record. Must be called for every record, including NOOPs. On error the
+    /// record is skipped, but its schema id is still reserved.
     pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64, timestamp: i64) -> Result<(), String> {
         let key_json = serde_json::from_slice::<Value>(key);
         let result = match &key_json {
@@ -90,7 +90,8 @@ impl Store {
         match (key, value.as_ref().map(|value| Fields::from_value(value, "the value")).transpose()?) {
             (Key::Schema { subject, version }, Some(fields)) => {
                 let version = records::read_version(&subject, version, fields, timestamp)?;
-                // The first schema keeps the id, because records were written with it.
+                // On an id conflict the first schema wins, because data was already written with
+                // it.
                 let holder = self.context_of(&subject).and_then(|context| context.versions_holding_id(version.id).next());
                 if let Some(holder) = holder.filter(|holder| holder.content.text != version.content.text) {
                     return Err(format!("the id {} belongs to another schema, in the subject {:?}", version.id, holder.subject));
@@ -208,7 +209,7 @@ impl Store {
         &self.settings
     }
 
-    /// Returns the contexts that exist for clients, the default one first.
+    /// Returns the contexts visible to clients, starting with the default context.
     pub(crate) fn contexts(&self) -> impl Iterator<Item = (&str, &Context)> {
         let all = self.contexts.iter().map(|(name, context)| (name.as_str(), context));
         all.filter(|(name, context)| *name == DEFAULT_CONTEXT || context.is_listed || !context.subjects.is_empty())
@@ -222,7 +223,6 @@ impl Store {
         self.context(names::context_of(subject))
     }
 
-    /// Returns the contexts whose highest id could be lost to compaction.
     pub(crate) fn contexts_needing_marker(&self) -> impl Iterator<Item = &str> {
         self.unmarked.iter().map(String::as_str)
     }
@@ -236,7 +236,7 @@ impl Store {
         !self.associations.is_empty()
     }
 
-    /// Returns the versions of a subject, oldest first, with the soft-deleted ones.
+    /// Returns a subject's versions, oldest first, including soft-deleted versions.
     pub(crate) fn versions<'a>(&'a self, subject: &str) -> impl DoubleEndedIterator<Item = &'a Arc<Version>> + use<'a> {
         self.context_of(subject).and_then(|context| context.subjects.get(subject)).into_iter().flat_map(BTreeMap::values)
     }
@@ -249,7 +249,7 @@ impl Store {
         self.context_of(subject)?.subjects.get(subject)?.get(&number).filter(|version| with_deleted || !version.deleted)
     }
 
-    /// Returns the number for a subject's next version, unless all are used.
+    /// Returns a subject's next version number, or `None` on overflow.
     pub(crate) fn next_version(&self, subject: &str) -> Option<i32> {
         let highest = self.versions(subject).next_back().map(|version| version.number);
         highest.max(self.skipped_versions.get(subject).copied()).unwrap_or_default().max(0).checked_add(1)
@@ -263,7 +263,7 @@ impl Store {
         starts.flat_map(|(context, start)| context.subjects_with_prefix(start))
     }
 
-    /// Returns the versions of a subject or a context. The top level has those of all contexts.
+    /// Returns the versions in a subject or context. The top-level scope covers all contexts.
     pub(crate) fn versions_in<'a>(&'a self, scope: &str) -> Box<dyn Iterator<Item = &'a Arc<Version>> + 'a> {
         let prefix = match names::split(scope) {
             (DEFAULT_CONTEXT | GLOBAL_CONTEXT, "") => ":*:",
@@ -273,13 +273,13 @@ impl Store {
         Box::new(self.subjects(prefix).flat_map(|(_, versions)| versions.values()))
     }
 
-    /// Returns the versions that refer to a version, with the soft-deleted ones.
+    /// Returns the versions that reference `target`, including soft-deleted versions.
     pub(crate) fn referrers<'a>(&'a self, target: &Version) -> impl Iterator<Item = &'a Arc<Version>> + use<'a> {
         let places = self.referrers.get(&(target.subject.to_string(), target.number)).into_iter().flatten();
         places.filter_map(|(subject, number)| self.version(subject, *number, true))
     }
 
-    /// Returns the config of a scope as its record has it.
+    /// Returns a scope's config as stored, without defaults or inheritance.
     pub(crate) fn stored_config(&self, scope: &str) -> Option<&Config> {
         self.configs.get(scope)
     }
@@ -306,14 +306,14 @@ impl Store {
         config
     }
 
-    /// Returns the subject that a name stands for: its alias, or itself.
+    /// Returns the alias target if `subject` is an alias, or else `subject` itself.
     pub(crate) fn resolve_alias(&self, subject: &str) -> String {
         let subject = names::normalize(subject);
         let alias = self.configs.get(&subject).and_then(|config| config.alias.as_deref()).filter(|_| !subject.is_empty());
         alias.map(|alias| names::resolve_relative(&subject, alias)).unwrap_or(subject)
     }
 
-    /// Returns each subject that is an alias, with the subject that it stands for.
+    /// Returns all (alias, target subject) pairs.
     pub(crate) fn aliases(&self) -> impl Iterator<Item = (&str, String)> {
         let named = self.configs.iter().filter(|(scope, _)| !scope.is_empty());
         named.filter_map(|(scope, config)| Some((scope.as_str(), names::resolve_relative(scope, config.alias.as_ref()?))))
@@ -334,7 +334,6 @@ impl Store {
     }
 }
 
-/// Returns the versions to which a version refers.
 fn referenced_versions(version: &Version) -> impl Iterator<Item = SubjectVersion> {
     version.content.references.iter().map(|reference| (names::resolve_relative(&version.subject, &reference.subject), reference.version))
 }
@@ -343,7 +342,7 @@ fn has_defaults(scope: &str) -> bool {
     scope.is_empty() || names::context_of(scope) == GLOBAL_CONTEXT
 }
 
-/// Returns the entry of a scope's context, or else that of the global context.
+/// Returns the entry for a scope's context, falling back to the global context.
 fn inherited_entry<'a, T>(entries: &'a BTreeMap<String, T>, scope: &str) -> Option<&'a T> {
     [names::context_of(scope), GLOBAL_CONTEXT].into_iter().find_map(|context| entries.get(&names::join(context, "")))
 }

@@ -27,7 +27,7 @@ pub(crate) enum Key {
     Mode {
         scope: String,
     },
-    /// Soft-deletes the versions of a subject up to the one in the value.
+    /// Soft-deletes a subject's versions, up to the version number in the record's value.
     DeleteSubject {
         subject: String,
     },
@@ -38,8 +38,8 @@ pub(crate) enum Key {
     Context {
         context: String,
     },
-    /// Keeps the highest id of a context when compaction removes the schema that had it. It is a
-    /// NOOP with one more field: Confluent's reader ignores it, and compaction tells it from others.
+    /// Preserves a context's highest id after compaction removes its schema. It is a NOOP key with
+    /// an extra field, so Confluent ignores it, and other NOOPs do not compact it away.
     HighestId {
         context: String,
     },
@@ -51,7 +51,7 @@ impl Key {
         let fields = Fields::from_value(key, "the key")?;
         let required = |name: &str| fields.text(name)?.ok_or_else(|| format!("the key has no '{name}'"));
         let subject = || required("subject").map(|subject| names::normalize(&subject));
-        // The top level has no subject, or null. Confluent's registry keeps "" apart from it.
+        // A missing or null subject means the top level. Confluent treats "" as a different scope.
         let scope = || match fields.get("subject") {
             None => Ok(String::new()),
             Some(_) => Some(subject()?).filter(|scope| !scope.is_empty()).ok_or_else(|| "the key's subject is empty".to_owned()),
@@ -93,7 +93,7 @@ impl Key {
     }
 }
 
-/// Jackson escapes the characters beyond U+FFFF, and compaction compares keys by their bytes.
+/// Encodes JSON, escaping characters above U+FFFF like Jackson, so key bytes match for compaction.
 fn to_bytes(json: String) -> Vec<u8> {
     if json.is_ascii() {
         return json.into_bytes();
@@ -113,7 +113,7 @@ fn value(fields: Vec<(&str, Value)>) -> Vec<u8> {
 }
 
 pub(crate) fn schema_value(version: &Version) -> Vec<u8> {
-    // Only a schema whose metadata Confluent's registry has encrypted carries its hash.
+    // Store the hash only if it cannot be recomputed, as when Confluent encrypted the metadata.
     let md5 = (version.guid != version.content.guid()).then(|| BASE64_STANDARD.encode(version.guid.0));
     let mut fields =
         vec![("subject", json!(*version.subject)), ("version", json!(version.number)), ("id", json!(version.id)), ("md5", json!(md5))];
@@ -160,8 +160,8 @@ pub(super) fn read_version(subject: &str, number: i32, fields: Fields<'_>, times
     })
 }
 
-/// Returns the highest id in a value that may be cut off or not JSON at all. The quotes within the
-/// text of a schema are escaped, so its fields do not match.
+/// Extracts the highest id from a possibly truncated or invalid value. `id` fields inside the
+/// schema text never match, because their quotes are escaped.
 pub(super) fn salvage_id(value: &[u8]) -> Option<i32> {
     let id = |rest: &str| {
         let digits = rest.trim_start().strip_prefix(':')?.trim_start().trim_start_matches('"');

@@ -4,7 +4,7 @@ use ottla_schema::compatibility::Level;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
-    /// `schema.compatibility.level`: the level where no config names one.
+    /// `schema.compatibility.level`: the compatibility level used if no config sets one.
     pub(crate) default_level: Level,
     /// `mode.mutability`: whether requests may change modes.
     pub(crate) mode_mutability: bool,
@@ -12,11 +12,11 @@ pub(crate) struct Settings {
     pub(crate) validate_fields: bool,
     /// `schema.validate.new.schemas`: whether Avro's names and defaults are checked.
     pub(crate) validate_new_schemas: bool,
-    /// `schema.reject.empty.subject`: whether the subjects "" and `*` are refused.
+    /// `schema.reject.empty.subject`: whether the subjects "" and `*` are rejected.
     pub(crate) reject_empty_subject: bool,
     /// `schema.providers.reference.versions.strict`: reject a reference name with two versions.
     pub(crate) reference_versions_strict: bool,
-    /// `schema.cache.size`: how many parsed schemas are kept at most.
+    /// `schema.cache.size`: the maximum number of cached parsed schemas.
     pub(crate) cache_size: usize,
     /// `schema.search.default.limit` and `schema.search.max.limit`.
     pub(crate) schema_search: SearchLimits,
@@ -30,10 +30,9 @@ pub(crate) struct Settings {
     pub(crate) group_id: String,
 }
 
-/// The page size limits of a list response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SearchLimits {
-    /// For a request without a `limit`, or with one above `max`.
+    /// The page size used if `limit` is missing or exceeds `max`.
     pub(crate) default: usize,
     pub(crate) max: usize,
 }

@@ -1,4 +1,4 @@
-//! A schema, and a version of a subject that holds it.
+//! The stored representations of a schema and of a subject version.
 
 use std::borrow::Cow;
 use std::sync::{Arc, OnceLock};
@@ -8,10 +8,9 @@ use ottla_schema::fields::Fields;
 use ottla_schema::identity::{Guid, Metadata, Reference, RuleSet};
 use serde_json::Value;
 
-/// The schema content that an id identifies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SchemaContent {
-    /// A topic can hold the types of Confluent's plugins, which are served but not parsed.
+    /// The format name. Formats from Confluent plugins are served but not parsed.
     pub(crate) schema_type: Cow<'static, str>,
     pub(crate) text: Arc<str>,
     pub(crate) references: Vec<Reference>,
@@ -20,7 +19,7 @@ pub(crate) struct SchemaContent {
 }
 
 impl SchemaContent {
-    /// Reads the fields that requests and records share. The text is empty if there is none.
+    /// Parses the fields common to requests and records. A missing schema text becomes "".
     pub(crate) fn from_json(fields: Fields<'_>) -> Result<SchemaContent, String> {
         let schema_type = match fields.text("schemaType")? {
             None => SchemaType::Avro.name().into(),
@@ -35,7 +34,7 @@ impl SchemaContent {
         })
     }
 
-    /// Returns the fields in the order of records and of most responses.
+    /// Returns the JSON fields in the order used by stored records and most responses.
     pub(crate) fn to_fields(&self) -> [(&'static str, Value); 5] {
         [
             ("schemaType", self.schema_type.as_ref().into()),
@@ -54,7 +53,6 @@ impl SchemaContent {
         self.text.trim().is_empty()
     }
 
-    /// Returns a property of the metadata.
     pub(crate) fn property(&self, name: &str) -> Option<&str> {
         self.metadata.as_ref()?.properties.get(name).map(String::as_str)
     }
@@ -69,7 +67,7 @@ pub(crate) struct Version {
     pub(crate) content: Arc<SchemaContent>,
     /// Whether the version is soft-deleted.
     pub(crate) deleted: bool,
-    /// The timestamp of its record, or `None` before it has one.
+    /// The timestamp of the version's `_schemas` record, or `None` if not yet written.
     pub(crate) timestamp: Option<i64>,
     /// A cached hash that equivalent schemas share, so that lookups need not parse every version.
     pub(crate) shape: OnceLock<u64>,

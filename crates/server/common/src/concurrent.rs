@@ -1,5 +1,5 @@
-//! Runs the parts of one request at the same time. A part may wait for a commit or for another
-//! broker, and the client chooses their number, so their waits must not add up.
+//! Runs the items of a batched request concurrently. Each may wait for a commit or another broker,
+//! and clients control the item count, so running them sequentially would be too slow.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -7,7 +7,7 @@ use std::task::Poll;
 /// The maximum number of concurrent parts. Each wake-up polls all of them, and each takes memory.
 const MAX_CONCURRENT: usize = 1000;
 
-/// Returns the result of `run` for each part, in their order. They also begin in that order.
+/// Runs `run` on all parts concurrently, starting them and returning their results in input order.
 pub async fn run_concurrently<P, F: Future>(mut parts: Vec<P>, run: impl Fn(P) -> F) -> Vec<F::Output> {
     if parts.len() == 1
         && let Some(only) = parts.pop()

@@ -13,7 +13,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 /// The maximum cache size per connection. Further topics are authorized on every request.
 const MAX_BYTES: usize = 256 << 10;
-/// The approximate memory for a topic without its name.
+/// The approximate size of a cache entry, excluding the topic name.
 const TOPIC_BYTES: usize = 48;
 
 /// A connection's cache of allowed topic operations, allocated on first use.
@@ -24,13 +24,13 @@ pub struct PermissionCache(Mutex<Option<Box<CachedPermissions>>>);
 struct CachedPermissions {
     version: u64,
     principal: Arc<Principal>,
-    /// A bit for each allowed operation, by the name of the topic.
+    /// A bitmask of allowed operations, keyed by topic name.
     topics: HashMap<Box<str>, u8>,
     bytes: usize,
 }
 
 impl PermissionCache {
-    /// Calls `decide` unless this version of the ACLs has allowed the same before.
+    /// Succeeds if the permission is cached for this ACL version, and otherwise calls `decide`.
     pub fn check(
         &self,
         version: u64,

@@ -1,4 +1,4 @@
-//! Measures what one request uses of its client's quotas, including its time.
+//! Tracks a request's quota usage, including its processing time.
 
 use std::future::Future;
 use std::pin::Pin;
@@ -10,7 +10,6 @@ use std::time::Instant;
 /// The value of `decided_ms` while the throttle time is not known.
 const THROTTLE_UNKNOWN: u64 = u64::MAX;
 
-/// What one request has used so far.
 #[derive(Debug)]
 pub struct QuotaUsage {
     opened: Instant,
@@ -35,7 +34,7 @@ impl QuotaUsage {
         }
     }
 
-    /// Decides that the request is neither counted nor throttled.
+    /// Exempts the request from quota accounting and throttling.
     pub(crate) fn exempt(&self) {
         self.decided_ms.store(0, Ordering::Relaxed);
     }

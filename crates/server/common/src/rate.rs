@@ -1,5 +1,4 @@
-//! Measures recent usage, as a rate over windows of time or as a bucket of tokens. This code has no
-//! clock; the caller passes the time.
+//! Windowed rates and token buckets for quotas. The caller passes in the current time.
 //!
 //! Sources: Kafka's `SampledStat`, `WindowedSum`, `Rate`, `TokenBucket`, `QuotaUtils`. The results
 //! are the same as Kafka's, even where they are odd, because clients see them as throttle times.
@@ -12,12 +11,11 @@ pub struct SampleWindows {
 }
 
 impl SampleWindows {
-    /// Returns the time after which usage is forgotten.
     pub fn sample_retention_ms(self) -> i64 {
         self.size_ms.saturating_mul(self.count as i64)
     }
 
-    /// Returns the largest amount that can be used at once without certainly exceeding `limit`.
+    /// Returns the maximum burst size that can stay within the rate `limit`.
     pub fn burst(self, limit: f64) -> f64 {
         limit * self.count.saturating_sub(1) as f64 * seconds(self.size_ms)
     }
@@ -27,7 +25,6 @@ fn seconds(ms: i64) -> f64 {
     ms as f64 / 1000.0
 }
 
-/// The usage in one window.
 #[derive(Debug, Clone, Copy)]
 struct Sample {
     start_ms: i64,
@@ -50,7 +47,7 @@ pub struct Rate {
 }
 
 impl Rate {
-    /// Adds usage. A negative amount takes it back.
+    /// Records usage. A negative amount reverts earlier usage.
     pub fn record(&mut self, windows: SampleWindows, amount: f64, now_ms: i64) {
         if self.samples.is_empty() {
             self.samples.push(Sample::new(now_ms));
@@ -104,10 +101,10 @@ impl Rate {
     }
 }
 
-/// Tokens that return with time, up to the amount for all windows. The bucket may be overdrawn.
+/// A token bucket whose capacity is the quota for all sample windows. Its balance may go negative.
 #[derive(Debug, Clone, Default)]
 pub struct TokenBucket {
-    /// The number of tokens at a certain time. The bucket is full before its first use.
+    /// (token count, last update time), or `None` for an unused, full bucket.
     state: Option<(f64, i64)>,
 }
 
@@ -132,7 +129,6 @@ impl TokenBucket {
     }
 }
 
-/// Rounds as Java does.
 fn round_like_java(ms: f64) -> i64 {
     (ms + 0.5).floor() as i64
 }
@@ -173,7 +169,7 @@ mod tests {
             rate.throttle_ms(WINDOWS, 500.0, now_ms);
             now_ms += 1000;
         }
-        // The 2300 no longer count.
+        // The burst of 2300 has aged out of the sample windows.
         rate.record(WINDOWS, 0.0, now_ms);
         assert_eq!(rate.throttle_ms(WINDOWS, 500.0, now_ms), 0);
     }

@@ -23,30 +23,30 @@ use ottla_security::security_protocol::SecurityProtocol;
 pub struct RequestContext {
     #[doc(hidden)]
     pub api: Api,
-    /// It is [`ApiKey::LATER`] for an API that is newer than Kafka 4.3.
+    /// The request's API key, or [`ApiKey::LATER`] for APIs newer than Kafka 4.3.
     pub api_key: ApiKey,
     pub api_version: i16,
     pub correlation_id: i32,
-    /// The client's name for itself. Some clients send null.
+    /// The client id from the request header. Some clients send null.
     pub client_id: Option<String>,
     pub client_address: SocketAddr,
     /// The name of the listener that accepted the connection, such as `PLAINTEXT`.
     pub listener_name: Arc<str>,
     #[doc(hidden)]
     pub listener_kind: ListenerKind,
-    /// The APIs that the listener serves, in the order of their keys.
+    /// The APIs that the listener serves, sorted by key.
     #[doc(hidden)]
     pub served_apis: &'static [ApiVersion],
     pub principal: Arc<Principal>,
     #[doc(hidden)]
     pub security_protocol: SecurityProtocol,
-    /// Whether the client has logged in with a delegation token.
+    /// Whether the client authenticated with a delegation token.
     #[doc(hidden)]
     pub token_authenticated: bool,
     pub connection: Arc<ConnectionFacts>,
     /// The size of the request without its length field.
     pub request_bytes: usize,
-    /// Counts what the request uses. `None` if nobody has a quota.
+    /// The request's quota usage, or `None` if no quotas are configured.
     #[doc(hidden)]
     pub account: Option<Arc<QuotaUsage>>,
     /// How long the request has waited for other replicas or for data so far.
@@ -57,24 +57,23 @@ pub struct RequestContext {
     pub forwarded: Option<Arc<AtomicBool>>,
 }
 
-/// What all requests of a connection have in common.
+/// The client and listener details shared by all requests on a connection.
 #[derive(Clone, Debug)]
 #[doc(hidden)]
 pub struct Peer {
     pub address: SocketAddr,
     pub listener_name: Arc<str>,
     pub listener_kind: ListenerKind,
-    /// The APIs that the listener serves, in the order of their keys.
+    /// The APIs that the listener serves, sorted by key.
     pub served_apis: &'static [ApiVersion],
     pub principal: Arc<Principal>,
     pub security_protocol: SecurityProtocol,
-    /// Whether the client has logged in with a delegation token.
+    /// Whether the client authenticated with a delegation token.
     pub token_authenticated: bool,
     pub connection: Arc<ConnectionFacts>,
 }
 
-/// Whether a listener belongs to the broker or to the controller. `controller.listener.names` names
-/// those of the controller.
+/// Whether a listener is a broker listener or is listed in `controller.listener.names`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub enum ListenerKind {
@@ -103,7 +102,6 @@ impl Clone for Waited {
 }
 
 impl RequestContext {
-    /// Exempts an inter-node request from client quotas.
     #[doc(hidden)]
     pub fn exempt_from_quotas(&self) {
         self.account.iter().for_each(|account| account.exempt());
@@ -122,9 +120,9 @@ pub struct ConnectionFacts {
     last_used: Mutex<Option<Instant>>,
     /// The task that serves the connection.
     task: OnceLock<AbortHandle>,
-    /// The name and the version that the client sent in ApiVersions.
+    /// The client software name and version from ApiVersions.
     software: OnceLock<(String, String)>,
-    /// The identifier under which the client sends its metrics.
+    /// The client instance id for telemetry (KIP-714).
     telemetry_instance: Mutex<Option<Uuid>>,
     #[doc(hidden)]
     pub rights: PermissionCache,
@@ -137,14 +135,14 @@ pub struct ConnectionFacts {
 }
 
 impl ConnectionFacts {
-    /// Notes that `task` serves the connection from now on.
+    /// Registers the task that serves the connection.
     #[doc(hidden)]
     pub fn begin(&self, now: Instant, task: AbortHandle) {
         self.last_used.lock().get_or_insert(now);
         let _ = self.task.set(task);
     }
 
-    /// Notes that a request has arrived.
+    /// Updates the connection's last-used time.
     #[doc(hidden)]
     pub fn used(&self, at: Instant) {
         *self.last_used.lock() = Some(at);

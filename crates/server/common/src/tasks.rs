@@ -1,7 +1,7 @@
-//! Lets the background tasks of a node share the code that Tokio generates for them.
+//! Type-erased task spawning, which reduces the code generated for background tasks.
 //!
-//! Tokio compiles a whole task for each type of future or closure that is spawned. Boxing costs
-//! two allocations, so a task that starts for each request is spawned directly if it uses no partition.
+//! Tokio monomorphizes its task code for each spawned type. Boxing costs two allocations, so
+//! per-request tasks that access no partition are spawned directly.
 
 use ottla_log::internal::Task;
 use tokio::task::JoinHandle;
@@ -17,7 +17,7 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     tokio::task::spawn_blocking(work)
 }
 
-/// The predicate for waiting on the shutdown signal. Closures would each instantiate the wait.
+/// The shutdown wait predicate. A named function avoids monomorphizing the wait per closure.
 pub fn is_stopping(signal: &bool) -> bool {
     *signal
 }

@@ -2,11 +2,9 @@
 
 use ottla_wire::internal::sync::Mutex;
 
-/// The maximum number of warnings logged per period.
 const MAX_PER_PERIOD: u32 = 10;
 const PERIOD_MS: u64 = 10_000;
 
-/// A rate limiter for one kind of warning.
 #[derive(Debug, Default)]
 pub struct WarningLimiter(Mutex<State>);
 

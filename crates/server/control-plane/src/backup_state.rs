@@ -15,7 +15,7 @@ use tracing::{info, warn};
 
 use crate::config::{BackupConfig, BrokerConfig};
 
-/// The longest that DeleteRecords waits for the bucket.
+/// How long DeleteRecords waits for the new log start offsets to be backed up.
 const OFFSETS_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A unit of backup.
@@ -24,11 +24,11 @@ pub enum BackupUnit {
     Metadata,
     Positions,
     Log(TopicPartition),
-    /// The rest of a log, which waits for the transaction at this offset.
+    /// The tail of a log, whose backup is blocked by the open transaction at this offset.
     Unstable(TopicPartition, i64),
 }
 
-/// A part with changes that are not backed up yet.
+/// A backup unit with changes that are not backed up yet.
 pub struct PendingBackup {
     since: Instant,
     problem: Option<String>,
@@ -48,7 +48,7 @@ pub struct BackupState {
 }
 
 impl BackupState {
-    /// Returns `None` if the broker makes no backups.
+    /// Returns `None` if backups are disabled.
     pub fn new(config: &BrokerConfig) -> Option<BackupState> {
         Some(BackupState {
             config: BackupConfig::from_properties(config.originals()).ok()??,
@@ -72,8 +72,8 @@ impl BackupState {
         self.prepared.lock()
     }
 
-    /// Runs the backup of a part and notes how it went. A single failure is usual while brokers start
-    /// and stop, so only the second is a problem, and only the first of many problems is logged.
+    /// Backs up one unit and records the result. Single failures are normal during broker restarts,
+    /// so only a repeated failure is reported, and only the first such problem is logged.
     pub async fn attempt<T>(&self, part: BackupUnit, work: impl Future<Output = Result<T, String>>) -> Option<T> {
         let has_failed = self.due().contains_key(&part);
         let since = self.due().entry(part.clone()).or_insert(PendingBackup { since: Instant::now(), problem: None }).since;
@@ -99,7 +99,7 @@ impl BackupState {
         None
     }
 
-    /// Replaces the parts that wait for a transaction. Those that go on waiting keep their age.
+    /// Sets the units that are blocked by open transactions. Still blocked units keep their age.
     pub fn set_waiting_for_txn(&self, parts: BTreeSet<BackupUnit>) {
         let mut due = self.due();
         due.retain(|part, _| !matches!(part, BackupUnit::Unstable(..)) || parts.contains(part));
@@ -117,8 +117,8 @@ impl BackupState {
         }
     }
 
-    /// Waits until the bucket knows where the logs start now, so that no restore brings deleted
-    /// records back. It gives up, because deleting must work while the bucket is down.
+    /// Waits until the log start offsets are backed up, so that a restore cannot resurrect deleted
+    /// records. Times out, because DeleteRecords must work while the bucket is unavailable.
     pub async fn store_log_starts(&self, timeout: Duration) {
         self.positions_requested.send_modify(|requests| *requests += 1);
         let own = *self.positions_requested.borrow();

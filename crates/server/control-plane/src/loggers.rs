@@ -1,12 +1,12 @@
 //! The loggers of a node, as DescribeConfigs lists them and IncrementalAlterConfigs changes them
-//! (KIP-412). Those of the topmost modules always exist. [`ottla_service::loggers`] keeps the
-//! levels and writes the log.
+//! (KIP-412). Top-level loggers always exist. [`ottla_service::loggers`] keeps the levels and
+//! writes the log.
 
 use ottla_service::loggers::loggers;
 pub use ottla_service::loggers::{LEVELS, ROOT};
 use tracing::warn;
 
-/// The audit log. It has Kafka's name, because programs that collect it look for that.
+/// The audit logger. It uses Kafka's name for compatibility with log collectors.
 pub const AUTHORIZER: &str = "kafka.authorizer.logger";
 
 /// The loggers that always exist.
@@ -26,7 +26,7 @@ const TOP_LEVEL_LOGGERS: [&str; 13] = [
     "ottla::storage",
 ];
 
-/// Returns whether a logger of this name exists, or one that it contains.
+/// Returns whether this logger or one of its descendants exists.
 pub fn exists(name: &str) -> bool {
     TOP_LEVEL_LOGGERS.contains(&name) || loggers().exists(name)
 }
@@ -36,7 +36,7 @@ pub(crate) fn list() -> Vec<(String, String)> {
     loggers().list(&TOP_LEVEL_LOGGERS)
 }
 
-/// Sets or unsets a logger's level and logs that. Both must be valid.
+/// Sets or unsets a logger's level and logs the change. `name` and `level` must be valid.
 pub fn set_level(name: &str, level: Option<&str>) {
     if let Err(error) = loggers().set_level(name, level) {
         warn!("the log levels could not be changed: {error}");

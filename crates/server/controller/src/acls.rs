@@ -1,9 +1,9 @@
 //! Creates, finds and deletes ACLs. Sources: `AclControlManager`, `AclApis`, `AclBindingFilter`.
 //!
-//! Differs: Kafka closes the connection if a request has the code of UNKNOWN, and fails all of a
-//! CreateAcls that has a code for filters, such as ANY. Here that ACL or filter gets
-//! INVALID_REQUEST. Below metadata.version 4.4-IV1 any host is accepted, as in Kafka 4.3 and in
-//! earlier releases of ottla, where Kafka 4.4 refuses networks. Nodes and tools warn of those.
+//! Differs: Kafka closes the connection on an UNKNOWN enum code, and fails a whole CreateAcls that
+//! uses a filter-only code such as ANY. ottla returns INVALID_REQUEST for just that ACL or filter.
+//! Below metadata.version 4.4-IV1, Kafka 4.4 rejects CIDR hosts. ottla accepts any host, like Kafka
+//! 4.3 and earlier ottla releases, and nodes and tools warn about CIDR hosts.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -29,7 +29,7 @@ use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 const MAX_DELETE_MATCHES: usize = 10 * MAX_RECORDS_PER_OPERATION;
 
 impl Controller {
-    /// Answers CreateAcls. An ACL that exists already is not an error.
+    /// Handles CreateAcls. Creating an existing ACL is not an error.
     pub fn create_acls(&mut self, request: &CreateAclsRequest) -> ControllerResult<CreateAclsResponse> {
         let has_networks = self.metadata_version().has_cidr_acls();
         let existing = self.image.acls.entries.values();
@@ -55,7 +55,7 @@ impl Controller {
         ControllerResult { records, response: CreateAclsResponse { results, ..Default::default() } }
     }
 
-    /// Answers DeleteAcls. If the filters match too many ACLs, none is deleted.
+    /// Handles DeleteAcls. If the filters match too many ACLs, none is deleted.
     pub fn delete_acls(&self, request: &DeleteAclsRequest) -> ControllerResult<DeleteAclsResponse> {
         let (mut doomed, mut filter_results, mut shown) = (BTreeSet::new(), Vec::new(), 0);
         for filter in &request.filters {
@@ -78,7 +78,7 @@ impl Controller {
     }
 }
 
-/// Answers DescribeAcls. The resources are sorted by type and name.
+/// Handles DescribeAcls. The resources are sorted by type and name.
 pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> DescribeAclsResponse {
     let filter = DeleteAclsFilter {
         resource_type_filter: request.resource_type_filter,
@@ -109,7 +109,7 @@ pub fn describe_acls(acls: &AclsImage, request: DescribeAclsRequest) -> Describe
     DescribeAclsResponse { resources: resources.collect(), ..Default::default() }
 }
 
-/// Returns an entry of the metadata as the authorizer needs it.
+/// Converts a metadata ACL entry to the authorizer's type.
 #[doc(hidden)]
 pub fn to_acl(entry: &AccessControlEntry) -> Acl {
     Acl {
@@ -206,7 +206,7 @@ fn filter_error_result(error: ApiError) -> DeleteAclsFilterResult {
     DeleteAclsFilterResult { error_code: error.code.code(), error_message: error.message, ..Default::default() }
 }
 
-/// Returns the error of an active controller that has no authorizer.
+/// Returns the error for ACL requests when no authorizer is configured.
 #[doc(hidden)]
 pub fn security_disabled_error() -> ApiError {
     ApiError::new(ErrorCode::SecurityDisabled, "No Authorizer is configured.")

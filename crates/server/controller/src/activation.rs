@@ -10,8 +10,8 @@ use super::Controller;
 use super::config_names::MIN_ISR;
 
 impl Controller {
-    /// Returns the records with which a new cluster begins, or those that complete what the
-    /// previous controller did not finish. `bootstrap` contains the records from the format step.
+    /// Returns the records that bootstrap a new cluster or finish the previous controller's
+    /// incomplete work. `bootstrap` holds the records written at format time.
     pub fn activation_records(&self, bootstrap: &[VersionedRecord]) -> Vec<VersionedRecord> {
         let mut records = Vec::new();
         if self.open_transaction().is_some() {

@@ -1,5 +1,4 @@
-//! Changes the in-sync replicas of partitions when their leaders ask for it. Source: Kafka's
-//! `ReplicationControlManager.alterPartition`.
+//! Handles ISR changes from leaders. Source: Kafka's `ReplicationControlManager.alterPartition`.
 
 use std::sync::Arc;
 
@@ -38,7 +37,7 @@ impl Controller {
         ControllerResult { records, response }
     }
 
-    /// Adds the record for one partition, and returns the partition as that record leaves it.
+    /// Adds the change record for one partition, and returns the resulting partition state.
     fn alter_isr(
         &self,
         broker_id: i32,
@@ -63,8 +62,8 @@ impl Controller {
         let MetadataRecord::PartitionChange(change) = &record.record else { return Err(ErrorCode::UnknownServerError) };
         let changed = replay::merge(partition, change).map_err(|_| ErrorCode::UnknownServerError)?;
         records.push(record);
-        // If the change has completed a reassignment that removes the leader, it is made, and the
-        // error tells the old leader to wait for the new metadata.
+        // If the change completes a reassignment that removes the leader, it is still applied. The
+        // error makes the old leader wait for the new metadata.
         if changed.leader == broker_id { Ok(changed) } else { Err(ErrorCode::NewLeaderElected) }
     }
 
@@ -129,7 +128,7 @@ fn log_rejections(broker_id: i32, response: &AlterPartitionResponse) {
     }
 }
 
-/// Returns the wanted ISR. Version 2 of the request has no broker epochs.
+/// Returns the requested ISR. Version 2 of the request has no broker epochs.
 fn requested_isr(wanted: &PartitionData) -> Vec<BrokerState> {
     if !wanted.new_isr_with_epochs.is_empty() {
         return wanted.new_isr_with_epochs.clone();

@@ -3,7 +3,7 @@
 use ottla_log::metadata::schema::InvalidConfig;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// An error code, with Kafka's text if that says more than the code.
+/// An error code with an optional message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiError {
     pub code: ErrorCode,
@@ -42,7 +42,6 @@ impl From<InvalidConfig> for ApiError {
     }
 }
 
-/// Returns the error of a result, or success.
 pub(super) fn to_api_error<T>(result: Result<T, ApiError>) -> ApiError {
     result.err().unwrap_or_else(ApiError::none)
 }

@@ -26,7 +26,7 @@ pub fn stored_settings(image: &MetadataImage) -> StoredSettings {
     BALANCER_CONFIGS.map(|name| set?.get(name).cloned())
 }
 
-/// Returns the replicas from before a partition's reassignment, and those after it.
+/// Returns a partition's replicas before and after its reassignment.
 pub fn original_and_target_replicas(partition: &PartitionRegistration) -> (Vec<i32>, Vec<i32>) {
     let without = |left_out: &[i32]| partition.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect();
     (without(&partition.adding_replicas), without(&partition.removing_replicas))
@@ -36,7 +36,7 @@ pub fn original_and_target_replicas(partition: &PartitionRegistration) -> (Vec<i
 pub struct Throttles {
     /// The balancer's desired entries in the throttled replica lists, by topic and config.
     pub lists: BTreeMap<(String, &'static str), BTreeSet<String>>,
-    /// By broker and config. `None` removes a rate.
+    /// The throttle rates by (broker id, config name). `None` removes a rate.
     pub rates: BTreeMap<(i32, &'static str), Option<String>>,
 }
 
@@ -50,7 +50,7 @@ pub struct Reassignment {
 #[derive(Debug, Clone, PartialEq)]
 pub enum BalancerStep {
     Throttle(Throttles),
-    /// Names each partition at most once. `settings` are those under which the moves were planned.
+    /// Reassigns partitions, each at most once. `settings` are the settings at planning time.
     Move {
         cancel: Vec<Reassignment>,
         begin: Vec<Reassignment>,
@@ -84,13 +84,13 @@ impl Controller {
                 Some(Err(error)) => _ = outcome.refused.insert(one.name.clone(), error.message.unwrap_or_default()),
             }
         }
-        // The balancer asks again for an election that has had no effect.
+        // Ignore failed elections, which the balancer retries.
         elect.iter().for_each(|name| drop(self.elect_leader(&name.topic, name.partition, Election::Preferred, &mut records)));
         ControllerResult { records, response: outcome }
     }
 
-    /// Returns `None` if the plan is outdated. A request must name only registered brokers, but here a lost
-    /// replica may stay until a broker is found for it.
+    /// Starts a reassignment, or returns `None` if the plan is stale. Unlike a client request, the
+    /// target may keep a replica on an unregistered broker until there is a replacement.
     fn start_balancer_move(&self, Reassignment { name, from, to }: &Reassignment) -> Option<Result<Option<VersionedRecord>, ApiError>> {
         let topic = self.image.topics.topic(&name.topic)?;
         let partition = topic.partition(name.partition).filter(|it| it.replicas == *from && !it.is_reassigning() && it.has_leader())?;
@@ -104,9 +104,9 @@ impl Controller {
         Some(self.change_replicas(&name.topic, to, false, change))
     }
 
-    /// Ends a move without dropping a replica that is in sync for one that is lost. Kafka's cancellation
-    /// drops every new replica, which could refuse writes until the next copy has arrived, and it forgets
-    /// the preferred leader.
+    /// Cancels a move, but keeps an in-sync new replica that replaces a lost replica. Kafka's
+    /// cancellation drops all new replicas, which could block writes, and loses the preferred
+    /// leader.
     fn cancel_balancer_move(&self, one: &Reassignment) -> Option<VersionedRecord> {
         let topic = self.image.topics.topic(&one.name.topic)?;
         let partition = topic.partition(one.name.partition).filter(|it| it.is_reassigning())?;

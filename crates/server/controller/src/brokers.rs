@@ -3,9 +3,9 @@
 //! Sources: Kafka's `ClusterControlManager`, and `ReplicationControlManager.processBrokerHeartbeat`
 //! with the methods that it calls.
 //!
-//! Differs: a stopping broker hands many partitions over in steps, so that writes need not wait until
-//! the brokers have applied them all. Each partition gets Kafka's record, only later. Until then the
-//! broker leads and copies it as before, and may not stop.
+//! Differs: controlled shutdown moves partitions in batches, so writes do not stall while brokers
+//! apply one huge change. The records are the same as Kafka's. The broker keeps serving each
+//! partition until it has moved, and cannot stop before then.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ use super::partition_change::{Election, PartitionChange};
 use super::sessions::{BrokerState, HandoverPace};
 use super::{Controller, ControllerResult};
 
-/// The number of partitions that a stopping broker hands over in one step.
+/// The number of partitions moved per step of a controlled shutdown.
 const PARTITIONS_PER_HANDOVER: usize = 250;
 
 /// The broker whose start or stop triggers leader and ISR changes.
@@ -48,7 +48,7 @@ pub fn serves(partition: &PartitionRegistration, id: i32) -> bool {
 }
 
 impl Controller {
-    /// Answers BrokerRegistration.
+    /// Handles BrokerRegistration.
     pub fn register_broker(&mut self, request: &BrokerRegistrationRequest) -> ControllerResult<BrokerRegistrationResponse> {
         match self.try_register_broker(request) {
             Ok(outcome) => outcome,
@@ -80,7 +80,7 @@ impl Controller {
             let text = "Controller does not support registering ZK brokers.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
         }
-        // Differs: Kafka has no restore. ottla uses this error code for nothing else.
+        // Differs: Kafka has no backup restore. ottla uses this error code only for this case.
         if awaits_restore(&self.image, id, request.previous_broker_epoch) {
             let text = "The cluster was restored and this broker was not. Run 'ottla restore' on it.";
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, text));
@@ -185,7 +185,7 @@ impl Controller {
         Ok(())
     }
 
-    /// Answers UnregisterBroker.
+    /// Handles UnregisterBroker.
     pub fn unregister_broker(&mut self, request: &UnregisterBrokerRequest) -> ControllerResult<UnregisterBrokerResponse> {
         let id = request.broker_id;
         let Some(broker) = self.image.cluster.broker(id).cloned() else {
@@ -204,8 +204,7 @@ impl Controller {
         ControllerResult { records, response: UnregisterBrokerResponse::default() }
     }
 
-    /// Answers ControllerRegistration, in which a controller reports its address and the features
-    /// that it supports.
+    /// Handles ControllerRegistration, which reports a controller's endpoints and features.
     pub fn register_controller(&mut self, request: &ControllerRegistrationRequest) -> ControllerResult<ControllerRegistrationResponse> {
         if !self.metadata_version().has_controller_registration() {
             return ControllerResult::without_records(ControllerRegistrationResponse {
@@ -237,7 +236,7 @@ impl Controller {
         ControllerResult { records: vec![VersionedRecord::new(record, 0)], response: ControllerRegistrationResponse::default() }
     }
 
-    /// Answers UnregisterController. A controller that still runs will register again.
+    /// Handles UnregisterController. A running controller will register again.
     pub(super) fn unregister_controller(&self, request: &UnregisterControllerRequest) -> ControllerResult<UnregisterControllerResponse> {
         let controller_id = request.controller_id;
         let (error_code, text) = if controller_id == self.node_id {
@@ -256,7 +255,7 @@ impl Controller {
         ControllerResult::without_records(UnregisterControllerResponse { error_code, error_message: Some(text), ..Default::default() })
     }
 
-    /// Answers BrokerHeartbeat.
+    /// Handles BrokerHeartbeat.
     pub fn heartbeat(&mut self, request: &BrokerHeartbeatRequest) -> ControllerResult<BrokerHeartbeatResponse> {
         let id = request.broker_id;
         let Some(broker) = self.image.cluster.broker(id).filter(|broker| broker.epoch == request.broker_epoch).cloned() else {
@@ -285,8 +284,7 @@ impl Controller {
             let end_offset = self.next_offset + records.len() as i64;
             self.sessions.update_controlled_shutdown_offset(id, end_offset - 1);
         }
-        // Differs: Kafka keeps the session of a broker that was told to stop, and refuses its next
-        // process until the session has run out.
+        // Differs: Kafka keeps a stopped broker's session, which blocks a restart until it expires.
         if next == BrokerState::ShutdownNow {
             self.sessions.expire(id);
         }
@@ -349,7 +347,7 @@ impl Controller {
         others().next().is_some() && others().all(|broker| broker.is_active()) && self.exceeds_partition_count(id, PARTITIONS_PER_HANDOVER)
     }
 
-    /// Fences one broker that has sent no heartbeat for too long. Returns its id.
+    /// Fences one broker whose session has expired, and returns its id.
     pub fn fence_stale_broker(&mut self) -> ControllerResult<Option<i32>> {
         let Some(id) = self.sessions.stale(self.now_ms) else { return ControllerResult::without_records(None) };
         let Some(broker) = self.image.cluster.broker(id).cloned() else { return ControllerResult::without_records(None) };
@@ -411,7 +409,7 @@ impl Controller {
         if handover_pace == HandoverPace::All || !self.can_hand_over_gradually(id) {
             self.move_leaders(removed, records, |partition| partition.isr.contains(&id));
         } else if handover_pace == HandoverPace::Step {
-            // Leaders go first, because they cost the most if the broker is killed meanwhile.
+            // Move leaderships first, because they cause the most downtime if the broker is killed.
             let (leads, taken) = (self.leads_anything(id), Cell::new(0));
             self.move_leaders(removed, records, |partition| {
                 let is_next = taken.get() < PARTITIONS_PER_HANDOVER && if leads { partition.leader == id } else { serves(partition, id) };
@@ -421,8 +419,8 @@ impl Controller {
         }
     }
 
-    /// Handles the end of a broker's previous process, when a new one registers. After an unclean
-    /// stop its replicas are not even eligible, because records that were not on disk yet are lost.
+    /// Handles the shutdown of a re-registering broker's previous incarnation. An unclean shutdown
+    /// may have lost unflushed records, so its replicas also leave the ELR.
     fn handle_broker_shutdown(&self, id: i32, clean: bool, records: &mut Vec<VersionedRecord>) {
         if self.elr_enabled() && !clean {
             let unclean = BrokerTransition { unclean: Some(id), ..BrokerTransition::default() };
@@ -464,8 +462,7 @@ impl Controller {
         affected: impl Fn(&PartitionRegistration) -> bool,
     ) {
         for topic in self.image.topics.iter() {
-            // The configs are read only once for each topic, and only if one of its partitions
-            // changes.
+            // Load each topic's configs lazily, at most once.
             let mut rules = None;
             for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| affected(partition)) {
                 let (min_isr, unclean) = *rules.get_or_insert_with(|| (self.min_isr(topic), self.allows_unclean_election(&topic.name)));
@@ -488,7 +485,6 @@ impl Controller {
         }
     }
 
-    /// Returns a change builder initialized with the partition's current state.
     pub(super) fn partition_change_builder<'a>(
         &self,
         topic: &TopicImage,

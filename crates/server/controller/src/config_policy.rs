@@ -21,7 +21,7 @@ type Configs = BTreeMap<String, String>;
 /// The config changes accepted so far in one request.
 #[derive(Default)]
 pub(super) struct PendingConfigs {
-    /// The new configs of the earlier resources, which the image does not have yet.
+    /// The new configs of earlier resources in the request, which are not in the image yet.
     configs: BTreeMap<ConfigResource, Configs>,
     /// The brokers with relevant configs, cached because finding them scans all configs.
     brokers: OnceCell<Vec<ConfigResource>>,
@@ -36,7 +36,7 @@ const CHECKED_CONFIGS: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "re
 /// A change of a config that a rule may forbid.
 enum RiskyChange {
     MinIsr(usize),
-    /// Records may be deleted sooner. The text says what a protected topic cannot do.
+    /// The change may delete records sooner. Holds the explanation for the error message.
     Loss(String),
 }
 
@@ -116,8 +116,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Returns the own dynamic configs of each broker that has or may get replicas. A new broker has
-    /// none, and those of an unregistered one apply again when it comes back to its replicas.
+    /// Returns the per-broker dynamic configs of all brokers that may host replicas. This includes
+    /// an empty set for new brokers, and the configs of unregistered brokers, which may return.
     fn distinct_broker_configs<'a>(&'a self, accepted: &'a PendingConfigs) -> BTreeSet<&'a Configs> {
         let has_replicas = |id: i32| self.image.topics.iter().any(|topic| topic.partitions.values().any(|it| it.replicas.contains(&id)));
         let counts = |it: &&ConfigResource| broker_id(it).is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id));
@@ -128,7 +128,7 @@ impl Controller {
         distinct
     }
 
-    /// Checks new defaults for each topic that has no value of its own.
+    /// Checks changed defaults against every topic that does not override them.
     fn check_defaults(&self, accepted: &PendingConfigs, risks: Vec<(String, RiskyChange)>) -> Result<(), ApiError> {
         for (config, risk) in risks {
             for topic in self.image.topics.iter() {
@@ -167,17 +167,17 @@ impl Controller {
             let is_switched_off = old.eq_ignore_ascii_case("true") && !new.eq_ignore_ascii_case("true");
             return is_switched_off.then(|| RiskyChange::Loss("its remote records cannot be deleted by switching tiering off".to_owned()));
         }
-        // The brokers' files may have a default that a separate controller's file lacks.
+        // A dedicated controller cannot see defaults from the brokers' properties files.
         let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none();
-        // An old value that only brokers can resolve, such as `${env:NAME}`, may be the highest.
+        // Assume the worst if the old value is an unresolved reference such as `${env:NAME}`.
         if name == MIN_ISR {
             return (is_unknown(before) || parse_replica_count(new) < old.parse().unwrap_or(usize::MAX)).then(|| RiskyChange::MinIsr(parse_replica_count(new)));
         }
         let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
         let (keeps_all, keeps_less) = match name {
             CLEANUP_POLICY => (new.is_empty(), new.split(',').map(trim).any(is_added)),
-            // Retention would count from the producers' timestamps, which may be old. A reference or a
-            // misspelt type may stand for either.
+            // With CreateTime, retention uses producer timestamps, which may be old. An unresolved
+            // or misspelt value could mean either type.
             TIMESTAMP_TYPE => (new == "LogAppendTime", new != "LogAppendTime" && old != "CreateTime"),
             _ => (parse_retention(new) == Some(u64::MAX), parse_retention(new).unwrap_or(0) < parse_retention(old).unwrap_or(u64::MAX)),
         };
@@ -192,7 +192,7 @@ impl Controller {
     }
 }
 
-/// Suggests a fix. Topic values are checked for every broker, so only unlimited surely passes.
+/// Suggests a fix. Topic overrides are checked against every broker, so only unlimited is safe.
 fn reassignment_advice(broker: i32, config: &str) -> String {
     let advice = format!("The default comes from broker {broker}; set {config} on the topic first.");
     let keeps_all = match config {
@@ -212,7 +212,7 @@ fn parse_replica_count(min_isr: &str) -> usize {
     trim(min_isr).parse().unwrap_or(1)
 }
 
-/// Parses a retention, treating a negative (unlimited) one as the highest.
+/// Parses a retention value, mapping negative (unlimited) to the maximum.
 fn parse_retention(retention: &str) -> Option<u64> {
     retention.parse::<i64>().ok().map(|limit| u64::try_from(limit).ok().filter(|_| limit < i64::MAX).unwrap_or(u64::MAX))
 }

@@ -1,4 +1,4 @@
-//! Where the value of a config comes from, as DescribeConfigs numbers it.
+//! The config source codes of DescribeConfigs.
 
 pub const DYNAMIC_TOPIC: i8 = 1;
 pub const DYNAMIC_BROKER: i8 = 2;

@@ -21,7 +21,7 @@ use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
 const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
-/// The largest length of a config's value, in UTF-16 units, as Java counts.
+/// The maximum length of a config value, in UTF-16 code units as in Java.
 pub(super) const MAX_VALUE_LENGTH: usize = i16::MAX as usize;
 
 /// How IncrementalAlterConfigs changes a config.
@@ -62,7 +62,7 @@ struct ResourceResult {
 }
 
 impl Controller {
-    /// Answers AlterConfigs: replaces all configs of each resource by those in the request.
+    /// Handles AlterConfigs, which replaces all configs of each resource.
     pub fn alter_configs(&mut self, request: &AlterConfigsRequest) -> ControllerResult<AlterConfigsResponse> {
         let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
@@ -80,14 +80,14 @@ impl Controller {
         ControllerResult { records: if request.validate_only { Vec::new() } else { records }, response }
     }
 
-    /// Answers IncrementalAlterConfigs.
+    /// Handles IncrementalAlterConfigs.
     pub fn incremental_alter_configs(
         &mut self,
         request: &IncrementalAlterConfigsRequest,
     ) -> ControllerResult<IncrementalAlterConfigsResponse> {
         let resources = request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.as_str(), resource));
         let (records, results) = self.alter(resources, |controller, resource, wanted| {
-            // If a request changes a config several times, the last change counts.
+            // If a request changes a config several times, the last change wins.
             let mut changes = BTreeMap::new();
             for config in &wanted.configs {
                 let Some(operation) = AlterOperation::from_code(config.config_operation) else {
@@ -154,7 +154,6 @@ impl Controller {
         (self.with_backups(records), results)
     }
 
-    /// Returns the records that set the configs of a topic that is being created.
     pub(super) fn new_topic_config_records(
         &self,
         resource: &ConfigResource,
@@ -283,7 +282,7 @@ impl Controller {
         }
     }
 
-    /// Checks that the resource exists whose configs will change.
+    /// Checks that the config resource exists.
     fn validate_existence(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         match resource.type_ {
             ConfigResourceType::Topic if self.image.topics.topic(&resource.name).is_none() => {
@@ -320,9 +319,9 @@ impl Controller {
     }
 }
 
-/// Returns whether a new value requires a record. For brokers even the same value does, because
-/// they then reload files and keystores (KAFKA-14136). So does that of schema validation, because
-/// brokers may have one that an older ottla set without a backup, and that this controller has lost.
+/// Returns whether a config change needs a record. Broker configs always do, to trigger keystore
+/// and file reloads (KAFKA-14136). Schema validation configs always do too: brokers may hold a
+/// value that an older ottla wrote without a backup and that this controller has lost.
 fn is_effective_change(resource: &ConfigResource, name: &str, current: Option<&String>, new: Option<&String>) -> bool {
     resource.type_ == ConfigResourceType::Broker || current != new || validation_configs::contains(name)
 }
@@ -338,7 +337,7 @@ pub(super) fn config_record(resource: &ConfigResource, name: &str, value: Option
     VersionedRecord::new(record, 0)
 }
 
-/// Returns the list with missing values added, or with values removed.
+/// Applies an APPEND or SUBTRACT operation to a list config.
 fn apply_list_operation(list: &str, operation: AlterOperation, values: &str) -> String {
     let mut items: Vec<&str> = list.split(',').filter(|item| !item.is_empty()).collect();
     for value in values.split(',') {

@@ -1,7 +1,7 @@
 //! Logs each controller decision: what its records change, and why.
 //!
-//! The line is made from the records, so no operation can forget it, and it says what was done
-//! instead of what was asked for. The driver writes it when the records are committed.
+//! The log line is derived from the records, so it covers every operation and shows the actual
+//! effect rather than the request. It is logged when the records are committed.
 //!
 //! Invariant: a decision is one line of bounded length, however many partitions it changes.
 
@@ -21,7 +21,7 @@ use super::operation::{Operation, PeriodicTask};
 pub struct Decision {
     pub(super) text: String,
     pub(super) cause: String,
-    /// The number of partitions that it creates, changes or deletes.
+    /// The number of partitions that the decision creates, changes or deletes.
     pub(super) partitions: usize,
     pub(super) is_warning: bool,
 }
@@ -32,7 +32,7 @@ impl Decision {
     pub fn of(controller: &Controller, operation: &Operation, records: &[VersionedRecord]) -> Option<Decision> {
         let change_kinds = ChangeSummary::from_records(&controller.image, records, matches!(operation, Operation::AlterPartition(_)))?;
         let is_stopping = matches!(operation, Operation::BrokerHeartbeat(request) if request.want_shut_down);
-        // The partitions of the only broker lose their leader whenever it stops.
+        // Leaderless partitions are expected when a single-broker cluster stops.
         let has_others = controller.image.cluster.brokers.len() > 1;
         let is_warning = change_kinds.has(ChangeKind::FailedDirectory)
             || (change_kinds.has(ChangeKind::Fenced) && !is_stopping)
@@ -47,7 +47,7 @@ impl Decision {
         Some(Decision { text: change_kinds.text(), cause, partitions: change_kinds.partitions, is_warning: false })
     }
 
-    /// Describes the [elections](Controller::missed_elections) that a new controller makes up for.
+    /// Describes the elections that the previous controller missed.
     pub fn from_missed_elections(controller: &Controller, records: &[VersionedRecord]) -> Option<Decision> {
         let cause = "the previous controller stopped before electing these leaders".to_owned();
         Decision::from_activation(controller, records).map(|decision| Decision { cause, ..decision })
@@ -59,7 +59,7 @@ impl Decision {
         Decision::from_activation(controller, records).map(|decision| Decision { cause, ..decision })
     }
 
-    /// Writes the line. `offset` is that of the first record in the metadata log.
+    /// Logs the decision. `offset` is the metadata log offset of its first record.
     pub fn log(&self, offset: i64) {
         let (cause, partitions) = (self.cause.as_str(), self.partitions);
         if self.is_warning {

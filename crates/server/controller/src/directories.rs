@@ -1,5 +1,4 @@
-//! Stores in which log directory of its broker each replica is (KIP-858). Source: Kafka's
-//! `ReplicationControlManager`.
+//! Replica-to-directory assignments (KIP-858). Source: Kafka's `ReplicationControlManager`.
 
 use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::metadata::record::VersionedRecord;
@@ -11,7 +10,7 @@ use ottla_wire::protocol::messages::*;
 use super::partition_change::PartitionChange;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
-/// Returns whether no directory of a broker takes new replicas.
+/// Returns whether all of a broker's log directories are cordoned.
 #[doc(hidden)]
 pub fn is_cordoned(broker: &BrokerRegistration) -> bool {
     let cordoned = broker.cordoned_directories.as_deref().unwrap_or_default();
@@ -19,7 +18,7 @@ pub fn is_cordoned(broker: &BrokerRegistration) -> bool {
 }
 
 impl Controller {
-    /// Answers AssignReplicasToDirs, in which a broker reports the directories of its replicas. A
+    /// Handles AssignReplicasToDirs, in which a broker reports the directories of its replicas. A
     /// replica in an offline directory stops leading its partition.
     pub fn assign_replicas_to_directories(
         &mut self,
@@ -89,7 +88,7 @@ impl Controller {
         let change = PartitionChange {
             target_isr: partition.isr.iter().copied().filter(|&id| is_online || id != broker.id).collect(),
             target_directory: Some((broker.id, directory)),
-            // Differs: Kafka leaves a replica eligible that was created again after its disk had gone.
+            // Differs: Kafka keeps a replica in the ELR after it is recreated on a new disk.
             unclean_shutdown: if is_online && !self.has_online_replica(partition, broker.id) { vec![broker.id] } else { Vec::new() },
             ..change
         };

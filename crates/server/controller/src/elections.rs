@@ -1,4 +1,4 @@
-//! Elections that a client asks for, and those that return leadership to the preferred replicas.
+//! Client-requested and periodic leader elections.
 //!
 //! Source: Kafka's `ReplicationControlManager`.
 
@@ -11,11 +11,11 @@ use super::api_error::ApiError;
 use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION};
 
-/// The largest number of partitions whose leader one pass of balancing changes.
+/// The maximum number of leader changes in one periodic election pass.
 const MAX_ELECTIONS_PER_PASS: usize = 1000;
 
 impl Controller {
-    /// Answers ElectLeaders.
+    /// Handles ElectLeaders.
     pub fn elect_leaders(&mut self, request: &ElectLeadersRequest) -> ControllerResult<ElectLeadersResponse> {
         let election = match request.election_type {
             0 => Election::Preferred,
@@ -49,7 +49,7 @@ impl Controller {
                     results.push(ReplicaElectionResult { topic: topic.topic.clone(), partition_result, ..Default::default() });
                 }
             }
-            // For all partitions, the response omits those that need no election.
+            // When electing for all partitions, omit those that need no election.
             None => {
                 for topic in self.image.topics.iter() {
                     let mut partition_result_list = Vec::new();
@@ -98,10 +98,9 @@ impl Controller {
         }
     }
 
-    /// Elects leaders for partitions that have none, if their topics prefer any live replica to
-    /// waiting for one that is in sync. Returns whether there may be more such partitions. The
-    /// return of a replica causes an election anyway; this function is for configs that have
-    /// changed in the meantime.
+    /// Runs unclean elections for leaderless partitions whose topics allow them, and returns
+    /// whether more may remain. Needed after config changes; a returning replica triggers its own
+    /// election.
     pub fn elect_unclean_leaders(&mut self) -> ControllerResult<bool> {
         let mut records = Vec::new();
         let (first_topic, first_index) = std::mem::take(&mut self.next_to_elect_uncleanly);
@@ -125,8 +124,7 @@ impl Controller {
         ControllerResult { records, response: false }
     }
 
-    /// Returns leadership to preferred replicas that are in sync. Returns whether there are more
-    /// partitions to change.
+    /// Elects preferred replicas that are in sync. Returns whether more partitions remain.
     pub fn balance_leaders(&mut self) -> ControllerResult<bool> {
         let mut records = Vec::new();
         let (first_topic, first_index) = std::mem::take(&mut self.next_to_balance);

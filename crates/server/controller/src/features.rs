@@ -31,8 +31,7 @@ fn invalid_update(name: &str, level: i16, reason: impl std::fmt::Display) -> Api
 }
 
 impl Controller {
-    /// Answers UpdateFeatures: makes all of the changes or none. The response names each feature,
-    /// but only versions up to 1 of the API send these names.
+    /// Handles UpdateFeatures atomically. Per-feature results are sent only up to API version 1.
     pub fn update_features(&mut self, request: &UpdateFeaturesRequest) -> ControllerResult<UpdateFeaturesResponse> {
         match self.try_update_features(request) {
             Ok(records) => {
@@ -55,8 +54,8 @@ impl Controller {
         }
     }
 
-    /// Notes whether the Raft layer can upgrade kraft.version now. Returns whether the driver must
-    /// let it do so before it executes `request`.
+    /// Records whether the Raft layer can upgrade kraft.version now. Returns whether the caller
+    /// must perform that upgrade before executing `request`.
     #[doc(hidden)]
     pub fn prepare_kraft_upgrade(&mut self, request: &UpdateFeaturesRequest, possible: Result<(), String>) -> bool {
         self.kraft_upgrade = possible;
@@ -66,7 +65,7 @@ impl Controller {
     }
 
     fn try_update_features(&self, request: &UpdateFeaturesRequest) -> Result<Vec<VersionedRecord>, ApiError> {
-        // If a request changes a feature several times, the last change counts.
+        // If a request changes a feature several times, the last change wins.
         let updates: BTreeMap<&str, (i16, i8)> = request
             .feature_updates
             .iter()
@@ -137,7 +136,7 @@ impl Controller {
         }
     }
 
-    /// Returns why some node does not support this feature level, if one does not.
+    /// Returns an error message if any node does not support this feature level.
     fn reason_not_supported(&self, name: &str, level: i16) -> Option<String> {
         let reason = |what: String, (min, max): (i16, i16)| match (min..=max).contains(&level) {
             true => None,
@@ -205,8 +204,7 @@ impl Controller {
     }
 }
 
-/// Checks the metadata.version that a feature needs. Every feature needs the lowest one, and
-/// eligible leader replicas need the one that knows their records.
+/// Checks a feature's minimum metadata.version. Only ELR needs more than the lowest level.
 fn validate_dependencies(name: &str, level: i16, metadata_version: MetadataVersion) -> Result<(), ApiError> {
     const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
     if !features::FEATURES.iter().any(|feature| feature.name == name) {

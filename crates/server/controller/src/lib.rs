@@ -1,7 +1,7 @@
 //! The active controller, which turns requests into records of the metadata log.
 //!
 //! An [`Operation`](operation::Operation) reads the controller's image, decides, and returns a
-//! [`ControllerResult`]: the response and the records that make it true. It changes nothing itself.
+//! [`ControllerResult`]: the response and the records that implement it. It changes nothing itself.
 //! The driver (the control plane's `quorum/thread.rs`) appends the records and replays them here
 //! ([`Controller::replay`]). It sends the response when the records are committed, which means that
 //! a majority of the voters has synced them to disk.
@@ -63,10 +63,10 @@ use ottla_wire::common::topic_name;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The most records that one request may cause (`QuorumController.MAX_RECORDS_PER_USER_OP`).
+/// The maximum number of records per request (`QuorumController.MAX_RECORDS_PER_USER_OP`).
 pub const MAX_RECORDS_PER_OPERATION: usize = 10_000;
 
-/// An operation's response, and the records that must be committed before the response may be sent.
+/// An operation's response, and the records to commit before sending it.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ControllerResult<R> {
     /// The records form one atomic batch. There are none if nothing changes.
@@ -106,7 +106,7 @@ pub struct ControllerOptions {
     pub node_id: i32,
     pub cluster_id: String,
     pub schema: Arc<dyn ConfigSchema>,
-    /// Topic IDs and the placement of replicas are chosen with this.
+    /// The random source for topic ids and replica placement.
     pub random: Random,
     /// `broker.session.timeout.ms`.
     pub session_timeout_ms: u64,
@@ -124,7 +124,7 @@ pub struct Controller {
     /// The topics whose names contain '.' or '_', by their names with every '.' replaced by '_'.
     /// Two names must not differ only in these characters.
     collisions: BTreeMap<String, BTreeSet<String>>,
-    /// Whether two names must also differ in more than case.
+    /// Whether topic names that differ only in case collide.
     ignores_case: bool,
     topic_policy: Arc<topic_policy::TopicPolicy>,
     /// The offset of each broker's last registration.
@@ -180,8 +180,8 @@ impl Controller {
         }
     }
 
-    /// Refuses new topics whose names differ from another's only in case. This is for a node whose
-    /// file system ignores case, since the brokers' probably do too.
+    /// Rejects new topic names that differ from an existing name only in case. Enabled if this
+    /// node's file system is case-insensitive, since the brokers' file systems probably are too.
     #[doc(hidden)]
     pub fn set_ignores_case(&mut self, ignores_case: bool) {
         self.ignores_case = ignores_case;
@@ -192,8 +192,7 @@ impl Controller {
         self.topic_policy = policy;
     }
 
-    /// Replaces everything by the image in a snapshot. `next_offset` is the offset after the
-    /// snapshot's last record.
+    /// Resets the state to a snapshot's image. `next_offset` is the snapshot's end offset.
     pub fn load_snapshot(&mut self, image: Arc<MetadataImage>, next_offset: i64) {
         self.collisions.clear();
         for topic in image.topics.iter() {
@@ -332,7 +331,7 @@ impl Controller {
         self.image.configs.resource(resource).map_or(&NONE, |configs| configs)
     }
 
-    /// Returns the value that a topic config has for `topic` on this node.
+    /// Returns the effective value of a topic config, using this node's defaults.
     fn topic_config(&self, topic: &str, name: &str) -> Option<String> {
         let topic = self.configs_of(&ConfigResource::topic(topic));
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));

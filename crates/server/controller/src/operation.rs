@@ -13,7 +13,7 @@ use super::balancer::{BalancerOutcome, BalancerStep};
 use super::tokens::{TokenOperation, TokenSweep};
 use super::{Controller, ControllerResult};
 
-/// AlterClientQuotas, with the results of the look-ups that need a network.
+/// An AlterClientQuotas request with the results of its DNS lookups.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AlterClientQuotasOperation {
     pub request: AlterClientQuotasRequest,
@@ -21,16 +21,16 @@ pub struct AlterClientQuotasOperation {
     pub unresolvable: BTreeSet<String>,
 }
 
-/// A broker of which a process is known to have ended. Ending its session at once lets other
-/// brokers lead its partitions, and lets its next process register.
+/// A broker whose process is known to have exited. Expiring its session immediately lets its
+/// partitions fail over, and lets the restarted broker register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EndedBroker {
     pub broker_id: i32,
-    /// The epoch of the ended process, or `None` if the broker has no process at all.
+    /// The broker epoch of the exited process, or `None` if the broker is not running at all.
     pub broker_epoch: Option<i64>,
 }
 
-/// Work that no client asks for. The controller's driver runs each task regularly.
+/// A background task that the controller runs periodically.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PeriodicTask {
     FenceStaleBroker,
@@ -40,7 +40,7 @@ pub enum PeriodicTask {
 
 macro_rules! operations {
     ($($(#[$hidden:meta])? $name:ident($request:ty) -> $response:ty),* $(,)?) => {
-        /// A decision that the active controller must make.
+        /// A request or task for the active controller to execute.
         #[derive(Debug, Clone, PartialEq)]
         #[non_exhaustive]
         pub enum Operation {
@@ -137,7 +137,7 @@ impl Operation {
 }
 
 impl Controller {
-    /// Decides `operation`. `quota` counts the partitions that the operation creates and deletes,
+    /// Executes `operation`. `quota` counts the partitions that the operation creates and deletes,
     /// and returns whether the client may do this. Clients without a quota use
     /// [`unlimited`](super::unlimited).
     pub fn execute(&mut self, operation: &Operation, quota: &mut dyn FnMut(usize) -> bool) -> ControllerResult<OperationResponse> {
@@ -179,7 +179,7 @@ impl Controller {
         }
     }
 
-    /// Runs one pass of `task`. The response says whether another pass would find more to do.
+    /// Runs one pass of `task`. The response is true if more work remains.
     fn run_periodic(&mut self, task: PeriodicTask) -> ControllerResult<bool> {
         match task {
             PeriodicTask::FenceStaleBroker => self.fence_stale_broker().map(|fenced| fenced.is_some()),

@@ -17,15 +17,15 @@ use ottla_wire::protocol::messages::PartitionChangeRecord;
 /// Which replicas an election may choose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
-    /// Chooses the first replica if it is in sync. Otherwise this is the same as `Online`.
+    /// Elects the preferred replica if it is in sync, and otherwise behaves like `Online`.
     Preferred,
     /// Chooses a replica that is in sync.
     Online,
-    /// Chooses any live replica if none that is in sync is alive. Records may be lost.
+    /// Falls back to any live replica if no ISR member is alive. Records may be lost.
     Unclean,
 }
 
-/// A change of one partition that is being prepared.
+/// A builder for one partition's change record.
 pub struct PartitionChange<'a> {
     pub partition: &'a PartitionRegistration,
     pub topic_id: Uuid,

@@ -1,4 +1,4 @@
-//! Hands out blocks of producer IDs. Source: Kafka's `ProducerIdControlManager`.
+//! Allocates blocks of producer IDs. Source: Kafka's `ProducerIdControlManager`.
 
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -10,7 +10,7 @@ use super::{Controller, ControllerResult};
 pub const BLOCK_SIZE: i32 = 1000;
 
 impl Controller {
-    /// Answers AllocateProducerIds.
+    /// Handles AllocateProducerIds.
     pub fn allocate_producer_ids(&mut self, request: &AllocateProducerIdsRequest) -> ControllerResult<AllocateProducerIdsResponse> {
         let refuse = |code: ErrorCode| {
             ControllerResult::without_records(AllocateProducerIdsResponse { error_code: code.code(), ..Default::default() })

@@ -1,8 +1,7 @@
 //! Client quotas: limits on what users, clients and addresses may use. Source: Kafka's
 //! `ClientQuotaControlManager`.
 //!
-//! Invariant: an entity is a user, a client or both, or an address alone. A name that is null means
-//! all that have no quota of their own.
+//! Invariant: an entity is a user, a client id, both, or an IP. A null name denotes the default.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,7 +14,7 @@ use ottla_wire::protocol::messages::*;
 use super::api_error::ApiError;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
-/// The types of the names in an entity.
+/// The quota entity types.
 pub const USER: &str = "user";
 pub const CLIENT_ID: &str = "client-id";
 pub const IP: &str = "ip";
@@ -26,7 +25,7 @@ pub const CONSUMER_BYTE_RATE: &str = "consumer_byte_rate";
 pub const REQUEST_PERCENTAGE: &str = "request_percentage";
 pub const CONTROLLER_MUTATION_RATE: &str = "controller_mutation_rate";
 
-/// The quota of an address.
+/// The quota key for IP entities.
 pub const CONNECTION_CREATION_RATE: &str = "connection_creation_rate";
 
 #[derive(Clone, Copy)]
@@ -50,7 +49,7 @@ fn invalid_request(text: impl Into<String>) -> ApiError {
 }
 
 impl Controller {
-    /// Answers AlterClientQuotas. `unresolvable` contains the addresses of the request that are
+    /// Handles AlterClientQuotas. `unresolvable` contains the addresses of the request that are
     /// neither IP addresses nor known host names. The caller has looked them up, because the
     /// controller does no I/O.
     pub fn alter_client_quotas(
@@ -113,8 +112,7 @@ impl Controller {
         ControllerResult { records, response: AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() } }
     }
 
-    /// Returns the records that set the quotas in `changes` for `entity`, and remove those without
-    /// a value.
+    /// Returns the records that apply `changes` to `entity`. A missing value removes the quota.
     fn change_client_quotas(
         &self,
         entity: &ClientQuotaEntity,
@@ -165,7 +163,7 @@ fn validate_entity(entity: &ClientQuotaEntity, unresolvable: &BTreeSet<String>) 
     }
     match entity.get(IP) {
         Some(_) if entity.len() > 1 => {
-            // Kafka's text lacks this space too.
+            // The missing space matches Kafka's message.
             Err(invalid_request("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"))
         }
         Some(Some(address)) if unresolvable.contains(address) => Err(invalid_request(format!("{address} is not a valid IP or resolvable host."))),
@@ -177,7 +175,7 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
     let Some(value_type) = value_type(key, is_address) else {
         return Err(invalid_request(format!("Invalid configuration key {key}")));
     };
-    // Differs: Kafka 4.4 also refuses infinity, which earlier releases take as no limit.
+    // Differs: Kafka 4.4 also rejects infinity, which earlier releases treat as unlimited.
     if value.is_nan() {
         return Err(invalid_request(format!("Quota {key} must be a finite number")));
     }
@@ -198,7 +196,7 @@ fn validate_value(key: &str, value: f64, is_address: bool) -> Result<(), ApiErro
     Ok(())
 }
 
-/// Returns an entity in the form that Kafka's texts have.
+/// Formats an entity as in Kafka's error messages.
 fn format_entity(entity: &ClientQuotaEntity) -> String {
     let parts: Vec<String> =
         entity.iter().map(|(entity_type, name)| format!("{entity_type}={}", name.as_deref().unwrap_or("null"))).collect();

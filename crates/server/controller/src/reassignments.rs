@@ -1,4 +1,4 @@
-//! Moves partitions to other replicas.
+//! Partition reassignment.
 //!
 //! A reassignment first adds the new replicas to the old ones. When the new ones are in sync,
 //! [`super::partition_change`] removes the old ones. If only the order changes or replicas are only
@@ -20,8 +20,7 @@ use super::partition_change::{Election, PartitionChange};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
 impl Controller {
-    /// Answers AlterPartitionReassignments: moves partitions to other replicas, or cancels such a
-    /// move.
+    /// Handles AlterPartitionReassignments, which starts or cancels reassignments.
     pub fn alter_partition_reassignments(
         &mut self,
         request: &AlterPartitionReassignmentsRequest,
@@ -80,7 +79,7 @@ impl Controller {
         }
     }
 
-    /// Returns the partition to its replicas from before the reassignment.
+    /// Cancels a reassignment by reverting to the original replicas.
     fn cancel(&self, topic: &TopicImage, change: PartitionChange<'_>) -> Result<Option<VersionedRecord>, ApiError> {
         let partition = change.partition;
         if !partition.is_reassigning() {
@@ -143,8 +142,8 @@ impl Controller {
     }
 }
 
-/// Returns the partitions for which a request has several targets. Differs: Kafka writes a record for
-/// each, and their mixture can have fewer replicas than any of them.
+/// Returns the partitions that a request lists with several targets. Differs: Kafka writes a record
+/// for each target, which together can leave fewer replicas than any target has.
 fn conflicting_partitions(request: &AlterPartitionReassignmentsRequest) -> BTreeSet<(&str, i32)> {
     let (mut targets, mut conflicts) = (BTreeMap::new(), BTreeSet::new());
     for topic in &request.topics {

@@ -12,9 +12,9 @@ use ottla_wire::protocol::messages::*;
 use super::acls;
 use super::api_error::ApiError;
 
-/// A request that can be refused without being handled.
+/// A request that can be rejected with an error response.
 pub trait Refuse: Request {
-    /// Returns the response with `code` in every place where this API has an error code.
+    /// Returns a response with every error code field set to `code`.
     fn refuse(&self, code: ErrorCode) -> Self::Response;
 }
 

@@ -1,5 +1,5 @@
-//! Creates a deleted topic again, whose leaders have built its logs from the bucket; see
-//! [`ottla_tiered_storage::backup::topic`]. Kafka cannot do that.
+//! Recreates a deleted topic after its leaders have restored the logs from the backup bucket; see
+//! [`ottla_tiered_storage::backup::topic`]. Kafka has no equivalent.
 
 use ottla_log::metadata::image::{PartitionRegistration, directory};
 use ottla_tiered_storage::backup::topic::CommitRestoreRequest;
@@ -10,7 +10,7 @@ use super::Controller;
 use super::api_error::ApiError;
 
 impl Controller {
-    /// Makes new partitions continue those of the deleted topic, and returns its id.
+    /// Initializes the new partitions to resume the deleted topic, and returns its topic id.
     pub(super) fn resume_deleted_partitions(&self, commit: &str, partitions: &mut [PartitionRegistration]) -> Result<Uuid, ApiError> {
         let Some(commit) = CommitRestoreRequest::parse(commit).filter(|commit| !directory::is_reserved(commit.topic_id)) else {
             return Err(ApiError::new(ErrorCode::InvalidConfig, format!("{} is only for 'ottla restore'.", CommitRestoreRequest::CONFIG)));

@@ -1,8 +1,8 @@
 //! Parses a topic's schema validation configs, and checks whether they may be enabled.
 //!
 //! Apache Kafka does not know these configs. Its brokers append any record, and its controllers
-//! cannot change or delete the configs. So a node that can validate says so when it registers, and
-//! validation begins only if all nodes have.
+//! cannot change or delete the configs. Nodes therefore advertise support when they register, and
+//! validation can be enabled only if all nodes do.
 
 use std::collections::BTreeMap;
 
@@ -13,8 +13,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::Controller;
 use super::api_error::ApiError;
 
-/// The feature with which a node registers if it has a registry. It is never finalized, because a node
-/// without a registry could then not even start to turn validation off.
+/// The feature advertised by nodes that have a schema registry. It is never finalized, or a node
+/// without a registry could not start, even to disable validation.
 pub const VALIDATION_FEATURE: &str = "ottla.schema.validation";
 /// The suggested fix for a node that lacks [`VALIDATION_FEATURE`].
 pub const MISSING_FEATURE_ADVICE: &str =
@@ -23,7 +23,7 @@ pub const MISSING_FEATURE_ADVICE: &str =
 /// The registry's own topic. Its records have no schemas.
 pub const SCHEMAS_TOPIC: &str = "_schemas";
 
-/// How the subject of a record's schema is named.
+/// The subject name strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Strategy {
     TopicName,
@@ -39,7 +39,7 @@ pub struct Rule {
     pub is_full: bool,
 }
 
-/// A key or a value without a rule is not checked.
+/// A topic's validation rules. Keys or values without a rule are not validated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ValidationRules {
     pub key: Option<Rule>,
@@ -91,7 +91,7 @@ pub fn is_exempt(topic: &str) -> bool {
 }
 
 impl Controller {
-    /// Notes the other voters. The metadata also has controllers that have left the quorum.
+    /// Sets the other current voters, since the metadata also lists former controllers.
     #[doc(hidden)]
     pub fn set_other_voters(&mut self, ids: Vec<i32>) {
         self.other_voters = ids;

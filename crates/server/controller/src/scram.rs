@@ -1,8 +1,7 @@
 //! SCRAM credentials, which are stored instead of users' passwords. Source: Kafka's
 //! `ScramControlManager`.
 //!
-//! Invariant: neither passwords nor salted passwords reach this code. Whatever a client sends is
-//! converted to a credential before.
+//! Invariant: passwords, salted or not, are converted to credentials before they reach this module.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +15,7 @@ use ottla_wire::protocol::messages::*;
 use super::api_error::ApiError;
 use super::{Controller, ControllerResult};
 
-/// The largest number of times that a password may be hashed.
+/// The maximum SCRAM iteration count.
 const MAX_ITERATIONS: i32 = 16_384;
 
 enum CredentialChange<'a> {
@@ -26,7 +25,7 @@ enum CredentialChange<'a> {
 }
 
 impl Controller {
-    /// Answers AlterUserScramCredentials. A request may change each user only once.
+    /// Handles AlterUserScramCredentials. A request may change each user only once.
     pub fn alter_user_scram_credentials(
         &mut self,
         request: &AlterUserScramCredentialsRequest,

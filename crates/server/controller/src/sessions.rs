@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 /// After this time, a controlled shutdown moves all remaining partitions at once.
 const GRADUAL_HANDOVER_TIMEOUT_MS: u64 = 5000;
-/// If one step takes this long (as with Kafka's slow heartbeats), the rest moves at once.
+/// If a handover step takes this long (as on Kafka brokers), all remaining partitions move at once.
 const HANDOVER_STEP_MS: u64 = 1000;
 
-/// A broker that has registered with this controller or with an earlier one.
+/// The heartbeat session of a registered broker.
 #[derive(Debug, Clone, Copy)]
 struct Session {
     fenced: bool,
@@ -17,20 +17,20 @@ struct Session {
     controlled_shutdown_offset: i64,
     /// The monotonic time of the last heartbeat. `None` if just registered or fenced.
     last_contact_ms: Option<u64>,
-    /// When this controller began the broker's controlled shutdown, and when it took the last step.
+    /// The start time of the controlled shutdown, and the time of its last handover step.
     handover_ms: Option<(u64, u64)>,
 }
 
-/// How much of a stopping broker's partitions one heartbeat hands over.
+/// How many of a stopping broker's partitions to move on one heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HandoverPace {
-    /// None, because the broker has not applied the last step yet.
+    /// Move no partitions, because the broker has not applied the previous step yet.
     Wait,
     Step,
     All,
 }
 
-/// The state of a broker, for its heartbeats.
+/// A broker's state in the heartbeat state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerState {
     Fenced,
@@ -62,7 +62,7 @@ impl Sessions {
         Sessions { node_id, timeout_ms, brokers: BTreeMap::new() }
     }
 
-    /// Applies a registration, or a change of one, that was replayed from the log.
+    /// Applies a replayed broker registration or registration change.
     pub fn register(&mut self, id: i32, fenced: bool, shutting_down: bool, now_ms: u64) {
         let session = self.brokers.entry(id).or_insert(Session {
             fenced,
@@ -105,7 +105,7 @@ impl Sessions {
         contact.is_some_and(|contact| now_ms.saturating_sub(contact) < self.timeout_ms)
     }
 
-    /// Notes a heartbeat.
+    /// Records a heartbeat.
     pub fn touch(&mut self, id: i32, metadata_offset: i64, now_ms: u64) {
         if let Some(session) = self.brokers.get_mut(&id) {
             session.last_contact_ms = Some(now_ms);
@@ -120,8 +120,8 @@ impl Sessions {
         }
     }
 
-    /// Decides on the heartbeat of a stopping broker that has read the log up to `metadata_offset`,
-    /// and notes a step. A shutdown that another controller has begun gets no more steps.
+    /// Chooses and records the next handover step for a stopping broker at `metadata_offset`. A
+    /// shutdown that began under a previous controller is not gradual.
     pub(super) fn handover_pace(&mut self, id: i32, metadata_offset: i64, now_ms: u64) -> HandoverPace {
         let Some(session) = self.brokers.get_mut(&id) else { return HandoverPace::All };
         if session.controlled_shutdown_offset < 0 {
@@ -169,8 +169,7 @@ impl Sessions {
     }
 
     fn expiry_ms(&self, id: i32, session: &Session) -> Option<u64> {
-        // The broker in the controller's own process is alive. If the process was paused, the
-        // broker could not send heartbeats, but nobody could have received them either.
+        // Never fence the co-located broker: a process pause stops the controller too.
         let is_own = id == self.node_id && session.metadata_offset >= 0;
         let expires = !session.fenced && !is_own;
         expires.then(|| session.last_contact_ms.map_or(0, |contact| contact.saturating_add(self.timeout_ms)))

@@ -17,7 +17,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::*;
 
-/// The definitions of configs that the controller's own rules need.
+/// A minimal config schema with only the configs that the controller reads.
 pub(crate) struct StubSchema;
 
 impl ConfigSchema for StubSchema {
@@ -785,7 +785,7 @@ fn the_mutation_quota_counts_partitions_and_rejects_per_topic() {
     assert_eq!(cluster.create(vec![topic("b", 2, 1)])[0].1, ErrorCode::None);
 }
 
-/// Broker 1 leads partition 0 of `a` on brokers 1, 2 and 3 and asks for an ISR.
+/// A fixture in which broker 1 leads `a-0` (replicas 1, 2, 3) and requests ISR changes.
 struct IsrChange {
     broker_id: i32,
     isr: Vec<(i32, i64)>,
@@ -893,7 +893,7 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     cluster.create_one(topic_with_assignment("a", &[(0, &[1])]));
     assert_eq!(reassign(&mut cluster, "a", Some(vec![2])), (ErrorCode::None, None));
-    // Nobody waits for replica 2 any more.
+    // The new target no longer waits for replica 2 to catch up.
     assert_eq!(reassign(&mut cluster, "a", Some(vec![1])), (ErrorCode::None, None));
     let partition = cluster.partition("a", 0);
     assert_eq!((partition.replicas.as_slice(), partition.is_reassigning()), ([1].as_slice(), false));

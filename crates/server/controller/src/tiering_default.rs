@@ -1,4 +1,4 @@
-//! Makes new topics tiered where `log.remote.storage.enable` asks for it.
+//! Enables tiered storage on new topics if `log.remote.storage.enable` is set.
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use super::Controller;
 use super::config_names::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
 
 impl Controller {
-    /// The topic gets the config itself, because Apache Kafka has no default for it, and because a
-    /// later change of the default must not delete remote records.
+    /// Sets tiering explicitly on the topic, because Apache Kafka has no broker default for it, and
+    /// because a later change of the default must not delete remote records.
     pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
         let (broker, cluster) =
             (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
@@ -17,8 +17,8 @@ impl Controller {
             let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
             if !policy.contains("compact") {
                 configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());
-                // The client has not asked for tiering, so the brokers' local retention must not make
-                // its shorter retention invalid.
+                // Tiering is implicit here, so a retention below the default local retention must
+                // stay valid.
                 for (whole, local) in [("retention.ms", "local.retention.ms"), ("retention.bytes", "local.retention.bytes")] {
                     let limit = |name: &str| self.schema.effective_topic_value(name, configs, broker, cluster)?.trim().parse::<i64>().ok();
                     if limit(whole).zip(limit(local)).is_some_and(|(whole, local)| whole >= 0 && (local == -1 || local > whole)) {

@@ -25,7 +25,7 @@ pub struct TokenOperation<Q> {
     pub request: Q,
     #[doc(hidden)]
     pub requester: Principal,
-    /// The time of the wall clock.
+    /// The current wall-clock time.
     #[doc(hidden)]
     pub now_ms: i64,
     /// `None` if tokens are turned off.
@@ -46,7 +46,7 @@ impl<Q> fmt::Debug for TokenOperation<Q> {
     }
 }
 
-/// Removes tokens that have expired by this time of the wall clock.
+/// An operation that removes the tokens that have expired at a given wall-clock time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TokenSweep {
     #[doc(hidden)]
@@ -54,7 +54,7 @@ pub struct TokenSweep {
 }
 
 impl<Q: Refuse> TokenOperation<Q> {
-    /// Returns the end of a period that begins now. A request for 0 or less gets the longest.
+    /// Returns now plus `requested_ms`, capped at `longest_ms`. Zero or less requests the maximum.
     fn period_end_ms(&self, requested_ms: i64, longest_ms: i64) -> i64 {
         self.now_ms.saturating_add(if requested_ms > 0 { requested_ms.min(longest_ms) } else { longest_ms })
     }
@@ -77,7 +77,7 @@ impl<Q: Refuse> TokenOperation<Q> {
 }
 
 impl Controller {
-    /// The handler has checked the request, and adds the principals to the response.
+    /// Creates a token. The caller validates the request and adds the principals to the response.
     pub(super) fn create_token(
         &mut self,
         operation: &TokenOperation<CreateDelegationTokenRequest>,
@@ -140,7 +140,7 @@ impl Controller {
         })
     }
 
-    /// The response is the number of removed tokens. Unless it is 0, more may be left.
+    /// Removes a batch of expired tokens and returns the count. If it is nonzero, more may remain.
     pub(super) fn sweep_tokens(&self, sweep: TokenSweep) -> ControllerResult<usize> {
         let expired = self.tokens().filter(|token| has_expired(token, sweep.now_ms));
         let records: Vec<_> = expired.take(MAX_REMOVALS_PER_SWEEP).map(removal_record).collect();
@@ -161,7 +161,7 @@ impl Controller {
     }
 }
 
-/// Returns the principal for which `requester` wants a token.
+/// Returns the owner of the requested token.
 #[doc(hidden)]
 pub fn owner(request: &CreateDelegationTokenRequest, requester: &Principal) -> Principal {
     match request.owner_principal_name.as_deref() {
@@ -174,7 +174,7 @@ fn has_expired(token: &DelegationToken, now_ms: i64) -> bool {
     token.expiration_timestamp_ms.min(token.max_timestamp_ms) < now_ms
 }
 
-/// Returns the record and the new expiry, which is never after the end of the token's life.
+/// Returns the update record and the new expiry time, capped at the token's maximum lifetime.
 fn update_expiry(token: &DelegationToken, wanted_ms: i64) -> (VersionedRecord, i64) {
     let expiration_timestamp_ms = wanted_ms.min(token.max_timestamp_ms);
     (token_record(&DelegationToken { expiration_timestamp_ms, ..token.clone() }), expiration_timestamp_ms)

@@ -1,11 +1,10 @@
 //! An operator's rules for topics, which take the place of Kafka's `CreateTopicPolicy` and
 //! `AlterConfigPolicy` classes.
 //!
-//! Like those classes, the rules come from a node's properties. So no client can lift them, and the
-//! metadata log has nothing that a node of Apache Kafka could refuse or drop.
+//! The rules come from the node's properties, as with those classes. Clients therefore cannot
+//! change them, and the metadata log stays compatible with Apache Kafka.
 //!
-//! Invariant: a topic that is older than a rule may change in any way that takes it no further
-//! from that rule.
+//! Invariant: a topic that already violates a rule may change, unless the violation gets worse.
 
 use std::collections::BTreeMap;
 
@@ -76,7 +75,7 @@ impl TopicPolicy {
         })
     }
 
-    /// Returns a warning if a node with only one of the two roles cannot enforce all its rules.
+    /// Returns a warning if a broker-only or controller-only node cannot enforce all its rules.
     pub fn warning_for_roles(&self, is_broker: bool, is_controller: bool) -> Option<String> {
         let has_counts = self.min_isr.is_some() || self.min_replicas.is_some() || self.max_partitions.is_some();
         let has_rules = has_counts || self.protected.is_some() || self.name.is_some();
@@ -89,8 +88,8 @@ impl TopicPolicy {
             .then(|| format!("{PROTECTED_TOPICS_CONFIG} does not stop the deletion of records on this node; every broker needs the setting too"))
     }
 
-    /// Warns of each alternative that protects no topic. One that matches, such as `_schemas`, must
-    /// not hide a mistake in another.
+    /// Warns about each `|` alternative of the protection pattern that matches no topic. They are
+    /// checked separately, so that a match such as `_schemas` does not hide a typo.
     pub fn warn_of_unmatched_patterns(&self, image: &MetadataImage) {
         let Some(rule) = self.protected.as_ref().filter(|_| image.topics.iter().next().is_some()) else { return };
         for alternative in split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
@@ -109,7 +108,7 @@ impl TopicPolicy {
         self.min_isr.is_some() || self.protected.is_some() || self.can_tier
     }
 
-    /// Returns `log.remote.storage.enable`. `dynamic` has the configs of this node and of the cluster.
+    /// Resolves `log.remote.storage.enable` with the per-broker and cluster-wide `dynamic` configs.
     pub(super) fn tiers_new_topics(&self, dynamic: [&BTreeMap<String, String>; 2]) -> bool {
         let set = dynamic.iter().find_map(|configs| configs.get(LOG_REMOTE_STORAGE_ENABLE));
         if set.is_some() { is_true(set) } else { self.tiers_new_topics }
@@ -179,7 +178,7 @@ impl TopicPolicy {
     }
 }
 
-/// Returns warnings about parts of a pattern that the format of a properties file drops.
+/// Returns warnings for pattern characters that properties file parsing would drop.
 pub fn warnings_for_file(text: &str) -> Vec<String> {
     let mut warnings = Vec::new();
     for name in [NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG] {
@@ -195,8 +194,8 @@ pub fn warnings_for_file(text: &str) -> Vec<String> {
     warnings
 }
 
-/// Splits a pattern at each `|` outside brackets. One that ignores case stays whole, because that
-/// flag also applies to the later alternatives.
+/// Splits a pattern at each `|` outside brackets. A case-insensitive pattern is not split, because
+/// its flag also applies to the later alternatives.
 fn split_alternatives(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = i32::from(text.contains("(?i)"));
     text.split(move |character: char| {
@@ -205,7 +204,7 @@ fn split_alternatives(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-/// Returns whether a part of a pattern ends as in a shell. `prod-*` repeats only the hyphen.
+/// Detects a glob-style trailing `*`. As a regex, `prod-*` repeats only the hyphen.
 fn ends_in_wildcard(part: &str) -> bool {
     let is_literal = |character: char| character.is_ascii_alphanumeric() || matches!(character, '-' | '_');
     part.strip_suffix('*').and_then(|rest| rest.strip_suffix(is_literal)).is_some_and(|rest| !rest.ends_with('\\'))
@@ -219,7 +218,7 @@ fn parse_count(text: &str) -> Result<usize, String> {
     text.parse().ok().filter(|&count| count > 0).ok_or_else(|| "expected a whole number above 0".to_owned())
 }
 
-/// Refuses a list, quotes, a trailing comment and a shell's wildcard, which would miss the topics.
+/// Parses a regex. Rejects lists, quotes, trailing comments and globs, which would not match.
 fn parse_pattern(text: &str) -> Result<Pattern, String> {
     let mut depth = 0;
     for character in text.chars() {

@@ -25,7 +25,7 @@ use super::directories::is_cordoned;
 use super::placement::{UsableBroker, place};
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, apply_quota};
 
-/// The largest number of partitions that one CreateTopics request may create.
+/// The maximum number of partitions that one CreateTopics request may create.
 const MAX_PARTITIONS_PER_REQUEST: i64 = 10_000;
 
 /// The error text for a request that would need more records than one batch may contain.
@@ -39,8 +39,7 @@ struct ResponseConfigCache {
 }
 
 impl Controller {
-    /// Answers CreateTopics: validates the topics, places their replicas and writes the records,
-    /// like `ReplicationControlManager.createTopics`.
+    /// Handles CreateTopics. Source: `ReplicationControlManager.createTopics`.
     pub fn create_topics(
         &mut self,
         request: &CreateTopicsRequest,
@@ -97,7 +96,7 @@ impl Controller {
         ControllerResult { records: self.with_backups(records), response: CreateTopicsResponse { topics, ..Default::default() } }
     }
 
-    /// Differs: Kafka accepts such a topic, and its brokers then open one directory for both.
+    /// Rejects names that differ only in case. Differs: Kafka lets such topics share a directory.
     fn check_case_collision(&self, name: &str, created_names: &BTreeMap<String, &str>) -> Result<(), ApiError> {
         if !self.ignores_case || self.image.topics.topic(name).is_some() {
             return Ok(());
@@ -110,7 +109,7 @@ impl Controller {
         Err(ApiError::new(ErrorCode::InvalidTopicException, text))
     }
 
-    /// Returns the largest number of partitions that the topics may have.
+    /// Returns an upper bound on the number of partitions that these topics will create.
     fn planned_partitions(&self, topics: &[&CreatableTopic]) -> i64 {
         let default = i64::from(self.schema.default_num_partitions());
         let planned = topics.iter().map(|topic| match topic.num_partitions {
@@ -121,7 +120,7 @@ impl Controller {
         planned.sum()
     }
 
-    /// Returns all configs of a topic on which `configs` are set.
+    /// Returns the effective configs of a topic with the overrides `configs`.
     fn response_configs(&self, configs: &BTreeMap<String, String>) -> Vec<CreatableTopicConfigs> {
         let broker = self.configs_of(&ConfigResource::broker(self.node_id));
         let cluster = self.configs_of(&ConfigResource::broker_default());
@@ -186,7 +185,7 @@ impl Controller {
         let result = CreatableTopicResult {
             name: topic.name.clone(),
             topic_id,
-            // The default in the schema is an empty text.
+            // Set null explicitly, because the schema default is an empty string.
             error_message: None,
             num_partitions: partitions.len() as i32,
             replication_factor: partitions.first().map_or(-1, |partition| partition.replicas.len() as i16),
@@ -266,8 +265,7 @@ impl Controller {
         })
     }
 
-    /// Returns a new partition in which all active replicas are in sync, or `None` if no replica is
-    /// active.
+    /// Returns a new partition with its active replicas as the ISR, or `None` if none is active.
     fn new_partition(&self, replicas: Vec<i32>) -> Option<PartitionRegistration> {
         let isr: Vec<i32> = replicas.iter().copied().filter(|&id| self.image.cluster.is_active(id)).collect();
         Some(PartitionRegistration {
@@ -329,8 +327,7 @@ impl Controller {
         ottla_log::metadata::snapshot::partition_record(topic_id, index, partition, self.metadata_version())
     }
 
-    /// Answers CreatePartitions: adds partitions to topics, like
-    /// `ReplicationControlManager.createPartitions`.
+    /// Handles CreatePartitions. Source: `ReplicationControlManager.createPartitions`.
     pub fn create_partitions(
         &mut self,
         request: &CreatePartitionsRequest,
@@ -436,12 +433,11 @@ impl Controller {
         Ok(records)
     }
 
-    /// Answers DeleteTopics: deletes topics by name or id, like
-    /// `ReplicationControlManager.deleteTopics`.
+    /// Handles DeleteTopics, by name or id. Source: `ReplicationControlManager.deleteTopics`.
     ///
-    /// Differs: the results have the order of the request, with invalid ones first. Kafka shuffles
-    /// them to hide which topics exist. Here the handler answers for hidden topics, in an order
-    /// that does not depend on their existence.
+    /// Differs: results are in request order, invalid topics first. Kafka shuffles them to hide
+    /// which topics exist. In ottla the request handler reports unauthorized topics, in an order
+    /// that does not reveal their existence.
     pub fn delete_topics(
         &mut self,
         request: &DeleteTopicsRequest,
@@ -530,7 +526,7 @@ fn split_duplicates<T: Copy + Ord>(items: &[T]) -> (Vec<T>, BTreeSet<T>) {
     (items.iter().copied().filter(|item| !repeated.contains(item)).collect(), repeated)
 }
 
-/// Returns the items that occur several times. The controller refuses such topics in any request.
+/// Returns the items that occur more than once. The controller rejects duplicate topics.
 #[doc(hidden)]
 pub fn find_duplicates<T: Clone + Ord>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();

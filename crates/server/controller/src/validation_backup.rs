@@ -26,8 +26,8 @@ use super::configs::config_record;
 
 const BACKUP_KEY_PREFIX: &str = "ottla.topic.";
 
-/// Returns the broker that holds a topic's backup. Few topics share one, because a replayed record
-/// copies all configs of its resource. The name must be an `i32`, or Apache Kafka's controller stops.
+/// Returns the pseudo-broker resource for a topic's backup. Topics are spread over many, because
+/// replaying a record copies all of a resource's configs. Kafka's controller needs an `i32` name.
 fn backup_resource(topic_id: Uuid) -> ConfigResource {
     let [.., a, b, c, d] = topic_id.0;
     ConfigResource::broker(i32::from_be_bytes([a, b, c, d]) | i32::MIN)
@@ -75,8 +75,8 @@ pub fn is_backed_up(image: &MetadataImage, topic: &str) -> bool {
     validation_configs::all().all(|name| own.get(name).is_none_or(|value| has(name, value)))
 }
 
-/// Returns the configs that are set on a topic, including those that only its backup still has. The
-/// topic's own value wins, because an older ottla changes that one alone.
+/// Returns a topic's configs, including any that survive only in the backup. The topic's own value
+/// wins, because older ottla releases do not update the backup.
 pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTreeMap<String, String>> {
     let mut configs = image.configs.resource(&ConfigResource::topic(topic)).map_or_else(Cow::default, |own| Cow::Borrowed(&**own));
     for entry in image.topics.topic(topic).into_iter().flat_map(|topic| topic_backup_entries(image, topic.id)) {
@@ -87,8 +87,8 @@ pub fn topic_configs<'a>(image: &'a MetadataImage, topic: &str) -> Cow<'a, BTree
     configs
 }
 
-/// Returns the topics whose backup may have changed, some of them repeatedly. After a snapshot from
-/// Apache Kafka nothing else shows that their configs have.
+/// Returns the topics whose backup may have changed, possibly with duplicates. After loading an
+/// Apache Kafka snapshot, this is the only sign that their configs changed.
 pub fn changed_topics(delta: &MetadataDelta) -> impl Iterator<Item = &Arc<TopicImage>> {
     let holders = delta.changed_configs().iter().filter(|resource| is_backup(resource));
     let old_and_new = holders.flat_map(|holder| backup_entries(delta.image(), holder).chain(backup_entries(delta.next(), holder)));
@@ -96,11 +96,10 @@ pub fn changed_topics(delta: &MetadataDelta) -> impl Iterator<Item = &Arc<TopicI
 }
 
 impl Controller {
-    /// Adds the records that make the backups follow `records`. They do not count towards the limit of
-    /// an operation, so that validation does not lower it.
+    /// Appends backup updates for `records`. They are exempt from the per-operation record limit.
     pub(super) fn with_backups(&self, mut records: Vec<VersionedRecord>) -> Vec<VersionedRecord> {
         let mut backups = Vec::new();
-        // The configs of a new topic follow its own record.
+        // A new topic's config records come right after its TopicRecord.
         let mut created = None;
         for record in &records {
             match &record.record {
@@ -122,9 +121,8 @@ impl Controller {
         records
     }
 
-    /// Returns the records with which a new controller makes configs and backups equal again, after
-    /// Apache Kafka or an older ottla. Each is valid without the others, and none changes what
-    /// [`topic_configs`] returns.
+    /// Returns the records that resynchronize configs and backups after a Kafka or older ottla
+    /// controller. The records are independent, and do not change the result of [`topic_configs`].
     #[doc(hidden)]
     pub fn reconcile_backups(&self) -> Vec<VersionedRecord> {
         let mut records = Vec::new();

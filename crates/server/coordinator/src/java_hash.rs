@@ -10,7 +10,7 @@ pub fn bucket(text: &str) -> u32 {
 
 /// Returns the partition of a coordinator topic, such as `__consumer_offsets`, that owns `key`.
 pub fn partition_for(key: &str, partitions: i32) -> i32 {
-    // Kafka's Utils.abs returns 0 for the smallest number, which has no positive counterpart.
+    // Match Kafka's `Utils.abs`, which returns 0 for `i32::MIN`.
     hash_code(key).checked_abs().unwrap_or(0) % partitions.max(1)
 }
 

@@ -10,9 +10,9 @@
 //! appends its records through [`runtime::PartitionWriter`]. That trait keeps sockets and files out
 //! of this crate and its tests.
 //!
-//! "Committed" means here that all in-sync replicas have the record, as in Kafka. With one replica
-//! that is at once, possibly before the record is synced to disk. In the metadata log a record is
-//! committed only when a majority of the voters has synced it.
+//! As in Kafka, "committed" here means replicated to all in-sync replicas. With one replica,
+//! records commit immediately, possibly before an fsync. The metadata log differs: it requires an
+//! fsync on a majority of voters.
 //!
 //! Invariant: the modules `group`, `share` and `transaction` use no sockets, files, clocks or
 //! unseeded random numbers. The time is passed in ([`timers::Now`]), and member ids come from a

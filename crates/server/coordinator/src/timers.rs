@@ -1,5 +1,4 @@
-//! The deadlines of a pure state machine. The state machine sets and cancels them by key, and its
-//! owner asks for the next one and collects those that expired.
+//! Timers for a pure state machine, scheduled and cancelled by key. The caller polls for expiry.
 //!
 //! Invariant: a key has at most one deadline; setting it again replaces the earlier one.
 //! Invariant: deadlines of the same millisecond expire in the order in which they were set, so a
@@ -8,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
-/// The current time on both clocks.
+/// The current wall-clock and monotonic time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Now {
     /// Milliseconds since 1970, for timestamps in records.
@@ -18,15 +17,14 @@ pub struct Now {
 }
 
 impl Now {
-    /// Returns whether `interval_ms` have passed since a wall-clock timestamp. A timestamp in the
-    /// future was taken before the clock was set back. Its true age is unknown and waiting for it
-    /// could take hours, so the interval counts as passed.
+    /// Returns whether `interval_ms` has elapsed since a wall-clock timestamp. A future timestamp
+    /// means the clock jumped back; it counts as elapsed, to avoid waiting for hours.
     pub fn is_past(self, stamp_ms: i64, interval_ms: i64) -> bool {
         self.wall_ms < stamp_ms || self.wall_ms >= stamp_ms.saturating_add(interval_ms)
     }
 }
 
-/// Deadlines by key, each with the action `A` that is due then.
+/// A set of timers keyed by `K`, each with an action `A` to run on expiry.
 #[derive(Debug)]
 pub struct Timers<K, A> {
     by_key: HashMap<K, (u64, u64)>,

@@ -1,12 +1,10 @@
 //! The state shared by request handlers: [`Node`] on every node, and [`Broker`] on brokers.
 //!
-//! A broker's listener gives its handlers the `Broker`, and a controller's listener gives them only
-//! the `Node`. So a handler that a controller serves cannot depend on topics, which a node with
-//! only the controller's role does not have.
+//! Handlers on a broker listener receive the `Broker`; those on a controller listener receive only
+//! the `Node`. So controller handlers cannot use topics, which controller-only nodes lack.
 //!
-//! Invariant: the types of the fields know neither `Node` nor `Broker`. If a field needs another
-//! part, it receives it when it is created or called. So it can be tested and used without a whole
-//! node.
+//! Invariant: no field's type depends on `Node` or `Broker`. Dependencies are passed in as
+//! arguments, so each component can be tested and used without a whole node.
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -56,7 +54,6 @@ use crate::net::follower_connections::FollowerConnections;
 
 /// The state common to brokers and controllers. Every field does its own locking.
 pub struct Node {
-    /// Returns the APIs that a kind of listener serves.
     pub apis_on: fn(ListenerKind) -> &'static ListenerApis,
     /// The current configs; see [`Node::config`].
     pub dynamic_config: Arc<DynamicConfig>,
@@ -74,18 +71,18 @@ pub struct Node {
     /// `None` if the node has no authorizer; see [`Node::access`].
     pub access_control: Option<Arc<AccessControl>>,
     pub quotas: Arc<Quotas>,
-    /// The memory that large requests share, if it is limited.
+    /// The memory pool for large requests, or `None` if their memory is unlimited.
     pub request_memory: Option<RequestMemory>,
     /// Rate-limits warnings about malformed requests.
     pub warning_limiter: WarningLimiter,
     pub rejected_records: RejectedRecords,
-    /// Whether the cluster has a subscription to client metrics. [`Telemetry`] keeps it current.
+    /// Whether any client metrics subscription exists. Updated by [`Telemetry`].
     pub has_telemetry_subscriptions: Arc<AtomicBool>,
     pub metrics: Metrics,
     /// Becomes true when the node stops serving.
     pub shutdown: watch::Sender<bool>,
-    /// Becomes true when the node's part in the quorum has ended. Until then the controllers'
-    /// listeners stay open, because other nodes copy the metadata log from here.
+    /// Becomes true when the node's Raft client has stopped. Controller listeners stay open until
+    /// then, because other nodes replicate the metadata log from this node.
     pub quorum_ended: watch::Sender<bool>,
 }
 
@@ -98,7 +95,7 @@ impl Node {
         self.metadata.image()
     }
 
-    /// Returns what the client of a request may do.
+    /// Returns the permission checker for a request's client.
     pub fn access<'a>(&'a self, ctx: &'a RequestContext) -> Access<'a> {
         Access::new(self.access_control.as_ref(), ctx)
     }
@@ -121,7 +118,7 @@ impl Node {
         *self.shutdown.borrow()
     }
 
-    /// Tells listeners, connections and periodic work to end.
+    /// Signals listeners, connections and periodic tasks to stop.
     pub fn begin_shutdown(&self) {
         self.shutdown.send_replace(true);
     }
@@ -139,7 +136,6 @@ pub struct Broker {
     pub topics_in_creation: Arc<TopicsInCreation>,
     pub transactions: Arc<TransactionCoordinator>,
     pub add_partitions_to_txn: AddPartitionsToTxn,
-    /// The other brokers of the cluster.
     pub inter_broker: Arc<InterBrokerClient>,
     /// Wakes the task that moves replicas to other directories.
     pub replica_moves: Notify,
@@ -174,7 +170,6 @@ impl Broker {
         self.backups.as_deref().map(BackupState::report)
     }
 
-    /// Returns whether the cluster has share groups (KIP-932).
     pub fn share_groups_enabled(&self) -> bool {
         self.image().features.level("share.version") >= 1
     }
@@ -200,7 +195,7 @@ impl Role {
         }
     }
 
-    /// Returns a signal that becomes true when the listeners that lead to this role close.
+    /// Returns a signal that becomes true when this role's listeners must close.
     pub fn shutdown_signal(&self) -> watch::Receiver<bool> {
         match self {
             Role::Broker(broker) => broker.shutdown_signal(),

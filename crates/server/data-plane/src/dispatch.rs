@@ -27,7 +27,7 @@ use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
 
 use super::reply::{IntoReply, Reply};
 
-/// A reply, and how long the node must not read from the client after it (KIP-219).
+/// A reply, and how long to mute the connection after sending it (KIP-219).
 #[derive(Debug)]
 pub struct ThrottledReply {
     pub reply: Reply,
@@ -35,7 +35,7 @@ pub struct ThrottledReply {
 }
 
 impl ThrottledReply {
-    /// Returns whether the connection serves another request right after this one.
+    /// Returns whether the connection may handle its next request immediately.
     pub(crate) fn allows_pipelining(&self) -> bool {
         self.throttle_ms == 0 && !matches!(self.reply, Reply::Close(_))
     }
@@ -43,12 +43,12 @@ impl ThrottledReply {
 
 pub type DispatchOutcome<'a> = Pin<Box<dyn Future<Output = Result<Reply, DispatchError>> + Send + 'a>>;
 
-/// One line of the table of served APIs.
+/// An entry in the table of supported APIs.
 pub struct ServedApi {
     pub api: Api,
     /// The same as `api.key()`.
     pub key: ApiKey,
-    /// The lowest and the highest version that is served.
+    /// The range of supported versions.
     pub min: i16,
     pub max: i16,
     /// Decodes a body and drops the result. The fuzz targets use this.
@@ -57,9 +57,8 @@ pub struct ServedApi {
     pub handler: Handler,
 }
 
-/// Decodes a body and answers it. The variant says which listeners serve the API, as `listeners`
-/// does in Kafka's schemas of the requests. It also decides what the handler may use, because a
-/// node with only the controller's role has no [`Broker`].
+/// Decodes and handles a request body. The variant selects the listeners that serve the API, like
+/// `listeners` in Kafka's request schemas, and whether the handler receives a [`Broker`].
 pub enum Handler {
     Broker(for<'a> fn(&'a Arc<Broker>, &'a RequestContext, Bytes) -> DispatchOutcome<'a>),
     Both(for<'a> fn(&'a Node, &'a RequestContext, Bytes) -> DispatchOutcome<'a>),
@@ -102,12 +101,11 @@ fn count_errors(node: &Node, ctx: &RequestContext, error_codes: ErrorCodeVisitor
 }
 
 impl ServedApi {
-    /// Returns whether brokers serve the API to their clients.
+    /// Returns whether broker listeners serve the API.
     pub fn is_on_brokers(&self) -> bool {
         self.is_on(ListenerKind::Broker)
     }
 
-    /// Returns whether listeners of this kind serve the API.
     fn is_on(&self, kind: ListenerKind) -> bool {
         match self.handler {
             Handler::Broker(_) => kind == ListenerKind::Broker,
@@ -144,7 +142,7 @@ pub fn decode<M: Message>(body: Bytes, version: i16) -> Result<M, DecodeError> {
     M::decode(&mut Reader::new(body), version)
 }
 
-/// Answers the request in `frame`, which arrived on a listener of `role`.
+/// Handles the request in `frame`, which arrived on a listener of `role`.
 pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<ThrottledReply, DispatchError> {
     let node = role.node();
     let (ctx, body) = read_header(node, peer, frame)?;
@@ -175,8 +173,7 @@ pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<ThrottledR
     handled
 }
 
-/// Answers a request of `client` that a broker has forwarded in an Envelope. Returns `None` if this
-/// node turns out not to be the active controller.
+/// Handles a request forwarded in an Envelope. Returns `None` if this is not the active controller.
 pub async fn handle_forwarded(node: &Node, client: &Peer, frame: Bytes) -> Result<Option<Reply>, DispatchError> {
     let (ctx, body) = read_header(node, client, frame)?;
     let is_refused = Arc::<AtomicBool>::default();

@@ -15,11 +15,11 @@
 //!
 //! Differs: Kafka reads all partitions of a session for each request.
 //!
-//! Differs: a follower's request with [`INTERRUPT_FETCH_EPOCH`] is refused as in Kafka, but also ends the wait
-//! of the session's request. That is safe, because a wait may end at any time.
+//! Differs: a follower request with [`INTERRUPT_FETCH_EPOCH`] is rejected as in Kafka, but also
+//! completes the session's pending fetch. This is safe, because a fetch may always return early.
 //!
-//! Differs: with an authorizer, only the user who opened a session can continue or close it. A
-//! request with a name that is too long for a topic gets no session.
+//! Differs: with an authorizer, only the principal that created a session can continue or close it.
+//! No session is created for a request with an overlong topic name.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -37,30 +37,29 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 
-/// The session id of a request without a session.
 const NO_SESSION: i32 = 0;
-/// The epoch of a request that wants a new session.
+/// The session epoch that requests a new session.
 const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a request that wants no session and closes the one that it names.
+/// The session epoch of a sessionless fetch. It also closes the given session.
 const FINAL_EPOCH: i32 = -1;
-/// Any new session may replace a session that has been unused for this time. A larger new session
-/// may also replace a session that was created this long ago.
+/// A session unused for this long can be evicted by any new session. A session older than this can
+/// also be evicted by a larger one.
 const EVICTION_AGE_MS: u64 = 120_000;
-/// No topic has a longer name. A request with one gets no session, because the name would be hashed
-/// for each partition while all sessions are locked.
+/// An upper bound on topic name length. Requests with longer names get no session, because the name
+/// would be hashed once per partition under the cache lock.
 const MAX_NAME_BYTES: usize = 255;
 /// Idle partitions are re-read once per this interval (up to twice as long), a few per request.
 /// This bounds the delay after a change without a wake-up, such as a direct write to the log.
 const IDLE_REREAD_INTERVAL_MS: u64 = 300_000;
 
-/// A topic as the request names it: by id from version 13 on, and by name before.
+/// Identifies a topic in a Fetch request: by id since version 13, by name in older versions.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey {
     Id(Uuid),
     Name(Arc<str>),
 }
 
-/// What a client wants to read of one partition.
+/// The fetch parameters for one partition.
 #[derive(Clone, Debug)]
 pub struct PartitionFetch {
     pub(crate) topic: TopicKey,
@@ -68,12 +67,11 @@ pub struct PartitionFetch {
     pub(crate) current_leader_epoch: i32,
     pub(crate) fetch_offset: i64,
     pub(crate) last_fetched_epoch: i32,
-    /// Where a follower's log starts, or -1 for a client.
+    /// The follower's log start offset, or -1 for a consumer.
     pub(crate) log_start_offset: i64,
     pub(crate) max_bytes: i32,
 }
 
-/// The properties of a request that determine its fetch session.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionParams {
     pub(crate) uses_topic_ids: bool,
@@ -88,7 +86,7 @@ pub(crate) struct SessionParams {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReaderProperties {
     pub(crate) isolation: FetchIsolation,
-    /// The id and epoch of the broker that fetches as a follower.
+    /// The follower's broker id and broker epoch, or `None` for a consumer.
     pub(crate) follower: Option<(i32, i64)>,
     /// The follower's registered broker epoch, or `None` if it is fenced.
     pub(crate) registered_epoch: Option<i64>,
@@ -108,7 +106,7 @@ pub struct FetchContext {
 }
 
 impl FetchContext {
-    /// Returns the session of the request, or 0 if it has none or wants a new one.
+    /// Returns the session id, or 0 for a full fetch request.
     pub(crate) fn session_id(&self) -> i32 {
         match &self.kind {
             SessionKind::Sessionless | SessionKind::WantsSession(_) => NO_SESSION,
@@ -116,7 +114,8 @@ impl FetchContext {
         }
     }
 
-    /// Returns whether the request continues a session, which may hold more than `wanted`.
+    /// Returns whether this is an incremental fetch, whose session may have partitions not in
+    /// `wanted`.
     pub(crate) fn is_incremental(&self) -> bool {
         matches!(self.kind, SessionKind::Incremental(..))
     }
@@ -128,7 +127,7 @@ impl FetchContext {
         }
     }
 
-    /// Appends the woken partitions to `wanted`. Returns whether to respond at once.
+    /// Adds newly changed session partitions to `wanted`. Returns whether to respond immediately.
     pub(crate) fn take_changed(&mut self) -> bool {
         let Some(mut session) = self.kind.session() else { return false };
         for at in session.dirty.take() {
@@ -180,7 +179,7 @@ struct FetchSession {
     /// The indexes of all awake partitions. Between requests it may contain stale entries.
     awake: Vec<usize>,
     dirty: Arc<DirtyPartitions>,
-    /// When the sweep last woke partitions, and the position at which it continues.
+    /// When the periodic re-read of idle partitions last ran, and the index where it resumes.
     swept_ms: u64,
     sweep_at: usize,
 }
@@ -188,12 +187,12 @@ struct FetchSession {
 #[derive(Debug)]
 struct CachedPartition {
     wanted: PartitionFetch,
-    /// Requests read the partitions in the order of this number.
+    /// The sort key that determines the order in which partitions are read.
     turn: u64,
     /// The last value sent to the client, or -1 after an error, so that recovery is reported too.
     high_watermark: i64,
     log_start_offset: i64,
-    /// Set while the partition is idle.
+    /// The subscription to the partition's changes. Set only while the partition is idle.
     watch: Option<WatchGuard>,
 }
 
@@ -235,8 +234,8 @@ impl FetchSessions {
         self.state.lock().evictions
     }
 
-    /// Evaluates a request's session fields. `requested` are the partitions that the request names,
-    /// and `forgotten` are those that it removes from the session.
+    /// Looks up and updates a request's fetch session. `requested` lists the partitions in the
+    /// request, and `forgotten` lists the partitions to remove from the session.
     pub(crate) fn open(
         &self,
         session_id: i32,
@@ -357,8 +356,8 @@ impl FetchSessions {
 }
 
 impl SessionCache {
-    /// Removes a session to make room for one with `size` partitions. Returns false if none may be
-    /// removed. Source: `FetchSessionCacheShard.tryEvict`.
+    /// Evicts a session for a new one with `size` partitions. Returns false if no session is
+    /// evictable. Source: `FetchSessionCacheShard.tryEvict`.
     fn evict(&mut self, is_privileged: bool, size: usize, now_ms: u64) -> bool {
         let stale = self.slots.iter().min_by_key(|(_, slot)| slot.last_used_ms).map(|(&id, slot)| (id, slot.last_used_ms));
         let victim = match stale {
@@ -405,7 +404,7 @@ impl FetchSession {
         }
     }
 
-    /// Compacts `partitions`. This changes their indexes, so it wakes all of them.
+    /// Removes the empty slots from `partitions`. Indexes change, so every partition is woken.
     fn compact_partitions(&mut self) {
         self.partitions.retain(Option::is_some);
         for (at, cached) in self.partitions.iter_mut().flatten().enumerate() {
@@ -449,7 +448,7 @@ impl FetchSession {
         wanted
     }
 
-    /// As [`CachedPartition::must_respond`]. A partition with records also goes behind the others.
+    /// Returns whether the response must include the partition. If it has records, moves it last.
     fn must_respond(&mut self, at: usize, data: &PartitionData) -> bool {
         let Some(cached) = &mut self.partitions[at] else { return true };
         if has_records(data) {

@@ -1,5 +1,4 @@
-//! Calls to the other brokers of the cluster, on the listener that `inter.broker.listener.name`
-//! names. Source: `InterBrokerSendThread`.
+//! Sends requests to other brokers on the inter-broker listener. Source: `InterBrokerSendThread`.
 //!
 //! A coordinator is the leader of a partition of its topic, so [`InterBrokerClient::leader`] finds
 //! coordinators too. Partitions led by this broker are called directly, without this module.
@@ -21,7 +20,7 @@ use ottla_wire::protocol::codec::{Message as _, Request};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 const SETUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// A longer response closes the connection.
+/// The maximum response size. A larger response closes the connection.
 const MAX_RESPONSE_BYTES: usize = 100 << 20;
 
 /// A client for the other brokers, with addresses from the metadata.
@@ -34,7 +33,6 @@ pub struct InterBrokerClient {
     troubles: OutageLog,
 }
 
-/// Whether a partition's leader is this broker or another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaderLocation {
     ThisBroker,
@@ -72,7 +70,7 @@ impl InterBrokerClient {
     }
 
     /// Sends a request to another broker in the highest common version. Returns NETWORK_EXCEPTION
-    /// if there is no response, which is certain once the broker is fenced.
+    /// if no response arrives or the broker is fenced.
     pub async fn call<R: Request>(&self, broker: i32, request: &R) -> Result<R::Response, ErrorCode> {
         let image = self.metadata.image();
         let address = self.address(&image, broker).ok_or(ErrorCode::NetworkException)?;
@@ -109,14 +107,14 @@ impl InterBrokerClient {
         self.metadata.wait_for(|image| self.address(image, broker).is_none()).await;
     }
 
-    /// Sends a request to a broker whether or not it is fenced, for a node whose metadata may be old.
+    /// Sends a request even to a fenced broker. For use when this node's metadata may be stale.
     pub async fn call_even_if_fenced<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
         let image = self.metadata.image();
         let endpoint = image.cluster.broker(broker)?.listener(&self.listener_name)?;
         self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, self.request_timeout).await.ok()
     }
 
-    /// Returns where a broker can be reached, unless it is fenced.
+    /// Returns a broker's host and port, or `None` if it is fenced.
     fn address<'a>(&self, image: &'a MetadataImage, broker: i32) -> Option<(&'a str, u16)> {
         let endpoint = image.cluster.broker(broker).filter(|broker| !broker.fenced)?.listener(&self.listener_name)?;
         Some((endpoint.host.as_str(), endpoint.port))

@@ -1,5 +1,5 @@
-//! Finds the leaders that a Produce or Fetch response names, and their addresses, so that the client
-//! need not ask for them (KIP-951). Source: `KafkaApis.getCurrentLeader`.
+//! Looks up current leaders and their endpoints for Produce and Fetch responses, which saves the
+//! client a metadata refresh (KIP-951). Source: `KafkaApis.getCurrentLeader`.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
 //! Logs why a producer's records were rejected, because many producers drop them silently.
 //!
-//! Invariant: each topic and error code gets one warning a minute, and no client can make the log or
-//! this state grow faster than `MAX_WARNINGS` allows.
+//! Invariant: at most one warning per minute is logged for each topic and error code.
+//! `MAX_WARNINGS` bounds the total log volume and memory use.
 
 use std::collections::BTreeSet;
 
@@ -13,7 +13,7 @@ const WARNING_WINDOW_MS: u64 = 60_000;
 /// The maximum number of warnings per period.
 const MAX_WARNINGS: usize = 100;
 
-/// Errors of normal operation, after which a client refreshes its metadata or waits, and retries.
+/// Retriable errors that occur in normal operation and are not logged.
 const ROUTINE_ERRORS: [ErrorCode; 4] =
     [ErrorCode::NotLeaderOrFollower, ErrorCode::UnknownTopicOrPartition, ErrorCode::UnknownTopicId, ErrorCode::ConcurrentTransactions];
 

@@ -32,12 +32,11 @@ pub enum DispatchError {
     Unencodable { key: ApiKey, version: i16, source: EncodeError },
 }
 
-/// Returns the API's name for error messages.
 fn api_name(key: ApiKey) -> &'static str {
     if key == ApiKey::LATER { "Envelope (or an API newer than Kafka 4.3)" } else { key.name() }
 }
 
-/// What a handler may return: a response, or a decision about the connection.
+/// Converts a handler's return value into a reply.
 pub trait IntoReply {
     fn into_reply(self, ctx: &RequestContext) -> Result<Reply, DispatchError>;
 
@@ -45,7 +44,6 @@ pub trait IntoReply {
 
     fn set_throttle_time_ms(&mut self, throttle_ms: u32);
 
-    /// Calls `visit` with every error code of the response.
     fn visit_error_codes(&self, visit: &mut dyn FnMut(i16));
 }
 
@@ -61,7 +59,7 @@ impl<M: Message> IntoReply for M {
     }
 
     fn set_throttle_time_ms(&mut self, throttle_ms: u32) {
-        // The active controller may have set a longer time, if it is another node.
+        // Keep the longer throttle time, as the controller may have set one on a forwarded request.
         let throttle_ms = i32::try_from(throttle_ms).unwrap_or(i32::MAX).max(self.throttle_time_ms());
         Message::set_throttle_time_ms(self, throttle_ms);
     }
@@ -71,7 +69,6 @@ impl<M: Message> IntoReply for M {
     }
 }
 
-/// A response, or the decision to send none.
 #[derive(Debug)]
 pub(crate) enum OptionalResponse<M> {
     Response(M),

@@ -48,12 +48,13 @@ pub mod validation {
     /// The maximum number of invalid records that a response lists.
     pub const MAX_RECORD_ERRORS: usize = validator::MAX_RECORD_ERRORS;
 
-    /// Returns how much a client's batch may decompress to.
+    /// Returns the decompression limits for a client's batch.
     pub fn decompression_limits(config: &LogConfig) -> DecompressionLimits {
         validator::decompression_limits(config, None)
     }
 
-    /// Returns Kafka's error for a batch with `count` invalid records, of which `errors` are the first.
+    /// Returns Kafka's error for a batch with `count` invalid records. `errors` lists the first
+    /// few.
     pub fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
         validator::invalid_records(count, errors)
     }
@@ -64,7 +65,7 @@ pub mod validation {
     }
 }
 
-/// Checks `log.remote.copy.lag.*` against the retention in this unit. `value` reads a node's config.
+/// Validates `log.remote.copy.lag.{unit}` against the retention. `value` looks up a config.
 pub fn check_remote_copy_lag(unit: &str, retention: i64, value: &dyn Fn(&str) -> i64) -> Result<(), ConfigError> {
     rules::validate_remote_copy_lag("log.", unit, retention, value)
 }
@@ -99,9 +100,9 @@ pub struct StartCheck {
 pub struct StartFinding {
     /// `settings`, `directories`, `metadata` or `listeners`.
     pub area: &'static str,
-    /// Whether it keeps the node from starting. Otherwise it is a warning.
+    /// True for an error that prevents startup, false for a warning.
     pub is_problem: bool,
-    /// The cause and the next step, in one line.
+    /// One line with the cause and the suggested fix.
     pub message: String,
 }
 

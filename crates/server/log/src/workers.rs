@@ -1,13 +1,13 @@
 //! Keeps a node's tasks running while file calls block the threads of its runtime.
 //!
-//! A task calls the disk on its own thread, because a hop to another one would cost more than most
-//! calls. If the disk hangs, the thread is lost, and so are those that then wait for its locks. Tokio
-//! replaces none of them. So the runtime has one spare worker, which is held back until
-//! [`Workers::alarm`]. From then on each [`Task`] gives its worker to another thread before it is
-//! polled, so that it blocks nobody else, whatever it waits for.
+//! Tasks do file I/O inline, because a thread handoff costs more than most calls. A hung disk
+//! therefore blocks the worker and every worker that waits for its locks, and Tokio does not
+//! replace them. So the runtime keeps one spare worker parked until [`Workers::alarm`]. After that,
+//! each [`Task`] hands its worker to another thread before every poll, and cannot block other
+//! tasks.
 //!
-//! A lost worker also keeps the one task that it was to run next, which Tokio lets no other worker
-//! take. So after an alarm each task that does not react to a wake-up is polled by a substitute.
+//! A blocked worker also strands the task in its LIFO slot, which other workers cannot steal. So
+//! after an alarm, a fallback poller runs each task that does not respond to a wake-up.
 //!
 //! Invariant: the spare worker is held back only while tasks run on the workers themselves.
 //! Invariant: a task that can call a disk, or take a lock of a log or a partition, is a [`Task`] or
@@ -26,19 +26,19 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use crate::storage::dir_health::stall::is_any_stalled;
 use crate::storage::fs::calls;
 
-/// How long a task has to react to a wake-up before it gets a substitute.
+/// How long a woken task may go unpolled before a fallback poller takes over.
 const WAKE_UP_TIMEOUT: Duration = Duration::from_millis(50);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Each request that waits for a disk keeps a thread, and Tokio's 512 would leave none for the others.
+/// Each request blocked on a disk holds a thread, which could exhaust Tokio's default of 512.
 const MAX_THREADS: usize = 1 << 16;
 
 static WORKERS: OnceLock<Workers> = OnceLock::new();
 static IS_IN_STALL_MODE: AtomicBool = AtomicBool::new(false);
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
-/// The polls in progress that have given their worker away.
+/// The number of running polls that have handed their worker to another thread.
 static POLLS_WITHOUT_WORKER: AtomicUsize = AtomicUsize::new(0);
 
-/// The workers of the one runtime in a process that has a spare one.
+/// Manages a runtime's workers and its spare worker. There is at most one per process.
 pub struct Workers {
     runtime: Handle,
     state: Mutex<State>,
@@ -58,8 +58,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Workers {
-    /// Starts a runtime with as many workers as Tokio would give it, and the spare one. End it
-    /// with [`Workers::stop`].
+    /// Starts a runtime with the default worker count plus a spare. Stop it with [`Workers::stop`].
     pub fn start() -> io::Result<Runtime> {
         let chosen = std::env::var("TOKIO_WORKER_THREADS").ok().map(|count| count.parse::<NonZero<usize>>()).transpose();
         let chosen = chosen.map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
@@ -73,8 +72,8 @@ impl Workers {
 
     /// Shuts the runtime down, with a timeout because a disk or DNS call may never return.
     ///
-    /// Tokio stops its timers when all workers have stopped, and a poll without a worker that then uses
-    /// one panics. So the runtime is left running if such a poll may still be in progress.
+    /// Tokio shuts down its timers with the last worker, so a poll that has handed off its worker
+    /// could panic on a timer. The runtime is left running if such a poll may be in progress.
     pub fn stop(runtime: Runtime, timeout: Duration) {
         const STEPS: u32 = 100;
         IS_STOPPED.store(true, Ordering::SeqCst);
@@ -95,7 +94,7 @@ impl Workers {
         WORKERS.get().filter(|workers| Handle::try_current().is_ok_and(|current| current.id() == workers.runtime.id()))
     }
 
-    /// Returns the number of workers without the spare one.
+    /// Returns the number of workers, excluding the spare.
     pub fn count(&self) -> usize {
         self.runtime.metrics().num_workers() - 1
     }
@@ -109,7 +108,7 @@ impl Workers {
         }
     }
 
-    /// Lets the spare worker run. Returns whether it was held back.
+    /// Unparks the spare worker. Returns whether it was parked.
     fn release(&self) -> bool {
         let mut state = lock(&self.state);
         IS_IN_STALL_MODE.store(true, Ordering::SeqCst);
@@ -118,7 +117,7 @@ impl Workers {
         std::mem::take(&mut state.is_spare_parked)
     }
 
-    /// Ends an alarm. No worker may be blocked any more.
+    /// Ends an alarm. Call it only when no worker is blocked.
     pub fn calm(&'static self) {
         let mut state = lock(&self.state);
         if !std::mem::replace(&mut state.is_spare_parked, true) {
@@ -172,7 +171,7 @@ fn run_poll_off_worker<T>(poll: impl FnOnce() -> T) -> T {
     if IS_STOPPED.load(Ordering::SeqCst) { calls::step(poll) } else { tokio::task::block_in_place(|| calls::step(poll)) }
 }
 
-/// Keeps a part of a short task that is not a [`Task`] from blocking a worker during an alarm.
+/// Keeps `work` from blocking a worker during a disk stall. For short futures outside a [`Task`].
 pub async fn with_stall_protection<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     std::future::poll_fn(|context| run_poll(|| work.as_mut().poll(context))).await
@@ -190,7 +189,7 @@ pub async fn run_unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Fut
     }
 }
 
-/// Wraps a future so that a blocked worker cannot starve it, nor it other tasks.
+/// Wraps a future so that it neither starves nor blocks other tasks when a disk hangs.
 pub struct Task<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
@@ -204,7 +203,7 @@ struct Shared<T> {
 
 enum TaskState<T> {
     Running(Pin<Box<dyn Future<Output = T> + Send>>),
-    /// A substitute has finished it.
+    /// A fallback poller has completed the future.
     Ended(Option<T>),
 }
 
@@ -235,7 +234,7 @@ impl<T> Future for Task<T> {
         match shared.work.try_lock().as_deref_mut() {
             Ok(TaskState::Running(work)) => run_poll(|| work.as_mut().poll(context)),
             Ok(TaskState::Ended(output)) => output.take().map_or(Poll::Pending, Poll::Ready),
-            // The substitute wakes this task when it stops.
+            // The fallback poller holds the lock, and wakes this task when it stops.
             Err(TryLockError::WouldBlock) => Poll::Pending,
             Err(TryLockError::Poisoned(_)) => panic!("the task has panicked in its fallback poller"),
         }
@@ -246,7 +245,7 @@ impl<T> Future for Task<T> {
 trait FallbackPollable: Send + Sync {
     fn polls(&self) -> u64;
     fn wake(&self);
-    /// Polls the work in the place of the spawned task. Is ready when that is no longer needed.
+    /// Polls the future on behalf of the spawned task. Returns `Ready` once the fallback can stop.
     fn poll_as_fallback(&self, context: &mut Context<'_>) -> Poll<()>;
 }
 
@@ -260,16 +259,16 @@ impl<T: Send> FallbackPollable for Shared<T> {
     }
 
     fn poll_as_fallback(&self, context: &mut Context<'_>) -> Poll<()> {
-        // If it is locked, the task is itself the one that is blocked.
+        // A held lock means that the task itself is blocked, so a fallback cannot help.
         let Ok(mut work) = self.work.try_lock() else { return Poll::Ready(()) };
         let TaskState::Running(running) = &mut *work else { return Poll::Ready(()) };
         run_poll(|| running.as_mut().poll(context)).map(|output| *work = TaskState::Ended(Some(output)))
     }
 }
 
-/// Polls a task for as long as its worker does not.
+/// Polls a stranded task until its own worker resumes.
 async fn run_fallback_poller(task: Weak<dyn FallbackPollable>) {
-    /// Wakes the original task when its substitute ends or panics.
+    /// Wakes the original task when its fallback poller ends or panics.
     struct WakeOnDrop(Weak<dyn FallbackPollable>);
 
     impl Drop for WakeOnDrop {

@@ -25,7 +25,6 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// One config that a request changes.
 pub(crate) struct Change<'a> {
     pub(crate) name: &'a str,
     /// The operation of IncrementalAlterConfigs: 0 sets, 1 deletes, 2 appends, 3 subtracts.
@@ -42,17 +41,16 @@ pub(crate) struct Alteration<'a> {
     pub(crate) changes: Vec<Change<'a>>,
 }
 
-/// The result for one resource: an error code and message.
 pub(crate) type ResourceResult = (ErrorCode, Option<String>);
 
 /// How a request reached this node, which determines what was already validated.
 #[derive(Clone, Copy)]
 pub(crate) enum RequestRoute<'a> {
-    /// A client has sent it to this broker.
+    /// Sent by a client directly to this broker.
     Broker,
-    /// A client has sent it to this controller.
+    /// Sent by a client directly to this controller.
     Controller(&'a MetadataImage),
-    /// Another broker has checked it and forwarded it to this controller.
+    /// Validated by a broker and forwarded to this controller.
     OtherBroker,
 }
 
@@ -66,10 +64,10 @@ impl<'a> RequestRoute<'a> {
     }
 }
 
-/// Refuses an alteration that the client may not make.
+/// An authorization check for a config change.
 type Authorize<'a> = &'a dyn Fn(&Alteration<'_>) -> Result<(), ResourceResult>;
 
-/// Checks the client's right to make an alteration on a listener of this kind.
+/// Checks that the client is authorized to make a config change on this kind of listener.
 pub(crate) fn authorize(access: Access<'_>, listener: ListenerKind, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     let is_of_loggers = alteration.resource_type == ConfigResourceType::BrokerLogger.code();
     let allowed = match listener {
@@ -174,7 +172,7 @@ fn only_removes_cordoned_directories(image: &MetadataImage, alteration: &Alterat
     Err((ErrorCode::InvalidConfig, Some(text.to_owned())))
 }
 
-/// Checks that this broker can use the configs that the change leaves it with.
+/// Checks that the broker's config would still be valid after the change.
 fn validate_broker_change(config: &DynamicConfig, alteration: &Alteration<'_>) -> Result<(), ResourceResult> {
     let name = alteration.resource_name;
     let per_broker = !name.is_empty();
@@ -278,7 +276,7 @@ fn validate_loggers(node_id: i32, alteration: &Alteration<'_>) -> Result<(), Res
     Ok(())
 }
 
-/// Changes the levels of loggers. The caller has checked the alteration.
+/// Applies log level changes, which the caller must have validated.
 pub(crate) fn alter_loggers(alteration: &Alteration<'_>) {
     for change in &alteration.changes {
         loggers::set_level(change.name, if change.operation == SET { change.value } else { None });

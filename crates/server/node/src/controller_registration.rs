@@ -1,5 +1,5 @@
-//! Tells the active controller where this controller listens and which features it supports,
-//! whenever the metadata does not say so. Source: Kafka's `ControllerRegistrationManager`, KIP-919.
+//! Registers this controller's listeners and supported features with the active controller. Source:
+//! Kafka's `ControllerRegistrationManager`, KIP-919.
 //!
 //! The active controller registers itself directly, so only standby controllers need this.
 
@@ -48,7 +48,7 @@ async fn keep_registered(Node { controller, metadata, .. }: &Node, registration:
     }
 }
 
-/// Returns whether the cluster wants the registration of this process and does not have it.
+/// Returns whether the cluster supports controller registration and this process is not registered.
 fn needs_registration(image: &MetadataImage, registration: &ControllerRegistrationRequest) -> bool {
     let is_wanted = image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_controller_registration());
     let known = image.cluster.controllers.get(&registration.controller_id);

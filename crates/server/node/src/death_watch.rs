@@ -1,15 +1,14 @@
-//! How the active controller notices at once that the process of a broker has ended. Kafka waits
-//! until the broker's session runs out, and its partitions have no leader for that time.
+//! Fast detection of crashed brokers by the active controller. Kafka instead waits for the broker's
+//! session to expire, during which its partitions are unavailable.
 //!
-//! Missed heartbeats prove nothing, as the broker may be slow or partitioned. Nor does a refused
-//! connection alone, because a firewall or a load balancer refuses for living brokers too. So a
-//! session ends early only if all of this holds:
+//! Missed heartbeats do not prove a crash, as the broker may be slow or partitioned. A refused
+//! connection may come from a firewall or load balancer. So a session expires early only if:
 //!
-//! 1. The broker's listener has accepted a connection of this node since the broker registered.
-//! 2. The connection for its heartbeats has closed. A new controller has seen none yet; it suspects
-//!    only the broker on the node that led before, if that node's controller port refuses too.
-//! 3. The listener refuses twice, and no heartbeat has come meanwhile.
-//! 4. The listeners of the brokers that do send heartbeats do not refuse as well.
+//! 1. This node has connected to the broker's listener since the broker registered.
+//! 2. The broker's heartbeat connection has closed. A new controller has none yet, so it suspects
+//!    only the broker on the previous quorum leader, if that node's controller port is closed too.
+//! 3. The listener refuses two connections, with no heartbeat in between.
+//! 4. Brokers that still send heartbeats are not refusing connections too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -28,7 +27,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::{info, warn};
 
-/// How long a broker may take to accept a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long to wait before the second attempt after a refused connection.
 const RECONNECT_DELAY: Duration = Duration::from_millis(10);
@@ -42,19 +40,16 @@ const MAX_UNREACHABLE_BACKOFF: Duration = Duration::from_secs(30);
 /// The backoff at which a warning is logged that a broker cannot be monitored.
 const WARN_AT_BACKOFF: Duration = Duration::from_secs(2);
 
-/// The result of connecting to a broker's listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectResult {
     Accepts,
     Refuses,
-    /// There is no answer, or one that says nothing about the process.
+    /// The attempt timed out, or failed in a way that does not show whether the process is alive.
     Unknown,
 }
 
-/// A process of a broker, by its id and its epoch.
 type BrokerIdAndEpoch = (i32, i64);
 
-/// The monitoring state of one broker process.
 struct WatchedBroker {
     /// The listener that has accepted a connection; `None` while the broker is not watched.
     address: Option<Address>,
@@ -70,9 +65,8 @@ impl WatchedBroker {
     }
 }
 
-/// The result of a probe.
 enum ProbeResult {
-    /// The listener of a broker that was not watched yet, if one accepts.
+    /// The first probe of a broker, with the listener that accepted a connection, if any.
     Reached(Option<Address>),
     /// A suspected broker was probed, and its session was ended if its process is dead.
     Examined { has_ended: bool },
@@ -81,7 +75,7 @@ enum ProbeResult {
 struct BrokerMonitor {
     node: Arc<Node>,
     leader: QuorumLeader,
-    /// The last other node that led the quorum.
+    /// The most recent quorum leader other than this node.
     predecessor: Option<QuorumLeader>,
     brokers: BTreeMap<BrokerIdAndEpoch, WatchedBroker>,
     probes: JoinSet<(BrokerIdAndEpoch, ProbeResult)>,
@@ -135,7 +129,7 @@ impl BrokerMonitor {
         }
         self.node.heartbeat_connections.remove_closed();
         if self.is_active() {
-            // The network may have changed since this node last looked.
+            // Earlier probe results may be stale, because the network may have changed.
             let predecessor = self.predecessor.as_ref().map(|leader| leader.id);
             for (&(id, _), watched) in &mut self.brokers {
                 watched.address.take_if(|_| Some(id) != predecessor);
@@ -152,7 +146,7 @@ impl BrokerMonitor {
         }
     }
 
-    /// Begins the probes that are due, and returns when the next one is.
+    /// Starts the probes that are due, and returns the time of the next probe.
     fn probe(&mut self, image: &MetadataImage) -> Option<Instant> {
         let connections = &self.node.heartbeat_connections;
         let predecessor = |id: i32| self.predecessor.as_ref().filter(|leader| leader.id == id && !connections.has(id))?.address.clone();
@@ -213,8 +207,8 @@ impl BrokerMonitor {
     }
 }
 
-/// Returns where the other brokers reach this one. A controller need not know the name of that
-/// listener; any other one closes with the process too.
+/// Returns a broker's addresses to probe. If this controller does not know the inter-broker
+/// listener name, any listener works, because all close when the process exits.
 fn addresses(node: &Node, broker: &BrokerRegistration) -> Vec<Address> {
     let address = |endpoint: &Endpoint| (endpoint.host.clone(), endpoint.port);
     let named = broker.listener(&node.config().inter_broker_listener_name);
@@ -253,7 +247,7 @@ async fn end_session_if_dead(node: &Node, (broker_id, broker_epoch): BrokerIdAnd
     if is_network || node.heartbeat_connections.has(broker_id) {
         return false;
     }
-    // A new leader may have to wait until it is active.
+    // This call may wait until a newly elected quorum leader becomes the active controller.
     if node.controller.end_session(EndedBroker { broker_id, broker_epoch: Some(broker_epoch) }).await == ErrorCode::None {
         info!("the process of broker {broker_id} has ended: nobody listens on its port any more");
         return true;
@@ -272,7 +266,7 @@ async fn probe_listener(address: &Address) -> ConnectResult {
     }
 }
 
-/// A name can have several addresses. All of them must refuse.
+/// Connects to a host. It counts as refused only if every resolved address refuses.
 async fn connect((host, port): &Address, limit: Duration) -> ConnectResult {
     let attempt = async {
         let Ok(addresses) = lookup_host((host.as_str(), *port)).await else { return ConnectResult::Unknown };

@@ -1,4 +1,4 @@
-//! What the handlers of delegation tokens share, and the task that removes expired tokens.
+//! Helpers for the delegation token handlers, and the task that removes expired tokens.
 //! Sources: `KafkaApis.allowTokenRequests`, `ControllerApis.allowTokenRequests`.
 
 use std::sync::Arc;
@@ -18,11 +18,11 @@ use ottla_wire::protocol::error_code::ErrorCode;
 /// The timestamp value in error responses.
 pub(super) const NO_TIME: i64 = -1;
 
-/// Refuses a client that has not proved its identity, or has done so with a token. Otherwise one
-/// token would be enough to get new ones for ever.
+/// Rejects unauthenticated and token-authenticated clients. Otherwise a single delegation token
+/// could be used to obtain new tokens indefinitely.
 pub(super) fn check_login(ctx: &RequestContext) -> Result<(), ErrorCode> {
     let is_authenticated = match ctx.security_protocol {
-        // This is the broker's connection, and the broker has checked the client's.
+        // The forwarding broker has already checked how the client authenticated.
         _ if ctx.forwarded.is_some() => true,
         SecurityProtocol::Plaintext => false,
         SecurityProtocol::Ssl => *ctx.principal != Principal::anonymous(),
@@ -31,12 +31,11 @@ pub(super) fn check_login(ctx: &RequestContext) -> Result<(), ErrorCode> {
     if is_authenticated && !ctx.token_authenticated { Ok(()) } else { Err(ErrorCode::DelegationTokenRequestNotAllowed) }
 }
 
-/// Returns `None` if tokens are turned off.
+/// Returns the delegation token secret key, or `None` if tokens are disabled.
 pub(super) fn key(node: &Node) -> Option<TokenKey> {
     node.config().value("delegation.token.secret.key").as_str().and_then(TokenKey::new)
 }
 
-/// Forwards a client's request to the active controller.
 pub(super) async fn forward_to_controller<Q>(node: &Node, ctx: &RequestContext, request: Q) -> Q::Response
 where
     Q: Refuse<Response: TryFrom<OperationResponse>>,

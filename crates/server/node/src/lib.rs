@@ -4,7 +4,7 @@
 //! of served APIs, and `handlers` the administrative ones. The background tasks are here too:
 //! balancing, backups, log repair and the metrics endpoint. Programs use this crate as `ottla::broker`.
 //!
-//! Invariant: only [`server`] creates the parts of a node.
+//! Invariant: only [`server`] constructs a node's components.
 
 mod alter_configs;
 mod backup;
@@ -26,7 +26,7 @@ pub use node::container;
 pub use node::temporary::TemporaryBroker;
 pub use node::{serve, server};
 
-/// What the executable needs of this crate beyond its API. Any release may change it.
+/// Internal items for the `ottla` executable. Not public API: they may change in any release.
 #[doc(hidden)]
 pub mod internal {
     use std::ffi::OsString;
@@ -49,12 +49,12 @@ pub mod internal {
         clap::Command::new(child::COMMAND).about("Run a service for the node that has started this process").hide(true)
     }
 
-    /// As [`serve::command`], with `--with` for these services.
+    /// Returns the [`serve::command`] definition, with a `--with` option for `services`.
     pub fn serve_command(services: &[ColocatedService]) -> clap::Command {
         serve::command_with(services)
     }
 
-    /// As [`serve::main`], plus `--with` services, schema validation and topics files.
+    /// Runs [`serve::main`] with support for `--with` services, schema validation and topics files.
     pub fn serve_main(
         args: Vec<OsString>,
         services: &[ColocatedService],

@@ -1,7 +1,6 @@
-//! What several requests and responses between the nodes of the quorum have in common. Each message
-//! has its own types for these parts, so macros read and build them.
+//! Macros for fields shared by the Raft messages, each of which has its own generated types.
 
-/// Returns the metadata log's only partition, or `None` if the request names another one.
+/// Returns the request's metadata partition, or `None` if it refers to any other partition.
 macro_rules! metadata_partition {
     ($request:expr) => {
         match &$request.topics[..] {
@@ -13,8 +12,7 @@ macro_rules! metadata_partition {
     };
 }
 
-/// Returns the leader's address as the `node_endpoints` of a response. They are empty if nobody knows
-/// the address, and in versions before `$since`, which have no such field.
+/// Builds `node_endpoints` with the leader's address. Empty if unknown or before version `$since`.
 macro_rules! leader_endpoint {
     ($endpoint:ident, $ctx:expr, since $since:literal, $leader_id:expr, $address:expr) => {{
         let address = $address.filter(|_| $ctx.api_version >= $since);

@@ -1,6 +1,5 @@
-//! The status of the services of `ottla serve --with`, for `ottla health` and the metrics. A
-//! process has one set of services. Under `--nodes` they belong to the parent of the nodes, which
-//! sends each node the list as a line on its standard input.
+//! The status of the `ottla serve --with` services, for `ottla health` and the metrics. Under
+//! `--nodes`, the parent process runs them and sends their status to each node's standard input.
 
 use std::sync::LazyLock;
 
@@ -28,7 +27,6 @@ pub(crate) fn set_state(name: &str, state: State) {
     });
 }
 
-/// Wakes the subscribers, although no state has changed.
 pub(crate) fn notify_subscribers() {
     SERVICES.send_modify(|_| {});
 }

@@ -6,7 +6,7 @@ use ottla_tiering::PartitionStatus;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 
-/// Returns `None` for a broker that has no store and needs none.
+/// Returns `None` if tiered storage is neither configured nor needed on this broker.
 pub(crate) fn broker_report(broker: &Broker, is_wanted: impl Fn(&TopicPartition) -> bool) -> Option<TierReport> {
     let refused = broker.replicas.refused_partitions() as u64;
     let Some(tiering) = &broker.tiering else { return (refused > 0).then(|| TierReport { refused, ..TierReport::default() }) };

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 
 use super::partition::Partition;
 
-/// Records above this size take long to compress with another codec.
+/// The size above which recompressing a batch counts as an expensive append.
 const HEAVY_RECOMPRESSION_BYTES: usize = 64 * 1024;
 /// After an append that took this long, the task yields to other requests.
 const LONG_APPEND_MS: u64 = 2;
@@ -31,7 +31,7 @@ pub struct AppendQueue {
 }
 
 impl AppendQueue {
-    /// Creates a queue that lets as many heavy appends run at once as there are processors.
+    /// Creates a queue that allows one concurrent expensive append per CPU.
     pub fn new(clock: Arc<dyn Clock>) -> AppendQueue {
         AppendQueue::with_permits(clock, std::thread::available_parallelism().map_or(1, usize::from))
     }
@@ -63,8 +63,8 @@ impl AppendQueue {
         validation::inspect_and_read(&self.inflaters, batch, read)
     }
 
-    /// As [`AppendQueue::run`], and tells `append` what is known about the batch's records. `known`
-    /// is the result of [`AppendQueue::inflate`], if that was called.
+    /// Like [`AppendQueue::run`], but passes the batch inspection to `append`. `known` is an
+    /// earlier result of [`AppendQueue::inflate`], if any.
     #[doc(hidden)]
     pub async fn run_inspected<T>(
         &self,
@@ -110,7 +110,6 @@ impl AppendQueue {
         }
     }
 
-    /// Acquires a permit and runs expensive work.
     #[doc(hidden)]
     pub async fn run_heavy<T>(&self, append: impl FnOnce() -> T) -> T {
         // Appends to a hung disk may hold all permits, so stop waiting if a disk stalls.
@@ -137,7 +136,7 @@ mod tests {
             tokio::spawn(async move {
                 let append = || {
                     most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-                    // Gives other appends a chance to enter if the limit is broken.
+                    // Yield, so that a broken concurrency limit would let other appends in.
                     std::thread::yield_now();
                     running.fetch_sub(1, Ordering::SeqCst);
                     number

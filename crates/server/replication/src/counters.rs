@@ -4,19 +4,19 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// What this broker has copied from leaders.
+    /// Bytes that this broker replicated from leaders.
     pub incoming: CopiedBytes,
-    /// What followers have copied from this broker.
+    /// Bytes that followers replicated from this broker.
     pub outgoing: CopiedBytes,
-    /// The changes of an ISR that the controller has refused or not answered.
+    /// The number of ISR updates that the controller rejected or did not respond to.
     pub failed_isr_updates: AtomicU64,
 }
 
-/// Counts the bytes of batches that are copied in one direction.
+/// Replication byte counters for one direction.
 #[derive(Debug, Default)]
 pub struct CopiedBytes {
     pub all: AtomicU64,
-    /// The part for replicas that a reassignment adds.
+    /// The subset of bytes for replicas being added by a reassignment.
     pub reassigned: AtomicU64,
 }
 

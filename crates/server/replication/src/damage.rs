@@ -15,7 +15,6 @@ use tokio::sync::watch;
 /// How long repaired corruption is still reported, because it hints at a failing disk.
 const REPORT_REPAIRED_FOR_MS: i64 = 24 * 3_600_000;
 
-/// The repair status of one corrupt log.
 #[derive(Default)]
 struct RepairStatus {
     advice: Option<String>,
@@ -27,7 +26,7 @@ pub struct Repairs {
     cases: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
-    /// Counts the requests for a scrub.
+    /// The number of log scrubs requested so far.
     pub scrubs_requested: watch::Sender<u64>,
     /// Per log directory, the number of scrub requests that its last complete scrub covered.
     scrubs_answered: Mutex<BTreeMap<usize, u64>>,
@@ -65,7 +64,7 @@ impl Repairs {
 
     /// Builds the damage report. May block on disk I/O, but skips disks known to be stalled.
     pub fn report(&self, log_dirs: &LogDirs, now_ms: i64) -> DamageReport {
-        // Read first, so that the damage includes all that these scrubs have found.
+        // Read the scrub counters first, so that the report includes all damage those scrubs found.
         let (scrubs_requested, answered) = (*self.scrubs_requested.borrow(), self.scrubs_answered.lock().clone());
         let online = log_dirs.directories().into_iter().enumerate().filter(|(_, dir)| dir.online);
         let scrubs_answered = online.map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0)).min().unwrap_or(scrubs_requested);

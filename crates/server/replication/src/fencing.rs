@@ -10,7 +10,8 @@ pub(super) fn report(broker_id: i32, delta: &MetadataDelta, image: &MetadataImag
     if before.epoch != after.epoch || !delta.changed_brokers().contains(&broker_id) {
         return;
     }
-    // A broker that was paused or cut off may read both records at once, and they cancel out.
+    // A paused or partitioned broker may see the fence and unfence in one delta, with no net
+    // change.
     let was_fenced_meanwhile = !after.fenced && before == after;
     if was_fenced_meanwhile || (after.fenced && !before.fenced) {
         info!("the controller has fenced this broker, which leads no partition until it is unfenced");

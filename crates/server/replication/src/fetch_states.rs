@@ -23,23 +23,22 @@ const PROBE_OFFSET: i64 = i64::MAX;
 
 /// How often a lagging follower checks whether it can skip ahead to the uploaded offset.
 const SKIP_CHECK_INTERVAL_MS: u64 = 1000;
-/// Replaces [`SKIP_CHECK_INTERVAL_MS`] after two store failures, so that replication gets most of the time.
+/// The longer skip-ahead check interval after two object store failures, to favour replication.
 const SKIP_AFTER_FAILURES_MS: u64 = 60_000;
 
-/// The rebuilds of a tiered partition; see [`super::tier_rebuild`].
+/// The state of a follower's rebuilds from remote storage; see [`super::tier_rebuild`].
 #[derive(Default)]
 struct Rebuilds {
-    /// The rebuild ends when this is dropped.
+    /// The running rebuild. Dropping the receiver cancels it.
     running: Option<(RebuildCause, oneshot::Receiver<RebuildResult>)>,
     next_skip_ms: u64,
     failures: u32,
 }
 
-/// A partition that a fetcher copies.
 struct FollowedPartition {
     partition: Arc<Partition>,
     leader_epoch: i32,
-    /// When a response last left the follower with all committed records.
+    /// When the follower last reached the leader's high watermark.
     caught_up_ms: Option<u64>,
     /// Whether the log is known to continue the leader's. Checked only before the first fetch and
     /// after a truncation, because later the leader may be adding the replica to the ISR.
@@ -87,12 +86,11 @@ pub(crate) struct FetchStates {
     /// `replica.fetch.backoff.ms`.
     max_backoff_ms: u64,
     followed: BTreeMap<PartitionKey, FollowedPartition>,
-    /// The incremental fetch session with the leader.
     pub(crate) session: LeaderSession,
     /// The partitions in backoff, with the time of their next fetch.
     retries: BTreeMap<PartitionKey, u64>,
     rebuilds: BTreeMap<PartitionKey, Rebuilds>,
-    /// The partitions whose position must not be reported before a sync.
+    /// The partitions that must finish an fsync before their next fetch.
     syncing: Vec<PartitionKey>,
 }
 
@@ -117,12 +115,12 @@ impl FetchStates {
         self.begin(key);
     }
 
-    /// Returns a partition that is copied, and its leader epoch.
+    /// Returns a followed partition and its leader epoch.
     pub(crate) fn followed(&self, key: PartitionKey) -> Option<(Arc<Partition>, i32)> {
         self.followed.get(&key).map(|followed| (Arc::clone(&followed.partition), followed.leader_epoch))
     }
 
-    /// Fetches a partition from the end of its log on.
+    /// Starts fetching a partition at its log end offset.
     fn begin(&mut self, key: PartitionKey) {
         let Some(followed) = self.followed.get(&key) else { return };
         let position = followed.partition.position(followed.leader_epoch);
@@ -157,7 +155,7 @@ impl FetchStates {
             if followed.partition.leader_to_follow() == Some((self.leader, followed.leader_epoch)) {
                 self.begin(key);
             } else {
-                // The sync has failed, or the partition has another leader epoch.
+                // Stop fetching: the fsync failed or the leader epoch changed.
                 self.leave(key);
             }
         }
@@ -262,7 +260,8 @@ impl FetchStates {
                 let host = &self.host;
                 let now_ms = host.clock.monotonic_ms();
                 if followed.is_throttled(host, now_ms) && host.follower_throttle.is_exceeded(now_ms) {
-                    // Resume them together, or the first partition would always use up the quota.
+                    // Resume throttled partitions at the same time, or the first would always use
+                    // up the quota.
                     self.retries.insert(key, (now_ms + 1).next_multiple_of(THROTTLE_PAUSE_MS));
                     return self.session.forget(key);
                 }
@@ -303,11 +302,11 @@ fn records_of(data: &PartitionData) -> &[u8] {
 /// The partitions that need truncation, an offset reset or a rebuild before the next fetch.
 #[derive(Default)]
 pub(crate) struct FollowUps {
-    /// The leader's log has diverged, with the epoch that both may have in common.
+    /// Partitions that diverge from the leader, with the diverging epoch from its response.
     pub(crate) diverging: Vec<(PartitionKey, EpochEnd)>,
-    /// The leader's log does not have the fetch offset.
+    /// Partitions whose fetch offset is outside the leader's log.
     pub(crate) out_of_range: Vec<PartitionKey>,
-    /// The next records are in remote storage, or may be.
+    /// Partitions whose next records may be in remote storage.
     pub(crate) tiered: Vec<(PartitionKey, RebuildCause)>,
 }
 

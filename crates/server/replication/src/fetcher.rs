@@ -1,17 +1,16 @@
-//! Copies partitions from their leaders. There are `num.replica.fetchers` tasks for each leader, and
-//! each of them has one Fetch request under way for all its partitions. Sources:
-//! `ReplicaFetcherManager`, `AbstractFetcherThread`, `RemoteLeaderEndPoint`.
+//! Replicates partitions from their leaders, with `num.replica.fetchers` tasks per leader. Each
+//! task has one Fetch request in flight. Sources: `ReplicaFetcherManager`, `AbstractFetcherThread`,
+//! `RemoteLeaderEndPoint`.
 //!
 //! Invariants:
-//! - A fetcher changes a log only through its [`Partition`], which refuses every change that does
-//!   not belong to the leader epoch of the fetch.
-//! - Each log directory has its own fetchers, so that one that hangs stops no others. A partition that
-//!   moves to another directory changes its fetcher with its next leader epoch.
-//! - An idle fetcher waits for the leader, which responds as soon as there are records.
+//! - A fetcher modifies a log only through its [`Partition`], which checks the leader epoch.
+//! - Each log directory has its own fetchers, so a hung disk does not block other disks. A
+//!   partition that changes directory switches fetchers at its next leader epoch.
+//! - An idle fetcher long-polls the leader.
 //!
-//! Differs: a partition that is assigned while a request waits at the leader is fetched at once.
-//! The fetcher asks the leader to respond now, or gives the request up and begins another session
-//! over another connection. In Kafka it waits for that response, by default up to 500 ms.
+//! Differs: a newly assigned partition is fetched immediately. The fetcher interrupts its pending
+//! fetch, or abandons it and opens a new session on another connection. Kafka waits for the pending
+//! response, up to 500 ms by default.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, MutexGuard, OnceLock};
@@ -45,13 +44,12 @@ use super::tier_rebuild::{RebuildCause, LeaderClient, Rebuilder};
 
 /// After working this long, a fetcher yields to other tasks.
 const YIELD_AFTER_MS: u64 = 2;
-/// The maximum number of logs that are truncated concurrently.
 const MAX_CONCURRENT_TRUNCATIONS: usize = 32;
 /// The maximum number of a fetcher's connections that wait for abandoned requests.
 const MAX_CONNECTIONS: u32 = 8;
 /// How long a new partition waits for an in-flight fetch that is not a long poll.
 const PROMPT_RESPONSE_MS: u64 = 500;
-/// The number of replicas outside the ISR that one request adds to a session.
+/// The maximum number of out-of-sync replicas added to the fetch session per request.
 const MAX_JOINS_PER_FETCH: usize = 250;
 
 /// The configs of fetchers; each field is named after its config.
@@ -70,7 +68,7 @@ pub struct FetcherConfig {
 /// (leader id, fetcher index, log directory index).
 type FetcherKey = (i32, u32, u32);
 
-/// All fetchers of a broker. They end when this is dropped.
+/// A broker's replica fetchers. Dropping this value stops them.
 pub struct Fetchers {
     context: Arc<Context>,
     runtime: Handle,
@@ -85,7 +83,7 @@ struct Context {
 }
 
 impl Context {
-    /// Returns the connection with this number to another broker.
+    /// Returns connection `number` from the pool for a broker.
     async fn connection(&self, broker_id: i32, number: u32) -> Result<Connection, String> {
         let listener = &self.config.inter_broker_listener_name;
         let endpoint = self.host.image().cluster.broker(broker_id).and_then(|broker| broker.listener(listener).cloned());
@@ -97,7 +95,7 @@ impl Context {
 #[derive(Default)]
 struct State {
     inboxes: HashMap<FetcherKey, Arc<PendingChanges>>,
-    /// Which fetcher has a partition, and under which leader epoch.
+    /// The fetcher and leader epoch assigned to each partition.
     assigned: HashMap<PartitionKey, (FetcherKey, i32)>,
     /// The log directories that have had a fetcher.
     disks: Vec<Arc<DirHealth>>,
@@ -123,7 +121,7 @@ enum AssignmentChange {
     Resume,
 }
 
-/// Changes that a fetcher has not seen yet.
+/// Partition assignment changes that a fetcher has not applied yet.
 #[derive(Default)]
 struct PendingChanges {
     changes: Mutex<BTreeMap<PartitionKey, AssignmentChange>>,
@@ -135,7 +133,7 @@ impl PendingChanges {
         self.changes.lock()
     }
 
-    /// Waits for a partition to follow.
+    /// Waits until a new partition is assigned to the fetcher.
     async fn more(&self) {
         while !self.changes().values().any(|change| matches!(change, AssignmentChange::Follow(..) | AssignmentChange::Resume)) {
             self.changed.notified().await;
@@ -203,7 +201,8 @@ impl Fetchers {
             let key = (partition.topic_id(), partition.topic_partition().partition);
             let leader = partition.leader_to_follow().filter(|_| should_replicate(partition, broker_id, is_stopping));
             let known = state.assigned.get(&key).copied();
-            // Two fetchers in one leader epoch could both change the log.
+            // Keep the current fetcher until the leader epoch changes, or two fetchers could modify
+            // the log.
             if known.map(|((leader, ..), epoch)| (leader, epoch)) == leader {
                 continue;
             }
@@ -235,7 +234,7 @@ impl Fetchers {
         }
     }
 
-    /// Returns a connection to a broker on which no fetcher waits.
+    /// Returns a connection to a broker that is not shared with any fetcher.
     pub(super) async fn spare_connection(&self, broker_id: i32) -> Result<Connection, String> {
         self.context.connection(broker_id, u32::MAX).await
     }
@@ -267,7 +266,7 @@ fn should_replicate(partition: &Partition, broker_id: i32, is_stopping: bool) ->
     !is_stopping || partition.registration().isr.contains(&broker_id)
 }
 
-/// One task, which copies some partitions from one leader.
+/// A task that replicates a set of partitions from one leader.
 struct Fetcher {
     leader: i32,
     number: u32,
@@ -278,7 +277,7 @@ struct Fetcher {
     backlog: Backlog,
     /// The connection of the last fetch, and the leader's registration when it was opened.
     lane: Option<(Connection, Arc<BrokerRegistration>)>,
-    /// The number of requests in a row that failed as a whole.
+    /// The number of consecutive request-level failures.
     failures: u32,
     /// Set while fetches from the leader keep failing.
     troubles: Option<OutageLog>,
@@ -344,7 +343,7 @@ impl Fetcher {
         if changes.is_empty() && self.backlog.is_empty() {
             return;
         }
-        // Without a session, each further request would name all partitions again.
+        // Without a fetch session every request lists all partitions, so add them all at once.
         let limit = if self.copies.session.is_denied() { usize::MAX } else { MAX_JOINS_PER_FETCH };
         for (key, change) in self.backlog.admit(changes, self.context.host.broker_id, limit) {
             match change {
@@ -371,7 +370,7 @@ impl Fetcher {
         request
     }
 
-    /// Sends a request to the leader. The error is the reason for the log.
+    /// Sends a request to the leader. Returns a message to log on failure.
     async fn send<R: Request>(&self, request: &R) -> Result<R::Response, String> {
         self.send_on(&self.connection().await?, request).await
     }
@@ -381,7 +380,7 @@ impl Fetcher {
         connection.send_within(request, limit).await.map_err(|error| error.to_string())
     }
 
-    /// As [`Fetcher::send`], but reuses the connection of the previous fetch.
+    /// Sends a Fetch request to the leader, reusing the previous fetch's connection.
     async fn fetch(
         &self,
         lane: &mut Option<(Connection, Arc<BrokerRegistration>)>,
@@ -447,7 +446,7 @@ impl Fetcher {
             return self.pause(error.name()).await;
         }
         self.failures = 0;
-        // A leader that denies this broker does so for each partition.
+        // An authorization failure is reported on every partition, so checking the first is enough.
         let first = response.responses.first().and_then(|topic| topic.partitions.first());
         let is_denied = first.is_some_and(|data| data.error_code == ErrorCode::TopicAuthorizationFailed.code());
         self.note(is_denied.then_some("it denies this node CLUSTER_ACTION"));
@@ -492,7 +491,7 @@ impl Fetcher {
                 outcome = rebuild => outcome,
             };
             let _ = sender.send(outcome);
-            // Any other change ends the suspension too.
+            // Keep any pending assignment change, because it also ends the suspension.
             inbox.changes().entry(key).or_insert(AssignmentChange::Resume);
             inbox.changed.notify_one();
         }));
@@ -508,7 +507,7 @@ impl Fetcher {
             truncations.spawn_blocking(move || (key, partition.truncate_to_leader(leader_epoch, leader)));
         }
         while let Some(truncated) = truncations.join_next().await {
-            // The other partitions go on if one panicked.
+            // A panic in one truncation must not affect the other partitions.
             let Ok((key, position)) = truncated else { continue };
             self.copies.changed(key, position);
         }
@@ -599,7 +598,7 @@ mod tests {
         let follow = |index: i32, isr: &[i32], leader_epoch: i32| (index, AssignmentChange::Follow(replica(index, isr), leader_epoch));
         let first = (0..5).map(|index| follow(index, &[2], 0)).chain([follow(5, &[1, 2], 0)]).collect();
         assert_eq!(followed(first), [(5, 0), (0, 0)]);
-        // A later change replaces the one that waits.
+        // A later change replaces the partition's queued change.
         assert_eq!(followed(vec![(1, AssignmentChange::Leave), follow(2, &[2], 1), follow(3, &[1, 2], 1)]), [(3, 1), (2, 1)]);
         assert_eq!(followed(Vec::new()), [(4, 0)]);
         assert!(followed(Vec::new()).is_empty());

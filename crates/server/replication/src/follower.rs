@@ -5,26 +5,25 @@ use ottla_wire::protocol::batch::Batches;
 /// The position of a follower's log, as sent in its fetch requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
-    /// The end of the log.
+    /// The follower's log end offset.
     pub fetch_offset: i64,
     /// The log's latest epoch, or -1. The leader uses it to detect divergence.
     pub last_fetched_epoch: i32,
     pub log_start_offset: i64,
 }
 
-/// An epoch and the offset at which it ends in some log.
+/// A leader epoch and its end offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
     pub epoch: i32,
     pub end_offset: i64,
 }
 
-/// Returns the offset to which a follower truncates its log after the leader has told it that the
-/// logs diverge. `leader` is the largest epoch that the leader has and that is not above the
-/// follower's latest. `own` is the same epoch in the follower's log, or the largest below it.
+/// Returns a diverged follower's truncation offset. `leader` is the diverging epoch from the
+/// leader's response. `own` is the follower's largest epoch that does not exceed it.
 ///
-/// If the follower does not have the leader's epoch, the logs may have diverged even before, and the
-/// next fetch finds that out. Source: `AbstractFetcherThread.getOffsetTruncationState`.
+/// If the follower lacks the leader's epoch, the logs may have diverged earlier, which the next
+/// fetch detects. Source: `AbstractFetcherThread.getOffsetTruncationState`.
 pub fn truncation_offset(leader: EpochEnd, own: Option<EpochEnd>, log_end_offset: i64) -> i64 {
     let offset = match own {
         Some(own) if own.epoch == leader.epoch => own.end_offset.min(leader.end_offset),
@@ -39,9 +38,9 @@ pub fn truncation_offset(leader: EpochEnd, own: Option<EpochEnd>, log_end_offset
 pub enum Restart {
     /// The leader's log is shorter after an unclean election.
     TruncateTo(i64),
-    /// The leader has deleted all that the follower has.
+    /// Restart at the leader's log start offset, which is past the end of the follower's log.
     StartAt(i64),
-    /// The leader's log has changed since, so the follower tries again.
+    /// The fetch offset is back in the leader's range, so retry the fetch.
     Continue,
 }
 
@@ -72,10 +71,10 @@ pub fn up_to_epoch(records: &[u8], leader_epoch: i32) -> &[u8] {
     records
 }
 
-/// Returns how long to wait after the `failures`-th failure in a row, up to `max_ms`.
+/// Returns the backoff after `failures` consecutive failures, capped at `max_ms`.
 ///
-/// Differs: Kafka always waits for `replica.fetch.backoff.ms`. Most failures are over in a moment,
-/// because the leader only learns a little later than the follower that it leads.
+/// Differs: Kafka always waits `replica.fetch.backoff.ms`. Most failures are brief, because the new
+/// leader merely received the metadata update slightly after the follower.
 pub fn backoff_ms(failures: u32, max_ms: u64) -> u64 {
     const FIRST_MS: u64 = 10;
     (FIRST_MS << failures.saturating_sub(1).min(16)).min(max_ms)

@@ -1,9 +1,9 @@
 //! Keeps a replica with a hole (a gap of lost records) out of the ISR. Kafka has no such check.
 //!
-//! A gap in the offsets does not prove a hole, because the topic may have been compacted once, and the
-//! metadata has no history. So a follower asks the leader about each gap in its own log: it fetches
-//! there first, which also keeps it from counting as in sync. And it refuses a gap in the leader's
-//! log only where it knows that nothing was compacted.
+//! An offset gap does not prove data loss: the topic may have been compacted in the past, and the
+//! metadata has no config history. So a follower verifies each local gap by fetching that offset
+//! from the leader first, which also keeps it out of the ISR. It rejects a gap in the leader's log
+//! only if compaction is ruled out.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -12,13 +12,13 @@ use std::sync::Arc;
 use ottla_log::storage::config::LogConfig;
 use ottla_wire::protocol::batch::Batches;
 
-/// What a follower knows of gaps in its partition.
+/// A follower's state for verifying offset gaps against the leader.
 #[derive(Default)]
 pub(super) struct Gaps {
-    /// The gaps in its own log that the leader has not confirmed, in their order.
+    /// The local offset gaps not yet verified against the leader, in offset order.
     unconfirmed: VecDeque<Range<i64>>,
-    /// The topic's config when the follower last had all committed records. While that is in force and
-    /// does not compact, no later record can be missing.
+    /// The topic config when the follower last reached the high watermark. While this config is
+    /// unchanged and compaction is off, later offsets cannot have legitimate gaps.
     caught_up_under: Option<Arc<LogConfig>>,
 }
 
@@ -27,19 +27,18 @@ impl Gaps {
         Gaps { unconfirmed: unconfirmed.into(), caught_up_under: None }
     }
 
-    /// Returns where to fetch for a log with these offsets.
+    /// Returns the next fetch offset: the first unverified gap, or else the log end offset.
     pub(super) fn fetch_offset(&mut self, log: Range<i64>) -> i64 {
         self.forget_below(log.start);
         self.unconfirmed.retain(|gap| gap.end <= log.end);
         self.unconfirmed.front().map_or(log.end, |gap| gap.start)
     }
 
-    /// Returns the end of the gap that the follower asks about.
     pub(super) fn first_gap_end(&self) -> Option<i64> {
         self.unconfirmed.front().map(|gap| gap.end)
     }
 
-    /// Notes that the records before `offset` were deleted.
+    /// Discards the gaps below `offset`, after the records there were deleted.
     pub(super) fn forget_below(&mut self, offset: i64) {
         self.unconfirmed.retain(|gap| gap.end > offset);
         if let Some(gap) = self.unconfirmed.front_mut() {
@@ -60,13 +59,13 @@ impl Gaps {
         None
     }
 
-    /// Records that the follower has all committed records, or with `None` that it truncated.
+    /// Records that the follower reached the high watermark. Pass `None` after a truncation.
     pub(super) fn set_caught_up(&mut self, config: Option<Arc<LogConfig>>) {
         self.caught_up_under = config;
     }
 
-    /// Returns the batches before the first gap that compaction cannot have left, and that gap.
-    /// Compaction stays below the high watermark.
+    /// Finds the first offset gap that compaction cannot explain, and returns it with the batches
+    /// before it. Compaction only removes records below the high watermark.
     pub(super) fn batches_before_hole<'a>(
         &self,
         config: &Arc<LogConfig>,

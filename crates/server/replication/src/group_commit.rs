@@ -1,13 +1,12 @@
-//! Runs the syncs that `flush.messages` and `flush.ms` ask for, on threads that may block.
+//! Runs the fsyncs required by `flush.messages` and `flush.ms` on blocking threads.
 //!
-//! A partition has at most one sync under way. All appends that arrive meanwhile share the next one,
-//! so a busy partition needs no more syncs than a disk can do in a row. The syncs of different
-//! partitions overlap, so that a file system can commit its journal once for all of them.
+//! A partition has at most one fsync in flight, and all appends during it share the next one.
+//! Different partitions sync concurrently, so the file system can batch its journal commits.
 //!
-//! Invariant: a partition with a sync that is due is never idle; see [`Partition::awaits_sync`].
-//! Invariant: a log directory that hangs delays no sync in another directory.
+//! Invariant: a partition that needs an fsync is never marked idle; see [`Partition::awaits_sync`].
+//! Invariant: a hung log directory does not delay fsyncs in other directories.
 //!
-//! Differs: Kafka syncs inside each append, under the log's lock. It looks at `flush.ms` only every
+//! Differs: Kafka syncs inside each append, under the log's lock. It checks `flush.ms` only every
 //! `log.flush.scheduler.interval.ms`, which is never by default.
 
 use std::collections::{HashMap, VecDeque};
@@ -26,25 +25,23 @@ use super::partition::Partition;
 
 /// The maximum number of fsync threads per log directory.
 const MAX_SYNC_THREADS: usize = 32;
-/// The sentinel time for "no flush scheduled".
 const NO_FLUSH_SCHEDULED: u64 = u64::MAX;
 
-/// The syncs of all partitions of a broker. It has no threads while there is nothing to sync.
+/// Schedules the fsyncs of all partitions on a broker. Uses no threads while idle.
 pub(crate) struct GroupCommit {
-    /// Without a runtime each log syncs inside its appends.
+    /// The runtime for background fsyncs. If `None`, logs fsync inline during appends.
     runtime: Option<Handle>,
     clock: Arc<dyn Clock>,
     queues: Mutex<HashMap<PathBuf, Arc<SyncQueue>>>,
 }
 
 impl GroupCommit {
-    /// Returns a group commit that runs on the caller's runtime.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> GroupCommit {
         GroupCommit { runtime: Handle::try_current().ok(), clock, queues: Mutex::default() }
     }
 
-    /// Takes over the syncs of the partition's present log, if its config asks for any. Called
-    /// whenever the partition has got another log or another config.
+    /// Enables group commit for the partition's log if its config requires fsyncs. Called whenever
+    /// the log or its config changes.
     pub(crate) fn serve(&self, partition: &Arc<Partition>) {
         let (Some(runtime), Some(log)) = (&self.runtime, partition.log().ok().filter(|log| log.has_flush_settings())) else { return };
         let mut log_dir = log.dir();
@@ -79,7 +76,7 @@ impl Syncer for PartitionSyncer {
 struct FlushTimer {
     queue: Arc<SyncQueue>,
     log: Weak<Log>,
-    /// The monotonic time of the flush that is planned or under way.
+    /// The monotonic time of the scheduled or running flush.
     at_ms: AtomicU64,
 }
 
@@ -98,11 +95,11 @@ impl FlushTimer {
     fn flush(self: &Arc<Self>) {
         let Some(log) = self.log.upgrade() else { return };
         let (begun_ms, end_offset) = (self.queue.clock.monotonic_ms(), log.log_end_offset());
-        // A failure has already taken the directory offline.
+        // Ignore the error: a failed flush takes the log directory offline by itself.
         let _ = log.flush();
         self.at_ms.store(NO_FLUSH_SCHEDULED, Ordering::SeqCst);
         if log.log_end_offset() != end_offset {
-            // Appends during the flush did not schedule the next one.
+            // Reschedule here, because appends during the flush could not schedule another flush.
             let taken_ms = self.queue.clock.monotonic_ms().saturating_sub(begun_ms);
             self.plan(log.config().flush_ms.max(0).cast_unsigned().saturating_sub(taken_ms));
         }
@@ -110,9 +107,9 @@ impl FlushTimer {
 }
 
 enum SyncJob {
-    /// For `flush.messages`.
+    /// An fsync required by `flush.messages`.
     Sync(Arc<Partition>),
-    /// For `flush.ms`.
+    /// A timed flush required by `flush.ms`.
     Flush(Arc<FlushTimer>),
 }
 
@@ -129,7 +126,7 @@ impl SyncJob {
     }
 }
 
-/// The syncs of one log directory.
+/// The pending fsync jobs of one log directory.
 struct SyncQueue {
     runtime: Handle,
     clock: Arc<dyn Clock>,

@@ -15,22 +15,22 @@ use super::counters::Counters;
 use super::damage::Repairs;
 use super::throttle::{Side, Throttle};
 
-/// The broker that the partitions are on.
+/// The broker-wide state shared by all local partitions.
 pub struct Host {
     pub broker_id: i32,
     pub clock: Arc<dyn Clock>,
     /// `replica.lag.time.max.ms`.
     pub max_lag_ms: u64,
-    /// Limits what followers copy from this broker.
+    /// The replication quota for data sent to followers.
     pub leader_throttle: Throttle,
-    /// Limits what this broker copies from leaders.
+    /// The replication quota for data fetched from leaders.
     pub follower_throttle: Throttle,
     #[doc(hidden)]
     pub counters: Counters,
     #[doc(hidden)]
     pub repairs: Repairs,
     image: RwLock<Arc<MetadataImage>>,
-    /// The id of this process in the broker's registration, if it waits for one.
+    /// The incarnation id that the broker registration must have. Unset if none is required.
     incarnation_id: OnceLock<Uuid>,
     is_registered: AtomicBool,
     broker_epoch: AtomicI64,
@@ -83,15 +83,15 @@ impl Host {
         std::mem::take(&mut *self.wanted_uploads.lock())
     }
 
-    /// Returns the newest image. The partitions may not know all of it yet.
+    /// Returns the latest metadata image, which may not have been applied to all partitions yet.
     pub fn image(&self) -> Arc<MetadataImage> {
         Arc::clone(&self.image.read())
     }
 
-    /// Lets this broker lead and follow only while the image has its registration with this id.
-    /// Older metadata may still name it leader from before a restart. If it has lost records since,
-    /// it would write different ones under the same leader epoch, undetected by followers. Metadata
-    /// about another process with the same broker id does not describe these logs either.
+    /// Allows leading and following only while the metadata has a registration with this
+    /// incarnation id. Stale metadata from before a restart may still list this broker as leader;
+    /// after losing records it would then rewrite offsets in the same leader epoch, undetected by
+    /// followers. The check also excludes metadata for another process with the same broker id.
     pub fn await_registration(&self, incarnation_id: Uuid) {
         if self.incarnation_id.set(incarnation_id).is_ok() {
             self.is_registered.store(false, Ordering::Release);
@@ -109,7 +109,7 @@ impl Host {
         self.broker_epoch.load(Ordering::Acquire)
     }
 
-    /// Returns whether the image changes [`Host::is_registered`].
+    /// Stores the metadata image. Returns whether [`Host::is_registered`] changed.
     pub(crate) fn set_image(&self, image: &Arc<MetadataImage>) -> bool {
         self.leader_throttle.update(image, self.broker_id);
         self.follower_throttle.update(image, self.broker_id);
@@ -133,18 +133,15 @@ impl Host {
         self.lacks_log.swap(false, Ordering::AcqRel)
     }
 
-    /// Notes that the leader of a partition wants another ISR.
     pub(crate) fn request_isr_change(&self, partition: &TopicPartition) {
         self.isr_changes.lock().insert(partition.clone());
         self.isr_changes_wanted.notify_one();
     }
 
-    /// Drains the partitions that have a pending ISR change.
     pub(crate) fn take_isr_changes(&self) -> BTreeSet<TopicPartition> {
         std::mem::take(&mut *self.isr_changes.lock())
     }
 
-    /// Waits until a partition requests an ISR change.
     pub(crate) async fn wait_for_isr_change(&self) {
         self.isr_changes_wanted.notified().await;
     }

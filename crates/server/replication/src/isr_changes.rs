@@ -18,12 +18,11 @@ use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
 use super::replicas::Replicas;
 
-/// How long to wait after the controller has refused a whole request.
+/// The backoff after a top-level AlterPartition error.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Sends the changes until the future is dropped, and looks for followers that have fallen behind.
-/// `alter_partition` adds this broker's epoch to a request, sends it to the active controller and
-/// returns the response.
+/// Sends ISR changes and checks for lagging followers until cancelled. `alter_partition` must set
+/// the broker epoch and send the request to the active controller.
 pub async fn run<R>(replicas: &Replicas, alter_partition: impl Fn(AlterPartitionRequest) -> R)
 where
     R: Future<Output = AlterPartitionResponse>,
@@ -48,7 +47,7 @@ where
     }
 }
 
-/// The ISRs that one request asks for.
+/// The ISR changes in one AlterPartition request.
 type Changes = Vec<(Arc<Partition>, IsrChange)>;
 
 /// Applies the controller's response. Returns whether some changes need a retry after backoff.
@@ -89,8 +88,8 @@ fn shrink_isrs(replicas: &Replicas) {
     });
 }
 
-/// Runs `work` on the partitions whose disks respond, and defers the others. Followers of those lag
-/// only because of the leader's disk, and must stay eligible to take over.
+/// Runs `work` on each partition, deferring those on stalled disks. Their followers lag only
+/// because of the leader's disk, so they must stay eligible for election.
 fn for_each<A: Send + Sync + 'static, T: Send + 'static>(
     host: &Arc<Host>,
     partitions: impl Iterator<Item = (Arc<Partition>, A)>,
@@ -135,7 +134,7 @@ fn request(broker_id: i32, changes: &Changes) -> AlterPartitionRequest {
             partition_index: partition.topic_partition().partition,
             leader_epoch: change.leader_epoch,
             new_isr_with_epochs: change.isr.iter().map(member).collect(),
-            // A leader that was elected uncleanly has recovered when it leads.
+            // Always RECOVERED: an uncleanly elected leader needs no recovery once it leads.
             leader_recovery_state: LeaderRecoveryState::Recovered.code(),
             partition_epoch: change.partition_epoch,
             ..Default::default()

@@ -2,10 +2,9 @@
 //! caller passes the time, offsets and metadata. Sources: `Partition`, `Replica`, `ReplicaState`.
 //!
 //! Invariants:
-//! - While a change of the ISR is pending, the high watermark respects the larger of both ISRs, the
-//!   *maximal* ISR, because the controller may have decided for either (KIP-497).
-//! - A replica joins the ISR only if it has all records below the high watermark and everything
-//!   from before the leader epoch.
+//! - While an ISR change is pending, the high watermark uses the larger of the old and new ISR (the
+//!   *maximal* ISR), because the controller may have committed either (KIP-497).
+//! - A replica joins the ISR only after reaching the high watermark and the epoch start offset.
 
 mod idle_followers;
 
@@ -21,7 +20,7 @@ use super::waiters::dirty_partitions::Watch;
 pub struct Moment<'a> {
     pub registration: &'a PartitionRegistration,
     pub cluster: &'a ClusterImage,
-    /// `min.insync.replicas`, but at most the number of replicas.
+    /// `min.insync.replicas`, capped at the replica count.
     pub min_insync_replicas: i64,
     pub high_watermark: i64,
     pub log_end_offset: i64,
@@ -34,7 +33,7 @@ pub struct Moment<'a> {
 #[derive(Debug, Clone, Copy)]
 pub struct FollowerFetch {
     pub replica_id: i32,
-    /// -1 if unknown.
+    /// The follower's broker epoch, or -1 if unknown.
     pub broker_epoch: i64,
     pub log_start_offset: i64,
 }
@@ -42,17 +41,15 @@ pub struct FollowerFetch {
 /// Which of a follower's offsets changed with a fetch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Progressed {
-    /// The follower's log end offset changed.
     pub end: bool,
-    /// The follower's log start offset changed.
     pub start: bool,
 }
 
-/// A client that may read from a replica near to it (KIP-392).
+/// A consumer that may fetch from the closest replica (KIP-392).
 #[derive(Debug, Clone, Copy)]
 pub struct Reader<'a> {
     pub rack: &'a str,
-    /// The listener at which the client reaches brokers.
+    /// The listener that the client connects to.
     pub listener: &'a str,
     pub fetch_offset: i64,
 }
@@ -61,7 +58,7 @@ pub struct Reader<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct FollowerProgress {
     replica_id: i32,
-    /// -1 before its first fetch from this leader.
+    /// The follower's log end offset, or -1 until it first fetches from this leader.
     log_end_offset: i64,
     log_start_offset: i64,
     /// The leader's log end offset at the follower's last fetch.
@@ -69,7 +66,7 @@ struct FollowerProgress {
     last_fetch_ms: Option<u64>,
     /// When the follower was last caught up with the leader; `None` if never.
     last_caught_up_ms: Option<u64>,
-    /// The follower's epoch in its last fetch, or -1 if it sent none. `None` before the first.
+    /// The broker epoch in the follower's last fetch (-1 if absent), or `None` before any fetch.
     broker_epoch: Option<i64>,
 }
 
@@ -86,15 +83,14 @@ impl FollowerProgress {
         }
     }
 
-    /// Returns whether the follower has all records, or had them not long ago.
+    /// Returns whether the follower is at the log end, or was within `replica.lag.time.max.ms`.
     fn is_caught_up(&self, moment: &Moment<'_>) -> bool {
         let is_recent = |caught_up_ms| moment.now_ms.saturating_sub(caught_up_ms) <= moment.max_lag_ms;
         self.log_end_offset == moment.log_end_offset || self.last_caught_up_ms.is_some_and(is_recent)
     }
 
-    /// Returns whether the controller would accept the follower as a member of the ISR: it is
-    /// neither fenced nor shutting down, has not restarted since its last fetch, and the directory of
-    /// its replica is online.
+    /// Returns whether the follower is eligible for the ISR: it is not fenced or shutting down, has
+    /// not restarted since its last fetch, and its log directory is online.
     fn may_join(&self, moment: &Moment<'_>) -> bool {
         let directory = moment.registration.directory(self.replica_id);
         let registered = moment.cluster.broker(self.replica_id).filter(|broker| broker.is_active());
@@ -103,11 +99,11 @@ impl FollowerProgress {
     }
 }
 
-/// A change of the ISR that the controller has not answered yet.
+/// An ISR change awaiting the controller's response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsrChange {
     pub leader_epoch: i32,
-    /// The partition epoch that the change starts from.
+    /// The partition epoch that the change is based on.
     pub partition_epoch: i32,
     /// The new ISR with each broker's epoch, or -1 if the leader does not know it.
     pub isr: Vec<(i32, i64)>,
@@ -123,7 +119,6 @@ impl IsrChange {
 #[derive(Debug, Clone, Default)]
 pub struct Followers {
     progress: Vec<FollowerProgress>,
-    /// Where the current leader epoch begins.
     epoch_start_offset: i64,
     pending: Option<IsrChange>,
     /// The followers whose fetch sessions skip this partition as idle, or did so recently.
@@ -131,8 +126,8 @@ pub struct Followers {
 }
 
 impl Followers {
-    /// Applies the replica set of a registration. With `is_new`, it is more than the metadata's
-    /// echo of an acknowledged ISR change, and so supersedes any pending change.
+    /// Applies a registration's replica set. `is_new` means that its partition epoch is new, in
+    /// which case it supersedes any pending ISR change.
     pub fn register(&mut self, broker_id: i32, registration: &PartitionRegistration, is_new: bool) {
         self.progress.retain(|follower| registration.replicas.contains(&follower.replica_id));
         for &replica_id in registration.replicas.iter().filter(|&&replica_id| replica_id != broker_id) {
@@ -145,8 +140,7 @@ impl Followers {
         }
     }
 
-    /// Begins a leader epoch, in which the followers must show their progress again. Source:
-    /// `Replica.resetReplicaState`.
+    /// Resets follower progress for a new leader epoch. Source: `Replica.resetReplicaState`.
     pub fn begin_epoch(&mut self, isr: &[i32], epoch_start_offset: i64, is_new_leader: bool, now_ms: u64) {
         self.epoch_start_offset = epoch_start_offset;
         self.pending = None;
@@ -177,9 +171,8 @@ impl Followers {
         self.of(replica_id).is_some_and(|it| it.log_end_offset == fetch_offset && it.leader_end_at_last_fetch > fetch_offset)
     }
 
-    /// Notes that a follower fetched from `fetch_offset` on, so it has all records before it.
-    /// Fails for a fetch that the follower sent before it restarted. Source:
-    /// `Replica.updateFetchStateOrThrow`.
+    /// Records a follower's fetch offset as its log end offset. Fails if the fetch has a stale
+    /// broker epoch. Source: `Replica.updateFetchStateOrThrow`.
     pub fn note_fetch(&mut self, fetch: &FollowerFetch, fetch_offset: i64, moment: &Moment<'_>) -> Result<Progressed, ErrorCode> {
         let registered = moment.cluster.broker(fetch.replica_id).filter(|broker| !broker.fenced);
         if fetch.broker_epoch != -1 && registered.is_some_and(|broker| broker.epoch > fetch.broker_epoch) {
@@ -208,10 +201,9 @@ impl Followers {
         Ok(progressed)
     }
 
-    /// Returns up to where all replicas have the records: those in the maximal ISR, and those that
-    /// are about to join it, because they could never reach a high watermark that runs ahead of
-    /// them. Returns `None` while the ISR is below `min.insync.replicas` (KAFKA-15583). Source:
-    /// `Partition.maybeIncrementLeaderHW`.
+    /// Returns the lowest log end offset among the maximal ISR and the replicas about to join it,
+    /// which could otherwise never reach the high watermark. Returns `None` while the ISR is below
+    /// `min.insync.replicas` (KAFKA-15583). Source: `Partition.maybeIncrementLeaderHW`.
     pub fn high_watermark(&self, moment: &Moment<'_>) -> Option<i64> {
         if (moment.registration.isr.len() as i64) < moment.min_insync_replicas {
             return None;
@@ -245,7 +237,6 @@ impl Followers {
         self.progress.iter().filter(is_alive).map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
     }
 
-    /// Returns the lowest log start offset of the leader and these replicas.
     pub(super) fn min_log_start_offset(&self, replicas: &[i32], log_start_offset: i64) -> i64 {
         let chosen = self.progress.iter().filter(|follower| replicas.contains(&follower.replica_id));
         chosen.map(|follower| follower.log_start_offset).fold(log_start_offset, i64::min)
@@ -270,12 +261,11 @@ impl Followers {
         best.map(|follower| follower.replica_id)
     }
 
-    /// Returns the ISR change that awaits the controller's response.
     pub fn pending(&self) -> Option<&IsrChange> {
         self.pending.as_ref()
     }
 
-    /// Forgets the pending change, which the controller has accepted or refused.
+    /// Clears the pending ISR change after the controller accepted or rejected it.
     pub fn end_change(&mut self) {
         self.pending = None;
     }
@@ -283,9 +273,8 @@ impl Followers {
     /// Proposes adding `replica_id` to the ISR if it is in sync, and returns whether it did.
     /// Source: `Partition.maybeExpandIsr`.
     ///
-    /// Differs: Kafka does not ask whether the replica is caught up. While the ISR is below
-    /// `min.insync.replicas` and the high watermark stands still, a slow replica then joins and
-    /// leaves in turns (KAFKA-19996).
+    /// Differs: Kafka does not check that the replica is caught up. So while the high watermark is
+    /// frozen below min ISR, a slow replica flaps in and out of the ISR (KAFKA-19996).
     pub fn maybe_expand(&mut self, replica_id: i32, moment: &Moment<'_>) -> bool {
         let isr = &moment.registration.isr;
         if self.pending.is_some() || isr.contains(&replica_id) {
@@ -321,7 +310,7 @@ impl Followers {
     fn propose(&mut self, isr: Vec<i32>, moment: &Moment<'_>) {
         let epoch = |replica_id| match self.of(replica_id) {
             Some(follower) => follower.broker_epoch.unwrap_or(-1),
-            // The leader itself.
+            // The leader has no follower state, so take its broker epoch from the metadata.
             None => moment.cluster.broker(replica_id).map_or(-1, |broker| broker.epoch),
         };
         self.pending = Some(IsrChange {

@@ -10,25 +10,24 @@ use ottla_wire::protocol::messages::fetch_request::{FetchPartition, FetchTopic, 
 
 use super::follower::Position;
 
-/// A topic's id and a partition's number.
+/// (topic id, partition index).
 pub type PartitionKey = (Uuid, i32);
 
-/// The session id of a request without a session.
 const NO_SESSION: i32 = 0;
-/// The session epoch of a request that begins a session.
+/// The session epoch that opens a new fetch session.
 const INITIAL_EPOCH: i32 = 0;
 /// An invalid session epoch, which every leader rejects without changing the session. An ottla
 /// leader also completes the session's waiting fetch at once.
 #[doc(hidden)]
 pub const INTERRUPT_FETCH_EPOCH: i32 = -2;
-/// The maximum partition count of a session that is cheap to recreate.
+/// Sessions with at most this many partitions are considered cheap to recreate.
 const SMALL_SESSION_PARTITIONS: usize = 100;
 
 /// Kafka's debugging replica id, which may fetch from followers in any version.
 #[doc(hidden)]
 pub const DEBUGGING_REPLICA: i32 = -2;
 
-/// The wanted partitions, and the session in which the leader remembers them.
+/// A follower's fetch session with one leader, and the partitions to fetch.
 #[derive(Debug, Default)]
 pub struct LeaderSession {
     id: i32,
@@ -38,12 +37,12 @@ pub struct LeaderSession {
     wanted: BTreeMap<PartitionKey, FetchTarget>,
     /// The partitions whose position has not been sent to the leader yet.
     unsent: BTreeSet<PartitionKey>,
-    /// The partitions that the leader must forget.
+    /// The partitions to remove from the session in the next request.
     forgotten: BTreeSet<PartitionKey>,
-    /// The order in which partitions enter the leader's session. A partition that is forgotten for a
-    /// while, as by a throttle, keeps its place.
+    /// The order for adding partitions to the session. A partition keeps its position when it is
+    /// removed temporarily, for example by throttling.
     pub(crate) order: FetchOrder<PartitionKey>,
-    /// Some of `unsent` are new to the leader's session, which adds them in the request's order.
+    /// Whether `unsent` has partitions new to the session. The leader adds them in request order.
     has_new: bool,
 }
 
@@ -54,7 +53,7 @@ struct FetchTarget {
 }
 
 impl LeaderSession {
-    /// Fetches a partition from this position on.
+    /// Adds a partition to the fetch, or updates its fetch position.
     pub fn want(&mut self, key: PartitionKey, leader_epoch: i32, position: Position) {
         let wanted = FetchTarget { leader_epoch, position };
         let known = self.wanted.insert(key, wanted);
@@ -70,7 +69,7 @@ impl LeaderSession {
 
     pub fn forget(&mut self, key: PartitionKey) {
         if self.wanted.remove(&key).is_some() {
-            // The leader may know an earlier position. If it knows none, it ignores this.
+            // Always send the removal. The leader ignores it if the partition is not cached.
             self.unsent.remove(&key);
             self.forgotten.insert(key);
         }
@@ -80,13 +79,13 @@ impl LeaderSession {
         self.wanted.is_empty()
     }
 
-    /// Returns whether the leader's last response came without a session.
+    /// Returns whether the leader declined to create a fetch session.
     pub(crate) fn is_denied(&self) -> bool {
         self.is_denied
     }
 
-    /// Returns whether the next request begins a large session. It should not wait at the leader,
-    /// because only a request within a session can be hurried.
+    /// Returns whether the next request opens a large session. That request should not long-poll,
+    /// because only incremental fetches can be interrupted.
     pub(crate) fn is_opening(&self) -> bool {
         self.epoch == INITIAL_EPOCH && !self.is_denied && self.wanted.len() > SMALL_SESSION_PARTITIONS
     }
@@ -101,7 +100,7 @@ impl LeaderSession {
         self.wanted.get(&key).map(|wanted| wanted.position)
     }
 
-    /// Sets the fields of a request that say what to fetch.
+    /// Fills in the session and partition fields of a Fetch request.
     pub fn fill(&self, request: &mut FetchRequest, partition_max_bytes: i32) {
         (request.session_id, request.session_epoch) = (self.id, self.epoch);
         let mut add = |&(topic_id, partition): &PartitionKey, wanted: &FetchTarget| {
@@ -139,7 +138,7 @@ impl LeaderSession {
         }
     }
 
-    /// Notes that the leader has responded to the last request, in a session with this id.
+    /// Advances the session after a successful response with `session_id`.
     pub fn confirm(&mut self, session_id: i32) {
         self.unsent.clear();
         self.has_new = false;
@@ -170,7 +169,7 @@ mod tests {
         Position { fetch_offset, last_fetched_epoch: 1, log_start_offset: 0 }
     }
 
-    /// A session, the offsets asked for and the forgotten partitions.
+    /// ((session id, epoch), requested offsets, forgotten partitions).
     type RequestSummary = ((i32, i32), Vec<(i32, i64)>, Vec<i32>);
 
     fn request(session: &LeaderSession) -> RequestSummary {
@@ -223,7 +222,7 @@ mod tests {
 
     #[test]
     fn a_partition_that_got_no_records_is_named_first() {
-        // Without a session, and when a throttle has taken the partitions out of one.
+        // Test both sessionless fetches and a session whose partitions were removed by throttling.
         for session_id in [NO_SESSION, 77] {
             let mut session = LeaderSession::default();
             (0..3).for_each(|partition| session.want((TOPIC, partition), 1, position_at(5)));

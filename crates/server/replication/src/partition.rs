@@ -2,22 +2,19 @@
 //! the requests that wait for it. Source: Kafka's `Partition`.
 //!
 //! Invariants:
-//! - Only the leader appends for clients, under the leader epoch from the metadata.
-//! - The high watermark advances when every in-sync replica has the records. If this broker is
-//!   alone in the ISR, that is at once.
-//! - Every change of the high watermark, the leadership or the log itself wakes the waiters. All but
-//!   the high watermark wake the followers too. Fetch sessions rely on both, because they do not
-//!   read a partition again before it wakes them.
-//! - A partition with one replica pays for no others: it has no [`Followers`].
+//! - Only the leader accepts client appends, under the leader epoch from the metadata.
+//! - The high watermark advances when the whole ISR has the records, so immediately if the leader
+//!   is its only member.
+//! - Leadership and log changes wake all waiters; high watermark changes wake only clients. Fetch
+//!   sessions rely on this, because they skip a partition until it wakes them.
+//! - A single-replica partition has no [`Followers`], and so no replication overhead.
 //!
-//! Locks, in the order in which they are taken: the state, the followers' progress or the gaps, the
-//! log. A read lock of the state keeps the leader epoch as it is; appends and fetches do not exclude
-//! each other there. No request is sent under a lock.
+//! Lock order: state, then follower progress or gaps, then log. Appends and fetches share the
+//! state's read lock, which pins the leader epoch. No request is sent while a lock is held.
 //!
-//! A record below the high watermark is *replicated*, and a client that waits for `acks=all` gets
-//! its response then. That does not mean that it is on disk: as with Kafka's defaults, a power cut
-//! on all in-sync replicas can lose records that were not synced yet. With `flush.messages=1` it
-//! does, because then no replica counts a record before its sync.
+//! An `acks=all` write is acknowledged once it is below the high watermark, which does not imply an
+//! fsync. As with Kafka's defaults, a power failure on all in-sync replicas can lose records. With
+//! `flush.messages=1`, a replica counts a record only after its fsync.
 
 mod last_copy;
 mod following;
@@ -59,19 +56,17 @@ use syncs::SyncState;
 pub use tiering::RemoteLogState;
 use tiering::TierStatus;
 
-/// Why a partition refused an append.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PartitionAppendError {
     /// This broker is not the leader, has no log, or has too few in-sync replicas.
     #[error("{}", .0.message())]
     Refused(ErrorCode),
-    /// The log refused the append.
+    /// The log rejected the append.
     #[error(transparent)]
     Log(#[from] AppendError),
 }
 
 impl PartitionAppendError {
-    /// Returns the error code for the response.
     pub fn error_code(&self) -> ErrorCode {
         match self {
             PartitionAppendError::Refused(code) => *code,
@@ -104,14 +99,14 @@ pub struct Partition<L = Log> {
     topic_partition: TopicPartition,
     topic_id: Uuid,
     waiters: Arc<WaiterSet>,
-    /// The fetches of followers, which read to the log's end.
+    /// Delayed follower fetches, which wait for the log end offset to advance.
     follower_waiters: Arc<WaiterSet>,
     sync_state: SyncState,
     /// Set after each change that can leave a follower or the high watermark behind the log's end.
     may_lag: AtomicBool,
     /// Set while client appends are blocked to reserve the last disk space for uploads.
     pub(super) reserves_disk: AtomicBool,
-    /// 0 for no limit.
+    /// The size limit for a decompressed message, or 0 for no limit.
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
     gaps: Mutex<Gaps>,
@@ -126,9 +121,8 @@ struct State<L> {
     registration: Arc<PartitionRegistration>,
     /// Set once the partition is deleted or reassigned, to fail requests that still hold it.
     gone: bool,
-    /// The first epoch of this broker's unbroken leadership; `None` if not leading or offline.
+    /// The epoch since which this broker has led continuously; `None` if not leading or offline.
     leading_since: Option<i32>,
-    /// When this broker last stopped leading.
     lost_leadership_ms: Option<u64>,
     /// The other replicas of a partition that this broker leads. `None` if there are none.
     followers: Option<Mutex<Followers>>,
@@ -144,7 +138,7 @@ impl<L: ReplicaLog> Partition<L> {
         registration: Arc<PartitionRegistration>,
         log: Option<Arc<L>>,
     ) -> Partition<L> {
-        // A failure has taken the directory offline.
+        // Errors can be ignored here, because they take the log directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
         let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), LastCopyTracker::new(registration.leader_epoch));
         let state =
@@ -177,7 +171,6 @@ impl<L: ReplicaLog> Partition<L> {
         self.topic_id
     }
 
-    /// Returns the partition's latest registration.
     pub fn registration(&self) -> Arc<PartitionRegistration> {
         Arc::clone(&self.state().registration)
     }
@@ -190,8 +183,7 @@ impl<L: ReplicaLog> Partition<L> {
         self.state().registration.leader_epoch
     }
 
-    /// Returns the log, no matter which broker leads the partition. Returns KAFKA_STORAGE_ERROR
-    /// while its directory is offline.
+    /// Returns the local log, on leaders and followers, or KAFKA_STORAGE_ERROR if it is offline.
     pub fn log(&self) -> Result<Arc<L>, ErrorCode> {
         self.state().log.clone().ok_or(ErrorCode::KafkaStorageError)
     }
@@ -216,9 +208,9 @@ impl<L: ReplicaLog> Partition<L> {
         self.append(required_acks, i32::MAX, |log, leader_epoch| log.append_as_leader(records, leader_epoch, append.into()))
     }
 
-    /// As [`Partition::append_as_leader`] with `acks=all`, for a coordinator that has loaded the
-    /// partition in the leader epoch `since_epoch`. Refuses the append if another broker has led
-    /// the partition since then, because the coordinator does not know that broker's records.
+    /// Appends with `acks=all` for a coordinator that loaded the partition in `since_epoch`. Fails
+    /// if another broker has been leader since then, because the coordinator's state would be
+    /// stale.
     pub fn append_as_coordinator(
         &self,
         records: &[u8],
@@ -234,8 +226,7 @@ impl<L: ReplicaLog> Partition<L> {
         since_epoch: i32,
         append: impl FnOnce(&L, i32) -> Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, PartitionAppendError> {
-        // Held over the append, so that a new leader epoch begins either before or after it.
-        // Appends do not exclude each other here.
+        // Hold the read lock during the append, so that the leader epoch cannot change midway.
         let state = self.state();
         let log = state.leader_log_since(self.host.broker_id, since_epoch).map_err(PartitionAppendError::Refused)?;
         let isr = &state.registration.isr;
@@ -271,9 +262,8 @@ impl<L: ReplicaLog> Partition<L> {
         Some(state.effective_min_insync_replicas(log))
     }
 
-    /// Returns whether every in-sync replica has the records up to and including `last_offset`,
-    /// which were appended under `leader_epoch`. Fails if this broker has not led the partition ever
-    /// since, because nothing can be promised then. Source:
+    /// Returns whether the ISR has replicated the records through `last_offset`. Fails if this
+    /// broker has lost leadership since `leader_epoch`. Source:
     /// `Partition.checkEnoughReplicasReachOffset`.
     pub fn is_replicated(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
         let state = self.state();
@@ -294,9 +284,8 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(true)
     }
 
-    /// Returns whether everything below `offset` is committed, which means that the high watermark
-    /// has reached it. Fails if another broker has led the partition since the leader epoch
-    /// `since_epoch`, because the records there may be others now.
+    /// Returns whether the high watermark has reached `offset`. Fails if another broker has been
+    /// leader since `since_epoch`, because the records may have been overwritten.
     pub fn is_committed(&self, offset: i64, since_epoch: i32) -> Result<bool, ErrorCode> {
         let state = self.state();
         Ok(state.leader_log_since(self.host.broker_id, since_epoch)?.high_watermark() >= offset)
@@ -315,7 +304,7 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(())
     }
 
-    /// As [`WaiterSet::wake_ups`], for the requests that wait for this partition.
+    /// Returns how many times this partition has woken its waiting requests.
     pub fn wake_ups(&self) -> u64 {
         self.waiters.wake_ups()
     }
@@ -330,12 +319,10 @@ impl<L: ReplicaLog> Partition<L> {
         if is_follower { &self.follower_waiters } else { &self.waiters }
     }
 
-    /// Marks this partition for the next periodic ISR check.
     fn mark_for_isr_check(&self) {
         self.may_lag.store(true, Ordering::Release);
     }
 
-    /// Wakes all waiting client and follower requests.
     pub(super) fn wake_all(&self) {
         self.mark_for_isr_check();
         self.waiters.wake_all();
@@ -385,8 +372,7 @@ impl<L: ReplicaLog> Partition<L> {
         self.wake_all();
     }
 
-    /// Replaces the log by the one that `replace` returns, if any. No append runs meanwhile.
-    /// Returns whether the log was replaced.
+    /// Swaps in the log from `replace`, if any, with appends blocked. Returns whether it did.
     pub fn replace_log<E>(&self, replace: impl FnOnce() -> Result<Option<Arc<L>>, E>) -> Result<bool, E> {
         let taken = {
             let mut state = self.state_mut();
@@ -394,7 +380,7 @@ impl<L: ReplicaLog> Partition<L> {
             *self.state.disk() = log.disk();
             state.log = Some(log);
             self.sync_state.forget_failure();
-            // The other log may not know yet where the leader epoch begins.
+            // Reapply the role, as the new log may lack the current leader epoch's start offset.
             state.take_role(&self.host, false)
         };
         self.note(taken);
@@ -414,8 +400,8 @@ impl<L: ReplicaLog> Partition<L> {
         }
     }
 
-    /// Takes the partition offline after a file system error, which has taken its log directory
-    /// offline as well. Does nothing if the disk was only full, or a segment is damaged.
+    /// Takes the partition offline if `error` failed its log directory. A full disk or a corrupt
+    /// segment does not.
     fn log_failed(&self, error: &StorageError) {
         if (error.is_full() || error.is_damage()) && self.log().is_ok_and(|log| log.is_online()) {
             return;
@@ -440,7 +426,7 @@ impl<L: ReplicaLog> Partition<L> {
 }
 
 impl Partition {
-    /// As [`Partition::append_as_leader`], for a client's batch whose content the caller knows.
+    /// Appends an already inspected client batch; see [`Partition::append_as_leader`].
     #[doc(hidden)]
     pub fn append_inspected(
         &self,
@@ -476,7 +462,7 @@ impl Partition {
         self.append_as_leader(records, LeaderAppend { origin, transaction }, required_acks)
     }
 
-    /// As [`Log::maybe_begin_verification`].
+    /// Starts transaction verification on the leader's log; see [`Log::maybe_begin_verification`].
     pub fn maybe_begin_verification(
         &self,
         producer_id: i64,
@@ -492,8 +478,8 @@ impl Partition {
 }
 
 impl<L: ReplicaLog> State<L> {
-    /// Begins, continues or ends the leadership of this broker, as the registration says. `is_new`
-    /// is false if the registration has the partition epoch that was known already.
+    /// Becomes leader or follower according to the registration. `is_new` is false if its partition
+    /// epoch is unchanged.
     fn take_role(&mut self, host: &Host, is_new: bool) -> Result<(), StorageError> {
         self.tier_status = self.next_tier_status(host);
         let registration = &self.registration;
@@ -535,7 +521,7 @@ impl<L: ReplicaLog> State<L> {
             return log.maybe_commit(log.log_end_offset());
         };
         let image = host.image();
-        // The followers stay locked, so that none joins the ISR without the records in between.
+        // Keep the followers locked, so that no replica joins the ISR below the new high watermark.
         let high_watermark = followers.high_watermark(&self.moment(host, log, &image.cluster));
         high_watermark.is_some_and(|offset| log.maybe_commit(offset))
     }
@@ -560,7 +546,6 @@ impl<L: ReplicaLog> State<L> {
         }
     }
 
-    /// Drops the log because its directory is offline.
     fn drop_offline_log(&mut self, host: &Host) -> Option<Arc<L>> {
         host.note_missing_log();
         self.leading_since = None;
@@ -573,17 +558,17 @@ impl<L: ReplicaLog> State<L> {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         let log = self.log.as_ref().ok_or(ErrorCode::KafkaStorageError)?;
-        // The broker can be registered a little later than the metadata names it as the leader.
+        // The metadata can list this broker as leader shortly before its registration arrives.
         if self.leading_since.is_some() { Ok(log) } else { Err(ErrorCode::NotLeaderOrFollower) }
     }
 
-    /// As `leader_log`, if this broker has led the partition without a break since this epoch.
+    /// Returns the log if this broker has been leader continuously since `since_epoch`.
     fn leader_log_since(&self, broker_id: i32, since_epoch: i32) -> Result<&Arc<L>, ErrorCode> {
         let log = self.leader_log(broker_id)?;
         if self.leading_since.is_none_or(|since| since_epoch < since) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(log) }
     }
 
-    /// Returns `min.insync.replicas`, but at most the number of replicas. Source:
+    /// Returns `min.insync.replicas`, capped at the replica count. Source:
     /// `Partition.effectiveMinIsr`.
     fn effective_min_insync_replicas(&self, log: &L) -> i64 {
         // Count replicas that a reassignment adds. It may complete before the local metadata shows

@@ -11,11 +11,11 @@ use ottla_wire::protocol::messages::{ListOffsetsRequest, OffsetForLeaderEpochReq
 pub struct PeerOffsets {
     pub local_log_start_offset: i64,
     pub log_end_offset: i64,
-    /// Whether its oldest records are only in remote storage.
+    /// Whether the peer's oldest records exist only in remote storage.
     pub relies_on_store: bool,
 }
 
-/// Returns the epoch and the offset that a special timestamp stands for.
+/// Sends ListOffsets for a sentinel timestamp, and returns the leader epoch and offset.
 pub(super) async fn list_offset(
     connection: &Connection,
     name: &TopicPartition,
@@ -30,7 +30,6 @@ pub(super) async fn list_offset(
     to_epoch_and_offset(response.topics.first().and_then(|it| it.partitions.first()).map(|it| (it.error_code, it.leader_epoch, it.offset)))
 }
 
-/// Converts a response's (error code, epoch, offset) into a result.
 pub(super) fn to_epoch_and_offset(found: Option<(i16, i32, i64)>) -> Result<(i32, i64), String> {
     let (code, epoch, offset) = found.ok_or("leaves the partition out of its response")?;
     match ErrorCode::from_code(code) {
@@ -40,7 +39,7 @@ pub(super) fn to_epoch_and_offset(found: Option<(i16, i32, i64)>) -> Result<(i32
     }
 }
 
-/// Returns the leader's largest epoch that is not above `leader_epoch`, and where it ends.
+/// Returns the leader's largest epoch up to `leader_epoch`, and that epoch's end offset.
 pub(super) async fn end_of_epoch(
     connection: &Connection,
     name: &TopicPartition,

@@ -1,6 +1,6 @@
-//! What a [`super::partition::Partition`] needs of its log.
+//! The log interface used by a [`super::partition::Partition`].
 //!
-//! The methods are those of [`Log`], which describes them.
+//! See [`Log`] for the documentation of each method.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::errors::{AppendError, ReadError, StorageError};
 use ottla_log::storage::log::{AppendInfo, FetchIsolation, LeaderAppend, Log, ReadInfo};
 
-/// The log of one replica.
 pub trait ReplicaLog {
     fn config(&self) -> Arc<LogConfig>;
     fn is_online(&self) -> bool;
@@ -41,7 +40,7 @@ pub trait ReplicaLog {
     fn is_in_unchecked_gap(&self, _offset: i64) -> bool {
         false
     }
-    /// Verifies the batches that a read from `offset` on returns. The log reports what it finds.
+    /// Checks the batches starting at `offset` for corruption, which the log then reports itself.
     #[doc(hidden)]
     fn look_for_damage(&self, _offset: i64, _max_bytes: usize) {}
     #[doc(hidden)]
@@ -164,7 +163,7 @@ impl ReplicaLog for Log {
     }
 
     fn look_for_damage(&self, offset: i64, max_bytes: usize) {
-        // The follower's next read gets the same error.
+        // Ignore the error, because the follower's next fetch returns it.
         let _ = self.read_verified(offset, max_bytes);
     }
 }

@@ -1,16 +1,14 @@
-//! All partitions of this broker. It follows the metadata, and creates, updates and deletes their
-//! logs accordingly. Sources: `ReplicaManager`, `BrokerMetadataPublisher`.
+//! The replica manager, which creates, updates and deletes this broker's partitions as the metadata
+//! changes. Sources: `ReplicaManager`, `BrokerMetadataPublisher`.
 //!
 //! Invariants:
-//! - No log changes before an image contains the registration of this process. An earlier image may
-//!   be old, and a process that is refused has no replicas.
-//! - From then on a partition exists here if and only if the newest image lists this broker among
-//!   its replicas.
-//! - When [`Replicas::publish`] returns, clients can produce to the partitions in the image. The
-//!   exception to both is a partition on a stalled disk; see `changes`.
-//! - An I/O error takes a log directory offline. Its partitions respond with KAFKA_STORAGE_ERROR,
-//!   and all others continue.
-//! - No empty log takes the place of one that may lie in an offline directory.
+//! - No log is modified until an image contains this process's broker registration. Earlier images
+//!   may be stale, and the registration may be rejected.
+//! - After that, a partition exists here exactly if the latest image assigns it to this broker, and
+//!   it accepts writes when [`Replicas::publish`] returns. Partitions on a stalled disk are the
+//!   exception; see `changes`.
+//! - An I/O error takes only its log directory offline. Its partitions return KAFKA_STORAGE_ERROR.
+//! - A log that may exist in an offline directory is never recreated empty.
 
 mod changes;
 #[doc(hidden)]
@@ -51,13 +49,13 @@ use super::host::Host;
 use super::leader_session::PartitionKey;
 use super::partition::Partition;
 
-/// `replica.lag.time.max.ms` by default.
+/// The default value of `replica.lag.time.max.ms`.
 const MAX_LAG_MS: u64 = 30_000;
 
 /// Returns the effective log configs of a topic in an image.
 pub type LogConfigs = Box<dyn Fn(&MetadataImage, &str) -> Arc<LogConfig> + Send + Sync>;
 
-/// Returns the `max.decompressed.message.bytes` of a topic in an image, if it limits anything.
+/// Returns a topic's `max.decompressed.message.bytes`, or `None` if unlimited.
 #[doc(hidden)]
 pub type RecordLimits = Box<dyn Fn(&MetadataImage, &str) -> Option<NonZeroU32> + Send + Sync>;
 
@@ -72,20 +70,19 @@ pub struct Replicas {
     topics: RwLock<HashMap<String, HostedTopic>>,
     /// The last image that was applied to the partitions.
     image: RwLock<Arc<MetadataImage>>,
-    /// The first image with the registration of this process was applied.
+    /// Whether an image containing this process's broker registration has been applied.
     loaded: AtomicBool,
-    /// Held while partitions get or lose their logs. Source: `replicaStateChangeLock`.
+    /// Serializes opening and removing partition logs. Source: `replicaStateChangeLock`.
     changing: Mutex<()>,
-    /// The partitions that get no log, because theirs may lie in an offline directory although the
-    /// metadata does not say so.
+    /// Partitions kept offline because their log may be in an offline directory, despite the
+    /// metadata.
     lost: Mutex<BTreeSet<PartitionKey>>,
-    /// The fetchers that replicate partitions from other leaders.
     fetchers: OnceLock<Fetchers>,
     group_commit: GroupCommit,
     backlog: Mutex<Backlog>,
     tiers: Tiers,
     strays: strays::Strays,
-    /// Set by [`Replicas::shared`].
+    /// A weak self-reference for helper threads, set by [`Replicas::shared`].
     this: Weak<Replicas>,
 }
 
@@ -100,7 +97,7 @@ impl Replicas {
         Replicas::on(Arc::new(Host::new(broker_id, SystemClock::shared(), MAX_LAG_MS)), log_dirs, log_configs)
     }
 
-    /// As [`Replicas::new`], for a broker with its own clock and limits.
+    /// Creates the replica manager with the given `host`, which supplies the clock and limits.
     pub fn on(host: Arc<Host>, log_dirs: Arc<LogDirs>, log_configs: LogConfigs) -> Replicas {
         Replicas {
             group_commit: GroupCommit::new(Arc::clone(&host.clock)),
@@ -144,7 +141,7 @@ impl Replicas {
         }
     }
 
-    /// Fetches partitions from their present leaders.
+    /// Assigns follower partitions to the fetchers for their current leaders.
     fn assign_fetchers<'a>(&self, partitions: impl IntoIterator<Item = &'a Arc<Partition>>) {
         let (stalled, others): (Vec<_>, Vec<_>) = partitions.into_iter().partition(|partition| partition.is_stalled());
         if let Some(fetchers) = self.fetchers.get() {
@@ -204,19 +201,20 @@ impl Replicas {
         Arc::clone(&self.image.read())
     }
 
-    /// Returns the directory that the controller should know for a replica, if there is one.
+    /// Returns the replica's log directory id to report to the controller, if any.
     #[doc(hidden)]
     pub fn directory_to_report(&self, partition: &Partition) -> Option<Uuid> {
         if self.lost.lock().contains(&partition_key(partition)) || self.tiers.is_refused(partition_key(partition)) {
             return Some(directory::LOST);
         }
-        // An unused online log is a possibly stale copy of one in an offline directory.
+        // If the partition does not use its online log, that log may be a stale copy of an offline
+        // one.
         let is_unused = !partition.is_stalled() && partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
         self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|_| !is_unused)
     }
 
-    /// Takes the partitions offline whose log directory has failed since the last call, and ends
-    /// their fetches. Called about once a second.
+    /// Marks partitions in newly failed log directories offline, and stops fetching them. Called
+    /// about once a second.
     pub fn take_failed_logs_offline(&self) {
         if !self.log_dirs.has_offline_directory() {
             return;
@@ -238,8 +236,7 @@ impl Replicas {
         }
     }
 
-    /// Retries to create logs that could not be created when their partitions were assigned,
-    /// because the disk was full. Called about once a second.
+    /// Retries log creations that failed because the disk was full. Called about once a second.
     pub fn open_missing_logs(&self) {
         if !self.host.take_missing_log() {
             return;
@@ -251,7 +248,7 @@ impl Replicas {
             self.host.note_missing_log();
         }
         self.assign_fetchers(&missing);
-        // An image that is being applied may take long, and the next call tries again.
+        // Do not block behind a slow metadata update; the next call retries.
         let Some(_changing) = self.changing.try_lock() else { return };
         let image = self.image();
         let wanted = missing.iter().filter(|partition| !partition.is_stalled() && self.can_open_log(partition));
@@ -263,7 +260,7 @@ impl Replicas {
         self.log_dirs.can_create(partition.topic_partition(), assigned) && !self.lost.lock().contains(&partition_key(partition))
     }
 
-    /// Returns whether the partition has got a log.
+    /// Tries to create a partition's missing log. Returns whether it succeeded.
     fn open_missing_log(&self, partition: &Arc<Partition>, image: &MetadataImage) -> bool {
         let topic_partition = partition.topic_partition();
         if partition.log().is_ok() || self.tiers.is_refused(partition_key(partition)) || !self.can_open_log(partition) {
@@ -289,8 +286,8 @@ impl Replicas {
         }
     }
 
-    /// Returns whether the defaults of logs have changed since the last call. They change without a
-    /// record when the file behind a config's reference appears.
+    /// Refreshes the default log config, and returns whether it changed. It can change without a
+    /// metadata record, when a file referenced by a config value appears.
     fn renew_log_defaults(&self, image: &MetadataImage) -> bool {
         let new = (self.log_configs)(image, "");
         let mut known = self.log_defaults.lock();
@@ -348,7 +345,7 @@ impl Replicas {
         self.partition(&name.topic, name.partition).is_ok()
     }
 
-    /// Makes a change to the partitions of all topics that `concerns` accepts.
+    /// Applies `change` to the local partitions of every topic selected by `concerns`.
     fn update_hosted_partitions(&self, image: &Arc<MetadataImage>, change: PartitionAction, concerns: impl Fn(&str) -> bool) {
         let partitions = self.partitions();
         let names = partitions.iter().map(|partition| partition.topic_partition()).filter(|name| concerns(&name.topic));
@@ -381,7 +378,8 @@ impl Replicas {
             topics.get(&topic.name).filter(|hosted| hosted.id == topic.id).and_then(|hosted| hosted.partitions.get(&index).cloned())
         };
         if let Some(partition) = existing {
-            // If the election arrives with this config change, apply it as a non-leader.
+            // If this broker is elected in the same update that disables tiering, disable it before
+            // leading.
             if partition.log().is_ok_and(|log| log.is_tiered()) && self.tier_config(image, &topic.name).is_none() {
                 self.configure_tier(&partition, image);
             }
@@ -395,7 +393,8 @@ impl Replicas {
         self.register_group_commit(&partition);
         let replaced = {
             let mut topics = self.topics.write();
-            // A disk may have held this thread up while later images were applied.
+            // Check that the topic still exists: newer images may have been applied during a disk
+            // stall.
             self.host.image().topics.topic_by_id(topic.id)?;
             let new = || HostedTopic { id: topic.id, partitions: HashMap::new() };
             let hosted = topics.entry(topic.name.clone()).or_insert_with(new);
@@ -468,8 +467,8 @@ impl Replicas {
         }
     }
 
-    /// Removes a partition, and deletes its log unless that may have a record's last copy. `topic_id` is
-    /// `None` if its topic was deleted.
+    /// Removes a partition and deletes its log, unless the log may hold the last copy of some
+    /// records. `topic_id` is `None` if the topic was deleted.
     fn remove(&self, topic: &str, index: i32, topic_id: Option<Uuid>) {
         let removed = {
             let mut topics = self.topics.write();
@@ -481,7 +480,8 @@ impl Replicas {
             removed
         };
         let Some(partition) = removed else { return };
-        // A partition that is offline because it cannot be tiered does not know its log.
+        // Look the log up in `log_dirs`: a partition that is offline for lack of tiering does not
+        // hold it.
         let log = self.log_dirs.log(partition.topic_partition()).filter(|_| topic_id == Some(partition.topic_id()));
         let kept = log.filter(|log| partition.agreement.may_have_last_copy(log));
         partition.set_gone();
@@ -496,12 +496,11 @@ impl Replicas {
     }
 }
 
-/// Returns the directory that the metadata assigns to this broker's replica.
 fn assigned_directory(registration: &PartitionRegistration, broker_id: i32) -> Option<Uuid> {
     registration.directory(broker_id).filter(|&id| id == directory::LOST || !directory::is_reserved(id))
 }
 
-/// Returns whether the controller may elect this broker's replica before it has copied anything.
+/// Returns whether this broker's replica can be elected leader without catching up first.
 fn may_lead(registration: &PartitionRegistration, broker_id: i32) -> bool {
     [&registration.isr, &registration.elr, &registration.last_known_elr].iter().any(|brokers| brokers.contains(&broker_id))
 }

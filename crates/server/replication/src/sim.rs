@@ -1,6 +1,6 @@
-//! A randomized simulation of one partition with three replicas: messages are late or lost, brokers
-//! die, lose power and come back, and leaders move. The decisions are those of [`super::leader`]
-//! and [`super::follower`]; the logs, the network and the controller are models.
+//! A randomized simulation of a three-replica partition, with delayed and lost messages, crashes,
+//! power failures and elections. It runs the real [`super::leader`] and [`super::follower`] logic
+//! against models of the logs, network and controller.
 //!
 //! Each invariant is a function that is called after every event.
 
@@ -28,11 +28,11 @@ struct Record {
     value: u64,
 }
 
-/// A log with the rules of [`ottla_log::storage::log::Log`] as far as replication needs them.
+/// A model of the parts of [`ottla_log::storage::log::Log`] that replication uses.
 #[derive(Debug, Clone, Default)]
 struct ModelLog {
     records: Vec<Record>,
-    /// Where each leader epoch begins.
+    /// (leader epoch, start offset) pairs.
     epochs: Vec<(i32, i64)>,
     high_watermark: i64,
 }
@@ -80,7 +80,6 @@ impl ModelLog {
     }
 }
 
-/// The metadata at one moment.
 #[derive(Debug, Clone, Default)]
 struct Metadata {
     cluster: ClusterImage,
@@ -89,17 +88,17 @@ struct Metadata {
 
 struct Broker {
     id: i32,
-    /// `None` while the broker is down. Differs for each start.
+    /// The broker epoch, which changes on every restart. `None` while the broker is down.
     epoch: Option<i64>,
     log: ModelLog,
-    /// The metadata that the broker has seen, and the partition, which may be newer.
+    /// The broker's view of the cluster. Its partition state may be newer than this.
     cluster: ClusterImage,
     partition: Arc<PartitionRegistration>,
     seen: usize,
     followers: Option<Followers>,
     is_fetching: bool,
     is_asking: bool,
-    /// The end of the log is lost, and the controller does not know it yet.
+    /// Whether the broker lost its log tail without the controller knowing yet.
     lost_records: bool,
 }
 
@@ -116,13 +115,13 @@ enum Response {
     Diverging(EpochEnd),
 }
 
-/// What a test breaks on purpose, to see that an invariant notices it.
+/// A deliberate bug, injected to check that the invariants detect it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum InjectedBug {
     None,
     /// Followers claim to have one record more than they have.
     FollowersExaggerate,
-    /// Followers keep what the leader does not have.
+    /// Followers never truncate records that diverge from the leader.
     FollowersDoNotTruncate,
 }
 
@@ -132,9 +131,8 @@ struct Sim {
     next_epoch: i64,
     next_value: u64,
     brokers: Vec<Broker>,
-    /// The messages in flight, each with its delivery time.
     messages: Vec<(u64, Message)>,
-    /// What the controller has committed, oldest first.
+    /// The history of committed metadata, oldest first.
     metadata: Vec<Metadata>,
     elr: BTreeSet<i32>,
     /// All records that were ever below a leader's high watermark.
@@ -259,8 +257,8 @@ impl Sim {
         let broker = self.broker(id);
         broker.epoch = Some(epoch);
         (broker.is_fetching, broker.is_asking, broker.followers) = (false, false, None);
-        // A broker serves nobody before it has seen its own registration. Otherwise it could lead
-        // again under the epoch in which it has lost records.
+        // A broker must see its own registration before serving. Otherwise it could lead again in
+        // the same epoch in which it lost records.
         self.publish(id, self.metadata.len() - 1);
     }
 
@@ -283,7 +281,6 @@ impl Sim {
         Ok(change.isr.iter().map(|&(id, _)| id).collect())
     }
 
-    // The brokers.
 
     /// Applies the metadata up to index `next` on a broker.
     fn publish(&mut self, id: i32, next: usize) {
@@ -324,7 +321,7 @@ impl Sim {
         self.last_appends -= u32::from(self.is_healed);
     }
 
-    /// Looks for followers that are behind, and sends a change that is pending.
+    /// Checks for lagging followers, and sends any pending ISR change to the controller.
     fn ask_controller(&mut self, id: i32) {
         let now_ms = self.now_ms;
         let broker = self.broker(id);
@@ -429,7 +426,7 @@ impl Sim {
         }
         self.broker(id).epoch = None;
         let has_others = self.registered().isr.iter().chain(&self.elr).any(|&member| member != id);
-        // Two brokers that lose records at once can lose committed ones.
+        // Let only one broker lose records at a time, or committed records could be lost.
         if has_others && !self.brokers.iter().any(|broker| broker.lost_records) && self.random.one_in(3) {
             let kept = self.random.below(self.brokers[id as usize - 1].log.end() as u64 + 1) as i64;
             let broker = self.broker(id);
@@ -456,7 +453,7 @@ impl Sim {
         self.isr_has_the_committed_records();
     }
 
-    /// What a leader has shown to consumers stays, whichever replica leads later.
+    /// Invariant: records exposed to consumers survive every leader change.
     fn committed_records_never_change(&mut self) {
         for broker in self.brokers.iter().filter(|broker| broker.followers.is_some()) {
             for (offset, record) in broker.log.records[..broker.log.high_watermark as usize].iter().enumerate() {

@@ -14,7 +14,7 @@ use ottla_wire::internal::sync::Mutex;
 /// How long one item may take while a disk is stalled.
 const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// What to do with each item.
+/// Per-item work that can be abandoned if the item's disk hangs.
 pub(super) trait BypassableWork: Send + Sync + 'static {
     type Item: Send + Sync + 'static;
     type Output: Send + 'static;

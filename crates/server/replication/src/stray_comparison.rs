@@ -1,7 +1,7 @@
 //! Compares a stray with the log of its partition's leader, batch by batch.
 //!
-//! Leader epochs do not prove that the leader has a record. Its log may have a hole, and a replica that was
-//! copied from a compacted log dates each epoch too late, which hides an unclean election.
+//! Matching leader epochs do not prove that the leader has a record. Its log may have a gap, and a
+//! replica of a compacted log records epoch start offsets too high, which hides unclean elections.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ const CHUNK_BYTES: u64 = 1 << 20;
 /// A position in a stray log: (segment index, byte position).
 pub(super) type StrayPosition = (usize, u64);
 
-/// Returns the paths of a stray's segments, in their order. It blocks.
+/// Returns a stray log's segment paths in offset order. Blocks on disk I/O.
 pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
     Ok(fs::list(stray)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "log")).collect())
 }
@@ -39,7 +39,7 @@ pub(super) fn read_chunk(segments: &[PathBuf], (index, from): StrayPosition) -> 
 }
 
 /// Returns how many batches of `own` match the leader's `records`, or the offset of the first one
-/// that is missing or corrupt there. A leader does not verify what it has just written.
+/// that is missing or corrupt there. Leaders serve recent writes unverified.
 pub(super) fn count_matching_batches(own: &[BatchHeader], records: &[u8]) -> Result<usize, i64> {
     let identity = |header: &BatchHeader| (header.base_offset, header.partition_leader_epoch, header.crc);
     let mut same = 0;
@@ -54,8 +54,8 @@ pub(super) fn count_matching_batches(own: &[BatchHeader], records: &[u8]) -> Res
     Ok(same)
 }
 
-/// Skips the batches that lie below the leader's `start` but not below `own_start`. Returns the
-/// position to resume from, or `None` if one of them has not expired. Blocks.
+/// Skips the batches in `own_start..start`, where `start` is the leader's log start offset. Returns
+/// the position to resume from, or `None` if any has not expired. Blocks on disk I/O.
 pub(super) fn skip_expired(
     segments: &[PathBuf],
     mut place: StrayPosition,

@@ -4,8 +4,8 @@
 //! Kafka's leader throttles a follower that is about to join the ISR, and its follower throttles
 //! itself at each new leader epoch, even in the ISR. Both stall writes with `acks=all`.
 //!
-//! The exception is a follower outside the ISR that has just restarted. It has forgotten that it was
-//! caught up, and throttles itself while the leader still waits for it.
+//! Exception: a just-restarted follower outside the ISR does not know that it was caught up, so it
+//! throttles itself while the high watermark still waits for it.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,7 +18,6 @@ use ottla_wire::internal::sync::Mutex;
 const WINDOW_SECS: u64 = 11;
 const NO_LIMIT: u64 = i64::MAX as u64;
 
-/// The side of replication that a throttle applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Side {
     Leader,
@@ -46,7 +45,7 @@ impl Side {
 pub struct Throttle {
     side: Side,
     bytes_per_second: AtomicU64,
-    /// The bytes of each second that is remembered, oldest first.
+    /// The bytes replicated in each second of the rate window, oldest first.
     used: Mutex<VecDeque<(u64, u64)>>,
 }
 
@@ -55,7 +54,7 @@ impl Throttle {
         Throttle { side, bytes_per_second: AtomicU64::new(NO_LIMIT), used: Mutex::default() }
     }
 
-    /// Takes the limit from the configs of the broker.
+    /// Reloads the rate limit from the broker's dynamic configs.
     pub fn update(&self, image: &MetadataImage, broker_id: i32) {
         let set_on = |resource: &ConfigResource| image.configs.value(resource, self.side.rate_config());
         let text = set_on(&ConfigResource::broker(broker_id)).or_else(|| set_on(&ConfigResource::broker_default()));
@@ -84,7 +83,7 @@ impl Throttle {
         }
     }
 
-    /// Returns whether more was copied per second than the limit.
+    /// Returns whether the measured replication rate exceeds the limit.
     pub fn is_exceeded(&self, now_ms: u64) -> bool {
         let limit = self.bytes_per_second.load(Ordering::Relaxed);
         if limit == NO_LIMIT {

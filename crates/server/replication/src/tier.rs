@@ -1,4 +1,4 @@
-//! What replication needs of tiered storage, which the broker provides.
+//! The tiered storage interface that replication uses. The broker implements it.
 
 use std::pin::Pin;
 
@@ -18,17 +18,17 @@ pub trait RemoteTier: Send + Sync {
     /// regardless of this replica's epochs. Waits until the remote segment list is loaded.
     fn segment_end<'a>(&'a self, partition: &'a Partition, epoch: i32, offset: i64) -> SegmentEnd<'a>;
 
-    /// Checks that this cluster's store has the records from `offset` up to `end`, in that history.
+    /// Checks that remote storage has all records from `offset` to `end`, in `end`'s epoch lineage.
     fn confirm<'a>(&'a self, partition: &'a Partition, offset: i64, end: &'a RemoteEndState) -> Confirmation<'a>;
 
-    /// Notes that a tiered log has rolled, was truncated, rebuilt or moved, has a new start, or has
-    /// segments that wait for their confirmation. It must not block.
+    /// Notifies the tiering service that a log was rolled, truncated, rebuilt or moved, has a new
+    /// start offset, or has unconfirmed segments. Must not block.
     fn wake(&self, topic_partition: &TopicPartition);
 }
 
 /// Returns whether a topic is tiered. Source: `UnifiedLog.isRemoteLogEnabled`.
 ///
-/// Differs: Kafka also asks the cleanup policy, so a new default of `compact` drops the remote records.
+/// Differs: Kafka also checks `cleanup.policy`, so a new default of `compact` drops remote records.
 pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
     let enable = image.configs.value(&ConfigResource::topic(topic), "remote.storage.enable");
     enable.is_some_and(|text| text.trim().eq_ignore_ascii_case("true"))
@@ -36,7 +36,7 @@ pub fn is_tiered(image: &MetadataImage, topic: &str) -> bool {
         && !ottla_tiered_storage::records::is_tiering_topic(topic)
 }
 
-/// Returns whether the topic has the config that disabling tiering requires, which persists.
+/// Returns whether tiering may have been disabled: the config required to disable it is set.
 pub fn may_be_switched_off(image: &MetadataImage, topic: &str) -> bool {
     image.configs.value(&ConfigResource::topic(topic), "remote.log.delete.on.disable").is_some()
 }

@@ -1,9 +1,9 @@
 //! Rebuilds a follower's log to start after its leader's uploaded segments (KIP-405, KIP-1023).
 //! Source: `TierStateMachine`.
 //!
-//! Differs: Kafka's fetcher waits for the store, and all its other partitions with it. Here a rebuild
-//! has its own task. And Kafka takes the segment unchecked, although after an unclean election it can
-//! end with records that the leader does not have.
+//! Differs: each rebuild runs in its own task, whereas Kafka blocks the whole fetcher. Kafka also
+//! does not check the segment against the leader, although it can diverge after an unclean
+//! election.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +18,17 @@ use super::peer_offsets::{end_of_epoch, list_offset};
 use super::tier::RemoteTier;
 
 const MAX_CONCURRENT_REBUILDS: usize = 32;
-/// Divides `replica.lag.time.max.ms` into the timeout of an optional skip, to stay in the ISR.
+/// An optional skip-ahead times out after `replica.lag.time.max.ms` divided by this, to stay in the
+/// ISR.
 const SKIP_TIMEOUT_DIVISOR: u64 = 6;
 const LIST_PAUSE: Duration = Duration::from_millis(50);
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a follower rebuilds its log from remote storage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RebuildCause {
-    /// The leader's disk no longer has the fetch offset.
+    /// The fetch offset is below the leader's local log start offset.
     Moved,
-    /// The follower is far behind, and skips the uploads if they reach this offset.
+    /// The follower is far behind, and skips ahead if the leader has uploaded up to this offset.
     Behind(i64),
 }
 
@@ -79,7 +79,7 @@ impl Rebuilder {
             epoch = if its_end >= local_start { previous } else { epoch };
         }
         let mut places = vec![(epoch, local_start - 1)];
-        // A leader before Kafka 3.9 does not say what it has uploaded.
+        // Ignore errors, because leaders before Kafka 3.9 cannot report their last uploaded offset.
         places.extend(last_uploaded.ok().filter(|&(_, offset)| offset >= local_start));
         if leader.partition.log().is_ok_and(|log| log.tier_config().is_some_and(|config| config.skips_uploaded)) {
             places.reverse();
@@ -95,8 +95,8 @@ impl Rebuilder {
         Err(problem)
     }
 
-    /// Records that are still on a disk may be skipped only if the store has them. After a
-    /// reassignment, this replica's disk is the only one.
+    /// Checks that remote storage has the records to skip that the leader still holds locally.
+    /// After a reassignment, no other local copy may remain.
     async fn confirm_skipped(&self, leader: &LeaderClient, last_offset: i64, end: &RemoteEndState) -> Result<(), String> {
         let (_, local_start) = leader.offset(EARLIEST_LOCAL_TIMESTAMP).await?;
         if last_offset < local_start {
@@ -128,7 +128,7 @@ pub(super) struct LeaderClient {
 }
 
 impl LeaderClient {
-    /// Returns the epoch and the offset that a special timestamp stands for.
+    /// Looks up the leader epoch and offset for a ListOffsets sentinel timestamp.
     async fn offset(&self, timestamp: i64) -> Result<(i32, i64), String> {
         let found = list_offset(&self.connection, self.partition.topic_partition(), self.replica_id, self.epoch, timestamp).await;
         found.map_err(|problem| format!("the leader {problem}"))

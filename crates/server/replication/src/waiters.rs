@@ -1,11 +1,9 @@
-//! Lets requests wait for a change of a partition: long polls of Fetch, and Produce with `acks=all`
-//! for the high watermark.
+//! Delayed requests: long-polling fetches, and `acks=all` produces waiting for the high watermark.
 //!
-//! A request that must wait registers one [`Waiter`] in the [`WaiterSet`] of every partition that
-//! it needs. It checks its condition again if something has changed between its first check and the
-//! registration ([`WaiterSet::wake_ups`]), and then sleeps. A change of a partition wakes all
-//! waiters registered there. Each of them checks its own condition again, so a wake-up promises
-//! nothing. Kafka does the same with purgatories keyed by partition (`DelayedOperation`).
+//! A delayed request registers one [`Waiter`] in the [`WaiterSet`] of each of its partitions.
+//! Before sleeping, it rechecks its condition if [`WaiterSet::wake_ups`] changed since the first
+//! check. A partition change wakes all its waiters, so wake-ups can be spurious. This corresponds
+//! to Kafka's purgatory (`DelayedOperation`).
 //!
 //! A fetch session registers a [`Watch`] instead, which outlasts its requests.
 //!
@@ -37,9 +35,9 @@ enum WakeState {
     #[default]
     Awake,
     Asleep,
-    /// This waiter is being woken, and then wakes the listed ones.
+    /// The head of a chained wake-up: when it runs, it wakes the listed waiters.
     First(Vec<Arc<Waiter>>),
-    /// Another waiter will wake it.
+    /// Queued in a chained wake-up, to be woken by the head of the chain.
     Later,
 }
 
@@ -60,12 +58,12 @@ impl Waiter {
         Arc::default()
     }
 
-    /// Ends the current or the next [`Waiter::woken`].
+    /// Completes the pending [`Waiter::woken`] call, or else the next one.
     pub fn wake(&self) {
         self.notify.notify_one();
     }
 
-    /// Returns once one of the waiter's partitions has changed since the last return.
+    /// Waits until any of the waiter's partitions has changed since the previous call returned.
     pub async fn woken(&self) {
         *self.wake_state() = WakeState::Asleep;
         let _sleep = SleepGuard(self);
@@ -76,7 +74,8 @@ impl Waiter {
         self.wake_state.lock()
     }
 
-    /// Wakes this waiter and stores it in `first` if that is empty. Otherwise `first` will wake it.
+    /// Adds this waiter to the wake-up chain headed by `first`, or wakes it as the head of a new
+    /// chain.
     fn wake_after(self: &Arc<Self>, first: &mut Option<Arc<Waiter>>) {
         match &mut *self.wake_state() {
             // A wake-up is already pending.
@@ -95,8 +94,8 @@ impl Waiter {
     }
 }
 
-/// The waiters of one partition. There may be a thousand consumers, each of which registers and
-/// leaves twice a second, so neither operation may search the set.
+/// The requests waiting on one partition. Adding and removing must not scan the set, because a
+/// thousand consumers may each do both twice a second.
 #[derive(Debug, Default)]
 pub struct WaiterSet {
     waiters: Mutex<Waiters>,
@@ -147,15 +146,15 @@ impl WaiterSet {
         self.wake_ups.load(Ordering::Acquire)
     }
 
-    /// Wakes all waiters that are registered now.
     pub fn wake_all(&self) {
         self.wake_each(|waiter| waiter.wake());
     }
 
     /// Wakes one waiter, which wakes the others when it runs. For a partition's few followers.
     ///
-    /// Tokio runs one woken task next on the same thread, but wakes another thread for a second. That costs
-    /// more than a response, and would send it before the rest of a produce request is appended.
+    /// Tokio runs one woken task on the current thread, but a second task unparks another thread.
+    /// That costs more than the response, and would send it before the whole produce request is
+    /// appended.
     pub(crate) fn wake_chained(&self) {
         let mut first = None;
         self.wake_each(|waiter| waiter.wake_after(&mut first));

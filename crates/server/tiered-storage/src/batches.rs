@@ -1,4 +1,4 @@
-//! Checks the batches of a segment on their way to or from the store.
+//! Validates a segment's batches during uploads and remote reads.
 //!
 //! A batch's CRC does not cover its offset and length, so these are checked against its neighbours.
 
@@ -10,13 +10,13 @@ use ottla_wire::protocol::batch::{BATCH_OVERHEAD, BatchHeader, BatchView, Contro
 
 use crate::segment::{AbortedTxn, SegmentMetadata};
 
-/// A reader holds a whole batch in memory, so a larger one is neither uploaded nor read.
+/// The batch size limit for uploads and reads, because readers buffer whole batches.
 const MAX_BATCH_SIZE: usize = 256 << 20;
-/// The position in a batch from which its CRC counts.
+/// The position of the first byte that a batch's CRC covers.
 const CRC_START: usize = 21;
 /// The default of `index.interval.bytes`.
 const INDEX_INTERVAL_BYTES: u64 = 4096;
-/// A transaction marker is smaller than this.
+/// An upper bound on the size of a transaction marker batch.
 const MAX_MARKER_SIZE: usize = 256;
 
 /// Returns whether this control batch aborts a transaction.
@@ -25,7 +25,7 @@ pub fn is_abort_marker(batch: &[u8]) -> bool {
     key.is_some_and(|key| ControlRecordType::parse(&key) == Some(ControlRecordType::Abort))
 }
 
-/// What is wrong with the batch at a position of the segment.
+/// An invalid batch's position in the segment, and the reason.
 #[derive(Debug)]
 pub(crate) struct InvalidBatch {
     pub(crate) position: u64,
@@ -84,8 +84,8 @@ impl BatchCursor {
         if crc == header.crc { Ok(()) } else { Err(self.invalid_batch(format!("the batch with offset {} has a wrong CRC", header.base_offset))) }
     }
 
-    /// Checks and passes the batches within `max_bytes` that begin below `upper_offset`. `bytes`
-    /// reach one header further, because only the next batch shows that an offset is too high.
+    /// Verifies and advances past the batches within `max_bytes` that start below `upper_offset`.
+    /// `bytes` must include the following header, which is needed to detect a too high offset.
     pub(crate) fn verify_batches(mut self, bytes: &[u8], max_bytes: usize, upper_offset: i64) -> Result<BatchCursor, InvalidBatch> {
         let mut start = 0;
         while !self.is_at_end() {
@@ -105,7 +105,7 @@ impl BatchCursor {
 /// Checks an index against the batches, and builds a replacement in case it is wrong.
 #[derive(Default)]
 pub(crate) struct IndexCheck {
-    /// The entries that no batch has confirmed yet. A wrong entry stays, and blocks those after it.
+    /// The index entries not yet matched to a batch. Matching stops at the first wrong entry.
     unconfirmed: Bytes,
     pub(crate) rebuilt: Vec<u8>,
 }
@@ -122,19 +122,19 @@ impl IndexCheck {
     }
 }
 
-/// Checks a whole segment that arrives in pieces of any size, without holding its batches.
+/// Verifies a segment as a stream of arbitrary chunks, without buffering its batches.
 pub(crate) struct SegmentVerifier {
     walk: BatchCursor,
     base_offset: i64,
     /// The current batch's header, and its record if it is a marker.
     head: Vec<u8>,
-    /// The current batch, the count of its bytes that are still to come, and the CRC of the others.
+    /// The current batch's header, its remaining byte count, and its running CRC.
     current: Option<(BatchHeader, usize, u32)>,
     /// The largest timestamp so far, and the relative offset of its batch.
     latest: (i64, i32),
     indexed_position: u64,
     indexed_timestamp: i64,
-    /// The producers that have records in this segment since their last marker.
+    /// The producers with an open transaction that has records in this segment.
     open: BTreeSet<i64>,
     txn_index: Vec<AbortedTxn>,
     pub(crate) offset_index: IndexCheck,

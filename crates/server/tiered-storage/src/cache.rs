@@ -1,7 +1,7 @@
-//! Keeps manifests, indexes and blocks in memory, under one budget.
+//! An in-memory cache of manifests, indexes and blocks, with a shared memory budget.
 //!
-//! A quarter of the budget is for downloads under way, and the rest for finished ones. Each download
-//! is a task of its own, so all readers share it, and it goes on when a fetch stops waiting.
+//! A quarter of the budget is for in-flight downloads, and the rest for cached entries. Each
+//! download runs in its own task, so readers share it and it continues if a fetch times out.
 //!
 //! Invariant: a failed download leaves no entry.
 //! Invariant: a download never waits for another entry, because both could need the same budget.
@@ -19,9 +19,9 @@ use tokio::time::Instant;
 
 use crate::error::RemoteError;
 
-/// What an entry costs besides its content.
+/// The estimated memory overhead of a cache entry, in bytes.
 const ENTRY_OVERHEAD: u64 = 256;
-/// The least that a download reserves, which limits the number of concurrent requests.
+/// The minimum memory reserved per download, which limits the number of concurrent requests.
 const MIN_RESERVATION_BYTES: u64 = 256 << 10;
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -32,7 +32,7 @@ pub(crate) enum EntryKind {
     Block,
 }
 
-/// A segment's id, and the kind and number of one of its parts.
+/// The cache key: (segment id, entry kind, number within that kind).
 pub(crate) type Key = (Uuid, EntryKind, u64);
 
 /// A download that returns a checked value and its size in memory.
@@ -46,7 +46,7 @@ type DownloadResult = Option<Result<Value, RemoteError>>;
 pub(crate) struct Limits {
     pub(crate) max_bytes: Option<u64>,
     pub(crate) max_entries: Option<u64>,
-    /// How long an unused entry stays.
+    /// How long an unused entry stays cached.
     pub(crate) retention: Option<Duration>,
     /// How long a reader waits for a download.
     pub(crate) timeout: Option<Duration>,
@@ -55,7 +55,7 @@ pub(crate) struct Limits {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CacheStats {
     pub hits: u64,
-    /// The number of downloads.
+    /// The number of cache misses, each of which starts a download.
     pub misses: u64,
     /// The cache size, including the reservations of running downloads.
     pub size_bytes: u64,
@@ -64,7 +64,7 @@ pub struct CacheStats {
 
 pub(crate) struct Cache {
     budget: u64,
-    /// One permit for each KiB.
+    /// The memory budget for in-flight downloads, at one permit per KiB.
     downloads: Semaphore,
     state: Mutex<State>,
 }
@@ -74,7 +74,7 @@ struct State {
     entries: BTreeMap<Key, Entry>,
     pools: [Pool; 3],
     tick: u64,
-    /// The bytes that were read ahead and that no reader has asked for yet.
+    /// The number of prefetched bytes that have not been read yet.
     unread: u64,
     hits: u64,
     misses: u64,
@@ -85,13 +85,13 @@ struct State {
 struct Pool {
     limits: Limits,
     bytes: u64,
-    /// The finished entries by the tick of their last use.
+    /// The completed entries in LRU order, keyed by access counter.
     by_use: BTreeMap<u64, (Key, Instant)>,
 }
 
 struct Entry {
     outcome: watch::Receiver<DownloadResult>,
-    /// `None` during the download.
+    /// The access counter at the entry's last use, or `None` while it is downloading.
     tick: Option<u64>,
     weight: u64,
     unread: u64,
@@ -119,7 +119,7 @@ impl Cache {
         CacheStats { hits: state.hits, misses: state.misses, size_bytes: state.bytes() + reserved, budget_bytes: self.budget }
     }
 
-    /// Returns an entry, after a download that needs `size` bytes if it is not there.
+    /// Returns a cached entry. On a miss, reserves `size` bytes and downloads it.
     pub(crate) async fn get<T: Send + Sync + 'static>(
         self: &Arc<Self>,
         key: Key,
@@ -151,8 +151,7 @@ impl Cache {
         }
     }
 
-    /// Starts a download that no reader needs yet, if there is room. With many readers it would
-    /// otherwise delay their downloads and evict their blocks.
+    /// Prefetches an entry if there is spare capacity, so that it neither delays nor evicts others.
     pub(crate) fn prefetch<T: Send + Sync + 'static>(self: &Arc<Self>, key: Key, size: u64, download: impl FnOnce() -> Download<T>) {
         let state = self.lock();
         let has_room = state.unread + size <= self.budget / 3 && self.downloads.available_permits() >= permits_for_bytes(size) as usize;
@@ -174,7 +173,8 @@ impl Cache {
         state.unread += unread;
         state.misses += 1;
         let has_expiry_task = std::mem::replace(&mut state.has_expiry_task, true);
-        // A runtime that is stopping drops a new task at once, and `DownloadGuard` then takes the lock.
+        // Unlock first: a stopping runtime drops the task inline, and `DownloadGuard` takes the
+        // lock.
         drop(state);
         if !has_expiry_task {
             tokio::spawn(run_expiry_loop(Arc::downgrade(self)));
@@ -190,7 +190,7 @@ impl Cache {
         outcome
     }
 
-    /// Removes the finished entries of a segment.
+    /// Evicts a segment's completed entries.
     pub(crate) fn forget(&self, id: Uuid) {
         let mut state = self.lock();
         let entries = state.entries.range((id, EntryKind::Manifest, 0)..=(id, EntryKind::Block, u64::MAX));
@@ -219,7 +219,7 @@ async fn run_expiry_loop(cache: Weak<Cache>) {
     }
 }
 
-/// Completes or removes an entry, however its task ends.
+/// Completes or removes a cache entry when its download task ends for any reason.
 struct DownloadGuard {
     cache: Arc<Cache>,
     key: Key,

@@ -1,17 +1,16 @@
-//! Where the chunks of a `.log` object are. Sources: Aiven's `ChunkIndex` and
-//! `ChunkSizesBinaryCodec`.
+//! The chunk index of a `.log` object. Sources: Aiven's `ChunkIndex`, `ChunkSizesBinaryCodec`.
 //!
 //! A *chunk* is compressed, encrypted and checksummed by itself. A *block* is what one request
 //! fetches and the cache keeps: one chunk, or several if they are small.
 
 use std::ops::Range;
 
-/// What a consumer fetches of a partition. With the 4 MiB that Aiven advises, a reader of many
-/// partitions evicts each chunk before it comes back for the rest.
+/// Matches a consumer's per-partition fetch size. With Aiven's recommended 4 MiB, a consumer of
+/// many partitions would evict each chunk before reading all of it.
 pub(crate) const DEFAULT_CHUNK_SIZE: u64 = 1 << 20;
 /// The largest chunk that an upload writes.
 pub(crate) const MAX_CHUNK_SIZE: u64 = 64 << 20;
-/// The most chunks that a manifest may list, which limits the memory for its tables.
+/// The maximum number of chunks in a manifest, which bounds its memory use.
 pub(crate) const MAX_CHUNKS: u64 = 1 << 20;
 const MIN_BLOCK_SIZE: u64 = 256 << 10;
 
@@ -25,14 +24,14 @@ pub(crate) struct ChunkIndex {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StoredChunkSizes {
-    /// Each chunk has grown by this many bytes.
+    /// Each stored chunk is `overhead` bytes larger than the original.
     Fixed { overhead: u64 },
     /// The chunks are compressed, and end at these positions of the object.
     Compressed { ends: Vec<u32> },
 }
 
 impl ChunkIndex {
-    /// Returns an index for a plain copy of a file, which can be cut anywhere.
+    /// Returns an index for an uncompressed, unencrypted file, which can be read at any position.
     pub(crate) fn for_plain_file(file_size: u64) -> ChunkIndex {
         ChunkIndex { chunk_size: DEFAULT_CHUNK_SIZE, file_size, stored: StoredChunkSizes::Fixed { overhead: 0 } }
     }
@@ -45,12 +44,12 @@ impl ChunkIndex {
         matches!(self.stored, StoredChunkSizes::Compressed { .. })
     }
 
-    /// Returns the positions of chunks in the segment.
+    /// Returns the byte range of `chunks` in the original segment.
     pub(crate) fn original_range(&self, chunks: Range<u64>) -> Range<u64> {
         (chunks.start * self.chunk_size).min(self.file_size)..(chunks.end * self.chunk_size).min(self.file_size)
     }
 
-    /// Returns the positions of chunks in the object.
+    /// Returns the byte range of `chunks` in the stored object.
     pub(crate) fn stored(&self, chunks: Range<u64>) -> Range<u64> {
         let start = |chunk: u64| match &self.stored {
             StoredChunkSizes::Fixed { overhead } => self.original_range(0..chunk).end + chunk * overhead,
@@ -83,7 +82,7 @@ pub(crate) fn len(range: Range<u64>) -> u64 {
     range.end - range.start
 }
 
-/// Returns a zstd frame that states its size, as the plug-in requires.
+/// Compresses to a zstd frame that includes the content size, as Aiven's plug-in requires.
 pub(crate) fn compress(bytes: &[u8]) -> Vec<u8> {
     compress_into(bytes, &mut Vec::new()).to_vec()
 }
@@ -94,8 +93,7 @@ pub(crate) fn compress_into<'a>(bytes: &[u8], buffer: &'a mut Vec<u8>) -> &'a [u
     &buffer[..size.expect("zstd compresses any bytes into a buffer of its own bound")]
 }
 
-/// Packs the sizes of compressed chunks: their count, the smallest size, the width of a difference
-/// from it, the differences, and the last size in full.
+/// Encodes chunk sizes as: count, minimum, delta width, deltas from the minimum, last size.
 pub(crate) fn pack_sizes(ends: &[u32]) -> Vec<u8> {
     let sizes: Vec<u32> = ends.iter().zip([0_u32].iter().chain(ends)).map(|(end, start)| end - start).collect();
     let mut packed = (sizes.len() as u32).to_be_bytes().to_vec();
@@ -113,7 +111,7 @@ pub(crate) fn pack_sizes(ends: &[u32]) -> Vec<u8> {
     compress(&packed)
 }
 
-/// Returns the ends of `count` chunks, unless the bytes are malformed or a size is above `max_size`.
+/// Decodes `count` chunk end positions. Returns `None` if malformed or a size exceeds `max_size`.
 pub(crate) fn unpack_sizes(frame: &[u8], count: usize, max_size: u64) -> Option<Vec<u32>> {
     let number = |bytes: &[u8]| bytes.iter().fold(0_u64, |number, byte| (number << 8) | u64::from(*byte));
     let packed = zstd::bulk::decompress(frame, 9 + 4 * count).ok()?;

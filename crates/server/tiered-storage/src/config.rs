@@ -1,7 +1,7 @@
-//! The settings after `rsm.config.`, except those of the bucket. Sources: Aiven's
+//! Parses `rsm.config.*`, except for the bucket settings. Sources: Aiven's
 //! `RemoteStorageManagerConfig` and `CacheConfig`, Kafka's `LocalTieredStorage`.
 //!
-//! Invariant: each setting is used, refused, or named in a warning.
+//! Invariant: every setting is applied, rejected, or reported in a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -16,10 +16,10 @@ use crate::layout::{CUSTOM_FIELDS, LOCAL_FOLDER, Layout};
 
 /// The default cache budget. Records in flight to consumers may use another 64 MiB.
 const DEFAULT_CACHE_BYTES: u64 = 192 << 20;
-/// With 30 ms for a request, this lets one consumer read at up to 500 MB/s.
+/// At 30 ms request latency, this read-ahead lets one consumer read up to 500 MB/s.
 const DEFAULT_READ_AHEAD_BYTES: u64 = 16 << 20;
 
-/// Parts of the names of settings without effect, and why they have none.
+/// The ignored settings, as (name substring, reason) pairs.
 const IGNORED_SETTINGS: [(&str, &str); 8] = [
     ("cache.thread.pool.size", "downloads need no threads of their own"),
     ("fetch.chunk.cache.path", "chunks are cached in memory"),
@@ -37,10 +37,10 @@ pub(crate) struct Config {
     pub(crate) masks_prefix: bool,
     pub(crate) chunk_size: u64,
     pub(crate) compresses: bool,
-    /// Whether a segment that begins with a compressed batch is stored as it is.
+    /// Whether to skip compression for a segment whose first batch is already compressed.
     pub(crate) skips_compressed: bool,
     pub(crate) encrypts: bool,
-    /// Without `encrypts`, the keys only read older segments.
+    /// The encryption keys. If `encrypts` is false, they only decrypt older segments.
     pub(crate) keys: Option<Keys>,
     pub(crate) custom_fields: [bool; 3],
     pub(crate) upload_bytes_per_second: Option<u64>,
@@ -146,7 +146,7 @@ impl Config {
     }
 }
 
-/// The settings, and the names that have been looked up.
+/// Reads settings and tracks which were used, to detect unknown names.
 struct SettingsReader<'a> {
     values: &'a BTreeMap<String, String>,
     known: BTreeSet<String>,

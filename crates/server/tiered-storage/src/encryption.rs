@@ -19,7 +19,7 @@ use crate::error::RemoteError;
 /// The nonce and the tag that encryption adds to each chunk.
 pub(crate) const CHUNK_OVERHEAD_BYTES: usize = NONCE_LEN + 16;
 
-/// The first line of a sealed object. The second is the wrapped key, and one chunk follows.
+/// The first line of an encrypted object, followed by a line with the wrapped key and one chunk.
 const ENCRYPTED_OBJECT_MAGIC: &[u8] = b"ottla sealed 1\n";
 
 /// The RSA keys of `encryption.key.pairs`.
@@ -50,8 +50,7 @@ impl Keys {
             let der = read_pem(path)?;
             let private = PrivateKey::from_pkcs8_der(&der).ok().or_else(|| PrivateKey::from_pkcs1_der(&der).ok());
             let private = private.ok_or_else(|| format!("{path} is not an unencrypted RSA private key"))?;
-            // The plug-in would encrypt with a public key that does not fit, and nobody could read
-            // the result.
+            // Check that the key pair matches, or Aiven's plug-in would write undecryptable data.
             if let Ok(public) = setting(&format!("encryption.key.pairs.{id}.public.key.file"))
                 && PublicKey::from_public_key_der(&read_pem(public)?).ok().as_ref() != Some(private.as_public_key())
             {
@@ -74,7 +73,7 @@ impl Keys {
         Ok((DataKey::new(&secret, aad).expect("32 bytes are a key"), format!("{id}:{}", STANDARD.encode(wrapped))))
     }
 
-    /// Encrypts an object that is not a segment. It opens only under the same `name`.
+    /// Encrypts a non-segment object. Decryption requires the same `name`.
     pub fn seal(&self, name: &str, plain: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let (key, wrapped) = self.new_data_key(name.as_bytes().to_vec())?;
         let mut sealed = [ENCRYPTED_OBJECT_MAGIC, wrapped.as_bytes(), b"\n".as_slice()].concat();
@@ -82,12 +81,12 @@ impl Keys {
         Ok(sealed)
     }
 
-    /// Returns whether [`Keys::seal`] has used the key that is active now.
+    /// Returns whether `sealed` was encrypted with the currently active key.
     pub(crate) fn uses_active_key(&self, sealed: &[u8]) -> bool {
         sealed.starts_with(&[ENCRYPTED_OBJECT_MAGIC, self.active.as_bytes(), b":".as_slice()].concat())
     }
 
-    /// Decrypts what [`Keys::seal`] has returned.
+    /// Decrypts the output of [`Keys::seal`].
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let damaged = |reason: &str| RemoteError::Damaged { object: name.to_owned(), reason: reason.to_owned() };
         let rest = sealed.strip_prefix(ENCRYPTED_OBJECT_MAGIC).ok_or_else(|| damaged("it is not encrypted"))?;
@@ -109,7 +108,7 @@ fn read_pem(path: &str) -> Result<Vec<u8>, String> {
     STANDARD.decode(content).ok().filter(|der| !der.is_empty()).ok_or_else(|| format!("{path} is not an unencrypted PEM file"))
 }
 
-/// The key of one segment, with the additional data that each of its chunks authenticates.
+/// A segment's data key, and the additional authenticated data (AAD) for its chunks.
 pub(crate) struct DataKey {
     key: LessSafeKey,
     aad: Vec<u8>,
@@ -173,7 +172,7 @@ pub(crate) fn random_bytes<const N: usize>() -> Result<[u8; N], RemoteError> {
     Ok(bytes)
 }
 
-/// The system's randomness, for the padding and blinding of RSA.
+/// The OS random number generator, for RSA padding and blinding.
 struct SystemRandom;
 
 impl TryRng for SystemRandom {

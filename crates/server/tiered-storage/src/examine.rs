@@ -11,7 +11,7 @@ use crate::manifest::Manifest;
 use crate::segment::{IndexType, SegmentMetadata};
 use crate::{chunks, indexes};
 
-/// Panics only if a parser does, or if a manifest changes when it is written again.
+/// Parses `data`. Panics only if a parser panics or a manifest does not round-trip.
 pub fn examine(data: &[u8]) {
     if let Ok(manifest) = Manifest::parse(data) {
         manifest.chunks.stored_size();

@@ -1,7 +1,7 @@
 //! Reconstructs a partition's log history from its segment manifests alone.
 //!
-//! After an unclean election the store can hold two histories for the same offsets. The segment with
-//! the highest leader epoch belongs to the one that survived, and its epochs select the others.
+//! After an unclean election, the store can hold divergent segments for the same offsets. The epoch
+//! history of the segment with the highest leader epoch determines which segments are valid.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -22,10 +22,10 @@ pub struct History {
     pub partition: i32,
     /// The epochs from the log start to the end, as of the last upload.
     pub leader_epochs: Vec<(i32, i64)>,
-    /// The segments that hold the log, in its order. There is at least one. They can overlap, and one
-    /// from before an unclean election counts only in part: see [`History::offsets_of`].
+    /// The log's segments in offset order; never empty. They may overlap, and a segment from before
+    /// an unclean election may be only partly valid: see [`History::offsets_of`].
     pub segments: Vec<SegmentMetadata>,
-    /// The segments that are covered by those, lie below the log start, or are of another history.
+    /// The unused segments: redundant, below the log start offset, or diverged.
     pub others: Vec<SegmentMetadata>,
 }
 
@@ -41,7 +41,7 @@ pub struct OpenTxn {
 }
 
 impl OpenTxn {
-    /// Returns a batch in place of the lost marker. It aborts unless the commit is known.
+    /// Builds a replacement for the lost marker: a commit if known, and otherwise an abort.
     pub fn marker(&self, offset: i64, leader_epoch: i32, time_ms: i64) -> Result<Bytes, BatchError> {
         let marker = BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(leader_epoch);
         let mut marker = marker.producer(self.producer_id, self.producer_epoch, NO_SEQUENCE).transactional(true).control(true);
@@ -58,8 +58,8 @@ impl History {
             .max_by_key(|segment| (epoch_at(&segment.leader_epochs, segment.end_offset), segment.end_offset, segment.event_timestamp_ms))
     }
 
-    /// Sorts `all` segments by the checkpoint of the `newest`. Returns `None` if that does not fit
-    /// its own segment.
+    /// Classifies `all` segments by `newest`'s leader epochs. Returns `None` if those contradict
+    /// it.
     pub(crate) fn new(newest: &SegmentMetadata, mut leader_epochs: Vec<(i32, i64)>, mut all: Vec<SegmentMetadata>) -> Option<History> {
         leader_epochs.retain(|(_, start)| *start <= newest.end_offset);
         let mut history = History {
@@ -70,7 +70,7 @@ impl History {
             segments: Vec::new(),
             others: Vec::new(),
         };
-        // The newest segments come first, so that they win over those that they cover.
+        // Sort newest first, so that newer segments take precedence over overlapping older ones.
         all.shared_sort_by_cached_key(|segment| {
             let offsets = history.offsets_of(segment);
             (Reverse(offsets.end), offsets.start, Reverse(segment.event_timestamp_ms))
@@ -78,8 +78,7 @@ impl History {
         let mut covered_from = i64::MAX;
         for segment in all {
             let offsets = history.offsets_of(&segment);
-            // A part of a segment has no producer snapshot, so it cannot end the log or border a
-            // hole.
+            // A partly valid segment has no matching producer snapshot, so another must follow it.
             let is_usable = offsets.end > segment.end_offset || offsets.end >= covered_from;
             if !offsets.is_empty() && offsets.start < covered_from && is_usable {
                 covered_from = offsets.start;
@@ -93,7 +92,7 @@ impl History {
         (history.end_offset() == newest.end_offset + 1).then_some(history)
     }
 
-    /// Returns the history without the records before `offset`, unless none is left.
+    /// Drops the records before `offset`. Returns `None` if no records remain.
     pub(crate) fn starting_at(mut self, offset: i64) -> Option<History> {
         if offset <= self.start_offset() {
             return Some(self);
@@ -105,7 +104,7 @@ impl History {
         History::new(&newest, self.leader_epochs, self.segments)
     }
 
-    /// Returns the offsets at which a segment has the records of this history.
+    /// Returns the segment's offset range that belongs to this history.
     pub fn offsets_of(&self, segment: &SegmentMetadata) -> Range<i64> {
         let (ours, theirs) = (&self.leader_epochs, &segment.leader_epochs);
         let start = ours.first().into_iter().chain(theirs.first()).map(|(_, start)| *start).fold(segment.start_offset, i64::max);
@@ -125,12 +124,12 @@ impl History {
         self.segments.last().map_or(0, |last| last.end_offset + 1)
     }
 
-    /// Returns the offsets between the start and the end that no segment has.
+    /// Returns the offset gaps that no segment covers.
     pub fn holes(&self) -> Vec<Range<i64>> {
         self.segments.windows(2).map(|pair| self.offsets_between(&pair[0], &pair[1])).filter(|hole| !hole.is_empty()).collect()
     }
 
-    /// Splits the history at its holes.
+    /// Splits the history into contiguous runs at its offset gaps.
     pub fn runs(&self) -> Vec<History> {
         let run = |segments: &[SegmentMetadata]| History {
             topic: self.topic.clone(),

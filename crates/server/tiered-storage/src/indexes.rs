@@ -1,5 +1,4 @@
-//! Reads a segment's indexes from memory. They come from a store, so these parsers refuse
-//! what a broker would repair in its own files.
+//! Parses remote segment indexes in memory. Unlike local indexes, malformed ones are rejected.
 
 use bytes::Bytes;
 use ottla_log::internal::tier::parse_remote_epochs;
@@ -9,7 +8,7 @@ use crate::segment::{AbortedTxn, IndexType};
 
 const TXN_ENTRY_SIZE: usize = 34;
 
-/// Checks an index as far as that is possible without the batches, and removes any padding.
+/// Validates an index's structure without reading the batches, and removes any padding.
 pub(crate) fn validate_index(index: IndexType, bytes: Bytes) -> Result<Bytes, String> {
     match index {
         IndexType::Offset => validate_ascending::<8>(bytes).ok_or_else(|| "the offset index is malformed".to_owned()),
@@ -20,8 +19,7 @@ pub(crate) fn validate_index(index: IndexType, bytes: Bytes) -> Result<Bytes, St
     }
 }
 
-/// An entry is two big-endian numbers, of which the second has four bytes. Neither may be negative
-/// or fall.
+/// Checks that both big-endian fields (the second is 4 bytes) are non-negative and non-decreasing.
 fn validate_ascending<const SIZE: usize>(bytes: Bytes) -> Option<Bytes> {
     let (entries, rest) = bytes.as_chunks::<SIZE>();
     let entries = &entries[..entries.iter().rposition(|entry| *entry != [0; SIZE]).map_or(0, |last| last + 1)];
@@ -52,9 +50,8 @@ fn last_entry_where<E: IndexEntry<SIZE>, const SIZE: usize>(index: &[u8], base_o
     entries[..entries.partition_point(|entry| holds(E::parse(entry, base_offset)))].last().map(|entry| E::parse(entry, base_offset))
 }
 
-/// Parses a leader epoch checkpoint.
 pub(crate) fn parse_leader_epochs(bytes: &[u8]) -> Result<Vec<(i32, i64)>, String> {
-    // The cause may quote a line of any length.
+    // Drop the original error, which may quote an arbitrarily long line.
     parse_remote_epochs(bytes).map_err(|_| "the leader epoch checkpoint is malformed".to_owned())
 }
 
@@ -72,7 +69,6 @@ pub(crate) fn parse_aborted_txns(bytes: &[u8]) -> Result<Vec<AbortedTxn>, String
     txns.ok_or_else(|| "the transaction index is malformed".to_owned())
 }
 
-/// Returns the bytes of a transaction index.
 pub(crate) fn encode_txn_index(txns: &[AbortedTxn]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(txns.len() * TXN_ENTRY_SIZE);
     for txn in txns {

@@ -25,8 +25,8 @@ pub(crate) const INDEXES_SUFFIX: &str = "indexes";
 pub(crate) const MANIFEST_SUFFIX: &str = "rsm-manifest";
 
 impl Layout {
-    /// Returns the suffixes of a segment's objects. An upload writes the first one last and a
-    /// deletion removes it first, so it shows that the segment is whole.
+    /// Returns the suffixes of a segment's objects. The first object is uploaded last and deleted
+    /// first, so its presence means that the segment is complete.
     pub(crate) fn suffixes(self) -> &'static [&'static str] {
         match self {
             Layout::Aiven => &[MANIFEST_SUFFIX, INDEXES_SUFFIX, LOG_SUFFIX],
@@ -58,7 +58,7 @@ impl Layout {
         }
     }
 
-    /// Returns the segment that a key without its prefix names, and the key's suffix.
+    /// Parses an object key (without its prefix) into the segment and the suffix.
     pub(crate) fn parse(self, key: &str) -> Option<(SegmentMetadata, &str)> {
         let (path, suffix) = key.rsplit_once('.')?;
         let (folder, name) = path.rsplit_once('/')?;
@@ -70,7 +70,7 @@ impl Layout {
         (is_valid && self.path(&segment) == path).then_some((segment, suffix))
     }
 
-    /// Returns the partition that a folder without its prefix and its last slash names.
+    /// Parses a folder name (without prefix and trailing slash) into (topic, topic id, partition).
     pub(crate) fn parse_folder(self, folder: &str) -> Option<(&str, Uuid, i32)> {
         let (topic, topic_id, partition) = match self {
             Layout::Aiven => {
@@ -89,7 +89,7 @@ impl Layout {
     }
 }
 
-/// Splits `TEXT-ID`. An id can contain dashes, so only its length tells where it begins.
+/// Splits `TEXT-ID` by the id's fixed length, because the id may contain dashes.
 fn split_id(text: &str) -> Option<(&str, Uuid)> {
     let (rest, id) = text.split_at_checked(text.len().checked_sub(22)?)?;
     Some((rest.strip_suffix('-')?, id.parse().ok()?))
@@ -98,7 +98,7 @@ fn split_id(text: &str) -> Option<(&str, Uuid)> {
 /// The values of `custom.metadata.fields.include`, in the order of their tags.
 pub(crate) const CUSTOM_FIELDS: [&str; 3] = ["REMOTE_SIZE", "OBJECT_PREFIX", "OBJECT_KEY"];
 
-/// Returns the custom metadata with those of the [`CUSTOM_FIELDS`] that are `included`.
+/// Encodes the `included` [`CUSTOM_FIELDS`] as custom metadata.
 pub(crate) fn encode_custom_metadata(included: [bool; 3], stored_bytes: u64, prefix: &str, path: &str) -> Option<Bytes> {
     let (mut size, mut zigzag) = (Vec::new(), stored_bytes << 1);
     while zigzag >= 0x80 {

@@ -1,5 +1,6 @@
-//! The remote segments of a partition, as `__remote_log_metadata` lists them. A [`ReplicaView`] decides what
-//! they mean for one replica. Nothing here has a clock or does I/O. Source: `RemoteLogMetadataCache`.
+//! The remote segments of a partition, as `__remote_log_metadata` lists them. A [`ReplicaView`]
+//! interprets them for one replica. Nothing here has a clock or does I/O. Source:
+//! `RemoteLogMetadataCache`.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ pub use self::view::{RetentionResult, DeletableSegment, Retention, SegmentSpan, 
 use crate::records::{Event, SegmentState, is_valid_segment};
 use crate::segment::SegmentMetadata;
 
-/// A segment in 64 bytes, because a broker may know millions.
+/// Compact segment metadata (64 bytes), because a broker may track millions of segments.
 #[derive(Clone, Debug)]
 struct SegmentEntry {
     id: Uuid,
@@ -31,7 +32,7 @@ struct SegmentEntry {
 
 #[derive(Clone, Debug, Default)]
 struct RareFields {
-    /// Empty if one epoch has the whole segment.
+    /// The segment's (leader epoch, start offset) pairs. Empty if it has only one epoch.
     epochs: Box<[(i32, i64)]>,
     custom_metadata: Option<Box<[u8]>>,
 }
@@ -55,7 +56,7 @@ impl SegmentEntry {
         Some(entry)
     }
 
-    /// An update without custom metadata keeps the old, which may say where the objects are.
+    /// Updates the custom metadata only if present, because the old value may locate the objects.
     fn take_custom_metadata(&mut self, segment: &SegmentMetadata) {
         if let Some(bytes) = &segment.custom_metadata {
             self.rare.get_or_insert_default().custom_metadata = Some(bytes[..].into());
@@ -75,28 +76,28 @@ impl SegmentEntry {
     }
 }
 
-/// Returns the offsets below `end` that an epoch has.
+/// Returns the offset range of `epoch`, capped at `end`.
 fn epoch_offset_range(epochs: &[(i32, i64)], epoch: i32, end: i64) -> Option<Range<i64>> {
     let at = epochs.binary_search_by_key(&epoch, |&(epoch, _)| epoch).ok()?;
     Some(epochs[at].1..epochs.get(at + 1).map_or(end, |next| next.1.min(end)))
 }
 
-/// The segments of one partition whose deletion has not finished, of all its histories.
+/// A partition's remote segments that are not fully deleted, including diverged segments.
 #[derive(Clone, Debug, Default)]
 pub struct SegmentList {
     topic: String,
     topic_id: Uuid,
     partition: i32,
-    /// By end offset, and the newer of two first, because it may replace one that is damaged.
+    /// Sorted by end offset. Ties put the newer segment first, as it may replace a corrupt copy.
     entries: VecDeque<SegmentEntry>,
     end_offsets: HashMap<Uuid, i64>,
-    /// The offsets of finished segments that a leader has begun to delete. No two ranges touch.
+    /// The merged offset ranges of uploaded segments whose deletion has started.
     deleted: Vec<Range<i64>>,
     abandoned_uploads: u64,
 }
 
 impl SegmentList {
-    /// Applies a record of this partition. As in Kafka, an impossible change of state is dropped.
+    /// Applies a metadata event. As in Kafka, invalid state transitions are ignored.
     pub fn apply(&mut self, event: &Event) {
         let Event { segment, state, is_update } = event;
         match self.position(segment.id) {
@@ -112,7 +113,7 @@ impl SegmentList {
             (self.topic, self.topic_id, self.partition) = (segment.topic.clone(), segment.topic_id, segment.partition);
         }
         if self.entries.len() == self.entries.capacity() {
-            // Doubling would waste up to 64 bytes for each segment.
+            // Grow by 25%, because doubling would waste up to 64 bytes per segment.
             self.entries.reserve_exact(self.entries.len() / 4 + 1);
         }
         self.end_offsets.insert(entry.id, entry.end_offset);
@@ -176,7 +177,8 @@ impl SegmentList {
         }
     }
 
-    /// Returns a copy in which these whole segments of the store are finished, unless they have expired.
+    /// Returns a copy of the list with the `stored` segments marked as finished, except expired
+    /// ones.
     pub fn with_stored_segments(&self, stored: &[SegmentMetadata]) -> SegmentList {
         let mut list = self.clone();
         for segment in stored.iter().filter(|it| it.end_offset >= self.deletion_end_offset()) {
@@ -186,7 +188,7 @@ impl SegmentList {
         list
     }
 
-    /// Returns the offset after the last finished segment that a leader has begun to delete, or 0.
+    /// Returns the offset after the last uploaded segment whose deletion has started, or 0.
     pub fn deletion_end_offset(&self) -> i64 {
         self.deleted.last().map_or(0, |deleted| deleted.end)
     }
@@ -205,7 +207,7 @@ impl SegmentList {
         self.entries.is_empty()
     }
 
-    /// Returns how many uploads were ever given up. Their objects can arrive after their deletion.
+    /// Returns the number of abandoned uploads, whose objects may still appear after being deleted.
     pub fn abandoned_uploads(&self) -> u64 {
         self.abandoned_uploads
     }
@@ -232,9 +234,9 @@ impl SegmentList {
         self.finished_segments_from(0).fold((0, 0), |(count, bytes), entry| (count + 1, bytes + u64::from(entry.size_bytes)))
     }
 
-    /// Returns a finished segment with this offset in this epoch, for a replica without a history.
-    /// What follows the offset may have been lost in an unclean election, and the caller then asks
-    /// again. So unless a segment ends there, `choice` picks any of them.
+    /// Returns an uploaded segment that contains `offset` in `epoch`, for a replica with no epoch
+    /// history. Prefers a segment that ends at `offset`. Otherwise `choice` selects a candidate,
+    /// and the caller retries if that segment's later records have diverged.
     pub fn holding(&self, epoch: i32, offset: i64, choice: usize) -> Option<SegmentMetadata> {
         let holds = |entry: &&SegmentEntry| entry.offsets_of(epoch).is_some_and(|it| it.contains(&offset));
         let holding: Vec<&SegmentEntry> = self.finished_segments_from(offset).filter(holds).collect();

@@ -1,8 +1,8 @@
-//! Keeps the log starts of tiered partitions in the store. A segment does not say which of its records
-//! were deleted after its upload, and a partition whose segments have all gone would begin again at 0.
+//! Persists the log start offsets of tiered partitions in the bucket. Segments do not record later
+//! deletions, and a partition with no segments left would otherwise restart at offset 0.
 //!
-//! Each start is the name of an object below `ottla/log-starts/`, where Apache Kafka does not look. No
-//! name is used for two starts, so a late write cannot undo a newer one, and none needs a condition.
+//! Each offset is encoded in an object name under `ottla/log-starts/`, which Apache Kafka ignores.
+//! Names are unique, so a delayed write cannot undo a newer one, even without conditional writes.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use crate::storage::RemoteStorage;
 
 const FOLDER: &str = "log-starts/";
 
-/// Says that the records before `offset` are deleted, unless their epoch is above `epoch`. After an
+/// Marks the records before `offset` as deleted, unless their epoch is above `epoch`. After an
 /// unclean election, a later leader may have given the same offsets to new records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LogStart {
@@ -40,7 +40,7 @@ impl LogStart {
     }
 }
 
-/// The starts that the store has of one partition.
+/// The log start offsets stored in the bucket for one partition.
 #[derive(Debug, Default)]
 pub struct LogStarts {
     topic_id: Uuid,
@@ -57,7 +57,7 @@ impl LogStarts {
         let (folder, mut starts) = (format!("{}{partition}/", topic_folder(storage, topic_id)), Vec::new());
         for object in storage.bucket().list(&folder).await? {
             let name = object.key.strip_prefix(&folder).unwrap_or_default();
-            // A directory may also have files such as `.DS_Store`.
+            // Skip unrelated files such as `.DS_Store`.
             let Some(start) = LogStart::parse(name) else { continue };
             if start.name(topic_id, partition) != name {
                 let reason = "the checksum in the object name is wrong".to_owned();
@@ -68,19 +68,18 @@ impl LogStarts {
         Ok(LogStarts { topic_id, partition, starts })
     }
 
-    /// Returns the lowest start of a log with these epochs. That can lie beyond its end.
+    /// Returns the minimum log start offset for a log with these epochs. It may exceed the log end.
     pub fn of(&self, epochs: &[(i32, i64)]) -> i64 {
         let within = |start: &LogStart| epochs.iter().find(|it| it.0 > start.epoch).map_or(start.offset, |it| it.1.min(start.offset));
         self.starts.iter().map(within).max().unwrap_or(0)
     }
 
-    /// Returns whether the store knows that a log starts at `offset`, which lies in `epoch`.
+    /// Returns whether the bucket already records the log start `offset` for `epoch`.
     pub fn has(&self, epoch: i32, offset: i64) -> bool {
         self.starts.iter().any(|known| known.supersedes(LogStart { epoch, offset }))
     }
 
-    /// Returns whether the log has gone on in a later epoch from an offset within or before this segment,
-    /// whose end is then of a lost history.
+    /// Returns whether the segment's tail has diverged: a later epoch resumed within or before it.
     pub fn is_segment_superseded(&self, segment: &SegmentMetadata) -> bool {
         let last_epoch = segment.leader_epochs.last().map_or(i32::MAX, |(epoch, _)| *epoch);
         self.starts.iter().any(|start| start.epoch > last_epoch && start.offset <= segment.end_offset)
@@ -97,7 +96,7 @@ impl LogStarts {
         Ok(())
     }
 
-    /// Stores a start, and deletes those that it makes needless. The caller must own the store.
+    /// Stores a log start offset and deletes superseded entries. The caller must own the bucket.
     pub async fn add(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
         let new = LogStart { epoch, offset };
         self.put(storage, new).await?;
@@ -110,7 +109,7 @@ impl LogStarts {
         Ok(())
     }
 
-    /// Makes a start the only one, for a cluster that takes the store over.
+    /// Replaces all stored log start offsets, for a cluster that takes over the bucket.
     pub async fn replace(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
         let new = LogStart { epoch, offset };
         if offset > 0 && !self.starts.contains(&new) {
@@ -122,12 +121,12 @@ impl LogStarts {
         Ok(())
     }
 
-    /// Returns the address of their folder, for messages.
+    /// Returns the URL of the folder with the log start offsets, for messages.
     pub fn url(&self, storage: &RemoteStorage) -> String {
         storage.bucket().url_of(&format!("{}{}/", topic_folder(storage, self.topic_id), self.partition))
     }
 
-    /// Returns the topic's id and the number of each partition that has a start.
+    /// Returns the (topic id, partition) pairs that have a stored log start offset.
     pub async fn partitions(storage: &RemoteStorage) -> Result<BTreeSet<(Uuid, i32)>, RemoteError> {
         let root = storage.auxiliary_object_key(FOLDER);
         let partition_in = |key: &str| {
@@ -137,12 +136,12 @@ impl LogStarts {
         Ok(storage.bucket().list(&root).await?.iter().filter_map(|object| partition_in(&object.key)).collect())
     }
 
-    /// Returns whether any partition of a topic has a start.
+    /// Returns whether any partition of a topic has a stored log start offset.
     pub async fn exist_for_topic(storage: &RemoteStorage, topic_id: Uuid) -> Result<bool, RemoteError> {
         Ok(!storage.bucket().list(&topic_folder(storage, topic_id)).await?.is_empty())
     }
 
-    /// Deletes the starts of all partitions of a deleted topic.
+    /// Deletes all stored log start offsets of a deleted topic.
     pub async fn delete_topic(storage: &RemoteStorage, topic_id: Uuid) -> Result<(), RemoteError> {
         for object in storage.bucket().list(&topic_folder(storage, topic_id)).await? {
             storage.bucket().delete(&object.key).await?;

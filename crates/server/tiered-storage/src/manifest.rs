@@ -1,9 +1,9 @@
 //! The `.rsm-manifest` of a segment. Source: Aiven's `SegmentManifestV1`.
 //!
-//! The plug-in refuses unknown fields, but skips all of `remoteLogSegmentMetadata`, so our own
-//! fields are in there. `docs/internals/remote-format.md` describes them.
+//! Aiven's plug-in rejects unknown fields but ignores `remoteLogSegmentMetadata`, so ottla's extra
+//! fields are nested there. `docs/internals/remote-format.md` describes them.
 //!
-//! Invariant: the sizes and tables of a parsed manifest fit each other, so readers can index by them.
+//! Invariant: a parsed manifest's sizes and tables are consistent, so indexing cannot fail.
 
 mod json;
 
@@ -26,7 +26,7 @@ pub(crate) struct Manifest {
     /// The stored size of each index. They follow each other in the `.indexes` object.
     pub(crate) index_sizes: [u32; 5],
     pub(crate) encryption: Option<Encryption>,
-    /// `None` if the plug-in wrote the segment.
+    /// The ottla-specific fields. `None` if Aiven's plug-in wrote the segment.
     pub(crate) additions: Option<ManifestExtensions>,
 }
 
@@ -116,7 +116,7 @@ impl Manifest {
         bytes
     }
 
-    /// Parses a manifest. An error is the reason why it is damaged.
+    /// Parses a manifest. The error describes the corruption.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, String> {
         let manifest: json::Manifest = serde_json::from_slice(bytes)
             .map_err(|error| format!("invalid manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;

@@ -17,7 +17,7 @@ use crate::storage::RemoteStorage;
 
 const OBJECT_NAME: &str = "owner";
 const MAX_BYTES: u64 = 1 << 16;
-/// Each broker has this many keys for its tokens, so that compaction keeps the recent ones.
+/// Each broker rotates through this many record keys, so that compaction keeps recent tokens.
 const TOKEN_KEYS_PER_BROKER: i64 = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,12 +55,12 @@ pub enum MarkerState {
     Marker(OwnerMarker),
 }
 
-/// Returns the marker's address, for messages.
+/// Returns the marker's URL, for messages.
 pub fn url(storage: &RemoteStorage) -> String {
     storage.bucket().url_of(&storage.auxiliary_object_key(OBJECT_NAME))
 }
 
-/// Returns the marker, and the condition under which [`write()`] replaces only that one.
+/// Returns the marker, and the precondition that makes [`write()`] a compare-and-swap.
 pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), RemoteError> {
     match storage.bucket().get_versioned(&storage.auxiliary_object_key(OBJECT_NAME), MAX_BYTES).await {
         Ok((bytes, version)) => {
@@ -71,8 +71,7 @@ pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), R
     }
 }
 
-/// Tries to replace the marker. Only the next [`read`] tells who has won, because some stores ignore
-/// conditions.
+/// Tries to replace the marker. Confirm with [`read`], because some stores ignore preconditions.
 pub async fn write(storage: &RemoteStorage, marker: &OwnerMarker, condition: Condition) -> Result<(), RemoteError> {
     let written = storage.bucket().try_put(&storage.auxiliary_object_key(OBJECT_NAME), marker.to_bytes(), condition).await;
     written.map_err(|error| RemoteError::Unavailable(error.to_string()))
@@ -87,7 +86,7 @@ pub async fn owner(storage: &RemoteStorage) -> Result<Option<String>, RemoteErro
     }
 }
 
-/// Gives the store to a new cluster. Its old owner then neither uploads nor deletes.
+/// Transfers the store to a new cluster. The old owner then stops uploading and deleting.
 pub async fn transfer_ownership(storage: &RemoteStorage, cluster_id: &str) -> Result<(), RemoteError> {
     let marker = OwnerMarker { cluster_id: cluster_id.to_owned(), store_id: Uuid::ZERO, token: Uuid::random(&mut Random::from_entropy()) };
     for _ in 0..10 {
@@ -112,18 +111,18 @@ impl OwnerRecord {
         OwnerRecord { key: format!("token {broker_id}-{}", offset % TOKEN_KEYS_PER_BROKER), value: Some(token.to_string()) }
     }
 
-    /// Says that a marker with this id exists. The first such note names the cluster's store. Each
-    /// has its own key, so that compaction keeps the first.
+    /// Builds a record that registers a store id. The first such record identifies the cluster's
+    /// store, so each has a unique key to survive compaction.
     pub fn from_store_id(store_id: Uuid, unique: Uuid) -> OwnerRecord {
         OwnerRecord { key: format!("store {unique}"), value: Some(store_id.to_string()) }
     }
 
-    /// Says where the cluster's brokers run, with one word for each.
+    /// Builds a record that lists where the cluster's brokers run, one word per broker.
     pub fn from_broker_locations(places: &[String]) -> OwnerRecord {
         OwnerRecord { key: "broker places".to_owned(), value: Some(places.join(" ")) }
     }
 
-    /// Begins the grace time of a deleted topic, or forgets the topic.
+    /// Builds a record that starts a deleted topic's grace period, or removes the entry if `None`.
     pub fn from_deleted_topic(topic_id: Uuid, topic: Option<&DeletedTopic>) -> OwnerRecord {
         OwnerRecord { key: format!("deleted {topic_id}"), value: topic.map(|topic| format!("{} {}", topic.name, topic.deleted_ms)) }
     }
@@ -150,7 +149,7 @@ pub enum OwnerStatus {
     Ours,
     /// This cluster may claim the store.
     Free,
-    /// `code` lets an operator take over the store. It is single-use: a claim changes it.
+    /// Another cluster owns the store. `code` is a single-use code for an operator takeover.
     Foreign {
         reason: String,
         code: String,

@@ -13,9 +13,9 @@ use crate::segment::SegmentMetadata;
 
 /// Kafka's topic with the list of remote segments.
 pub const METADATA_TOPIC: &str = "__remote_log_metadata";
-/// The topic with which a cluster proves that a store is its own. Kafka does not have it.
+/// The ottla-only topic that proves a cluster's ownership of its remote store.
 pub const OWNER_TOPIC: &str = "__remote_log_owner";
-/// Begins the client id with which a broker writes these topics. Kafka's settings cannot change it.
+/// The fixed client id prefix that brokers use to write the tiering topics.
 pub const CLIENT_ID_PREFIX: &str = "__remote_log_metadata_client_";
 
 /// Returns whether this is one of tiered storage's internal topics.
@@ -48,19 +48,19 @@ impl SegmentState {
 /// A record of `__remote_log_metadata`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// An update has only the ids, the broker, the time and the custom metadata.
+    /// The segment. An update event has only its ids, broker id, timestamp and custom metadata.
     pub segment: SegmentMetadata,
     pub state: SegmentState,
     pub is_update: bool,
 }
 
 impl Event {
-    /// Returns the record that brings a segment into this state.
+    /// Creates the event that transitions a segment to `state`.
     pub fn new(segment: &SegmentMetadata, state: SegmentState) -> Event {
         Event { segment: segment.clone(), state, is_update: state != SegmentState::CopyStarted }
     }
 
-    /// Returns `None` for the types that Kafka defines but does not write.
+    /// Decodes an event. Returns `None` for record types that Kafka defines but never writes.
     pub fn decode(value: Bytes) -> Result<Option<Event>, String> {
         let malformed = |error: DecodeError| error.to_string();
         let mut reader = Reader::new(value);
@@ -116,7 +116,7 @@ impl Event {
         Ok(Event { segment, state: SegmentState::from_id(record.remote_log_segment_state)?, is_update: true })
     }
 
-    /// Returns the record's value. It refuses a segment on which Kafka's reader would stop.
+    /// Encodes the event. Rejects segment metadata that would make Kafka's reader fail.
     pub fn encode(&self) -> Result<Bytes, String> {
         let it = &self.segment;
         let (name, id, partition) = (it.topic.clone(), it.topic_id, it.partition);
@@ -163,7 +163,7 @@ pub(crate) fn is_valid_segment(segment: &SegmentMetadata) -> bool {
     has_epochs && (0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX
 }
 
-/// Returns the bytes that choose the metadata topic's partition, as a record's key would.
+/// Returns the bytes that are hashed, like a record key, to pick the metadata topic partition.
 pub fn partitioning_key(topic_id: Uuid, partition: i32) -> [u8; 4] {
     let (high, low) = topic_id.halves();
     let fold = |half: i64| (half ^ (half >> 32)) as i32;

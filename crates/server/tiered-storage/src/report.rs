@@ -1,6 +1,6 @@
-//! What a broker tells `ottla health` and the console about its bucket. Kafka's protocol has no field
-//! for that, so it travels as JSON in a tagged field of DescribeLogDirs, which Apache Kafka ignores.
-//! The report has the tiered partitions that the request names, or all if it asks for all.
+//! A broker's tiered storage report for `ottla health` and the console. It is sent as JSON in a
+//! tagged field of DescribeLogDirs, which Apache Kafka ignores, and covers the requested
+//! partitions.
 
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -12,7 +12,7 @@ const REPORT_TAG: u32 = 10_002;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TierReport {
-    /// The tiered partitions that the broker does not serve, because it has no store.
+    /// The number of tiered partitions that are not served because the broker has no remote store.
     pub refused: u64,
     /// An error that blocks tiering for all partitions.
     pub problem: Option<String>,
@@ -30,13 +30,13 @@ pub struct BackupReport {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionReport {
-    /// Only a leader that has loaded its list of segments knows them.
+    /// The local and remote sizes. Known only to a leader that has loaded its remote segment list.
     pub sizes: Option<TierSizes>,
     /// How long a closed segment has waited for its upload without any progress.
     pub stalled_ms: u64,
-    /// Why uploads or deletions fail.
+    /// The current upload or deletion error, if any.
     pub problem: Option<String>,
-    /// Why a recent read has failed.
+    /// The error of a recent failed remote read, if any.
     pub unreadable: Option<String>,
 }
 
@@ -44,7 +44,7 @@ pub struct PartitionReport {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TierSizes {
     pub remote_bytes: u64,
-    /// The segments that only the disk has, with the active one.
+    /// The size of the segments that are not uploaded yet, including the active segment.
     pub pending_bytes: u64,
 }
 
@@ -82,7 +82,7 @@ impl TierReport {
         fields.push(TaggedField { tag: REPORT_TAG, data: report.to_string().into() });
     }
 
-    /// Returns `None` for the response of a broker that makes no such report.
+    /// Parses the report from a response. Returns `None` if the broker sent no report.
     pub fn from_fields(fields: &TaggedFields) -> Option<TierReport> {
         let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
         let text = |value: &Value| value.as_str().map(str::to_owned);

@@ -1,5 +1,4 @@
-//! What describes a remote segment, and what an upload needs of a local one. Sources:
-//! `RemoteLogSegmentMetadata`, `LogSegmentData`.
+//! Remote segment metadata and upload data. Sources: `RemoteLogSegmentMetadata`, `LogSegmentData`.
 
 use std::path::PathBuf;
 
@@ -13,10 +12,10 @@ pub struct SegmentMetadata {
     pub topic: String,
     pub topic_id: Uuid,
     pub partition: i32,
-    /// Each attempt to upload has a new id, so no key is written twice.
+    /// A unique id per upload attempt, so no object key is written twice.
     pub id: Uuid,
     pub start_offset: i64,
-    /// The offset before the next segment's start. After compaction, no record may have it.
+    /// The next segment's base offset minus 1. That record may have been compacted away.
     pub end_offset: i64,
     pub max_timestamp_ms: i64,
     pub broker_id: i32,
@@ -51,7 +50,7 @@ pub enum IndexType {
 }
 
 impl IndexType {
-    /// In the order of their numbers, which is also their order in an `.indexes` object.
+    /// All index types in numeric order, which is also their order in an `.indexes` object.
     pub const ALL: [IndexType; 5] =
         [IndexType::Offset, IndexType::Timestamp, IndexType::ProducerSnapshot, IndexType::LeaderEpoch, IndexType::Transaction];
 }
@@ -62,11 +61,11 @@ pub struct SegmentData {
     /// The batches, without padding.
     pub log: FileSlice,
     pub log_path: PathBuf,
-    /// The upload replaces an offset index or a time index that does not fit the batches.
+    /// The offset index. The upload rebuilds it, like the time index, if it is inconsistent.
     pub offset_index: Bytes,
     pub time_index: Bytes,
     pub txn_index: Option<Bytes>,
-    /// The snapshot at the next segment's start.
+    /// The producer snapshot at the next segment's base offset.
     pub producer_snapshot: Bytes,
     /// A checkpoint file with all epochs up to the segment's end.
     pub leader_epochs: Bytes,
@@ -82,9 +81,9 @@ pub struct ListedSegment {
     pub partition: i32,
     pub start_offset: i64,
     pub id: Uuid,
-    /// Whether the object that an upload writes last is there.
+    /// Whether the upload completed, as shown by the presence of its last object.
     pub is_whole: bool,
     pub stored_bytes: u64,
-    /// When its newest object was written.
+    /// The latest modification time of the segment's objects.
     pub modified_ms: i64,
 }

@@ -1,9 +1,9 @@
 //! Writes, reads and deletes the segments in a bucket. Source: Kafka's `RemoteStorageManager`.
 //!
-//! Invariant: nothing that the store returns reaches a caller unchecked.
-//! Invariant: files, checksums, compression and encryption are handled on blocking threads.
-//! Invariant: their caller allocates the buffers of blocks. The allocator keeps freed memory with the
-//! thread that took it, and hundreds of blocking threads would keep gigabytes.
+//! Invariant: all data from the store is validated before it is returned.
+//! Invariant: file I/O, checksums, compression and encryption run on blocking threads.
+//! Invariant: block buffers are allocated outside those threads. The allocator caches freed memory
+//! per thread, so hundreds of blocking threads would retain gigabytes.
 
 mod download;
 mod listing;
@@ -42,7 +42,7 @@ struct Shared {
     layout: Layout,
     config: Config,
     cache: Arc<Cache>,
-    /// Limits the threads that check and decode for readers, so that cores remain for other clients.
+    /// Limits concurrent decoding, so that remote reads do not take all CPU cores.
     decoders: Arc<Semaphore>,
     /// Unusually large manifests and batches are read one at a time, which limits their memory.
     large_manifest: Mutex<()>,
@@ -65,7 +65,8 @@ impl fmt::Display for RemoteStorage {
 }
 
 impl RemoteStorage {
-    /// Takes the plug-in's class, which may be empty, and the settings after `rsm.config.`.
+    /// Opens the storage from the plug-in class name (may be empty) and the `rsm.config.*`
+    /// settings.
     pub fn from_config(class_name: &str, settings: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
         match (class_name.trim(), settings.get("dir")) {
             ("" | AIVEN_CLASS, _) => {
@@ -84,7 +85,7 @@ impl RemoteStorage {
         }
     }
 
-    /// Uses Aiven's layout below a URL, which replaces the bucket that `settings` name.
+    /// Opens `url` with Aiven's layout, overriding any bucket in `settings`.
     pub fn from_url(url: &str, settings: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
         let mut settings = settings.clone();
         for name in ["backend.class", "root", "s3.bucket.name", "gcs.bucket.name", "azure.container.name"] {
@@ -98,11 +99,12 @@ impl RemoteStorage {
         RemoteStorage::new(bucket, layout, settings, Vec::new())
     }
 
-    /// Opens a URL in the layout that it has. `properties` are a broker's, or bare settings.
+    /// Opens `url` and detects its layout. `properties` are broker properties or unprefixed
+    /// settings.
     pub async fn discover(url: &str, properties: &BTreeMap<String, String>) -> Result<RemoteStorage, RemoteError> {
         let mut settings = extract_plugin_settings(properties);
         let place = url.split('?').next().unwrap_or(url).trim_end_matches('/');
-        // The URL may name the folder of `key.prefix` already. A bucket of that name does not count.
+        // The URL's path (excluding the bucket name) may already end with `key.prefix`.
         let path = format!("{}/", place.split_once("://").map_or(place, |(_, rest)| rest));
         settings.retain(|name, value| name != "key.prefix" || !path.ends_with(&format!("/{}", value.trim())));
         let url = match place.strip_suffix(LOCAL_FOLDER) {
@@ -117,7 +119,7 @@ impl RemoteStorage {
             return Ok(storage);
         }
         let folders = storage.bucket().folders(&format!("{LOCAL_FOLDER}/")).await?;
-        // The folder's name could also be a prefix for the plug-in, whose keys have one more part.
+        // The folder could also be an Aiven key prefix. Aiven keys have one more path component.
         if let Some(folder) = folders.first()
             && storage.bucket().folders(&format!("{folder}/")).await?.is_empty()
         {
@@ -147,7 +149,7 @@ impl RemoteStorage {
         })))
     }
 
-    /// Returns a line for each setting that has no effect.
+    /// Returns a warning for each ignored setting.
     pub fn warnings(&self) -> &[String] {
         &self.0.config.warnings
     }
@@ -164,12 +166,13 @@ impl RemoteStorage {
     pub fn auxiliary_object_key(&self, name: &str) -> String {
         match self.0.layout {
             Layout::Aiven => format!("{}ottla/{name}", self.0.config.prefix),
-            // Kafka's class expects only partitions in its folder.
+            // Kafka's `LocalTieredStorage` allows only partitions in its folder, so stay outside
+            // it.
             Layout::LocalTieredStorage => format!("ottla/{name}"),
         }
     }
 
-    /// Returns the keys, if new objects must be encrypted.
+    /// Returns the encryption keys if encryption is enabled for new objects.
     pub fn keys(&self) -> Option<&Keys> {
         self.0.config.keys.as_ref().filter(|_| self.0.config.encrypts)
     }
@@ -180,8 +183,8 @@ impl RemoteStorage {
         self.0.cache.change_limits(EntryKind::Index, |limits| limits.max_bytes = Some(bytes.min(configured.unwrap_or(u64::MAX))));
     }
 
-    /// Applies `remote.log.index.file.cache.ttl.ms`. Kafka's cache is in front of the plug-in's, so
-    /// an index stays as long as either would keep it.
+    /// Applies `remote.log.index.file.cache.ttl.ms`. The longer of this TTL and the plug-in's cache
+    /// retention applies, because Kafka layers the two caches.
     pub fn expire_indexes_after(&self, ttl: Option<Duration>) {
         let configured = self.0.config.limits[EntryKind::Index as usize].retention;
         self.0.cache.change_limits(EntryKind::Index, |limits| limits.retention = ttl.zip(configured).map(|(one, other)| one.max(other)));
@@ -191,7 +194,7 @@ impl RemoteStorage {
         self.0.cache.stats()
     }
 
-    /// Deletes those of a segment's objects that exist.
+    /// Deletes a segment's objects, ignoring any that are missing.
     pub async fn delete(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
         if self.0.config.deletes {
             for suffix in self.0.layout.suffixes() {
@@ -250,8 +253,7 @@ async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
         .map_err(|error| RemoteError::Unavailable(format!("a remote segment task failed: {error}")))
 }
 
-/// Returns the plug-in's settings in a broker's properties, or all properties if none has their
-/// prefix.
+/// Extracts the prefixed plug-in settings, or returns all properties if none has the prefix.
 fn extract_plugin_settings(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let prefix = properties.get("remote.log.storage.manager.impl.prefix").map_or("rsm.config.", |prefix| prefix.trim());
     let settings: BTreeMap<String, String> =

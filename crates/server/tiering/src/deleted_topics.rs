@@ -1,9 +1,9 @@
-//! Deletes the objects of deleted topics after their grace time.
+//! Removes the remote objects of deleted topics after a grace period.
 //!
-//! Differs: in Kafka the leader deletes them at once, and they stay for ever if it fails
-//! (KAFKA-15313). Here any broker does it, by a note in `__remote_log_owner`.
+//! Differs: Kafka's leader deletes the objects immediately, and leaks them if it fails
+//! (KAFKA-15313). Here any broker can do it, based on a deletion record in `__remote_log_owner`.
 //!
-//! Invariant: only a topic that this cluster has had gets a note. An unknown folder in the store stays.
+//! Invariant: only this cluster's own topics get deletion records. Unknown objects are kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use tokio::time::{sleep, timeout};
 use super::status::QUIET_FAILURES;
 use super::{MAX_SEGMENTS_PER_BATCH, Key, Tiering, text};
 
-/// The leader of `__remote_log_owner` does the work. The others step in this many intervals later,
-/// because that leader may be Apache Kafka.
+/// How many intervals other brokers wait before taking over the cleanup from the leader of
+/// `__remote_log_owner`, which may be an Apache Kafka broker.
 const INTERVALS_FOR_LEADER: i64 = 10;
 
 pub(super) async fn run(tiering: Arc<Tiering>) {
@@ -44,7 +44,7 @@ pub(super) async fn run(tiering: Arc<Tiering>) {
     }
 }
 
-/// Returns when the next topic is due. `swept` has the topics that await their last sweep.
+/// Cleans up due topics and returns the next due time. `swept` lists topics awaiting a final sweep.
 async fn run_cleanup_round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Result<Option<i64>, String> {
     let mut listed: BTreeMap<Uuid, (String, Vec<Key>)> = BTreeMap::new();
     let image = tiering.replicas.image();
@@ -62,7 +62,7 @@ async fn run_cleanup_round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Res
     let (mut times, mut outcome) = (Vec::<i64>::new(), Ok(()));
     for (&topic_id, topic) in &noted {
         let due_ms = topic.deleted_ms.saturating_add(config.long("remote.log.deleted.topic.retention.ms")).saturating_add(delay_ms);
-        // An upload that was under way can arrive after the first sweep.
+        // Schedule a second sweep, because an in-flight upload can complete after the first.
         let (last_ms, now_ms) = (due_ms.saturating_add(config.long("remote.log.sweep.interval.ms")), tiering.clock.now_ms());
         times.extend([due_ms, last_ms].into_iter().find(|&ms| ms > now_ms));
         if now_ms < due_ms || (now_ms < last_ms && swept.contains(&topic_id)) {
@@ -82,12 +82,12 @@ async fn run_cleanup_round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Res
 /// Records deleted topics in `__remote_log_owner`, removes restored ones, and returns the entries.
 async fn sync_deletion_records(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
-    // A deletion that was just seen replaces its note, which may be from before a restore.
+    // A newly observed deletion overwrites any existing record, which may predate a topic restore.
     let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
     unverified.extend(listed.iter().filter(|(id, _)| !noted.contains_key(*id)).map(|(id, (name, _))| (*id, name.clone())));
     unverified.extend(noted.iter().filter(|(id, _)| exists(tiering, **id)).map(|(id, topic)| (*id, topic.name.clone())));
     if !unverified.is_empty() {
-        // A topic that this broker's metadata lacks may be new.
+        // Refresh the metadata first: a topic missing locally may be new rather than deleted.
         tiering.catch_up_with_controller().await?;
     }
     for (topic_id, name) in unverified {

@@ -1,5 +1,5 @@
-//! Creates, writes and reads the two topics of tiering. A partition that this broker leads is reached
-//! by a function call, so a single node needs no login for itself.
+//! Creates, writes and reads `__remote_log_metadata` and `__remote_log_owner`. Locally led
+//! partitions are accessed directly, so a single node needs no credentials.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,7 +31,7 @@ use tokio::time::timeout;
 
 use super::{TieringParts, text};
 
-/// How long a leader may wait for replicas or for new records.
+/// The produce timeout and maximum fetch wait for the internal topics.
 const WAIT_MS: u16 = 10_000;
 const WAIT: Duration = Duration::from_millis(WAIT_MS as u64);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -45,7 +45,7 @@ pub(super) struct InternalTopics {
     connections: NodeConnections,
 }
 
-/// How far a partition has been read.
+/// The read position in an internal topic partition.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor {
     pub(super) partition: i32,
@@ -59,7 +59,7 @@ pub(super) enum FetchResult {
         bytes: Bytes,
         high_watermark: i64,
     },
-    /// The partition was truncated, and no longer has everything that was read.
+    /// The partition was truncated below the read position.
     Truncated,
 }
 
@@ -86,7 +86,7 @@ impl Cursor {
 }
 
 impl InternalTopics {
-    /// Without a `client`, it connects to other brokers as a broker.
+    /// Creates the topic client. If `client` is `None`, uses the inter-broker connection settings.
     pub(super) fn new(parts: &TieringParts, client: Option<(String, Credentials)>) -> InternalTopics {
         let (listener, credentials) = match client {
             Some((listener, credentials)) => (listener, watch::channel(Ok(credentials)).1),
@@ -122,7 +122,8 @@ impl InternalTopics {
         self.replicas.image().topics.topic(name).cloned().ok_or_else(|| format!("the topic {name} does not exist yet"))
     }
 
-    /// Creates a topic unless it exists. Each write is synced, because deletions rely on it.
+    /// Creates a topic if missing. It fsyncs every write, because segment deletions rely on its
+    /// records.
     pub(super) async fn create(
         &self,
         name: &str,
@@ -176,8 +177,8 @@ impl InternalTopics {
         response.map_err(|error| format!("broker {} does not serve {name}: {error}", leader.id))
     }
 
-    /// Appends keys and values as one batch, and returns the next offset when all replicas in sync
-    /// have it. After an error the batch may still arrive.
+    /// Appends one batch with `acks=all` and returns the next offset. A failed append may still
+    /// commit.
     pub(super) async fn append(&self, topic: &TopicImage, index: i32, records: &[(Option<Bytes>, Option<Bytes>)]) -> Result<i64, String> {
         let batch = {
             let (mut batch, now_ms) = (BatchBuilder::new(Compression::None), self.replicas.host().clock.now_ms());
@@ -201,7 +202,7 @@ impl InternalTopics {
         self.epoch_and_offset(topic, index, timestamp).await.map(|(_, offset)| offset)
     }
 
-    /// As [`InternalTopics::offset`], with the offset's leader epoch or -1.
+    /// Returns the leader epoch (or -1) and offset for a ListOffsets sentinel timestamp.
     pub(super) async fn epoch_and_offset(&self, topic: &TopicImage, index: i32, timestamp: i64) -> Result<(i32, i64), String> {
         if let Some(partition) = self.led(topic, index) {
             let log = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| error_message(topic, index, code))?;

@@ -3,7 +3,7 @@
 //! `docs/internals/steps/tiering.md` has the order of the steps.
 //!
 //! Invariant: each tiered replica has one task, and only that task changes its remote segments.
-//! Invariant: no lock of a partition, a log or a list is held during a store request.
+//! Invariant: no partition, log or segment list lock is held during an object store request.
 
 mod deleted_topics;
 mod limits;
@@ -72,7 +72,7 @@ pub struct Tiering {
     tiered: Mutex<BTreeMap<TopicPartition, (Arc<Replica>, AbortHandle)>>,
 }
 
-/// What tiering needs of a running broker.
+/// The broker components that tiered storage depends on.
 pub struct TieringParts {
     pub cluster_id: String,
     pub config: Arc<DynamicConfig>,
@@ -87,13 +87,13 @@ impl Tier {
         &self.settings.storage
     }
 
-    /// Returns the remote span of a replica that has this offset, or else the next one. Fails with
-    /// REPLICA_NOT_AVAILABLE until the list of segments is loaded.
+    /// Returns the remote segment span that contains `offset`, or else the next span. Fails with
+    /// REPLICA_NOT_AVAILABLE until the segment list is loaded.
     pub fn span(&self, partition: &Partition, offset: i64) -> Result<Option<SegmentSpan>, ErrorCode> {
         self.look(partition, |view| view.span(offset))
     }
 
-    /// As [`ReplicaView::find_span`]. The inner error is the first offset of a hole.
+    /// Searches a partition's remote segment spans. The inner error is the first offset of a gap.
     pub fn find_span(
         &self,
         partition: &Partition,
@@ -164,8 +164,8 @@ impl Tiering {
         }
     }
 
-    /// Starts, wakes or ends the task of a replica. Returns false if a slow disk has kept the replica
-    /// from following the metadata so far.
+    /// Starts, wakes or stops a replica's tiering task. Returns false if a stalled disk has delayed
+    /// the replica's metadata update.
     fn reconcile_task(self: &Arc<Self>, name: &TopicPartition, tasks: &mut JoinSet<()>) -> bool {
         let image = self.replicas.image();
         let hosted = self.replicas.partition(&name.topic, name.partition).ok();
@@ -217,7 +217,7 @@ impl Tiering {
         if self.controller.wait_until_caught_up().await { Ok(()) } else { Err("the active controller does not answer".to_owned()) }
     }
 
-    /// Returns how many of the first spans the store has, and what is wrong with the next.
+    /// Returns how many leading `spans` exist in the object store, and the error for the next one.
     async fn confirm(&self, spans: &[SegmentSpan]) -> (usize, Result<(), RemoteError>) {
         let mut found = 0;
         for some in spans.chunks(MAX_SEGMENTS_PER_BATCH) {

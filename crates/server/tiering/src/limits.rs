@@ -1,4 +1,4 @@
-//! Limits how much of tiering's work runs at a time, and the rate of uploads (KIP-956).
+//! Concurrency limits for tiering tasks, and the upload quota (KIP-956).
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use super::text;
 
 const DISK_THREADS: u64 = 4;
-/// A longer call no longer counts towards [`DISK_THREADS`], because its disk may hang.
+/// Disk calls slower than this stop counting towards [`DISK_THREADS`], as the disk may be hung.
 const SLOW_DISK_CALL: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
@@ -20,14 +20,14 @@ pub(super) struct Limits {
     pub(super) deletions: ResizableSemaphore,
     /// Permits for store listings, and for the checks before local segments are deleted.
     pub(super) searches: ResizableSemaphore,
-    /// Permits for empty leaders that load their segment lists, which a hung store must not block.
+    /// Separate permits for new leaders loading segment lists, so a hung store cannot block them.
     pub(super) elections: ResizableSemaphore,
     disk: ResizableSemaphore,
     uploaded: Mutex<TokenBucket>,
 }
 
 impl Limits {
-    /// Runs work that may block, without a thread for each of thousands of partitions.
+    /// Runs blocking disk work on a bounded number of threads.
     pub(super) async fn on_disk<T: Send + 'static>(&self, work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
         let permit = self.disk.permit(DISK_THREADS).await;
         let mut task = spawn_blocking(work);
@@ -39,9 +39,9 @@ impl Limits {
         }
     }
 
-    /// Counts an upload, or returns for how many milliseconds the quota is used up.
+    /// Charges an upload to the quota, or returns the throttle time in milliseconds.
     ///
-    /// Differs: Kafka forgets an upload after its windows, so large segments exceed its quota.
+    /// Differs: in Kafka an upload ages out of the quota windows, so large segments exceed it.
     pub(super) fn admit_upload(&self, config: &BrokerConfig, size_bytes: u64, monotonic_ms: u64) -> Result<(), u64> {
         let limit = config.long("remote.log.manager.copy.max.bytes.per.second") as f64;
         let windows = SampleWindows {

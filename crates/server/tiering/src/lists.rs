@@ -1,8 +1,8 @@
-//! The lists of all remote segments of the cluster, kept in step with `__remote_log_metadata`. Sources:
+//! The remote segment list of each partition, built by consuming `__remote_log_metadata`. Sources:
 //! `TopicBasedRemoteLogMetadataManager`, `ConsumerTask`.
 //!
-//! Invariant: a list mirrors the topic. If that is truncated, replaced or repartitioned, it is read
-//! again, so that leaders repair what is missing before another broker needs it.
+//! Invariant: the segment lists mirror the topic, and are reloaded if it is truncated, recreated or
+//! repartitioned. Leaders can then repair missing entries before another broker needs them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,7 +46,7 @@ pub(super) struct SegmentLists {
 struct Shard {
     topic_id: Uuid,
     lists: Mutex<BTreeMap<Key, SegmentList>>,
-    /// It changes only under the lock of the lists.
+    /// The shard's read progress. Updated only while the segment lists are locked.
     progress: watch::Sender<Progress>,
     problem: Mutex<Option<String>>,
 }
@@ -121,7 +121,7 @@ impl SegmentLists {
         !shards.is_empty() && ready.len() == shards.len()
     }
 
-    /// Returns a few finished segments of topics that exist.
+    /// Returns a sample of fully uploaded segments from existing topics.
     pub(super) fn samples(&self, image: &MetadataImage) -> Result<Vec<SegmentMetadata>, String> {
         let mut samples = Vec::new();
         let is_whole = self.each(&mut |(topic_id, _), list| {
@@ -132,7 +132,6 @@ impl SegmentLists {
         if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() { Ok(samples) } else { Err(not_ready_error()) }
     }
 
-    /// Frees the empty lists of a deleted topic.
     pub(super) fn forget(&self, topic_id: Uuid) {
         let shards = self.shards.borrow().clone();
         for shard in shards {
@@ -196,7 +195,8 @@ impl Shard {
 }
 
 impl Tiering {
-    /// Writes records of one partition, and returns when its list has them.
+    /// Writes a partition's segment metadata events, and waits until its segment list reflects
+    /// them.
     pub(super) async fn write(&self, mut events: Vec<Event>) -> Result<(), String> {
         for batch in events.chunks_mut(RECORDS_PER_BATCH) {
             let (topic, shard) = self.topic_and_shard((batch[0].segment.topic_id, batch[0].segment.partition))?;
@@ -211,7 +211,7 @@ impl Tiering {
         Ok(())
     }
 
-    /// Waits until a partition's list has all that was written before the call.
+    /// Waits until a partition's segment list reflects all writes made before this call.
     pub(super) async fn catch_up_with_list(&self, key: Key) -> Result<(), String> {
         let (topic, shard) = self.topic_and_shard(key)?;
         let end_offset = self.metadata_topic.offset(&topic, shard.progress().cursor.partition, LATEST_TIMESTAMP).await?;
@@ -233,7 +233,7 @@ impl Tiering {
     }
 }
 
-/// Creates the topic when it is needed, and keeps one reader for each of its leaders.
+/// Creates `__remote_log_metadata` on demand, and runs one reader task per leader broker.
 pub(super) async fn follow_metadata_topic(tiering: Arc<Tiering>) {
     let (lists, mut readers) = (&tiering.tier.lists, JoinSet::new());
     loop {
@@ -285,7 +285,7 @@ async fn create(tiering: &Tiering) {
     }
 }
 
-/// Reads the partitions that one broker leads.
+/// Consumes the `__remote_log_metadata` partitions led by one broker.
 async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Shard>>) {
     let (topics, mut failures, mut waits) = (tiering.metadata_topic.detached(), 0_u32, false);
     loop {

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{Tiering, partition_key, text};
 
-/// Shorter than the clients' default request timeout of 30 seconds.
+/// The timeout for storing a log start offset. Below the clients' default 30 s request timeout.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl Tiering {
@@ -28,13 +28,13 @@ impl Tiering {
         timeout(STORE_TIMEOUT, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
     }
 
-    /// Returns when the store knows that the records before `offset` are deleted.
+    /// Persists `offset` as the partition's log start offset in the object store.
     pub(super) async fn store_log_start(&self, partition: &Partition, offset: i64) -> Result<(), String> {
         if offset <= 0 {
             return Ok(());
         }
         let epochs = partition.check_disk().and_then(|()| partition.leader_log(-1)).map_err(|code| text(code.message()))?.history().epochs;
-        // No deleted record has a later epoch than the first that stays.
+        // The first retained record's epoch is an upper bound on the epochs of the deleted records.
         let first = epochs.iter().rfind(|(_, start)| *start <= offset).or(epochs.first());
         let epoch = first.map_or_else(|| partition.leader_epoch(), |(epoch, _)| *epoch);
         let stored = async {
@@ -43,7 +43,8 @@ impl Tiering {
             if starts.has(epoch, offset) {
                 return Ok(());
             }
-            // A cloned cluster's log start would delete the original cluster's records.
+            // Check ownership first: a cloned cluster's log start offset would delete the
+            // original's records.
             self.owns_bucket().await?;
             starts.add(self.storage(), epoch, offset).await.map_err(text)
         };

@@ -1,5 +1,5 @@
-//! Remembers how the transactions end that are open after a remote segment. Without this, each fetch
-//! from the segment would read up to their markers again.
+//! Caches the outcomes of transactions that are open at the end of a remote segment, so that each
+//! fetch need not scan for their markers again.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +14,7 @@ pub struct MarkerSearch {
     pub next_offset: i64,
     /// The leader epoch just before `next_offset`. A log with another epoch there has diverged.
     pub epoch: Option<i32>,
-    /// By producer id: whether its first marker aborts.
+    /// For each producer id, whether its first transaction marker is an abort.
     pub aborts: BTreeMap<i64, bool>,
 }
 

@@ -1,5 +1,5 @@
-//! Checks that the store belongs to this cluster before anything is written to it, deleted from it, or
-//! dropped from a disk in reliance on it. [`ottla_tiered_storage::marker`] has the rules.
+//! Checks that this cluster owns the object store before modifying it or deleting local copies of
+//! uploaded segments. [`ottla_tiered_storage::marker`] defines the rules.
 
 pub(super) mod clone_detection;
 mod takeover;
@@ -26,9 +26,9 @@ use super::internal_topics::{Cursor, FetchResult, InternalTopics};
 use super::{Tiering, new_id, text};
 
 const TOPIC_CONFIGS: [(&str, &str); 3] = [("cleanup.policy", "compact"), ("retention.ms", "-1"), ("segment.bytes", "1048576")];
-/// A first claim reads the marker three times, and other brokers may write in between.
+/// The limit on ownership marker reads per check. A first claim needs three, and races add more.
 const MAX_MARKER_READS: usize = 8;
-/// An idle cluster renews its token this often, or each `remote.log.sweep.interval.ms` if that is less.
+/// How often an idle cluster renews its ownership token, capped at `remote.log.sweep.interval.ms`.
 const IDLE_RENEWAL_MS: u64 = 600_000;
 
 pub(super) struct Ownership {
@@ -45,10 +45,10 @@ struct State {
     notes: OwnerLog,
     /// The id of the owner topic that was read, and the read position.
     read: Option<(Uuid, Cursor)>,
-    /// The number and the result of the last check without a claim, and with one.
+    /// The sequence number and result of the last read-only check and of the last claiming check.
     results: [Option<(u64, Result<(), String>)>; 2],
-    /// A token that may not have reached the store. It is used again, so that a long outage does not
-    /// push the marker's token out of the topic.
+    /// An ownership token whose write to the store may have failed. Retries reuse it, so that a
+    /// long outage does not evict the store's current token from the owner topic.
     unwritten: Option<Uuid>,
     renewed_at: Option<Instant>,
 }
@@ -82,7 +82,8 @@ impl Ownership {
                     let read = cursor.advance(&bytes, &mut |record| state.notes.apply(&parse_owner_record(record)));
                     read.map_err(|error| format!("{OWNER_TOPIC} cannot be read: {error}"))?;
                 }
-                // What was read stays true, and the next claim writes a token that all brokers find.
+                // After a truncation, keep the tokens already read. The next claim writes a new one
+                // for all brokers.
                 FetchResult::Truncated => *cursor = Cursor::new(0, self.topics.offset(&topic, 0, EARLIEST_TIMESTAMP).await?),
             }
         }
@@ -112,8 +113,8 @@ impl Tiering {
         self.check_store(true).await
     }
 
-    /// As [`Tiering::owns_bucket`], for a broker that stops. The last broker of a cluster can neither
-    /// renew the token nor ask for the topic's end, because too few replicas are in sync.
+    /// Checks store ownership during shutdown. The last running broker is below min ISR, so it can
+    /// neither renew the token nor query the owner topic's end offset.
     pub async fn still_owns_bucket(&self) -> Result<(), String> {
         if marker::owner(self.storage()).await.map_err(text)?.is_none() {
             return self.owns_bucket().await;
@@ -140,7 +141,7 @@ impl Tiering {
         Ok(())
     }
 
-    /// Callers that wait together share a check, but never one that began before their call.
+    /// Checks store ownership. Concurrent callers share a check only if it starts after they call.
     pub(super) async fn check_store(&self, claims: bool) -> Result<(), String> {
         let ownership = &self.ownership;
         let begun_before = ownership.checks.load(Ordering::Acquire);
@@ -217,7 +218,8 @@ impl Tiering {
         Err(format!("the remote store did not persist the write to {}", marker::url(self.storage())))
     }
 
-    /// A directory cannot be listed before it is a store, so a cluster that has never claimed one creates it.
+    /// Initializes a directory store, which listing requires, if this cluster has never claimed a
+    /// store.
     pub(super) async fn create_store_if_unused(&self) -> Result<(), String> {
         let image = self.replicas.image();
         if image.topics.topic(OWNER_TOPIC).is_some() || is_restored(&image) || self.storage().bucket().check().await.is_ok() {
@@ -248,7 +250,7 @@ impl Tiering {
             state.unwritten = Some(token);
         }
         self.vouch_for_others(state).await?;
-        // Brokers that find the same store empty must agree on its id, even if it ignores conditions.
+        // Derive the id from the URL, so that racing brokers agree even without conditional writes.
         let by_url = || Uuid::from_u128(1 << 64 | u128::from(crc32c::crc32c(marker::url(self.storage()).as_bytes())));
         let marker = OwnerMarker { cluster_id: self.ownership.cluster_id.clone(), store_id: store_id.unwrap_or_else(by_url), token };
         marker::write(self.storage(), &marker, condition).await.map_err(text)

@@ -1,6 +1,6 @@
-//! The task of one tiered replica. It sleeps until its log, its list or the metadata changes, or a time
-//! is due. Each round then begins from the log and the list as they are, so nothing can be stale after
-//! an election or a move between disks (KAFKA-16711).
+//! The tiering task of one replica. It wakes on a timer, or when its log, segment list or metadata
+//! changes. Each round re-reads the log and the segment list, so no state is stale after an
+//! election or a move between disks (KAFKA-16711).
 
 mod copy;
 mod empty_leader;
@@ -30,13 +30,13 @@ use super::{Tiering, partition_key, text, view};
 
 /// The maximum number of partitions that list or check their objects concurrently.
 const MAX_SEARCHES: u64 = 16;
-/// Retention follows the wall clock, which may jump.
+/// The maximum sleep between rounds, because retention uses the wall clock, which may jump.
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
 
 pub(super) struct Replica {
     pub(super) partition: Arc<Partition>,
     woken: Notify,
-    /// The partition's count of changes at the beginning of the last round.
+    /// The partition's change counter at the start of the last round.
     seen: AtomicU64,
     status: Mutex<PartitionStatus>,
 }
@@ -51,7 +51,7 @@ impl Replica {
         self.woken.notify_one();
     }
 
-    /// Appends do not wake the task, but they count towards `retention.bytes`.
+    /// Wakes the task if the partition changed. Appends do not, but they affect `retention.bytes`.
     pub(super) fn wake_if_changed(&self) {
         if self.partition.wake_ups() != self.seen.load(Ordering::Relaxed) {
             self.wake();
@@ -96,7 +96,7 @@ struct Failure {
     cause: String,
 }
 
-/// What a task keeps between rounds. Times are those of the monotonic clock.
+/// The tiering task's state between rounds. All times are on the monotonic clock.
 #[derive(Default)]
 struct TaskState {
     role: Option<Role>,
@@ -105,15 +105,16 @@ struct TaskState {
     unannounced: Option<Box<SegmentMetadata>>,
     /// Uploads that this task abandoned, which will never finish.
     abandoned: Vec<Uuid>,
-    /// Finished segments that the store lacks, while the disk or another object has their records.
+    /// Uploaded segments missing from the store, whose records still exist locally or in another
+    /// segment.
     missing: Vec<Uuid>,
     /// When all in-sync replicas learned that each segment is obsolete.
     obsolete_since_ms: BTreeMap<Uuid, u64>,
     /// When the store was first changed after the last sweep.
     unswept_since_ms: Option<u64>,
-    /// The list's count of abandoned uploads before the last sweep.
+    /// The segment list's abandoned upload count before the last orphan sweep.
     swept_uploads: u64,
-    /// The role in which the last sweep was made.
+    /// The replica's role during the last orphan sweep.
     swept_as: Option<Role>,
     /// When this leader, not yet serving, began to wait for the segment list.
     awaits_list_since_ms: Option<u64>,
@@ -121,17 +122,17 @@ struct TaskState {
     may_be_rolled_back: bool,
     /// Whether this leader knows the log start offset of previous leaders.
     has_learned_start: bool,
-    /// The store is known to have this log start.
+    /// The log start offset known to be persisted in the object store.
     stored_start: i64,
     due_ms: Option<u64>,
     /// The last stable offset for which the next upload waits.
     awaited_offset: Option<i64>,
 }
 
-/// What the metadata says of a replica. A change ends the round that is under way.
+/// A replica's leadership and tiering status from the metadata. A change cancels the current round.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Role {
-    /// `None` for a follower.
+    /// The leader epoch, or `None` on a follower.
     leader_epoch: Option<i32>,
     /// Stays true while the replica drains after tiering was disabled.
     is_tiered: bool,
@@ -171,7 +172,7 @@ pub(super) async fn run(tiering: Arc<Tiering>, replica: Arc<Replica>) {
         tokio::select! {
             biased;
             () = role_has_changed => continue,
-            // The box keeps a sleeping task small.
+            // Boxed, so that an idle task does not hold this large future.
             () = Box::pin(run_round(&tiering, &replica, role, &mut memory)) => {}
         }
         if !has_changes {
@@ -191,7 +192,7 @@ async fn wait_for_stable_offset(partition: &Partition, offset: Option<i64>) {
     let _registration = partition.register(&waiter);
     while partition.is_stalled() || !partition.log().is_ok_and(|log| log.last_stable_offset() >= offset) {
         waiter.woken().await;
-        // A hanging transaction must not make each append wake this task.
+        // Debounce, so that a hanging transaction does not cause a wake-up on every append.
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
@@ -238,7 +239,7 @@ struct TieringRound<'a> {
 }
 
 impl TieringRound<'_> {
-    /// Compares the log with the list, and tells the log what is uploaded.
+    /// Compares the log with the segment list, and updates the log's highest uploaded offset.
     fn look(&mut self) -> Result<(), String> {
         (self.history, self.local) = (self.log.history(), Vec::new());
         let found = self.trusted(|view| (view.highest_remote_offset(), view.list.totals()));
@@ -253,7 +254,7 @@ impl TieringRound<'_> {
         self.tiering.tier.lists.with(partition_key(&self.replica.partition), |list| look(view(list, &self.history)))
     }
 
-    /// As [`TieringRound::view`], without the segments that were found to be missing.
+    /// Calls `look` with a view of the remote segments that excludes known missing segments.
     fn trusted<T>(&self, look: impl FnOnce(ReplicaView<'_>) -> T) -> Result<T, String> {
         self.view(|view| look(ReplicaView { without: &self.memory.missing, ..view }))
     }
@@ -284,7 +285,7 @@ impl TieringRound<'_> {
         self.memory.due_ms = Some(self.memory.due_ms.map_or(due_ms, |known| known.min(due_ms)));
     }
 
-    /// Returns whether a time of the monotonic clock has come. If not, another round begins then.
+    /// Returns whether the monotonic time `due_ms` has passed. If not, schedules a round for then.
     fn is_due(&mut self, due_ms: u64) -> bool {
         let pause_ms = due_ms.saturating_sub(self.now_ms());
         if pause_ms > 0 {

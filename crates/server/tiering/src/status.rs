@@ -1,4 +1,4 @@
-//! What tiering tells operators: figures for metrics and `ottla health`, and warnings in the log.
+//! Tiered storage status for the metrics and `ottla health`, and rate-limited warnings.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_CAUSES: usize = 20;
 
 pub struct Status {
-    /// Why the whole broker cannot use the store or the list of segments.
+    /// A broker-wide error that prevents using the object store or the remote segment lists.
     pub problem: Option<String>,
     pub partitions: Vec<PartitionStatus>,
     pub topics: BTreeMap<String, TopicCounters>,
@@ -23,13 +23,13 @@ pub struct Status {
 pub struct PartitionStatus {
     pub topic_partition: TopicPartition,
     pub is_leader: bool,
-    /// Whether the list of its segments is loaded.
+    /// Whether the partition's remote segment list is loaded.
     pub is_ready: bool,
     pub remote_bytes: u64,
     pub remote_segments: u64,
     pub copy_lag_bytes: u64,
     pub copy_lag_segments: u64,
-    /// Since when a closed segment is due while no upload has finished.
+    /// When a closed segment became due for upload, if no upload has finished since.
     pub copy_due_since_ms: Option<i64>,
     pub delete_lag_bytes: u64,
     pub delete_lag_segments: u64,
@@ -66,7 +66,7 @@ pub struct TopicCounters {
     pub rebuild_errors: u64,
 }
 
-/// Logs each cause once a minute, because thousands of partitions may fail for it.
+/// Logs each distinct error at most once a minute, as it may affect thousands of partitions.
 #[derive(Default)]
 pub(super) struct Warnings(Mutex<BTreeMap<String, Instant>>);
 

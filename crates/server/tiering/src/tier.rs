@@ -40,7 +40,7 @@ pub(super) struct PendingUpdates {
     arrived: Notify,
     /// The tiered topics whose deletion this broker has just seen.
     pub(super) deleted_topics: Mutex<BTreeMap<Uuid, String>>,
-    /// A topic with remote segments may have gone or come back.
+    /// Notified when a topic with remote segments may have been deleted or restored.
     pub(super) topics_changed: Notify,
 }
 

@@ -20,7 +20,7 @@ pub(super) fn starts_balancer_move(
     !old.is_reassigning() && new.is_reassigning() && keeps_factor && new.adding_replicas.iter().all(is_marked)
 }
 
-/// Returns a throttle that is set. The operator sets none, so it is the balancer's.
+/// Returns any configured throttle. In a simulation, only the balancer sets throttles.
 pub(crate) fn find_throttle(image: &MetadataImage) -> Option<String> {
     let is_throttle = |name: &str| throttle_markers::SIDES.iter().any(|side| [side.replicas, side.rate].contains(&name));
     let mut all = image.configs.iter().flat_map(|(resource, configs)| configs.iter().map(move |(name, value)| (resource, name, value)));

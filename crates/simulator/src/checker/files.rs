@@ -1,6 +1,6 @@
 //! Invariants on how a node changes the files of its replicas.
 //!
-//! Replication usually hides such bugs unless a rare second fault occurs. These checks need none.
+//! Replication hides such bugs unless a second fault occurs, so the files are checked directly.
 
 use std::path::Path;
 
@@ -11,7 +11,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use super::{PartitionKey, Node, InvariantChecker, segments};
 use crate::violation::require;
 
-/// Returns the partition of a directory that a node serves from, or has marked for deletion.
+/// Returns the partition of a live or to-be-deleted replica directory.
 fn partition_of(directory: &Path) -> Option<TopicPartition> {
     let name = directory.file_name()?.to_str()?;
     let (topic, index) = if name.ends_with("-delete") { name.split_once('.')?.0 } else { name }.rsplit_once('-')?;
@@ -37,13 +37,13 @@ pub(crate) fn check_append(node: &Node, segment: &Path) -> Result<()> {
 }
 
 impl InvariantChecker {
-    /// Returns the key of a partition of which this node is a replica.
+    /// Returns the partition's key if `node` is one of its replicas.
     fn assigned(&self, node: &Node, partition: &TopicPartition) -> Option<PartitionKey> {
         let topic = self.metadata.image().topics.topic(&partition.topic)?;
         topic.partition(partition.partition).filter(|it| it.replicas.contains(&node.id)).map(|_| (topic.id, partition.partition))
     }
 
-    /// Notes the last committed record that a starting node has of each partition.
+    /// Records each partition's last committed offset on a starting node's disk.
     pub(crate) fn on_node_start(&mut self, node: &Node) {
         self.at_start.retain(|(id, _), _| *id != node.id);
         if self.amnesia.contains_key(&node.id) {

@@ -1,8 +1,8 @@
 //! The reference log of a partition: every record that a leader has reported as committed.
 //!
-//! If a replica contradicts the ledger, a suspected violation is recorded and the ledger follows
-//! the replica. It is evaluated once the cluster has converged, because an election that permits
-//! the loss may not be known yet.
+//! If a replica contradicts the reference log, a suspected violation is recorded and the replica's
+//! records are adopted. The violation is evaluated after the cluster converges, because an election
+//! that permits the loss may not have been observed yet.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -18,15 +18,15 @@ pub(super) struct ReferenceLog {
     pub(super) records: Records,
     /// The committed records that a leader has replaced.
     pub(super) lost: Vec<(i64, Record)>,
-    /// The operator has allowed that records below this offset are deleted.
+    /// Admin actions or configs permit deleting records below this offset.
     pub(super) deletable_below: i64,
     /// The highest log start offset that a node has reported.
     pub(super) deleted_below: i64,
     /// The most recently reported log start offset.
     pub(super) log_start_offset: i64,
-    /// The operator has allowed that records below this offset are compacted.
+    /// Topic configs permit compacting records below this offset.
     pub(super) compactable_below: i64,
-    /// Records that compaction was allowed to remove in favour of records that are lost now.
+    /// Offsets that compaction may have removed because of newer records that were later lost.
     pub(super) superseded: BTreeSet<i64>,
     /// The first suspected violation since the cluster last converged.
     pub(super) suspect_violation: Option<Violation>,
@@ -34,12 +34,12 @@ pub(super) struct ReferenceLog {
     pub(super) may_lose: bool,
     /// Whether an election that may lose records has ever occurred.
     pub(super) may_have_lost: bool,
-    /// The topic has been tiered at some time.
+    /// Whether tiered storage was ever enabled for the topic.
     pub(super) was_tiered: bool,
     /// Whether tiering was disabled since the last convergence, which discards remote segments.
     pub(super) drops_remote: bool,
     pub(super) objects: RemoteObjects,
-    /// A replica relies on the store for the records below this offset.
+    /// Below this offset, at least one replica depends on remote storage.
     pub(super) offloaded_below: i64,
     pub(super) retention: Retention,
 }
@@ -75,7 +75,7 @@ impl ReferenceLog {
         offset < self.compactable_below && is_compacted()
     }
 
-    /// Returns the first offset in a range at which a replica contradicts the ledger, and how.
+    /// Returns the first offset in a range where a replica differs from the reference log, and how.
     pub(super) fn find_mismatch(&self, replica: &Records, from: i64, to: i64) -> Option<(i64, &'static str, String)> {
         // As in Kafka, a follower cannot learn where it diverges below the leader's log start offset.
         let from = from.max(self.deleted_below.min(self.deletable_below));
@@ -88,7 +88,7 @@ impl ReferenceLog {
         })
     }
 
-    /// Records a range of a leader's log as committed. Returns the first record that this loses.
+    /// Records a range of a leader's log as committed. Returns the first record lost as a result.
     pub(super) fn adopt(&mut self, node: i32, replica: &Records, mut from: i64, to: i64) -> Option<(i64, Record)> {
         let mut first_lost = None;
         if let Some((offset, invariant, detail)) = self.find_mismatch(replica, from, to) {
@@ -145,7 +145,8 @@ impl ReferenceLog {
     /// Returns the offset of a visible record whose value occurs at an earlier offset too.
     pub(super) fn duplicate(&self) -> Option<i64> {
         let mut seen = HashSet::new();
-        // A replica that begins after deleted records does not know their producers, as in Kafka.
+        // Skip deletable records: as in Kafka, a replica starting after them lacks their producer
+        // state.
         self.visible().range(self.deletable_below..).find(|(_, record)| !seen.insert(&record.value)).map(|(&offset, _)| offset)
     }
 }
@@ -168,7 +169,7 @@ mod tests {
         records.iter().map(|&(offset, key, value)| (offset, record(key, value))).collect()
     }
 
-    /// Returns the invariant that a second leader with these records breaks.
+    /// Returns the invariant violated when a new leader has the records in `second`.
     fn violated_invariant(ledger: ReferenceLog, second: &[(i64, &'static str, &'static str)]) -> Option<&'static str> {
         let mut ledger = ledger;
         ledger.adopt(1, &log(&[(0, "a", "1"), (1, "b", "2"), (2, "a", "3")]), 0, 3);

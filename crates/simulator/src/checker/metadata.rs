@@ -25,11 +25,11 @@ pub(super) struct Metadata {
     loader: MetadataLoader,
     /// The metadata images, by the offset of their last record.
     images: BTreeMap<i64, Arc<MetadataImage>>,
-    /// The states in snapshots that are ahead of the replay, with the nodes that wrote them.
+    /// Snapshots ahead of the reference log, to verify later, with the ids of their nodes.
     early_snapshots: Vec<(i32, Arc<MetadataImage>)>,
     pub(super) voters: Option<VoterSet>,
     leaders: BTreeMap<i32, i32>,
-    /// By voter and epoch.
+    /// The votes cast, keyed by (voter, epoch).
     votes: BTreeMap<(i32, i32), ReplicaKey>,
 }
 
@@ -55,8 +55,7 @@ impl Metadata {
         self.leaders.values().next_back().copied()
     }
 
-    /// Returns whether a node has batches of the newest epoch. Before that it may end with some that
-    /// were never committed.
+    /// Returns whether a node's log has reached the latest epoch. Until then its tail may diverge.
     pub(super) fn is_node_in_latest_epoch(&self, node: &Node) -> bool {
         const RECENT_OFFSETS: i64 = 100;
         let last = segments::batches(&node.metadata_log, self.end_offset() - RECENT_OFFSETS, &node.damage).pop_last();

@@ -1,8 +1,8 @@
 //! The invariant checker, which observes a simulation run from outside.
 //!
-//! It sees the nodes' traffic, their disks and the clients' reports. When a node reports an offset
-//! as committed, the checker reads the records from its disk. From then on every leader and in-sync
-//! replica must have them.
+//! The checker sees network traffic, disks and client reports. When a node reports an offset as
+//! committed, the checker reads those records from the node's disk and requires every later leader
+//! and in-sync replica to have them.
 
 pub(crate) mod balancer;
 pub(crate) mod files;
@@ -46,7 +46,7 @@ use crate::violation::require;
 /// A topic ID and a partition index.
 pub(crate) type PartitionKey = (Uuid, i32);
 
-/// A process of a node, and where its files are.
+/// A running node process and its file locations.
 pub(crate) struct Node {
     pub(crate) id: i32,
     pub(crate) process: ProcessId,
@@ -58,9 +58,9 @@ pub(crate) struct Node {
 /// How a broker may have lost records since the cluster last converged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DataLoss {
-    /// It has lost what was not synced.
+    /// The broker lost its unsynced writes.
     PowerCut,
-    /// It has lost a disk's content, and the controller learns that.
+    /// The broker lost a disk's data in a way that the controller detects.
     Noticed,
 }
 
@@ -74,8 +74,8 @@ pub(crate) struct InvariantChecker {
     /// The processes that have fetched metadata.
     metadata_fetchers: BTreeSet<ProcessId>,
     claims: BTreeMap<(PartitionKey, ProcessId), i64>,
-    /// The last high watermark on each connection, where responses keep their order. The metadata log
-    /// has no key.
+    /// The last high watermark seen per connection and partition (`None` for the metadata log).
+    /// Responses are only ordered within a connection.
     last_watermarks: BTreeMap<(SocketId, Option<PartitionKey>), i64>,
     /// Lost records that a running process had reported as committed, and must therefore preserve.
     to_keep: Vec<(ProcessId, PartitionKey, i64, Record)>,
@@ -83,12 +83,12 @@ pub(crate) struct InvariantChecker {
     at_start: BTreeMap<(i32, PartitionKey), i64>,
     /// Replicas that have joined the ISR and were not checked yet.
     joined: Vec<(PartitionKey, i32)>,
-    /// The brokers sync every append.
+    /// Whether the brokers fsync every append.
     syncs_all: bool,
     pub(crate) amnesia: BTreeMap<i32, DataLoss>,
     /// The brokers that had a disk removed from `log.dirs` since the cluster last converged.
     unlisted: BTreeSet<i32>,
-    /// The process that fetches as a broker in an epoch.
+    /// The process behind each (broker id, broker epoch) seen in replica fetches.
     fetchers: BTreeMap<(i32, i64), ProcessId>,
     /// Broker, topic and partition of each replica deleted or corrupted since the last convergence.
     harmed_replicas: Vec<(i32, String, i32)>,
@@ -118,8 +118,7 @@ fn changed_partitions<'a>(
     })
 }
 
-/// Returns whether a stopping broker has given up some of its partitions, and still leads others that
-/// have a second replica in sync.
+/// Returns whether a stopping broker has handed over some, but not all, transferable leaderships.
 fn is_step_of_handover(before: &MetadataImage, after: &MetadataImage) -> bool {
     let is_stopping = |id: &i32| after.cluster.broker(*id).is_some_and(|broker| broker.in_controlled_shutdown && !broker.fenced);
     let mut former_leaders = changed_partitions(before, after).filter(|(_, _, old, new)| old.leader != new.leader).map(|it| it.2.leader);
@@ -214,7 +213,7 @@ impl InvariantChecker {
         self.note_data_loss(broker, DataLoss::Noticed);
     }
 
-    /// Notes that a broker's replica was deleted or damaged, so that it may have lost records.
+    /// Records that a replica was deleted or corrupted, and so may have lost records.
     pub(crate) fn mark_replica_damaged(&mut self, broker: i32, topic: &str, partition: i32) {
         self.at_start.retain(|(id, key), _| (*id, &*self.ledgers[key].topic, key.1) != (broker, topic, partition));
         self.harmed_replicas.push((broker, topic.to_owned(), partition));
@@ -224,7 +223,7 @@ impl InvariantChecker {
         self.harmed_replicas.iter().any(|(id, name, index)| (*id, &**name, *index) == (broker, topic, partition))
     }
 
-    /// Returns the offset after most or all of a partition's records.
+    /// Returns the partition's end offset if `of_all` is set, or else an offset near the end.
     pub(crate) fn offset_after(&self, key: PartitionKey, of_all: bool) -> Option<i64> {
         let ledger = self.ledgers.get(&key)?;
         let most = *ledger.records.keys().nth(ledger.records.len() * 3 / 4)?;
@@ -255,8 +254,8 @@ impl InvariantChecker {
                     self.record_coverage("acquisitions of a share group");
                 }
                 Observation::IsReplica { id, epoch } => {
-                    // From now on a leader may make it truncate records that were retried at the
-                    // same offsets.
+                    // Stop checking startup records: once the node fetches, a leader may
+                    // legitimately truncate them.
                     self.at_start.retain(|(of, _), _| *of != id);
                     let first = *self.fetchers.entry((id, epoch)).or_insert(node.process);
                     require!(first == node.process, "one_process_an_epoch", "two processes fetch as broker {id} in epoch {epoch}");
@@ -321,7 +320,8 @@ impl InvariantChecker {
                     ledger.suspect_violation("remote_reads_are_true", format!("node {} calls {offset} out of range", node.id));
                 }
             }
-            // The other partitions must go on while the store does not answer.
+            // Remote reads may starve during an object store fault, so that other partitions can
+            // proceed.
             FetchOmission::Starved { .. } if is_remote && self.store_was_disturbed => {}
             FetchOmission::Starved { times, .. } => {
                 require!(false, "no_partition_starves", "node {} passes {}-{} over {times} times in a row", node.id, ledger.topic, key.1);
@@ -353,7 +353,8 @@ impl InvariantChecker {
         for (before, after) in self.metadata.committed(node, from, high_watermark)? {
             self.track_topic_configs(&after, false);
             let is_new = |id: &i32| after.cluster.broker(*id).map(|it| it.epoch) != before.cluster.broker(*id).map(|it| it.epoch);
-            // No stop counts as clean while the metadata places replicas on a disk that has left `log.dirs`.
+            // A shutdown is unclean if replicas are still assigned to a disk removed from
+            // `log.dirs`.
             let has_all_disks = |id: &i32| !self.unlisted.contains(id);
             let returned: Vec<i32> = self.stopped_cleanly.extract_if(.., is_new).filter(has_all_disks).collect();
             if is_step_of_handover(&before, &after) {
@@ -383,7 +384,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Returns whether Apache Kafka may lose committed records by this change of a partition too.
+    /// Returns whether this partition change could also lose committed records in Apache Kafka.
     fn may_lose(&self, image: &MetadataImage, topic: &str, index: i32, old: &PartitionRegistration, new: &PartitionRegistration) -> bool {
         if !new.has_leader() || new.leader_epoch == old.leader_epoch {
             return false;
@@ -396,14 +397,14 @@ impl InvariantChecker {
         (is_unclean && self.elects_uncleanly) || (is_last_resort && has_lost_data)
     }
 
-    /// Creates ledgers for new partitions, and records what their configs allow to be removed. A
-    /// reverted config applies until the cluster converges, because a broker may lag.
+    /// Creates reference logs for new partitions, and records what their configs allow to be
+    /// removed. A reverted config applies until the cluster converges, because a broker may lag.
     fn track_topic_configs(&mut self, image: &MetadataImage, is_calm: bool) {
         for topic in image.topics.iter() {
             let config = |name| image.configs.value(&ConfigResource::topic(&*topic.name), name);
             let limit = |name| config(name).and_then(|value| value.parse::<i64>().ok()).filter(|limit| *limit >= 0);
             let limits = Limits { ms: limit("retention.ms"), bytes: limit("retention.bytes") };
-            // The coordinator of share groups deletes old records itself.
+            // The share coordinator prunes its own topic, regardless of retention.
             let expires = limits != Limits::default() || topic.name == "__share_group_state";
             let (is_tiered, is_compacted) = (config("remote.storage.enable") == Some("true"), config("cleanup.policy") == Some("compact"));
             for &partition in topic.partitions.keys() {
@@ -418,7 +419,7 @@ impl InvariantChecker {
                     if is_allowed {
                         *below = i64::MAX;
                     } else if is_calm && *below == i64::MAX {
-                        // Records that were not committed yet may be affected too.
+                        // Add a margin for records that are not committed yet.
                         *below = end + 5;
                     }
                 }
@@ -426,9 +427,9 @@ impl InvariantChecker {
         }
     }
 
-    /// Returns a node's records of a partition from an offset on. Of two copies, the longer one
-    /// counts, since the other is on a failed disk or about to be deleted. Records below the first
-    /// local segment come from remote storage.
+    /// Reads a node's replica starting at offset `from`, using remote storage below the first local
+    /// segment. If the node has two copies, uses the longer; the other is on a failed disk or about
+    /// to be deleted.
     fn replica(&self, node: &Node, key: PartitionKey, from: i64) -> Records {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
         let ledger = &self.ledgers[&key];
@@ -466,7 +467,7 @@ impl InvariantChecker {
     }
 
     fn acknowledged(&mut self, node: &Node, key: PartitionKey, base_offset: i64, batch: &bytes::Bytes) {
-        // Whatever offsets a client wrote into its batch, the records get consecutive ones.
+        // The broker assigns consecutive offsets, regardless of the offsets in the client's batch.
         let sent: Records = (base_offset..).zip(segments::decode_records(batch)).map(|(offset, (_, record))| (offset, record)).collect();
         let end = base_offset + sent.len() as i64;
         self.committed(node, key, end);
@@ -515,7 +516,7 @@ impl InvariantChecker {
         live.filter_map(|(_, ledger)| ledger.suspect_violation.clone()).next().map_or(Ok(()), |suspect_violation| Err(suspect_violation.into()))
     }
 
-    /// Checks everything since the cluster last converged. `nodes` are the nodes in service.
+    /// Runs the checks that were deferred until convergence. `nodes` are the live nodes.
     pub(crate) fn calm(&mut self, nodes: &[Node]) -> Result<()> {
         let image = self.image();
         for node in nodes {
@@ -565,7 +566,6 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Resets the tracking of client progress.
     pub(crate) fn reset_client_progress(&mut self) {
         self.reports.served.clear();
         self.reports.has_accepted = false;
@@ -581,12 +581,12 @@ impl InvariantChecker {
         self.reports.has_accepted || !self.transactions_hold()
     }
 
-    /// Returns a partition and an offset of the input that the share group has yet to get.
+    /// Returns the partition and offset of an input record not yet delivered to the share group.
     pub(crate) fn find_undelivered_share_record(&self) -> Option<(i32, i64)> {
         self.reports.shares.find_undelivered(self.ledgers.values()).filter(|_| self.transactions_hold())
     }
 
-    /// Returns whether no partition that transactions and groups depend on may have lost records.
+    /// Returns whether transaction and group guarantees apply, meaning no relevant data was lost.
     fn transactions_hold(&self) -> bool {
         let is_needed = |ledger: &&ReferenceLog| ledger.topic.starts_with("__") || [INPUT_TOPIC, OUTPUT_TOPIC].contains(&&*ledger.topic);
         self.ledgers.values().filter(is_needed).all(|ledger| !ledger.may_have_lost || TIERING_TOPICS.contains(&&*ledger.topic))

@@ -61,7 +61,8 @@ pub(super) struct RemoteObjects {
 }
 
 impl RemoteObjects {
-    /// Records that an object was written or deleted. Returns its previous segment, if complete.
+    /// Records an object write or delete. Returns the segment's previous content, if it was
+    /// complete.
     pub(super) fn set(&mut self, id: Uuid, place: usize, content: Option<Bytes>) -> Option<CompleteSegment> {
         let (before, objects) = (self.whole.remove(&id), self.all.entry(id).or_default());
         objects[place] = content;

@@ -17,17 +17,17 @@ pub(super) struct ClientReports {
     /// The positions read by the consumer group, and by the final audit consumer.
     read: BTreeSet<RecordPosition>,
     audited: BTreeSet<RecordPosition>,
-    /// The highest offsets that the readers have committed, and the records that they read again.
+    /// The consumers' highest committed offsets, and the records that they consumed again.
     committed: BTreeMap<(String, i32), i64>,
     read_again: Vec<RecordPosition>,
     /// The number of the last record that was acknowledged, by topic, partition and writer.
     acknowledged: BTreeMap<(String, i32, String), u64>,
-    /// The number of records that each ended transaction must show.
+    /// The expected number of visible records for each completed transaction.
     transactions: BTreeMap<String, usize>,
-    /// The topics and partitions with an acknowledgement since this was cleared.
+    /// The partitions that have acknowledged a write since client progress was reset.
     pub(super) served: BTreeSet<(String, i32)>,
     pub(super) shares: ShareGroupTracker,
-    /// The share group has accepted a record since this was cleared.
+    /// Whether the share group has accepted a record since client progress was reset.
     pub(super) has_accepted: bool,
 }
 
@@ -76,7 +76,8 @@ impl ClientReports {
         Ok(())
     }
 
-    /// Checks the records that were reported. `ledgers` include those of deleted topics.
+    /// Checks client-reported records against the reference logs, including those of deleted
+    /// topics.
     pub(super) fn check_records(&mut self, ledgers: &[&ReferenceLog]) -> Result<()> {
         for (place, value, invariant) in std::mem::take(&mut self.unchecked) {
             let has_it = |ledger: &&ReferenceLog| {
@@ -121,7 +122,7 @@ impl ClientReports {
         Ok(())
     }
 
-    /// Checks that the auditor got all that a partition must have, and nothing else.
+    /// Checks that the final audit consumer read exactly the partition's expected records.
     pub(super) fn check_audit(&self, ledger: &ReferenceLog, transactions_hold: bool) -> Result<()> {
         let (topic, partition, visible) = (&ledger.topic, ledger.partition, ledger.visible());
         if topic == OUTPUT_TOPIC && !transactions_hold {
@@ -141,7 +142,7 @@ fn offsets(places: &BTreeSet<RecordPosition>, ledger: &ReferenceLog) -> BTreeSet
     places.range(place(0)..place(i64::MAX)).map(|place| place.offset).collect()
 }
 
-/// Returns a value of the input that the output lacks.
+/// Returns a value that is in the input topic but missing from the output topic.
 pub(super) fn find_uncopied_value(ledgers: &[&ReferenceLog]) -> Option<String> {
     let values = |topic: &str| -> BTreeSet<String> {
         let of_topic = ledgers.iter().filter(|ledger| ledger.topic == topic);

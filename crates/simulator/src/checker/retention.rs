@@ -1,7 +1,7 @@
 //! Works out how far `retention.ms` and `retention.bytes` let a log start advance.
 //!
-//! A leader counts records that are not committed too. So this follows all that any replica has
-//! appended, and takes the oldest time and the largest size that an offset ever had.
+//! A leader's retention also counts uncommitted records, so this tracks every replica's appends and
+//! keeps the oldest timestamp and largest size seen at each offset.
 
 use std::collections::BTreeMap;
 
@@ -27,7 +27,7 @@ impl Retention {
         }
     }
 
-    /// Returns the first offset from `from` on that the limits retain.
+    /// Returns the first offset at or after `from` that retention must keep.
     pub(super) fn first_retained(&self, from: i64, now_ms: i64) -> i64 {
         let written = self.written.range(from..);
         let expired = self.limits.ms.and_then(|ms| written.clone().take_while(|(_, (timestamp_ms, _))| timestamp_ms + ms <= now_ms).last());

@@ -14,7 +14,7 @@ use crate::damage::Damage;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RecordKind {
     Plain,
-    /// In a transaction of this producer.
+    /// A transactional record, with its producer id.
     Transactional(i64),
     Marker {
         producer_id: i64,
@@ -31,9 +31,9 @@ pub(super) struct Record {
 
 pub(super) type Records = BTreeMap<i64, Record>;
 
-/// Returns the valid batches that end at `from` or later, by their base offsets. Each segment
-/// counts up to its first invalid batch. A compacted segment counts from when it is complete.
-/// Injected `damage` is undone first, but replicated copies of it are not.
+/// Returns the valid batches ending at or after `from`, keyed by base offset. Each segment is read
+/// up to its first invalid batch, and incomplete compacted segments are skipped. Injected `damage`
+/// is undone first, but replicated copies of it are not.
 pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTreeMap<i64, Bytes> {
     let segment = |path: PathBuf| {
         let (base_offset, suffix) = path.file_name()?.to_str()?.split_once('.')?;
@@ -56,7 +56,7 @@ pub(super) fn batches(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> BTr
     found
 }
 
-/// Returns the records of a log from an offset on.
+/// Reads a log's records starting at offset `from`.
 pub(super) fn read_records(directory: &Path, from: i64, damage: &[Rc<Damage>]) -> Records {
     batches(directory, from, damage).values().flat_map(decode_records).filter(|(offset, _)| *offset >= from).collect()
 }
@@ -101,13 +101,13 @@ pub(super) fn base_offset(segment: &Path) -> Option<i64> {
     segment.file_name()?.to_str()?.split_once('.')?.0.parse().ok()
 }
 
-/// Returns where the segments of a log begin, in ascending order.
+/// Returns the base offsets of a log's segments, in ascending order.
 pub(super) fn base_offsets(directory: &Path) -> Vec<i64> {
     let is_segment = |path: &&PathBuf| [".log", ".log.swap"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix));
     list_dir(directory).iter().filter(is_segment).filter_map(|path| base_offset(path)).collect()
 }
 
-/// Returns the leader epochs that a log has noted, by their first offsets.
+/// Reads a log's leader epoch checkpoint as a map from start offset to epoch.
 pub(super) fn read_leader_epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTreeMap<i64, i32> {
     let path = directory.join("leader-epoch-checkpoint");
     let mut content = std::fs::read(&path).unwrap_or_default();
@@ -116,7 +116,7 @@ pub(super) fn read_leader_epochs(directory: &Path, damage: &[Rc<Damage>]) -> BTr
     String::from_utf8_lossy(&content).lines().filter_map(entry).collect()
 }
 
-/// Returns the last offset in a segment, if that ends with a whole batch.
+/// Returns a segment's last offset, or `None` unless it ends with a complete batch.
 pub(super) fn last_offset(segment: &Path) -> Option<i64> {
     let content = std::fs::read(segment).ok()?;
     let batches: Vec<_> = Batches::new(&content).map_while(Result::ok).collect();

@@ -8,30 +8,31 @@ use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 
-/// The session epochs of requests that name all their partitions.
+/// The session epochs that denote a full, non-incremental fetch.
 const FULL_FETCH_EPOCHS: [i32; 2] = [-1, 0];
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum FetchOmission {
-    /// The response has batches beyond these offsets, and none for them.
+    /// The response skipped these offsets but returned later batches.
     Skipped(Range<i64>),
     /// `times` consecutive responses had records of other partitions only.
     Starved { offset: i64, times: usize },
-    /// The response says that the log does not have this offset.
+    /// The response was OFFSET_OUT_OF_RANGE for this offset.
     OutOfRange(i64),
 }
 
 #[derive(Clone, Copy, Default)]
 struct FetchedPartition {
     offset: i64,
-    /// The leader has said that it has records for this fetcher below this offset.
+    /// The exclusive end offset that the leader has reported as fetchable.
     readable_below: i64,
     passed_over: usize,
 }
 
 #[derive(Default)]
 pub(super) struct Session {
-    /// The ID and the epoch of the next request, while this connection has seen the whole session.
+    /// The expected next session ID and epoch, if the whole session was observed on this
+    /// connection.
     next: Option<(i32, i32)>,
     wanted: BTreeMap<(Uuid, i32), FetchedPartition>,
 }
@@ -114,7 +115,7 @@ mod tests {
 
     use super::*;
 
-    /// Fetches two partitions at these offsets, and gets one record of one of them.
+    /// Simulates a fetch of two partitions that returns one record, from partition `served`.
     fn fetch(session: &mut Session, offsets: [i64; 2], (served, at): (i32, i64)) -> Vec<(i32, FetchOmission)> {
         let asked = (0..).zip(offsets).map(|(partition, fetch_offset)| FetchPartition { partition, fetch_offset, ..Default::default() });
         let topics = vec![FetchTopic { partitions: asked.collect(), ..Default::default() }];

@@ -12,10 +12,10 @@ type PartitionOffset = (i32, i64);
 pub(super) struct ShareGroupTracker {
     /// The first offset acquired per partition. The group must receive all records from there on.
     first_acquired: BTreeMap<i32, i64>,
-    /// The records that a member has got, and those that were acquired as often as the limit allows.
+    /// The records that were delivered to a member or reached the delivery count limit.
     pub(super) delivered: BTreeSet<PartitionOffset>,
     pub(super) accepted: BTreeSet<PartitionOffset>,
-    /// The first record that its leader has handed out after it was accepted.
+    /// The first record that was redelivered after being accepted.
     pub(super) acquired_again: Option<PartitionOffset>,
 }
 
@@ -31,7 +31,7 @@ impl ShareGroupTracker {
         self.acquired_again = self.acquired_again.or(again.copied());
     }
 
-    /// Returns a record that the group has yet to get.
+    /// Returns a record that has not been delivered to the share group yet.
     pub(super) fn find_undelivered<'a>(&self, ledgers: impl Iterator<Item = &'a ReferenceLog>) -> Option<PartitionOffset> {
         ledgers.filter(|ledger| ledger.topic == INPUT_TOPIC).find_map(|ledger| {
             let owed = ledger.records.range(self.first_acquired.get(&ledger.partition)?..);

@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse, ProduceRequest
 use super::sessions::{FetchOmission, Session};
 use crate::kernel::network::SocketId;
 
-/// The ID that stands for the metadata log in a Fetch request.
+/// The topic ID of the metadata log in Fetch requests.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
 /// The session epoch with which a follower asks its leader to complete its pending fetch now.
@@ -33,7 +33,7 @@ pub(super) enum Observation {
         offset: i64,
         log_start_offset: i64,
     },
-    /// The topic has a name or an ID, depending on the version of the request.
+    /// A produce was acknowledged. The topic is given by name or ID, depending on the API version.
     Acknowledged {
         topic: String,
         topic_id: Uuid,
@@ -41,26 +41,24 @@ pub(super) enum Observation {
         base_offset: i64,
         batch: Bytes,
     },
-    /// The sender fetches as this broker, in this epoch of its registration.
+    /// The sender issued a replica fetch with this broker id and broker epoch.
     IsReplica {
         id: i32,
         epoch: i64,
     },
-    /// The sender requests a snapshot.
     WantsSnapshot,
     /// The sender asks its leader to complete its pending fetch now.
     Hurries,
     /// The sender's fetch response omits data of a partition.
     Omitted((Uuid, i32), FetchOmission),
-    /// The sender answers a fetch with these batches. A reader of committed records gets the producer
-    /// and the first offset of each aborted transaction too.
+    /// A fetch response's batches. For `read_committed`, also its aborted transaction list.
     Served {
         key: (Uuid, i32),
         batches: Bytes,
         aborted: Option<Vec<(i64, i64)>>,
         is_shared: bool,
     },
-    /// The sender hands these records to a member of the share group.
+    /// A share group member acquired these records from the sender.
     Acquired {
         key: (Uuid, i32),
         offsets: RangeInclusive<i64>,
@@ -77,9 +75,9 @@ enum PendingRequest {
 
 #[derive(Default)]
 struct Connection {
-    /// The unfinished frames of the client and of the server.
+    /// The partially received frames from the client and from the server.
     unfinished: [BytesMut; 2],
-    /// The requests that wait, each with its key and its version, by correlation ID.
+    /// The in-flight requests with their API key and version, by correlation ID.
     requests: HashMap<i32, (ApiKey, i16, PendingRequest)>,
     session: Session,
 }

@@ -28,7 +28,7 @@ const RESERVED_PREFIXES: [&str; 2] = ["ottla/", "ottla-backup/"];
 
 const COPY_FINISHED: i8 = 1;
 
-/// The producer and the first offset of each transaction that a response calls aborted.
+/// A fetch response's aborted transactions, as (producer id, first offset).
 type AbortedTransactions = [(i64, i64)];
 
 impl ReferenceLog {
@@ -42,7 +42,7 @@ impl ReferenceLog {
         self.drops_remote = !is_tiered || (self.drops_remote && !is_calm);
     }
 
-    /// Allows the deletion of what the configs no longer retain.
+    /// Marks the records that are past retention as deletable.
     fn expire(&mut self, now_ms: i64) {
         let dropped_below = if self.drops_remote { self.objects.uploaded_below } else { 0 };
         self.deletable_below = self.retention.first_retained(self.deletable_below.max(dropped_below), now_ms);
@@ -58,7 +58,7 @@ impl ReferenceLog {
         own.map(|(offset, _, record)| (offset, record.clone())).collect()
     }
 
-    /// Returns the first retained offset in a range whose record the store lacks.
+    /// Returns the first retained offset in a range that is missing from remote storage.
     pub(super) fn first_missing_remote_offset(&self, offsets: Range<i64>) -> Option<i64> {
         self.find_mismatch(&self.remote_records(offsets.clone(), &BTreeMap::new()), offsets.start, offsets.end).map(|it| it.0)
     }
@@ -91,7 +91,8 @@ impl ReferenceLog {
         }
     }
 
-    /// Checks remotely read batches against the ledger. `aborted` is set for `read_committed`.
+    /// Checks remotely read batches against the reference log. `aborted` is set for
+    /// `read_committed`.
     fn check_remote_read(&mut self, node: i32, batches: &Bytes, aborted: Option<&AbortedTransactions>) {
         let mut read = Records::new();
         for batch in Batches::new(batches).map_while(Result::ok) {
@@ -106,7 +107,7 @@ impl ReferenceLog {
                 return self.suspect_violation("remote_reads_are_true", format!("node {node} serves {record:?} at {offset}"));
             }
             let (RecordKind::Transactional(producer_id), Some(aborted)) = (record.kind, aborted) else { continue };
-            // A reader drops a producer's records from the first offset of an entry to its next abort.
+            // A consumer skips an aborted transaction from its first offset up to the abort marker.
             let abort = RecordKind::Marker { producer_id, commits: false };
             let lasts = |first: i64| first <= offset && read.range(first..offset).all(|(_, between)| between.kind != abort);
             let is_dropped = aborted.iter().any(|&(of, first)| of == producer_id && lasts(first));
@@ -171,7 +172,7 @@ impl InvariantChecker {
         self.ledgers.get_mut(&(topic_id, index.parse().ok()?))
     }
 
-    /// Notes the times and sizes in a segment to which a node has appended.
+    /// Records batch timestamps and sizes after a node appends to a segment.
     pub(crate) fn record_segment_stats(&mut self, segment: &Path) {
         let Some(ledger) = segment.parent().and_then(|directory| self.reference_log_for_dir(directory)) else { return };
         let content = std::fs::read(segment).unwrap_or_default();
@@ -191,7 +192,8 @@ impl InvariantChecker {
         }
     }
 
-    /// Checks a new segment. If it is the only one and has earlier epochs, it completes a rebuild.
+    /// Checks a new segment. A log's only segment, if preceded by earlier leader epochs, marks the
+    /// end of a rebuild from remote storage.
     pub(crate) fn segment_created(&mut self, node: &Node, segment: &Path) {
         if let Some(directory) = segment.parent()
             && let Some(ledger) = self.reference_log_for_dir(directory).filter(|ledger| ledger.was_tiered)
@@ -203,13 +205,12 @@ impl InvariantChecker {
         }
     }
 
-    /// Returns where the segments of a node's replica begin.
     fn base_offsets(&self, node: &Node, key: PartitionKey) -> Vec<i64> {
         let directories = segments::directories(&node.log_dirs, &self.ledgers[&key].topic, key.0, key.1);
         directories.iter().map(|directory| segments::base_offsets(directory)).max().unwrap_or_default()
     }
 
-    /// Returns whether a node needs the store to read an offset.
+    /// Returns whether the node must read `offset` from remote storage.
     pub(super) fn is_remote(&self, node: &Node, key: PartitionKey, offset: i64) -> bool {
         self.ledgers.get(&key).is_some_and(|ledger| offset < ledger.objects.uploaded_below)
             && self.base_offsets(node, key).first().is_some_and(|&local_start| offset < local_start)
@@ -245,7 +246,7 @@ impl InvariantChecker {
         Ok(())
     }
 
-    /// Returns the furthest state that the nodes have announced for each segment.
+    /// Returns the most advanced lifecycle state published for each remote segment.
     fn remote_segment_states(&self) -> BTreeMap<Uuid, i8> {
         const UPDATE: [u8; 3] = [1, 1, 0];
         let records = self.ledgers.values().filter(|ledger| ledger.topic == REMOTE_METADATA).flat_map(|ledger| ledger.records.values());
@@ -273,7 +274,7 @@ impl InvariantChecker {
             if let Some((id, reason)) = ledger.find_orphan_segment(|id| states.get(id) == Some(&COPY_FINISHED)) {
                 return Some(surplus(format!("{topic}-{index}: the segment {id} {reason}")));
             }
-            // A transaction that its coordinator has lost stays open, and stops the uploads.
+            // A transaction lost by its coordinator hangs forever and blocks uploads.
             let copies = image.configs.value(&ConfigResource::topic(&**topic), "remote.log.copy.disable") != Some("true")
                 && (topic != OUTPUT_TOPIC || self.transactions_hold());
             let leader = nodes.iter().find(|node| node.id == partition.leader && copies);

@@ -23,16 +23,16 @@ const SECTOR_BYTES: usize = 512;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
     Good,
-    /// Only this many more bytes fit.
+    /// The disk is nearly full, with this many bytes free.
     Full(u64),
     ReadOnly,
     /// Every operation fails.
     Broken,
-    /// Every operation waits.
+    /// Every operation blocks.
     Hung,
 }
 
-/// The number of a file or directory. The root has 0.
+/// A simulated inode number. The root directory is 0.
 pub(super) type Inode = usize;
 
 type EntryName = (Inode, OsString);
@@ -40,8 +40,8 @@ type EntryName = (Inode, OsString);
 enum Content {
     /// The directory's synced entries.
     Directory(BTreeMap<OsString, Inode>),
-    /// A hard link to the real file, and its last synced content if it has changed since. The link
-    /// survives an unlink like an open descriptor, but a run would exhaust descriptors.
+    /// A hard link to the real file, plus its last synced content if it is dirty. The link keeps
+    /// unlinked files alive without using up file descriptors.
     File { real: PathBuf, synced: Option<Vec<u8>> },
 }
 
@@ -59,13 +59,13 @@ struct DirChange {
     names: Vec<(EntryName, Option<Inode>)>,
 }
 
-/// A sync that has begun. It covers only what was written before.
+/// An in-progress fsync, which covers only writes made before it started.
 pub(super) struct PendingSync {
     at: u64,
     nodes: Vec<(Inode, Option<Vec<u8>>)>,
 }
 
-/// A copy of a disk: the content of each file, or `None` for a directory, and when it was changed.
+/// A disk snapshot: each path's content (`None` for a directory) and modification time.
 #[derive(Clone, Default)]
 pub(crate) struct DiskImage(BTreeMap<PathBuf, (Option<Vec<u8>>, u64)>);
 
@@ -160,7 +160,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Changes the first bytes of a file behind the back of its program, synced or not.
+    /// Silently overwrites the start of a file, in both its synced and unsynced content.
     pub(crate) fn overwrite(&mut self, path: &Path, beginning: &[u8]) -> io::Result<()> {
         match self.inode(path).map(|inode| &mut self.nodes[inode].content) {
             Some(Content::File { real, synced }) => {
@@ -236,7 +236,7 @@ impl Disk {
         }
     }
 
-    /// Loses a random part of what was not synced. No process may have the disk open.
+    /// Simulates a power cut by dropping random unsynced data. No process may have the disk open.
     pub(super) fn cut_power(&mut self, random: &mut Random) -> io::Result<()> {
         // A journaling file system usually persists directory entries before file content.
         let names_kept_of_4 = [0, 2, 3, 4, 4][random.below(5) as usize];
@@ -261,7 +261,7 @@ impl Disk {
         self.restore(&image)
     }
 
-    /// Returns a copy of what a program sees now.
+    /// Takes a snapshot of the disk, including unsynced data.
     pub(crate) fn image(&self) -> io::Result<DiskImage> {
         let mut image = DiskImage::default();
         let mut open = vec![PathBuf::new()];
@@ -277,7 +277,7 @@ impl Disk {
         Ok(image)
     }
 
-    /// Replaces all content by an image, synced. No process may have the disk open.
+    /// Restores the disk from a snapshot, as fully synced. No process may have the disk open.
     pub(crate) fn restore(&mut self, image: &DiskImage) -> io::Result<()> {
         (self.nodes, self.by_real_inode, self.unsynced) = Default::default();
         for directory in [self.root.clone(), self.hard_links()] {
@@ -310,7 +310,8 @@ fn simulate_torn_write(synced: &[u8], mut written: Vec<u8>, random: &mut Random)
             written.extend(synced.iter().skip(written.len()));
             written
         }
-        // The new length with some of the sectors. Lost sectors beyond the old length are zero.
+        // Keep the new length but only some new sectors. Lost sectors past the old length read as
+        // zeros.
         _ => {
             let mut left = synced.to_vec();
             left.resize(written.len(), 0);

@@ -1,10 +1,9 @@
 //! Runs real programs on simulated time, sockets and disks.
 //!
-//! Every thread of every program stops at each system call. The kernel lets one thread run at a
-//! time, chosen by the seed, and answers the calls about time, threads, sockets and random numbers
-//! itself. Calls about files go to real files, and [`disk`] notes what a power cut would leave of
-//! them. When all threads wait, the time jumps to the next deadline. This module knows nothing
-//! about Kafka.
+//! Every thread is stopped at each system call. The simulated kernel runs one thread at a time,
+//! chosen by the seed, and emulates the calls for time, threads, sockets and randomness. File calls
+//! go to real files, while [`disk`] tracks what would survive a power cut. When all threads are
+//! blocked, the clock jumps to the next deadline. This module is independent of Kafka.
 //!
 //! Invariant: what happens depends only on the programs, the seed and the caller's actions.
 //! Invariant: no program runs between two calls of [`Kernel::run_until`], so the caller can look at
@@ -61,7 +60,7 @@ pub(crate) enum FileOperation {
     SyncAll,
 }
 
-/// Something that a process did.
+/// An observable action of a simulated process.
 #[derive(Debug)]
 pub(crate) enum Event {
     Printed {
@@ -69,14 +68,14 @@ pub(crate) enum Event {
         is_error: bool,
         line: String,
     },
-    /// `connection` is the client's socket for both directions.
+    /// Bytes were sent. In both directions, `connection` is the client's socket id.
     Sent {
         process: ProcessId,
         connection: SocketId,
         is_server: bool,
         bytes: Vec<u8>,
     },
-    /// The path of a renamed file is the new one.
+    /// A file was changed. For a rename, the path is the new name.
     Changed {
         process: ProcessId,
         operation: FileOperation,
@@ -86,7 +85,7 @@ pub(crate) enum Event {
         process: ProcessId,
         end: ProcessExit,
     },
-    /// Something has arrived for the server of [`Network::serve`].
+    /// Data arrived for the in-simulator server; see [`Network::serve`].
     Arrived(SocketId),
 }
 
@@ -94,7 +93,7 @@ pub(crate) struct Kernel {
     pub(crate) now_ns: u64,
     pub(crate) network: Network,
     pub(crate) disks: Vec<Disk>,
-    /// The longest time that a sync takes.
+    /// The maximum simulated fsync latency.
     pub(crate) max_sync_ns: u64,
     /// The number of simulated system calls so far, and a hash of their order.
     pub(crate) calls: u64,

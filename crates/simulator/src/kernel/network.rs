@@ -1,9 +1,8 @@
-//! TCP between the simulated hosts. No byte of it reaches a real socket.
+//! Simulated TCP between hosts. No real sockets carry data.
 //!
-//! A connection delivers in order and loses nothing, as TCP does. A cut link holds segments back
-//! until it heals, and a stalled connection until its time is over, which may be never. A host
-//! without power says nothing; when it is back, it resets the connections that it no longer knows.
-//! Buffers have no limit.
+//! Connections are ordered and lossless. A cut link delays segments until it is restored, and a
+//! stalled connection delays them for a set time, possibly forever. A powered-off host does not
+//! respond, and resets its old connections after rebooting. Buffers are unbounded.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -11,7 +10,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use nix::libc;
 use ottla_wire::common::random::Random;
 
-/// The last byte of a host's address.
+/// A simulated host, identified by the last octet of its IP address.
 pub(crate) type Host = u8;
 pub(crate) type SocketId = usize;
 
@@ -43,7 +42,7 @@ pub(super) struct Socket {
     pub(super) local: SocketAddrV4,
     pub(super) remote: Option<SocketAddrV4>,
     pub(super) peer: Option<SocketId>,
-    /// The socket was accepted, so it answers requests.
+    /// Whether this is the server side of a connection.
     pub(super) is_server: bool,
     pub(super) error: i32,
     pub(super) backlog: VecDeque<SocketId>,
@@ -58,12 +57,12 @@ impl Socket {
         self.state == State::Connected
     }
 
-    /// Returns whether nothing more will arrive.
+    /// Returns whether the socket can receive no more data.
     pub(super) fn has_ended(&self) -> bool {
         self.has_end || self.state == State::Failed
     }
 
-    /// Returns the events of `epoll` that hold now.
+    /// Returns the socket's current `epoll` readiness flags.
     pub(super) fn readiness(&self) -> u32 {
         let only_if = |holds: bool, events: i32| if holds { events as u32 } else { 0 };
         only_if(!self.received.is_empty() || !self.backlog.is_empty(), libc::EPOLLIN)
@@ -90,7 +89,7 @@ pub(crate) struct Network {
     sending: BTreeSet<SocketId>,
     /// The sockets that may have become ready.
     pub(super) changed: Vec<SocketId>,
-    /// Nothing passes from the first host to the second.
+    /// The (source, destination) host pairs whose traffic is blocked.
     pub(crate) cut: BTreeSet<(Host, Host)>,
     /// A firewall refuses new connections from the first host to the second.
     pub(crate) rejecting: BTreeSet<(Host, Host)>,
@@ -116,7 +115,7 @@ impl Network {
         self.sockets.len() - 1
     }
 
-    /// Returns two sockets that are connected without a network between them.
+    /// Creates a connected pair of local sockets, like `socketpair`.
     pub(super) fn open_pair(&mut self, host: Host) -> [SocketId; 2] {
         let pair = [self.open(host), self.open(host)];
         for (own, other) in [(pair[0], pair[1]), (pair[1], pair[0])] {
@@ -176,7 +175,7 @@ impl Network {
         }
     }
 
-    /// Forgets what a host was about to send. Its sockets are closed already.
+    /// Drops a host's unsent data. Its sockets must already be closed.
     pub(super) fn cut_power(&mut self, host: Host) {
         self.powerless.insert(host);
         self.sockets.iter_mut().filter(|socket| socket.host == host).for_each(|socket| socket.under_way.clear());
@@ -213,7 +212,6 @@ impl Network {
         self.served_host = Some(host);
     }
 
-    /// Returns whether the in-simulator server accepted this socket.
     pub(super) fn is_internal_server_socket(&self, id: SocketId) -> bool {
         self.sockets[id].is_server && Some(self.sockets[id].host) == self.served_host
     }
@@ -238,7 +236,7 @@ impl Network {
         self.close(id, now_ns);
     }
 
-    /// Holds back what a socket sends.
+    /// Delays a socket's outgoing data until `until_ns`.
     pub(crate) fn stall(&mut self, id: SocketId, until_ns: u64) {
         self.sockets[id].stalled_until_ns = until_ns;
     }
@@ -266,7 +264,7 @@ impl Network {
         self.sending.insert(id);
     }
 
-    /// Returns when the next segment of a socket arrives, unless something holds it back for now.
+    /// Returns the arrival time of a socket's next TCP segment, or `None` while it is blocked.
     fn socket_next_arrival_ns(&self, id: SocketId) -> Option<u64> {
         let socket = &self.sockets[id];
         let (arrives_ns, _) = socket.under_way.front()?;

@@ -1,4 +1,4 @@
-//! What the kernel knows of a process: its threads and its descriptors.
+//! The simulated kernel's per-process state: threads and file descriptors.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,13 +13,13 @@ use super::vdso::Clock;
 pub(crate) type ProcessId = usize;
 pub(crate) type DiskId = usize;
 
-/// What a descriptor stands for.
+/// The object that a file descriptor refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Descriptor {
     Socket(SocketId),
-    /// An `epoll` instance, by its number in the process.
+    /// An `epoll` instance, identified by its index in the process.
     Poller(usize),
-    /// An `eventfd`, by its first descriptor.
+    /// An `eventfd`, identified by its original file descriptor.
     Waker(i32),
     /// A file or directory on a simulated disk, with the path by which it was opened.
     Stored(DiskId, Inode, PathBuf),
@@ -41,7 +41,7 @@ pub(super) enum NextAction {
     Handle(Signal),
 }
 
-/// What ends the wait of a thread before its deadline.
+/// The condition that a blocked thread is waiting for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum WaitCondition {
     Futex { address: u64, value: u32 },
@@ -52,10 +52,10 @@ pub(super) enum WaitCondition {
 
 pub(super) struct Thread {
     pub(super) tracee: Tracee,
-    /// The registers at its current system call.
+    /// The thread's registers at its current system call.
     pub(super) registers: Registers,
     pub(super) next: NextAction,
-    /// What it waits for, and until when.
+    /// The wake-up condition and deadline, if the thread is blocked.
     pub(super) wait: Option<(WaitCondition, u64)>,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct Process {
     pub(super) pollers: Vec<Poller>,
     pub(super) is_paused: bool,
     pub(super) pending_signal: Option<Signal>,
-    /// The unfinished lines of standard output and standard error.
+    /// The buffered partial lines of stdout and stderr.
     pub(super) output: [Vec<u8>; 2],
 }
 

@@ -69,8 +69,8 @@ const UNTRACED_CALLS: &[i64] = &[
     libc::SYS_uname,
 ];
 
-/// A thread that loops without a system call would stop the time for ever. It gets SIGXCPU instead.
-/// The busiest program of a history needs a few seconds.
+/// The CPU time limit (SIGXCPU), so that a busy loop without system calls cannot hang the
+/// simulation. Real programs need only a few seconds.
 const MAX_CPU_SECONDS: u64 = 60;
 
 #[derive(Clone, Debug)]
@@ -88,7 +88,7 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
     let limit: u64 = limit.to_string_lossy().parse()?;
     setrlimit(Resource::RLIMIT_NOFILE, limit, limit)?;
     setrlimit(Resource::RLIMIT_CPU, MAX_CPU_SECONDS, 2 * MAX_CPU_SECONDS)?;
-    // Addresses decide the order of some hash maps, so they must be the same in every run.
+    // Disable ASLR for determinism, since addresses affect the order of some hash maps.
     personality::set(Persona::ADDR_NO_RANDOMIZE)?;
     ptrace::traceme()?;
     signal::raise(Signal::SIGSTOP)?;
@@ -100,9 +100,9 @@ pub(crate) fn exec_traced(arguments: &[OsString]) -> Result<()> {
 
 /// Why a thread has stopped.
 pub(super) enum StopReason {
-    /// It is about to make a system call.
+    /// The thread is entering a system call.
     Call,
-    /// It has started this thread, which waits.
+    /// The thread spawned this new thread, which starts out stopped.
     Cloned(Tracee),
     Signal(Signal),
     Exited,
@@ -112,7 +112,7 @@ pub(super) enum StopReason {
 pub(super) struct Tracee(Pid);
 
 impl Tracee {
-    /// Starts a program, and returns its first thread before its first instruction.
+    /// Starts a program and returns its main thread, stopped before the first instruction.
     pub(super) fn launch(program: &Program) -> Result<Tracee> {
         let mut command = Command::new("/proc/self/exe");
         command.arg("launch").arg(program.max_open_files.to_string()).arg(&program.path).args(&program.arguments);
@@ -158,7 +158,7 @@ impl Tracee {
         })
     }
 
-    /// Lets the real kernel make the call at which the thread waits, and returns its result.
+    /// Executes the thread's pending system call in the real kernel and returns the result.
     pub(super) fn run_syscall(self) -> Result<i64> {
         ptrace::syscall(self.0, None)?;
         match self.status()? {
@@ -167,13 +167,13 @@ impl Tracee {
         }
     }
 
-    /// Makes another call in the place of the one in `registers`, and returns its result.
+    /// Executes `call` instead of the pending system call and returns the result.
     pub(super) fn run_substitute_syscall(self, registers: &Registers, call: i64, [rdi, rsi, rdx]: [u64; 3]) -> Result<i64> {
         ptrace::setregs(self.0, Registers { orig_rax: call as u64, rdi, rsi, rdx, ..*registers })?;
         self.run_syscall()
     }
 
-    /// Makes the call in `registers` return `result`, without the real kernel.
+    /// Skips the pending system call and makes it return `result`.
     pub(super) fn answer(self, registers: &Registers, result: i64) -> Result<()> {
         Ok(ptrace::setregs(self.0, Registers { orig_rax: u64::MAX, rax: result as u64, ..*registers })?)
     }
@@ -182,14 +182,13 @@ impl Tracee {
         Ok(ptrace::getregs(self.0)?)
     }
 
-    /// Returns whether the process has a handler for the signal.
     pub(super) fn has_signal_handler(self, signal: Signal) -> Result<bool> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.0))?;
         let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
         Ok(mask.context("no signal mask")? & (1 << (signal as u32 - 1)) != 0)
     }
 
-    /// Kills the process of which this is the first thread. The kernel reports that one last.
+    /// Kills the process. `self` must be its main thread, whose exit Linux reports last.
     pub(super) fn kill(self, others: impl Iterator<Item = Tracee>) {
         let _ = signal::kill(self.0, Signal::SIGKILL);
         for thread in others.filter(|other| *other != self).chain([self]) {
@@ -197,7 +196,7 @@ impl Tracee {
         }
     }
 
-    /// Returns the content of these `(address, length)` pieces of memory, joined.
+    /// Reads and concatenates the given `(address, length)` memory ranges.
     pub(super) fn read_memory_ranges(self, pieces: &[(u64, usize)]) -> Result<Vec<u8>> {
         let remote: Vec<RemoteIoVec> = pieces.iter().map(|&(base, len)| RemoteIoVec { base: base as usize, len }).collect();
         let mut bytes = vec![0; pieces.iter().map(|piece| piece.1).sum()];
@@ -218,7 +217,6 @@ impl Tracee {
         Ok((both as u64, (both >> 64) as u64))
     }
 
-    /// Reads an array of `iovec`.
     pub(super) fn read_iovecs(self, address: u64, count: u64) -> Result<Vec<(u64, usize)>> {
         let bytes = self.read_memory_ranges(&[(address, 16 * count as usize)])?;
         Ok(bytes.as_chunks().0.iter().map(|pair| u128::from_le_bytes(*pair)).map(|both| (both as u64, (both >> 64) as usize)).collect())

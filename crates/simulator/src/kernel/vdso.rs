@@ -1,9 +1,8 @@
-//! Gives a process the simulated time.
+//! Patches a process's vDSO so that it reads simulated time.
 //!
-//! Programs read the clock without a system call, through code that the kernel maps into them: the
-//! vDSO. A stop for each reading would take most of a run, so this replaces that code by a few
-//! instructions that read a word which the simulator writes. The other functions of the vDSO lose
-//! their names, so that the C library makes system calls for them.
+//! Programs read the clock through the vDSO, without a system call. Trapping every read would
+//! dominate the run time, so `clock_gettime` is replaced with code that loads a value written by
+//! the simulator. The other vDSO symbols are hidden, so libc falls back to system calls.
 
 use anyhow::{Context, Result};
 

@@ -1,5 +1,5 @@
-//! Copies one topic to another exactly once, as a stream application does. It sometimes aborts,
-//! and sometimes works on its records for longer than its session lasts.
+//! An exactly-once consume-transform-produce workload. It sometimes aborts, and sometimes stalls
+//! beyond its session timeout.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,7 +54,7 @@ pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {
     Ok(())
 }
 
-/// Adds the records and the offsets after them to the open transaction.
+/// Produces the records and adds the consumed offsets to the open transaction.
 async fn write(producer: &Producer, consumer: &Consumer, records: &[ConsumerRecord], name: &str) -> Result<Result<(), ClientError>> {
     let mut offsets = BTreeMap::new();
     for record in records {
@@ -68,8 +68,8 @@ async fn write(producer: &Producer, consumer: &Consumer, records: &[ConsumerReco
     Ok(producer.send_offsets_to_transaction(&offsets, &consumer.group_metadata()?).await)
 }
 
-/// Goes back to the first of these records in each partition. The committed offsets would not do: a
-/// former coordinator that is cut off from the cluster answers with old ones, as in Kafka.
+/// Seeks back to the start of `records` in each partition. Committed offsets are not used because,
+/// as in Kafka, an isolated former coordinator may return stale ones.
 fn rewind(consumer: &Consumer, records: &[ConsumerRecord]) -> Result<()> {
     for partition in consumer.assignment() {
         if let Some(first) = records.iter().find(|record| record.partition == partition.partition) {

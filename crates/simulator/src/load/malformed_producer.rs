@@ -16,7 +16,7 @@ use crate::chance::pick;
 
 const BATCHES: u64 = 6;
 
-/// The last version of Produce that takes a topic by its name.
+/// The last Produce version that identifies topics by name.
 const VERSION: i16 = 12;
 
 pub(super) async fn send_malformed_batches(task: &ClientTask) -> Result<()> {

@@ -16,8 +16,7 @@ use ottla_client::{ClientConfig, ClientKind, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use serde::{Deserialize, Serialize};
 
-/// The topic that the copiers read, and the one that they write in transactions. The operator
-/// removes no record from either.
+/// The input and output topics of the exactly-once workload. Their records are never deleted.
 pub(crate) const INPUT_TOPIC: &str = "input";
 pub(crate) const OUTPUT_TOPIC: &str = "output";
 
@@ -31,14 +30,14 @@ pub(crate) const TIERING_TOPICS: [&str; 2] = [REMOTE_METADATA, REMOTE_OWNER_TOPI
 /// A per-partition fetch limit that fits a few normal batches, but not a large one.
 pub(crate) const SMALL_FETCH_BYTES: i32 = 400;
 
-/// How often a share group hands out a record before it gives up on it.
+/// The maximum number of delivery attempts per record in a share group.
 pub(crate) const DELIVERY_COUNT_LIMIT: i16 = 10;
 
 /// The role and parameters of a workload client.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct ClientTask {
     pub(crate) role: Role,
-    /// Unique among the processes of a run.
+    /// The client's name, unique within a simulation run.
     pub(crate) name: String,
     pub(crate) servers: String,
     /// Topic names with their partition counts.
@@ -50,7 +49,7 @@ pub(crate) struct ClientTask {
 pub(crate) enum Role {
     /// Writes to all topics with idempotent producers.
     Writer,
-    /// Reads all topics in a group, and commits.
+    /// Consumes all topics in a consumer group and commits offsets.
     Reader,
     /// Copies [`INPUT_TOPIC`] to [`OUTPUT_TOPIC`] exactly once, under the transactional ID with this number.
     Copier(u8),
@@ -75,7 +74,7 @@ pub(crate) struct RecordPosition {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Report {
-    /// The offset is -1 if the broker no longer knew it.
+    /// A produced record was acknowledged. The offset is -1 if the broker no longer knew it.
     Acknowledged {
         place: RecordPosition,
         value: String,
@@ -86,14 +85,14 @@ pub(crate) enum Report {
     },
     /// The reader's group has committed this offset.
     Committed(RecordPosition),
-    /// The share group has got this record.
+    /// A record was delivered to the share group.
     Delivered {
         place: RecordPosition,
         value: String,
     },
-    /// A broker has confirmed that the share group is done with this record.
+    /// A broker confirmed the share group's acceptance of this record.
     Accepted(RecordPosition),
-    /// The records of a transaction have its name as their key.
+    /// A transaction ended. Its records use the transaction's name as their key.
     TransactionEnded {
         name: String,
         is_committed: bool,

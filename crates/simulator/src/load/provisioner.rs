@@ -1,5 +1,5 @@
-//! A script that sets many quotas with one request to one broker, and does not try again. If that
-//! node is a controller that was just cut off, its log grows far beyond the others'.
+//! A workload that sets many quotas in one request, without retries. Sent to a newly isolated
+//! controller, it creates a long uncommitted tail in the metadata log.
 
 use anyhow::Result;
 use ottla_client::ClientKind;

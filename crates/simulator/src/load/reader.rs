@@ -1,4 +1,4 @@
-//! Reads committed records: as they come, or once from the beginning.
+//! `read_committed` consumer workloads, which tail the topics or read them once from the start.
 
 use std::time::{Duration, Instant};
 

@@ -24,7 +24,7 @@ pub(super) async fn run_share_consumer(task: &ClientTask) -> Result<()> {
     }
 }
 
-/// Accepts most records, and releases the others. The work sometimes outlasts their locks.
+/// Accepts most records and releases the rest, sometimes after their acquisition locks expire.
 async fn process_records(consumer: &ShareConsumer, records: &[ShareRecord], random: &mut Random) -> Result<()> {
     let mut accepted = Vec::new();
     for shared in records {

@@ -1,4 +1,4 @@
-//! Writes numbered records in bursts, so that several batches of a partition are under way at once.
+//! Produces numbered records in bursts, to keep several batches per partition in flight.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
     let properties = [
         ("linger.ms", "0"),
         ("max.block.ms", "2000"),
-        // Each record makes a batch, or several do.
+        // Randomly choose between single-record and multi-record batches.
         ("batch.size", ["1", "16384"][random.below(2) as usize]),
         ("delivery.timeout.ms", ["4000", "20000"][random.below(2) as usize]),
         ("compression.type", ["none", "none", "lz4", "snappy"][random.below(4) as usize]),
@@ -35,10 +35,10 @@ async fn write_topic(task: ClientTask, topic: String, partitions: i32) -> Result
         for _ in 0..=random.below(3) {
             number += 1;
             let value = format!("{}-{number}", task.name);
-            // Compaction removes every other record, and so leaves gaps.
+            // Give half of the records the same key, so that compaction leaves offset gaps.
             let key = if random.one_in(2) { "same" } else { &value };
             let (key, bytes) = (Some(key.as_bytes()), Some(value.as_bytes()));
-            // Some topics get batches that are larger than a fetch, between others that do not.
+            // Occasionally exceed the fetch size limit, but only in some topics.
             let is_large = topic != INPUT_TOPIC && random.one_in(10);
             let headers: &[RecordHeader] = if is_large { &[padding_header(&mut random)] } else { &[] };
             let record = ProducerRecord { topic: &topic, partition: Some(partition), key, value: bytes, headers, ..Default::default() };

@@ -1,7 +1,7 @@
 //! The operations that must be available under the current faults (`docs/broker/durability.md`).
 //!
-//! A broker is healthy for a partition if it runs, is not paused or cut off, and the disks with its
-//! metadata and with that partition have worked since its start. Its other disks do not count.
+//! A broker is healthy for a partition if it is running, is neither paused nor isolated, and has
+//! had no fault on its metadata disk or that partition's disk since startup.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -20,7 +20,7 @@ use crate::world::World;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Guarantee {
-    /// A node answers on a port.
+    /// A node responds to requests on this port.
     Answer(Host, u16),
     /// A partition acknowledges a record with `acks=all`.
     Acknowledge(PartitionKey),
@@ -84,7 +84,6 @@ impl<'a> ClusterHealth<'a> {
         ClusterHealth { world, image: world.checker.image(), suspects, disks }
     }
 
-    /// Returns the availability checks for the guarantees that `is_due` selects.
     pub(super) fn due_probe_targets(&self, remote_reads: &BTreeMap<PartitionKey, Range<i64>>, is_due: impl Fn(&Guarantee) -> bool) -> Vec<ProbeTarget> {
         let mut due_probe_targets = Vec::new();
         for machine in self.world.machines.iter().filter(|machine| self.is_healthy(machine)) {
@@ -129,7 +128,7 @@ impl<'a> ClusterHealth<'a> {
                 && self.world.can_repair(index, damage, |other| is_source(other) && partition.isr.contains(&self.world.machines[other].id()))
         });
         let serves = has_quorum && finds_leader && has_enough && is_whole;
-        // A coordinator that has loaded its groups needs nobody else to read them.
+        // A coordinator that has loaded its groups can serve reads without any other node.
         let life = leader.and_then(|machine| machine.life.as_ref()).filter(|_| leads_soundly);
         let then = life.and_then(|life| life.converged_image.as_ref()?.topics.topic_by_id(key.0)?.partition(key.1));
         let has_loaded = is_whole && then.is_some_and(|then| then.leader_epoch == partition.leader_epoch);
@@ -154,7 +153,7 @@ impl<'a> ClusterHealth<'a> {
             })
     }
 
-    /// Returns the machine with a node's ID, unless there are two.
+    /// Returns the machine with this node ID, or `None` if the ID is duplicated.
     fn machine(&self, id: i32) -> Option<&'a Machine> {
         let mut all = self.world.machines.iter().filter(|machine| machine.id() == id && !machine.is_retired);
         all.next().filter(|_| all.next().is_none())
@@ -184,7 +183,7 @@ impl<'a> ClusterHealth<'a> {
         !disks.is_empty() && disks.iter().all(|place| !life.bad_disks.contains(place))
     }
 
-    /// Returns whether a node has ended, is paused, or is cut off from all the other `hosts`.
+    /// Returns whether a node has exited, is paused, or is isolated from all the other `hosts`.
     fn is_unreachable(&self, machine: &Machine, hosts: &[Host]) -> bool {
         let cut = &self.world.kernel.network.cut;
         let is_cut = |&other: &Host| cut.contains(&(machine.host, other)) && cut.contains(&(other, machine.host));

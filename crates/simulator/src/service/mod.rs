@@ -19,13 +19,13 @@ use crate::kernel::{MILLISECOND, SECOND};
 use crate::violation::Violation;
 use crate::world::World;
 
-/// A delayed response, a controller election and an ISR shrink in a row take about 30 seconds.
+/// Allows for a delayed response, a controller election and an ISR shrink in a row (about 30 s).
 const AVAILABILITY_TIMEOUT_NS: u64 = 45 * SECOND;
 
-/// A node that is unresponsive for longer loses its session, or its role as active controller.
+/// How quickly a node must respond. Any slower, and it would lose its session or controller role.
 const RESPONSE_TIMEOUT_NS: u64 = 2 * SECOND;
 
-/// How much of each partition is read from the store.
+/// The number of offsets per partition that a probe reads from remote storage.
 const REMOTE_READ_OFFSETS: i64 = 8;
 
 /// Probes all required operations each second for `duration_ns`. `suspects` have network faults.

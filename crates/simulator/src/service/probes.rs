@@ -25,19 +25,18 @@ use crate::plan::{BROKER_PORT, OFFSETS_PARTITIONS};
 use crate::checker::PartitionKey;
 use crate::world::World;
 
-/// The host from which the probes come.
 const PROBE_HOST: Host = 99;
 
 /// The timeout of a probe, and the backoff before a failed one is retried.
 const TIMEOUT_NS: u64 = 3 * SECOND;
 const BACKOFF_NS: u64 = 500 * MILLISECOND;
 
-/// Each partition may need an fsync, and all must finish within the probe timeout.
+/// Kept small because each partition may need an fsync within the probe timeout.
 const PARTITIONS_PER_PRODUCE: usize = 20;
 
 enum ProbeResult {
     Done,
-    /// A read goes on at this offset.
+    /// The read is incomplete and continues at this offset.
     GoesOn(i64),
     Refused(i16),
 }
@@ -71,7 +70,8 @@ impl Probes {
     /// Sends a probe for each check that has none in flight.
     pub(super) fn send(&mut self, world: &mut World<'_>, due_probe_targets: &[ProbeTarget]) -> Result<()> {
         let asked: BTreeSet<Guarantee> = self.under_way.iter().flat_map(|probe| probe.duties.clone()).collect_set();
-        // A request waits for its slowest partition, so those of a failing leader get their own.
+        // Probe unhealthy leaders separately, since a Produce request waits for its slowest
+        // partition.
         let mut writes: BTreeMap<(Host, bool), Vec<PartitionKey>> = BTreeMap::new();
         for ProbeTarget { duty, target_node, .. } in due_probe_targets.iter().filter(|debt| !asked.contains(&debt.duty)) {
             let has_rested = self.failures.get(duty).is_none_or(|(at_ns, _)| at_ns + BACKOFF_NS <= world.kernel.now_ns);
@@ -131,7 +131,7 @@ impl Probes {
     fn read(&mut self, world: &mut World<'_>, host: Host, key: PartitionKey, first: i64, last: i64) -> Result<()> {
         let duty = Guarantee::Read(key, first, last);
         let fetch_offset = self.read_positions.get(&duty).copied().unwrap_or(first);
-        // Only completed transactions are uploaded, so `read_committed` can read these too.
+        // Remote segments hold only completed transactions, so read them with `read_committed`.
         let isolation_level = i8::from(world.checker.offloaded().get(&key).is_some_and(|offsets| offsets.contains(&fetch_offset)));
         let wanted = FetchPartition { partition: key.1, fetch_offset, partition_max_bytes: SMALL_FETCH_BYTES, ..Default::default() };
         let topics = vec![FetchTopic { topic_id: key.0, partitions: vec![wanted], ..Default::default() }];

@@ -1,4 +1,4 @@
-//! The requests and responses of HTTP/1.1, as far as a client of S3 uses them.
+//! The subset of HTTP/1.1 that an S3 client uses.
 
 use std::collections::BTreeMap;
 
@@ -12,13 +12,13 @@ pub(super) struct Request {
     pub(super) method: String,
     pub(super) path: String,
     pub(super) query: BTreeMap<String, String>,
-    /// The names are in lower case.
+    /// The request headers, with lowercase names.
     pub(super) headers: BTreeMap<String, String>,
     pub(super) body: Bytes,
 }
 
 impl Request {
-    /// Takes the first request out of these bytes, if it is whole.
+    /// Consumes one request from `received`. Returns `None` if it is incomplete.
     pub(super) fn parse_next(received: &mut BytesMut) -> Result<Option<Request>> {
         let mut fields = [httparse::EMPTY_HEADER; 32];
         let mut head = httparse::Request::new(&mut fields);

@@ -1,7 +1,7 @@
 //! A simulated S3 server that can fail, respond wrongly or be slow. Nodes use their real S3 client.
 //!
-//! Invariant: an object changes only by a request. No cluster survives a store that loses the only
-//! copy of a record.
+//! Invariant: only requests change objects. Spontaneous data loss is not simulated, since no
+//! cluster could survive it.
 
 mod http;
 mod s3;
@@ -108,7 +108,7 @@ impl Store {
         })
     }
 
-    /// Takes what has arrived on a connection.
+    /// Reads incoming request data from a connection.
     pub(crate) fn receive(&mut self, network: &mut Network, socket: SocketId, now_ns: u64) -> Result<()> {
         let Some(from) = network.remote_host(socket) else { return Ok(()) };
         let (bytes, has_ended) = network.take_received(socket);

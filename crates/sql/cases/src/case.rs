@@ -42,7 +42,7 @@ pub(crate) struct Case {
     pub(crate) topics: Vec<CaseTopic>,
     pub(crate) inputs: Vec<Record>,
     pub(crate) outputs: Vec<Record>,
-    /// The whole case, for the fields that only one kind of runner reads.
+    /// The raw JSON of the case, for runner-specific fields.
     pub(crate) json: Json,
 }
 
@@ -87,7 +87,7 @@ impl Display for Window {
 }
 
 impl Case {
-    /// Returns the runs of one entry of `tests`.
+    /// Expands one entry of `tests` into a case per format and config.
     pub(crate) fn expand_runs(stem: &str, json: &Json) -> Result<Vec<Case>, String> {
         let name = json.required("name")?;
         Case::expand_variants(format!("{stem} - {name}"), json).map_err(|reason| format!("the case '{name}': {reason}"))

@@ -15,7 +15,7 @@ use crate::records::DecodedRecord;
 
 const TOLERANCE: f64 = 0.000_001;
 
-/// What is checked besides the key, the window and the value.
+/// Optional checks, in addition to the key, window and value.
 #[derive(Clone, Copy)]
 pub(crate) struct Checks {
     pub(crate) headers: bool,
@@ -24,7 +24,6 @@ pub(crate) struct Checks {
     pub(crate) zero_timestamps: bool,
 }
 
-/// Returns the first part of the record that is not as expected.
 pub(crate) fn first_mismatch(expected: &Record, actual: &DecodedRecord, checks: Checks) -> Option<&'static str> {
     let timestamp = expected.timestamp.filter(|timestamp| *timestamp != 0 || checks.zero_timestamps);
     let parts = [
@@ -83,7 +82,7 @@ fn matches_expected(expected: &Json, actual: &Value) -> bool {
 fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
     match (expected, actual) {
         (Json::Null, Value::Null) => true,
-        // Protobuf has no null for bytes, so ksqlDB's runner takes an empty column for one.
+        // Protobuf bytes cannot be null, so ksqlDB's runner treats an empty value as null.
         (Json::Null, Value::Bytes(bytes)) => depth == 1 && bytes.is_empty(),
         (Json::Bool(expected), Value::Boolean(actual)) => expected == actual,
         (Json::String(expected), Value::String(actual)) => expected == actual,

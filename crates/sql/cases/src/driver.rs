@@ -18,7 +18,7 @@ pub(crate) struct Driver {
     driver: TestDriver,
     log: ProcessingLog,
     first_incident: Arc<OnceLock<String>>,
-    /// For each topic, how many of its records have been sent or handed out.
+    /// The number of records already sent or returned, per topic.
     seen: HashMap<String, usize>,
 }
 
@@ -30,7 +30,7 @@ impl Driver {
         let log: ProcessingLog = Arc::new(move |incident: Incident| drop(first.set(incident.message)));
         let mut driver = TestDriver::named(&query.application_id, |app| query.build(app, &log)).map_err(|error| error.to_string())?;
         for (name, value) in query.streams_properties() {
-            // The engine has checked each property. Those of clients and threads mean nothing here.
+            // Ignore errors: properties were validated, and client or thread configs do not apply.
             drop(driver.set(&name, &value));
         }
         if loses_final_results {
@@ -44,7 +44,7 @@ impl Driver {
         self.driver.upgrade(|app| query.build(app, &self.log)).map_err(|error| error.to_string())
     }
 
-    /// Processes a record, and returns what the query has written for it, also to internal topics.
+    /// Processes a record and returns the query's output, including internal topics.
     pub(crate) fn pipe(&mut self, topic: &str, raw: &TopicRecord) -> Result<Vec<(String, TopicRecord)>, String> {
         let mut record = RawRecord::new(raw.key.clone().map(Into::into), raw.value.clone().map(Into::into), raw.timestamp);
         record.headers = raw.headers.clone();

@@ -18,9 +18,9 @@ use crate::{local, rest, script};
 pub struct Options {
     /// A regular expression that a case's name must contain.
     pub filter: Option<String>,
-    /// The program `ottla`, which cases over HTTP start as `serve --ephemeral`. Without it they fail.
+    /// The path of the `ottla` binary. REST cases need it to run `serve --ephemeral`.
     pub program: Option<PathBuf>,
-    /// Folders give only their `.sql` files, as for `run-ksql-test`.
+    /// Whether to load only `.sql` files from directories, like `run-ksql-test`.
     pub only_sql: bool,
 }
 
@@ -77,7 +77,7 @@ fn has_extension(file: &Path, extension: &str) -> bool {
     file.extension().is_some_and(|own| own.eq_ignore_ascii_case(extension))
 }
 
-/// `seen` holds the real paths of the folders so far, because a link can lead back to one.
+/// `seen` holds the canonical paths of visited directories, to detect symlink cycles.
 fn collect_files(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, files: &mut Vec<(PathBuf, bool)>) -> Result<(), String> {
     let failed = |error: std::io::Error| format!("cannot read {}: {error}", folder.display());
     if !seen.insert(folder.canonicalize().map_err(failed)?) {
@@ -97,8 +97,7 @@ fn collect_files(folder: &Path, options: &Options, seen: &mut HashSet<PathBuf>, 
     Ok(())
 }
 
-/// Loads a file's cases. A file named by the user must have some; one found in a folder may be a
-/// script or data.
+/// Loads a file's cases. Having none is an error only if the user named the file explicitly.
 fn load_jobs(file: &Path, is_named: bool, options: &Options) -> Result<Vec<Job>, String> {
     let text = read_text(file)?;
     if !has_extension(file, "json") {

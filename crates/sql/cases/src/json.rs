@@ -1,4 +1,4 @@
-//! The JSON of test files and responses: it may have comments, and its numbers keep their digits.
+//! Parses JSON in test files and responses, allowing comments and preserving number precision.
 
 use ottla_data::json::DIALECT;
 use ottla_java::decimal;
@@ -28,7 +28,7 @@ pub(crate) trait Getters {
         if let Json::Number(text) = self.json() { decimal::parse(text) } else { None }
     }
 
-    /// Returns a string's text, and the JSON of anything else.
+    /// Returns a string unquoted, and any other value as JSON.
     fn plain(&self) -> String {
         self.json().as_str().map_or_else(|| self.json().to_string(), str::to_owned)
     }
@@ -46,7 +46,7 @@ pub(crate) trait Getters {
         self.text(name)?.filter(|text| !text.is_empty()).ok_or_else(|| format!("the field '{name}' is missing"))
     }
 
-    /// Like Jackson, it also takes a number in a string.
+    /// Reads a numeric field. Like Jackson, accepts quoted numbers too.
     fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, String> {
         member(self.json(), name, "a whole number", |json| json.plain().parse().ok())
     }

@@ -1,8 +1,8 @@
 //! Runs test cases of ottla's SQL: ksqlDB's JSON files, on the test driver or over HTTP, and `.sql`
 //! files with assertions. [`run`] is `ottla sql test`, and [`run_files`] is `ksql-test-runner`.
 //!
-//! Invariant: each case has an engine, topics and a registry of its own, and a case that panics or
-//! hangs fails alone.
+//! Invariant: each case has its own engine, topics and registry, so a panic or hang affects no
+//! other case.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -1,4 +1,4 @@
-//! Runs a JSON case on test drivers: one for each query, and one query after the other.
+//! Runs a JSON test case in-process, one query at a time, each on its own test driver.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ enum CaseError {
     /// The last statement or a query failed, which a case may expect. Holds the alternative
     /// wordings of the error.
     Error(Vec<String>),
-    /// The case fails whatever it expects.
+    /// An unconditional failure, even if the case expects an error.
     Failure(String),
 }
 
@@ -145,7 +145,7 @@ impl LocalCaseRun<'_> {
         case.json.object("post")?.map_or(Ok(()), |post| post::check_post_conditions(post, &world.engine, &self.known_topics(), &*world.registry))
     }
 
-    /// An internal topic counts once a query has written to it.
+    /// Lists the topics. Internal topics are included only after a query has written to them.
     fn known_topics(&self) -> Vec<KnownTopic<'_>> {
         let mut names: BTreeMap<String, Option<i32>> = self.written.keys().map(|name| (name.clone(), None)).collect_map();
         names.extend(self.world.topics.all().into_iter().map(|(name, info)| (name, Some(info.partitions))));

@@ -1,6 +1,6 @@
 //! Matches an error message against the one that a test case expects.
 
-/// The parts of ksqlDB's messages that point to its own pages. Ours leave them out.
+/// Documentation links in ksqlDB's error messages, which ottla's messages omit.
 const KSQLDB_DOC_LINKS: [&str; 6] = [
     " See https://cnfl.io/queries for more info.",
     "See https://cnfl.io/2LV7ouS.",

@@ -1,4 +1,4 @@
-//! The result of a case, and of all cases.
+//! Per-case test results and the overall summary.
 
 use std::fmt::{self, Display};
 

@@ -12,12 +12,11 @@ use ottla_wire::internal::java::regex::Regex;
 use crate::case::CaseTopic;
 use crate::json::{Getters, Json};
 
-/// A topic that exists at the end of a case.
 pub(crate) struct KnownTopic<'a> {
     pub(crate) layout: QueryTopic,
     /// `None` for an internal topic.
     pub(crate) partitions: Option<i32>,
-    /// Its entry in the case's `topics`, unless a query writes it.
+    /// The topic's entry in the case's `topics`. `None` if a query writes to the topic.
     pub(crate) given: Option<&'a CaseTopic>,
 }
 
@@ -48,7 +47,7 @@ pub(crate) fn check_post_conditions(post: &Json, engine: &Engine, topics: &[Know
     Ok(())
 }
 
-/// Splits a name at its hyphens, and blanks the numbers that Java gives its operators.
+/// Splits a name at hyphens, blanking the operator numbers that Kafka Streams generates.
 fn split_ignoring_numbers(name: &str) -> Vec<&str> {
     name.split('-').map(|word| if word.len() == 10 && word.bytes().all(|byte| byte.is_ascii_digit()) { "" } else { word }).collect()
 }

@@ -41,14 +41,14 @@ pub(crate) fn layout_of_source(source: &Source) -> QueryTopic {
     QueryTopic { name: source.topic.clone(), schema: source.schema.clone(), key_format, window: source.window, value_format }
 }
 
-/// Returns the layout of a topic, by the stream or table that has it.
+/// Returns a topic's layout, taken from the stream or table backed by that topic.
 pub(crate) fn topic_layout(engine: &Engine, topic: &str) -> Result<QueryTopic, String> {
     let of_source = engine.sources().find(|source| source.topic == topic).map(|source| layout_of_source(source));
     let internal = || engine.queries().flat_map(|query| query.topics()).find(|own| own.name == topic);
     of_source.or_else(internal).ok_or_else(|| format!("no stream or table has the topic '{topic}'"))
 }
 
-/// Takes the window from the end of a key.
+/// Splits a serialized key into the key bytes and the window suffix.
 pub(crate) fn split_window<'a>(layout: &QueryTopic, key: &'a [u8]) -> Result<(&'a [u8], Option<Window>), String> {
     let last =
         |bytes: &'a [u8]| bytes.split_last_chunk().map(|(rest, time)| (rest, i64::from_be_bytes(*time))).ok_or("the key has no window");
@@ -192,7 +192,7 @@ fn parse_scalar<T: std::str::FromStr>(json: &Json) -> Result<T, String> {
     json.plain().parse().map_err(|_| format!("{json} is not of the type {}", std::any::type_name::<T>()))
 }
 
-/// Converts by a schema. Names match in any case, and members that the schema lacks are left out.
+/// Converts JSON to a Connect value. Names are case-insensitive; unknown fields are dropped.
 fn to_connect(json: &Json, schema: &SchemaRef) -> Result<Value, String> {
     let real = || parse_double(&json.plain()).ok_or_else(|| format!("{json} is not a number"));
     Ok(match (&schema.ty, schema.logical(), json) {

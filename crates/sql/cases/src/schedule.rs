@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use crate::outcome::{Outcome, Summary, CaseStatus};
 
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
-/// A case over HTTP mostly waits, so more of them run than a small machine has cores.
+/// Higher than a small machine's core count, because REST cases mostly wait.
 const CONCURRENCY: usize = 4;
 /// The same as the main thread's stack.
 const STACK_BYTES: usize = 8 << 20;

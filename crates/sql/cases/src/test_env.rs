@@ -1,4 +1,4 @@
-//! The engine, the topics and the registry of one case, and what exists before its first statement.
+//! The environment of one test case: its engine, and its initial topics and schemas.
 
 use std::io::Read;
 use std::path::Path;
@@ -14,13 +14,13 @@ use ottla_wire::internal::java::hash::{bucket, capacity};
 use crate::case::Case;
 
 pub(crate) const SERVICE_ID: &str = "some.ksql.service.id";
-/// The partitions of a topic that only a statement or a record names.
+/// The partition count for topics that the case does not declare explicitly.
 pub(crate) const DEFAULT_PARTITIONS: i32 = 4;
-/// Beyond the ids that cases give to their schemas.
+/// The first id for referenced schemas, above any schema id that test cases use.
 const FIRST_REFERENCE_ID: i32 = 1_000_001;
 const MAX_FILE_BYTES: u64 = 256 << 20;
 
-/// Reads a file in any encoding in which people save one.
+/// Reads a text file, detecting its encoding.
 pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)).map_err(|error| error.to_string())?;
@@ -30,7 +30,6 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     Ok(ottla_wire::common::text::decode(&bytes).into_owned())
 }
 
-/// A schema that is registered before the first statement.
 pub(crate) struct PresetSchema {
     pub(crate) subject: String,
     pub(crate) schema: SchemaText,
@@ -56,8 +55,7 @@ impl TestEnv {
         Ok(TestEnv { engine, topics: MemoryTopics::default(), registry })
     }
 
-    /// Returns a world with the topics and the schemas of a case, and those schemas in the order of
-    /// their registration.
+    /// Builds a case's environment. Also returns its schemas in registration order.
     pub(crate) fn from_case(case: &Case) -> Result<(TestEnv, Vec<PresetSchema>), String> {
         let (world, mut references, mut schemas) = (TestEnv::new()?, IndexMap::new(), IndexMap::new());
         for topic in &case.topics {
@@ -85,8 +83,8 @@ impl TestEnv {
         for topic in named().filter(|topic| world.topics.describe(topic) == Ok(None)) {
             world.topics.insert(topic, DEFAULT_PARTITIONS, 1);
         }
-        // Cases count on the ids that ksqlDB's runner gives: from 1, to the topics in the order of Java's
-        // `HashMap`, and to a key before its value.
+        // Cases rely on how ksqlDB's runner assigns schema ids: starting at 1, topics in Java
+        // `HashMap` order, key before value.
         let (buckets, mut presets) = (capacity(world.topics.all().len()), Vec::new());
         schemas.sort_by_cached_key(|(topic, part), (_, id)| {
             (id.is_none(), bucket(topic.as_str(), buckets), topic.clone(), *part == Part::Value)
@@ -143,7 +141,7 @@ fn topic_of(create: &CreateSource) -> Option<&str> {
     create.properties.get("KAFKA_TOPIC")?.value.as_str()
 }
 
-/// Returns the schemas that follow from a statement's own columns.
+/// Returns the schemas derived from the columns that a statement declares.
 fn declared_schemas(create: &CreateSource, session: &Properties) -> Vec<((String, Part), SchemaText)> {
     let Ok(mut scratch) = TestEnv::new() else { return Vec::new() };
     let Ok(source) = scratch.declare(create, session) else { return Vec::new() };

@@ -1,4 +1,4 @@
-//! The project's own cases pass, and a case with one mistake in it fails.
+//! Tests that the bundled cases pass, and fail once an error is injected.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ fn run_file_text(name: &str, text: &str) -> Result<Vec<Outcome>, String> {
     run_paths(&[folder.path().join(name)], &Options::default())
 }
 
-/// Checks that the file passes, and that each replacement makes it fail for its reason.
+/// Asserts that the file passes, and that each mutation fails with the expected message.
 #[track_caller]
 fn assert_mutations_fail(name: &str, text: &str, mistakes: &[(&str, &str, &str)]) {
     assert_eq!(run_file_text(name, text).unwrap()[0].verdict, CaseStatus::Passed);

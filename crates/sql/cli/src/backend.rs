@@ -1,4 +1,4 @@
-//! Where statements go: to a server, or straight to the topics.
+//! Selects the backend that runs statements: a SQL server, or direct reads from topics.
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
@@ -23,8 +23,8 @@ pub(crate) enum Backend {
 }
 
 impl Backend {
-    /// Chooses by flags, then the environment, then what runs locally. `names_brokers`: a flag,
-    /// variable or profile names a cluster.
+    /// Picks a backend from flags, then the environment, then local auto-detection. `names_brokers`
+    /// is true if a flag, variable or profile specifies a cluster.
     pub(crate) async fn choose(
         session: &mut Session,
         options: &Options,
@@ -67,7 +67,6 @@ impl Backend {
         catalog.stand_in(&mut direct.topics, statement).await.then(|| Backend::Direct(Box::new(direct)))
     }
 
-    /// Returns the text to syntax-check before a backend is chosen.
     pub(crate) fn text_to_check(&self, statement: &str) -> String {
         if self.is_undecided() && sources_in(statement).is_some() { normalize_for_direct(statement) } else { self.text_to_send(statement) }
     }
@@ -84,7 +83,7 @@ impl Backend {
         }
     }
 
-    /// Returns whether a query may go to a server or to the topics.
+    /// Returns whether the choice between server and direct mode is made per query.
     pub(crate) fn is_undecided(&self) -> bool {
         matches!(self, Backend::Remote(server) if server.found_with.is_some())
     }
@@ -107,7 +106,7 @@ impl Backend {
         }
     }
 
-    /// Returns what a query can read, with the columns of at least those that `typed` names.
+    /// Lists the queryable sources. Columns are loaded at least for sources named in `typed`.
     pub(crate) async fn sources(&self, typed: &str) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         match self {
             Backend::Remote(server) => server.sources().await,
@@ -115,7 +114,7 @@ impl Backend {
         }
     }
 
-    /// Returns false if the result lacks records that could not be read.
+    /// Runs a statement. Returns false if unreadable records were skipped.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, statement: &str, properties: &Properties) -> anyhow::Result<bool> {
         match self {
             Backend::Remote(server) => match server.execute(screen, statement, properties).await.map_err(anyhow::Error::downcast) {

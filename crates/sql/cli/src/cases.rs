@@ -33,7 +33,7 @@ pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) ->
         })
     };
     match has_failed {
-        // A reader that has closed the pipe must not turn a failed test into a success.
+        // A broken stdout pipe must not turn a test failure into a success.
         Ok(true) => Ok(Exit::FAILURE),
         Ok(false) => Ok(written.map(|()| Exit::SUCCESS)?),
         Err(message) => {

@@ -1,11 +1,9 @@
-//! Reads and prints the JSON of a result's values, whether a server has sent them or the shell has
-//! computed them.
+//! Parses and prints result values as JSON, for both server and direct queries.
 
 use ottla_data::json::DIALECT;
 use ottla_java::json::{Json, Parser};
 pub(crate) use ottla_sql_topics::{Cell, cell_text as text};
 
-/// Returns a member of an object, unless it is null.
 pub(crate) fn member<'a>(object: &'a Cell, name: &str) -> Option<&'a Cell> {
     object.get(name).filter(|value| !value.is_null())
 }

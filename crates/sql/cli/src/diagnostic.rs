@@ -17,7 +17,6 @@ pub(crate) fn parse_error_span(message: &str, statement: &str) -> Option<Span> {
     word_span_at(statement, line.parse().ok()?, column.parse().ok()?)
 }
 
-/// Returns the span of the word that begins at a line and column.
 pub(crate) fn word_span_at(statement: &str, line: u32, column: u32) -> Option<Span> {
     tokens(statement).map(|token| token.place).find(|place| (place.line, place.column) == (line, column))
 }

@@ -1,4 +1,4 @@
-//! Prints the answers to statements other than queries, which are the entities of ksqlDB's `/ksql`.
+//! Prints the results of non-query statements (the entities that ksqlDB's `/ksql` returns).
 
 use std::io;
 
@@ -14,7 +14,7 @@ pub(crate) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Returns a string as it is, a list with commas, and nothing for null.
+/// Formats a value: strings unquoted, lists comma-separated, null as empty.
 pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -45,7 +45,7 @@ pub(crate) fn print(screen: &mut Screen, entities: &[Value]) -> io::Result<()> {
     Ok(())
 }
 
-/// Prints a table with a row for each item, in which each column has a heading and a member's name.
+/// Prints one table row per item. `columns` holds (heading, JSON field name) pairs.
 fn print_table(screen: &mut Screen, all: &Value, columns: &[(&str, &str)]) -> io::Result<()> {
     let rows: Vec<Vec<String>> =
         items(all).iter().map(|item| columns.iter().map(|(_, member)| one_line(&item[member])).collect()).collect();
@@ -162,7 +162,7 @@ fn print_labeled(screen: &mut Screen, label: &str, value: &str) -> io::Result<()
     screen.line(&format!("{label:<20} : {value}"))
 }
 
-/// Prints a heading and its lines, unless there are none.
+/// Prints a heading and its lines, or nothing if `lines` is empty.
 fn print_section(screen: &mut Screen, heading: &str, lines: impl IntoIterator<Item = String>) -> io::Result<()> {
     let lines: Vec<String> = lines.into_iter().filter(|line| !line.trim().is_empty()).collect();
     if lines.is_empty() { Ok(()) } else { screen.line(&format!("\n{heading}\n{}\n{}", "-".repeat(heading.len()), lines.join("\n"))) }

@@ -7,10 +7,10 @@ use unicode_width::UnicodeWidthStr;
 /// The minimum column width. If the columns still do not fit, each is printed on its own line.
 const MIN_WIDTH: usize = 8;
 
-/// A table whose rows come in batches. It repeats its heading when its columns have to change.
+/// A table printed in batches of rows. The heading is repeated when column widths change.
 pub(crate) struct Grid {
     headings: Vec<String>,
-    /// Numbers are aligned to the right, and never broken.
+    /// Per column, whether it is numeric. Numbers are right-aligned and never wrapped.
     is_numeric: Vec<bool>,
     wanted: Vec<usize>,
     drawn: Vec<usize>,
@@ -23,7 +23,7 @@ impl Grid {
         Grid { wanted: headings.iter().map(|heading| heading.width().max(1)).collect(), headings, is_numeric, drawn: Vec::new() }
     }
 
-    /// Returns the widths that fit into `limit`, if there are any.
+    /// Computes column widths that fit within `limit`, or `None` if impossible.
     fn fit(&self, limit: usize) -> Option<Vec<usize>> {
         let capped = |cap: usize| {
             self.wanted.iter().zip(&self.is_numeric).map(move |(wanted, is_numeric)| if *is_numeric { *wanted } else { cap.min(*wanted) })
@@ -86,7 +86,7 @@ fn padded(text: &str, width: usize) -> String {
     format!("{text}{}", " ".repeat(width.saturating_sub(text.chars().count())))
 }
 
-/// Draws the table with which ksqlDB answers `SHOW` and other statements.
+/// Draws a table in the style ksqlDB uses for `SHOW` and similar statements.
 pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) -> String {
     let longest =
         |column: usize| rows.iter().filter_map(|row| row.get(column)).flat_map(|cell| cell.lines()).map(|line| line.chars().count()).max();
@@ -99,7 +99,7 @@ pub(crate) fn ksql_table(headings: &[&str], rows: &[Vec<String>], limit: usize) 
     format!("{}{rule}{body}{rule}", line(headings.to_vec()))
 }
 
-/// Draws a row of a query as ksqlDB does, in columns of one width. Without `wraps` it cuts long cells.
+/// Draws a ksqlDB-style row with equal column widths. Truncates long cells unless `wraps`.
 pub(crate) fn ksql_row(cells: &[String], width: usize, wraps: bool) -> String {
     let split = |cell: &String| -> Vec<String> {
         let characters: Vec<char> = cell.chars().collect();

@@ -1,4 +1,4 @@
-//! The statements of earlier sessions, in a file that only its owner can read, and without their secrets.
+//! The shell's history file. Secrets are masked, and only the owner can read it.
 //!
 //! Each line of the file is a JSON string. Sessions only append, so several can share it.
 
@@ -22,13 +22,13 @@ impl History {
         )
     }
 
-    /// Returns the last entries, and drops older ones from a file that has grown to twice as many.
+    /// Loads the most recent entries, and trims the file once it reaches twice the limit.
     pub(crate) fn load(&self) -> Vec<String> {
         let Some((path, text)) = self.0.as_ref().and_then(|path| Some((path, fs::read_to_string(path).ok()?))) else { return Vec::new() };
         let lines: Vec<&str> = text.lines().collect();
         let kept = &lines[lines.len().saturating_sub(MAX_ENTRIES)..];
         if lines.len() > 2 * MAX_ENTRIES {
-            // A history that cannot be shortened still works.
+            // Trimming is best effort.
             let _ = fs::write(path, kept.join("\n") + "\n");
         }
         kept.iter().filter_map(|line| serde_json::from_str(line).ok()).collect()

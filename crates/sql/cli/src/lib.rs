@@ -1,9 +1,9 @@
 //! The command `ottla sql` and its shell.
 //!
-//! `options` defines the command. `server` runs a server and `cases` runs tests. Otherwise the
-//! `shell` takes statements from a `script` or the `prompt`, and gives them to a server (`remote`)
-//! or answers them from the topics by itself (`direct`), also in the place of a local server.
-//! Results reach the `screen` as `cell`s or `entities`.
+//! `options` defines the command line. `server` runs a server and `cases` runs tests. Otherwise
+//! `shell` reads statements from a `script` or the `prompt`, and either sends them to a server
+//! (`remote`) or runs them against the topics (`direct`), which it may do even if a local server
+//! exists. `screen` prints the results, using `cell` and `entities`.
 //!
 //! Invariant: without a server, no statement changes anything on the cluster or in the registry.
 //!
@@ -43,7 +43,7 @@ use self::options::Action;
 pub use self::options::command;
 use self::shell::Shell;
 
-/// Runs the command with the arguments after its name.
+/// Runs `ottla sql`. `words` are the arguments after the command name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let is_ksql = words.first().is_some_and(|first| first == "--as-ksql") && !words.iter().any(|word| word == "test");
     let mut session =

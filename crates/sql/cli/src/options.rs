@@ -37,12 +37,11 @@ pub(crate) enum Action<'a> {
         url: Option<&'a str>,
         statements: Option<&'a str>,
     },
-    /// With its properties file.
+    /// Runs a server, with an optional properties file.
     Server(Option<&'a str>),
     Test(&'a [String]),
 }
 
-/// Returns the command line of `ottla sql`.
 pub fn command() -> Command {
     let command = args::command("sql", "Query topics with SQL, or run a SQL server")
         .override_usage("ottla sql [URL] [STATEMENTS]\n       ottla sql server [FILE]\n       ottla sql test PATH...")

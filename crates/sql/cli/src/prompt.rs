@@ -1,4 +1,4 @@
-//! The shell at a terminal: a line editor with history and completion.
+//! The interactive shell: a line editor with history and completion.
 
 use std::cell::RefCell;
 use std::io::Write;
@@ -26,10 +26,8 @@ use crate::shell::Shell;
 
 /// How long tab completion waits for source and column names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-/// The words after which a stream, a table or a topic is named.
 const KEYWORDS_BEFORE_SOURCE: [&str; 7] = ["FROM", "JOIN", "DESCRIBE", "INTO", "STREAM", "TABLE", "PRINT"];
 
-/// The words that only ad-hoc queries have.
 #[rustfmt::skip]
 const AD_HOC_KEYWORDS: &[&str] = &[
     "ANY", "ASC", "CROSS", "CURRENT", "CURRENT_DATE", "CURRENT_TIMESTAMP", "DESC", "EXCEPT", "EXCLUDE", "EXTRACT", "FETCH", "FILTER",
@@ -52,8 +50,8 @@ impl Completer for EditorHelper<'_> {
     }
 }
 
-/// Returns where the word before `position` begins, and what it may become. `sources` are the names as
-/// a statement needs them, each with its columns.
+/// Returns the start offset and completions of the word before `position`. `sources` holds each
+/// source's name, quoted if necessary, and its columns.
 pub(crate) fn completions(line: &str, position: usize, sources: &[(String, Vec<String>)]) -> (usize, Vec<String>) {
     let before_word = |also: &str| line[..position].trim_end_matches(|last: char| last.is_alphanumeric() || also.contains(last)).len();
     let follows = |start: usize| tokens(&line[..start]).filter(|token| !token.is_trivia()).last();

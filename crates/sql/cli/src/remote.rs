@@ -31,20 +31,20 @@ use crate::script::begins_with;
 
 const MEDIA_TYPE: &str = "application/vnd.ksql.v1+json";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The longest row or error.
+/// The maximum size of one row or error in a response.
 const MAX_LINE_BYTES: usize = 256 << 20;
 /// Rows that come within this time of each other are drawn together.
 const ROW_LINGER: Duration = Duration::from_millis(30);
 
 pub(crate) struct RemoteBackend {
     http: HttpClient,
-    /// Without a slash at its end.
+    /// The server's base URL, without a trailing slash.
     pub(crate) url: String,
     authorization: Option<String>,
     /// The sequence number of the session's last command, which another server behind the same URL
     /// must wait for.
     sequence: Option<i64>,
-    /// The command line, if it names no server and this one was found on the default port.
+    /// The command-line options. Set only if the server was auto-detected on the default port.
     pub(crate) found_with: Option<Box<Options>>,
 }
 
@@ -164,7 +164,6 @@ impl RemoteBackend {
         self.send_request(&format!("/is_valid_property/{name}"), None, "").await.map(drop)
     }
 
-    /// Returns each stream and table with its columns.
     pub(crate) async fn sources(&self) -> anyhow::Result<Vec<(String, Vec<String>)>> {
         let columns = |source: &Value| items(&source["fields"]).iter().map(|field| text(&field["name"])).collect();
         let described = self.describe_all().await?;
@@ -206,7 +205,7 @@ impl RemoteBackend {
             let frame = match tokio::time::timeout(ROW_LINGER, body.frame()).await {
                 Ok(frame) => frame,
                 Err(_) => {
-                    // A server sends the end of a row's line only with the next row.
+                    // Don't wait for the newline: the server only sends it with the next row.
                     if !is_print && let Some(entry) = parse_entry(&line).filter(|_| line.ends_with(b"}")) {
                         line.clear();
                         if !print_entry(screen, &entry)? {
@@ -236,7 +235,7 @@ impl RemoteBackend {
         }
     }
 
-    /// Returns whether more rows are wanted. `printed` counts the records of a `PRINT`.
+    /// Prints a response line; returns false to stop. `printed` counts `PRINT` records.
     fn handle_line(&self, screen: &mut Screen, line: &[u8], printed: Option<&mut u64>) -> anyhow::Result<bool> {
         if line.iter().all(|byte| b"[], \r\n".contains(byte)) {
             return Ok(true);
@@ -244,7 +243,7 @@ impl RemoteBackend {
         let Some(printed) = printed else {
             return print_entry(screen, &parse_entry(line).ok_or_else(|| anyhow!("{} sent a row that is not JSON", self.url))?);
         };
-        // An error that comes after the status is the last line.
+        // An error that occurs after the HTTP status was sent arrives as the last line.
         if let Ok(error) = serde_json::from_slice::<Value>(line)
             && error["@type"].is_string()
             && error["error_code"].is_number()
@@ -265,12 +264,12 @@ impl RemoteBackend {
     }
 }
 
-/// Reads an element of the array that `/query` sends, which has a line for each.
+/// Parses one line of a `/query` response, which holds one JSON array element.
 fn parse_entry(line: &[u8]) -> Option<Cell> {
     cell::parse(str::from_utf8(line).ok()?.trim_start_matches(['[', ',', ' ']))
 }
 
-/// Returns whether more rows are wanted.
+/// Returns false if the caller should stop reading rows.
 fn print_entry(screen: &mut Screen, entry: &Cell) -> anyhow::Result<bool> {
     if let Some(error) = member(entry, "errorMessage") {
         return Err(SqlError::new(cell::text(member(error, "message").unwrap_or(error))).into());

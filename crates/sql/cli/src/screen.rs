@@ -1,4 +1,4 @@
-//! Where results go: standard output in the chosen form, and the file of `SPOOL`.
+//! Writes results to stdout in the selected format, and to the `SPOOL` file.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -23,7 +23,7 @@ pub(crate) struct Screen<'a> {
     pub(crate) spool: Option<File>,
     /// `SET CLI WRAP`
     pub(crate) wraps: bool,
-    /// `SET CLI COLUMN-WIDTH`, where 0 shares the width evenly.
+    /// The `SET CLI COLUMN-WIDTH` setting. 0 divides the screen width evenly.
     pub(crate) column_width: usize,
     pub(crate) row_limit: Option<u64>,
     rows: Option<CurrentResult>,
@@ -59,7 +59,7 @@ impl<'a> Screen<'a> {
         if self.session.quiet() { Ok(()) } else { self.warn(text) }
     }
 
-    /// Prints a line on standard error, below the rows so far.
+    /// Prints a line to stderr, after flushing pending rows.
     pub(crate) fn warn(&mut self, text: &str) -> io::Result<()> {
         self.flush()?;
         self.session.warn(text);
@@ -89,7 +89,7 @@ impl<'a> Screen<'a> {
         if self.column_width > 0 { self.column_width } else { shared }
     }
 
-    /// Begins the rows of a query. `header` is what a server has sent for it.
+    /// Starts printing a query result. `header` is the server's response header, if any.
     pub(crate) fn begin(&mut self, schema: &LogicalSchema, header: Option<&Cell>) -> io::Result<()> {
         let names: Vec<String> = schema.columns.iter().map(|column| column.name.to_string()).collect();
         match (self.format, header) {
@@ -106,7 +106,7 @@ impl<'a> Screen<'a> {
         self.rows.is_some()
     }
 
-    /// Returns whether more rows are wanted.
+    /// Prints a row. Returns false if the caller should stop sending rows.
     pub(crate) fn row(&mut self, cells: Vec<Cell>, is_tombstone: bool) -> io::Result<bool> {
         let width = self.cell_width(cells.len());
         let Some(rows) = &mut self.rows else { return Ok(true) };
@@ -149,7 +149,7 @@ impl<'a> Screen<'a> {
         self.session.out.flush()
     }
 
-    /// Ends a statement, whether it has succeeded or not.
+    /// Finishes a statement's output, on success or failure.
     pub(crate) fn end(&mut self) -> io::Result<()> {
         self.flush()?;
         if let Some(mut rows) = self.rows.take().filter(|_| self.format == Format::Table) {

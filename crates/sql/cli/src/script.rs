@@ -4,7 +4,7 @@ use anyhow::Context;
 use ottla_sql_language::lexer::{TokenKind, tokens};
 use ottla_wire::common::text;
 
-/// The commands of the shell, with what `help` says about them.
+/// The shell commands and their help texts.
 pub(crate) const COMMANDS: [(&str, &str); 10] = [
     ("HELP", "Print this list"),
     ("EXIT", "Leave the shell, as Ctrl-D does; QUIT does the same"),
@@ -22,7 +22,7 @@ pub(crate) const COMMANDS: [(&str, &str); 10] = [
 pub(crate) enum Step<'a> {
     /// One of [`COMMANDS`], and the rest of its line without quotes.
     Command(&'static str, String),
-    /// The last statement of a text may lack its semicolon.
+    /// A SQL statement. The last one in a script may omit its semicolon.
     Statement { text: &'a str, is_terminated: bool },
 }
 
@@ -61,12 +61,11 @@ fn parse_command(text: &str) -> Option<(usize, Step<'_>)> {
     Some((start + end, Step::Command(name, quoted.map_or_else(|| operand.to_owned(), |token| token.unquoted()))))
 }
 
-/// Returns whether the text needs no further line.
+/// Returns whether the input is complete, so no continuation line is needed.
 pub(crate) fn is_complete(text: &str) -> bool {
     !matches!(split_steps(text).last(), Some((_, Step::Statement { is_terminated: false, .. })))
 }
 
-/// Returns whether the statement begins with these words.
 pub(crate) fn begins_with(statement: &str, words: &[&str]) -> bool {
     let mut own = tokens(statement).filter(|token| !token.is_trivia());
     words.iter().all(|word| own.next().is_some_and(|token| token.is(word)))

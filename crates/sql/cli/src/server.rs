@@ -30,7 +30,7 @@ fn properties(session: &mut Session, options: &Options, file: Option<&str>) -> a
     let mut all = file.map(|path| properties_file(session, path)).transpose()?.unwrap_or_default();
     if options.has("from-environment") {
         overlay(&mut all, variables::properties(ENV_PREFIX))?;
-        // Nobody outside a container reaches its loopback address.
+        // Listen on all interfaces: loopback is unreachable from outside a container.
         all.entry("listeners".to_owned()).or_insert_with(|| format!("http://0.0.0.0:{DEFAULT_PORT}"));
     }
     overlay(&mut all, java_properties()?)?;

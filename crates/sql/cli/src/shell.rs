@@ -29,7 +29,6 @@ const MAX_NESTING: usize = 16;
 
 pub(crate) struct Shell<'a> {
     pub(crate) screen: Screen<'a>,
-    /// The user has typed `exit`.
     pub(crate) has_ended: bool,
     properties: Properties,
     variables: Variables,
@@ -52,7 +51,7 @@ impl<'a> Shell<'a> {
         Ok(Shell { screen, has_ended: false, properties, variables, query_timeout, nesting: 0 })
     }
 
-    /// Runs a text up to the first step that fails, and prints why it did. `file` is where the text is from.
+    /// Runs a script, stopping at the first error and printing it. `file` is the script's path.
     pub(crate) async fn run(&mut self, backend: &mut Backend, text: &str, file: Option<&str>) -> anyhow::Result<Exit> {
         let steps = script::split_steps(text);
         // Check all syntax first, so that a late typo does not leave a script half executed.
@@ -230,7 +229,7 @@ impl<'a> Shell<'a> {
             ("SET CLI", ["COLUMN-WIDTH", width]) if width.parse::<u16>().is_ok() => screen.column_width = width.parse()?,
             ("SPOOL", ["OFF"]) => screen.spool = None,
             ("SPOOL", [_, ..]) => {
-                // Appending destroys nothing if the user names the wrong file.
+                // Append, so that naming the wrong file does not overwrite it.
                 let file = std::fs::OpenOptions::new()
                     .create(true)
                     .append(true)
@@ -257,8 +256,8 @@ impl<'a> Shell<'a> {
 
 enum StepOutcome {
     Complete,
-    /// The result is incomplete, which has been reported.
+    /// The result is incomplete, and the user has been warned.
     WithGaps,
-    /// The steps after it must not run.
+    /// The rest of the script must be skipped.
     Stopped(Exit),
 }

@@ -1,4 +1,4 @@
-//! The parts of the shell that need no cluster.
+//! Shell tests that need no cluster.
 
 use ottla_sql_language::{NoTypes, SqlError, parse_statement};
 use ottla_sql_topics::with_quoted_topics;

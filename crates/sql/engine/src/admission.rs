@@ -22,8 +22,7 @@ use crate::wording::{join_commas, reject_at};
 
 const KEY_AND_VALUE: [Part; 2] = [Part::Key, Part::Value];
 
-/// The registered schemas of the key and the value, where the statement takes its columns from them
-/// or names them.
+/// The registered key and value schemas, if inferred or referenced by the statement.
 type Schemas = [Option<InferredColumns>; 2];
 
 /// Validates a statement. `situation` holds the original text, and no inferred schemas yet.
@@ -205,8 +204,7 @@ fn check_stores(query: &PersistentQuery, situation: StatementEnv<'_>) -> SqlResu
     Ok(())
 }
 
-/// A query registers the schemas that it writes. A source on a topic only registers those that are
-/// missing.
+/// Plans schema registrations: all sink schemas for a query, only missing ones for a source.
 fn plan_registrations(source: &Source, schemas: &Schemas, situation: StatementEnv<'_>) -> SqlResult<Vec<SchemaRegistration>> {
     let mut registrations = Vec::new();
     for (part, inferred) in KEY_AND_VALUE.into_iter().zip(schemas) {
@@ -241,7 +239,6 @@ fn plan_registrations(source: &Source, schemas: &Schemas, situation: StatementEn
     Ok(registrations)
 }
 
-/// Writes the inferred columns and the default formats into the statement.
 fn fill_in_defaults(create: &mut CreateSource, source: &Source) {
     let element = |column: &Column| {
         let constraint = match &column.namespace {

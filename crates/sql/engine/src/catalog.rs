@@ -13,8 +13,7 @@ pub(crate) struct Catalog {
     pub(crate) metastore: Metastore,
     pub(crate) queries: IndexMap<String, Arc<PersistentQuery>>,
     pub(crate) paused: BTreeSet<String>,
-    /// The number in the next query's id. It never goes back, so no query finds the state of an
-    /// earlier one.
+    /// The next query id suffix. Never reused, so a query cannot inherit stale state.
     pub(crate) next_number: u64,
 }
 
@@ -28,7 +27,7 @@ impl Catalog {
         self.queries.values().filter(move |query| query.sink.as_ref().is_some_and(|sink| &*sink.name == name))
     }
 
-    /// The query that came with the CREATE of this source, unless it was terminated.
+    /// Returns the query started by this source's CREATE statement, unless terminated.
     pub(crate) fn creating_query(&self, name: &str) -> Option<&Arc<PersistentQuery>> {
         self.queries.values().find(|query| !query.is_insert && &*query.sink.as_ref().unwrap_or(&query.sources[0]).name == name)
     }

@@ -13,20 +13,19 @@ pub(crate) const VERSION: u32 = 1;
 /// A statement with everything needed to replay it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
-    /// Such as ``stream/`NAME`/create``.
+    /// The command id, such as ``stream/`NAME`/create``.
     pub id: String,
-    /// The statement with the columns, formats and topic that were filled in, as `statementText`
-    /// shows it.
+    /// The `statementText` value: the statement with columns, formats and topic filled in.
     pub statement: String,
     pub(crate) version: u32,
-    /// The statement as it was given, which is what a replay reads.
+    /// The original statement text, which is parsed on replay.
     pub(crate) text: String,
     pub(crate) overrides: Properties,
-    /// The value of each property that shapes a plan.
+    /// The properties that affect query planning.
     pub(crate) settings: Properties,
     #[serde(default)]
     pub(crate) facts: InferredSchemas,
-    /// The server adds it to a command that starts a query. Earlier releases did not.
+    /// Set if the command starts a query. Absent in commands written by earlier releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start: Option<QueryStartParams>,
 }
@@ -35,7 +34,7 @@ pub struct Command {
 /// server and restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryStartParams {
-    /// The guarantee of the query, unless `processing.guarantee` is set.
+    /// Whether the query runs exactly-once when `processing.guarantee` is not set.
     pub is_exactly_once: bool,
     /// End offsets by topic id, for the topics that the query does not read from the beginning.
     pub ends: Option<BTreeMap<String, Vec<i64>>>,
@@ -50,8 +49,8 @@ pub(crate) struct InferredSchemas {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct InferredSchema {
-    /// Names, and types as SQL.
+    /// Pairs of column name and SQL type.
     pub(crate) columns: Vec<(String, String)>,
-    /// The name of a schema that the statement gives by its id.
+    /// The schema's full name, if the statement references the schema by id.
     pub(crate) full_name: Option<String>,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_sql_formats::{RegistryError, SchemaId, SchemaRegistry, SchemaText, StoredSchema};
 
-/// No registry gives this id to a schema.
+/// A placeholder schema id that real registries never assign.
 const DRY_RUN_ID: i32 = 0;
 
 pub(crate) struct DryRunRegistry {
@@ -17,7 +17,7 @@ pub(crate) struct DryRunRegistry {
 impl SchemaRegistry for DryRunRegistry {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         match subject {
-            // An INSERT asks for the latest schema, and then writes by its id.
+            // An INSERT fetches the latest schema, then looks it up again by id.
             Some(subject) if id == SchemaId::Id(DRY_RUN_ID) && self.changed.iter().any(|(name, _)| name == subject) => {
                 self.latest(subject)
             }

@@ -49,13 +49,12 @@ impl TypeRegistry for Engine {
 }
 
 impl Engine {
-    /// `properties` are the server's; the engine takes those that it knows, `ksql.service.id` among
-    /// them.
+    /// Creates an engine from the server properties, ignoring unknown ones.
     pub fn new(properties: &Properties, registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Engine> {
         Ok(Engine { catalog: Arc::default(), settings: Arc::new(Settings::from_server_properties(properties)?), registry })
     }
 
-    /// Returns this engine with another client of its registry.
+    /// Returns a copy of this engine that uses a different Schema Registry client.
     pub fn with_registry(&self, registry: Option<Arc<dyn SchemaRegistry>>) -> Engine {
         Engine { registry, ..self.clone() }
     }
@@ -106,7 +105,7 @@ impl Engine {
         Ok(change.commit(Arc::make_mut(&mut self.catalog)))
     }
 
-    /// Plans, performs, applies and cleans up.
+    /// Runs a statement end to end: `plan`, `perform`, `apply` and `clean_up`.
     pub fn execute(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<AppliedCommand> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.perform(topics)?;
@@ -125,13 +124,13 @@ impl Engine {
         self.apply(&plan.command)
     }
 
-    /// The record of an `INSERT … VALUES`. `now` is its timestamp unless it gives ROWTIME.
+    /// Builds the record for `INSERT … VALUES`. The timestamp is ROWTIME if given, else `now`.
     pub fn insert_values(&self, insert: &InsertValues, session: &Properties, now: i64) -> SqlResult<NewRecord> {
         let settings = self.settings.with_session(session)?;
         Inserter::new(&insert.target, &self.catalog.metastore, &settings, &self.registry)?.values(insert, &settings, now)
     }
 
-    /// Writes many rows to one source, as `/inserts-stream` does.
+    /// Creates a reusable row writer for one source, used by `/inserts-stream`.
     pub fn inserter(&self, target: &Identifier, session: &Properties) -> SqlResult<Inserter> {
         Inserter::new(target, &self.catalog.metastore, &self.settings.with_session(session)?, &self.registry)
     }
@@ -174,18 +173,18 @@ impl Engine {
         Ok(AdHocSettings::from_settings(&self.settings.with_session(session)?))
     }
 
-    /// Reads the records of a source for an ad-hoc query. `used` has an entry for each column of the value.
+    /// Creates a record decoder for an ad-hoc query. `used` has one flag per value column.
     pub fn reader(&self, source: &Arc<Source>, used: &[bool], session: &Properties) -> SqlResult<SourceReader> {
         let settings = self.settings.with_session(session)?;
         Ok(SourceReader::new(&Context::new(&settings, QueryKind::OneOff, &self.registry).reading(source, true)?, used))
     }
 
-    /// Adds a source that no statement has made, as the shell does for a topic whose columns it has guessed.
+    /// Registers a source without a statement. The shell uses this for inferred topic schemas.
     pub fn declare(&mut self, source: Source) {
         Arc::make_mut(&mut self.catalog).metastore.sources.insert(source.name.clone(), Arc::new(source));
     }
 
-    /// What `EXPLAIN statement` shows.
+    /// Returns the result of `EXPLAIN statement`.
     pub fn explain(&self, statement: &Statement, text: &str, session: &Properties, topics: &dyn Topics) -> SqlResult<Explanation> {
         match statement {
             Statement::Query(query) => Ok(match self.select(query, session, topics)? {
@@ -204,12 +203,12 @@ impl Engine {
         self.catalog.metastore.sources.get(name)
     }
 
-    /// A line about the sources whose names differ from `name` only in case, or nothing.
+    /// Returns a hint listing sources that match `name` ignoring case, or an empty string.
     pub fn did_you_mean(&self, name: &str) -> String {
         self.catalog.metastore.did_you_mean(name, None)
     }
 
-    /// In the order of their names.
+    /// Returns all streams and tables, sorted by name.
     pub fn sources(&self) -> impl Iterator<Item = &Arc<Source>> {
         self.catalog.metastore.sources.values()
     }
@@ -227,7 +226,7 @@ impl Engine {
         self.catalog.query(id)
     }
 
-    /// In the order of their creation.
+    /// Returns the persistent queries in creation order.
     pub fn queries(&self) -> impl Iterator<Item = &Arc<PersistentQuery>> {
         self.catalog.queries.values()
     }

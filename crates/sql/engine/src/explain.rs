@@ -1,4 +1,4 @@
-//! What EXPLAIN shows of a query.
+//! Builds the EXPLAIN output for a query.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub struct Explanation {
     pub window: Option<WindowInfo>,
     pub sources: Vec<Name>,
     pub sink: Option<Arc<Source>>,
-    /// The steps from the last to the sources, each indented under the one that it feeds.
+    /// The plan as an indented tree, with the final step at the root and sources as leaves.
     pub execution_plan: String,
 }
 
@@ -29,7 +29,7 @@ impl Explanation {
 }
 
 fn describe(step: &Step, query: &str, mut depth: usize, text: &mut String) {
-    // ksqlDB has no steps for these, and tools read its plans.
+    // Hide steps that ksqlDB lacks, because tools parse its plan format.
     if !matches!(step.op, Op::Repartition(_) | Op::Materialize(_)) {
         *text += &format_step_line(depth, step.op.title(), &step.schema, query, &step.name);
         depth += 1;

@@ -72,7 +72,7 @@ pub(crate) fn check_query(query: &Query, settings: &Settings) -> SqlResult<()> {
     lambda.map_or(Ok(()), |lambda| reject_at(lambda.place, "Lambdas are not enabled at this time."))
 }
 
-/// Refuses a topic that `ksql.readonly.topics` names. `attempt` begins the message.
+/// Rejects topics matching `ksql.readonly.topics`. `attempt` is the error message prefix.
 pub(crate) fn check_writable(topic: &str, attempt: &str, settings: &Settings) -> SqlResult<()> {
     for pattern in settings.text(READ_ONLY_TOPICS).unwrap_or_default().split(',').map(str::trim).filter(|pattern| !pattern.is_empty()) {
         // Avoid a regex for plain names and prefixes: this runs for every INSERT … VALUES.

@@ -1,4 +1,4 @@
-//! Makes the records of `INSERT … VALUES`.
+//! Builds the records for `INSERT … VALUES`.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::source::Source;
 use crate::feature_flags::check_writable;
 use crate::wording::{join_commas, lowercase_kind, reject_at};
 
-/// A record to write. Its partition follows from its key by murmur2.
+/// A record to produce, partitioned by the murmur2 hash of its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewRecord {
     pub topic: String,
@@ -63,7 +63,7 @@ impl Inserter {
         &self.source
     }
 
-    /// `key` and `value` hold the key's and the value's columns in order and in their types.
+    /// Serializes a row. `key` and `value` must match the schema's column order and types.
     pub fn record(&self, key: &[Value], value: &[Value], timestamp: i64) -> SqlResult<NewRecord> {
         if timestamp < 0 {
             return Err(SqlError::new(format!("Invalid timestamp: {timestamp}. Timestamp should always be non-negative or null.")));

@@ -1,7 +1,7 @@
-//! The engine of ottla's SQL: it checks statements and compiles them onto ottla's Streams.
+//! The SQL engine: validates statements and compiles them to Streams topologies.
 //!
 //! A server takes three steps for a statement. [`Engine::plan`] checks it and changes nothing,
-//! [`Plan::perform`] creates its topic and registers its schemas, and [`Engine::apply`] carries out
+//! [`Plan::perform`] creates its topic and registers its schemas, and [`Engine::apply`] executes
 //! its [`Command`], which every server reads from the command topic.
 //!
 //! A query goes from `analysis` (names) through `planner` (a tree of `step`s, with all checks) to

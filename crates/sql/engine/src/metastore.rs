@@ -1,4 +1,4 @@
-//! The streams, tables and types that exist, and which of them were made from which.
+//! The metastore: streams, tables, custom types, and dependencies between sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::wording::join_with_conjunction;
 pub(crate) struct Metastore {
     pub(crate) sources: BTreeMap<Name, Arc<Source>>,
     pub(crate) types: BTreeMap<Name, SqlType>,
-    /// The sources that the query of each `CREATE … AS SELECT` reads. They outlast the query.
+    /// The inputs of each `CREATE … AS SELECT` source. Kept after its query is terminated.
     pub(crate) origins: BTreeMap<Name, BTreeSet<Name>>,
 }
 
@@ -22,7 +22,7 @@ impl Metastore {
         self.origins.iter().filter(|(_, origins)| origins.contains(name)).map(|(dependent, _)| dependent.clone()).collect()
     }
 
-    /// Whether `name` was made from `origin`, directly or through other sources.
+    /// Whether `name` depends on `origin`, directly or transitively.
     pub(crate) fn is_derived_from(&self, name: &Name, origin: &Name) -> bool {
         let (mut open, mut seen) = (vec![name], BTreeSet::new());
         while let Some(next) = open.pop() {
@@ -31,7 +31,7 @@ impl Metastore {
         seen.contains(origin)
     }
 
-    /// A line about the sources whose names differ from `name` only in case, or nothing.
+    /// Returns a hint listing sources that match `name` ignoring case, or an empty string.
     pub(crate) fn did_you_mean(&self, name: &str, kind: Option<SourceKind>) -> String {
         const QUOTE_HINT: &str = "Hint: wrap the source name in double quotes to make it case-sensitive.";
         let upper = name.to_uppercase();

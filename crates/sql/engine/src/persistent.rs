@@ -1,4 +1,4 @@
-//! A query that runs until it is terminated, as an application of Streams.
+//! Persistent queries, each of which runs as a Streams application until terminated.
 
 use std::sync::Arc;
 
@@ -24,11 +24,11 @@ pub struct PersistentQuery {
     pub application_id: String,
     pub statement: String,
     pub sources: Vec<Arc<Source>>,
-    /// `None` for the query that keeps a SOURCE TABLE.
+    /// The output stream or table. `None` if the query materializes a SOURCE TABLE.
     pub sink: Option<Arc<Source>>,
     pub overrides: Properties,
     pub is_insert: bool,
-    /// `None` for a query of an earlier release, or of a queries file.
+    /// `None` if the query was created by an earlier release or from a queries file.
     pub start: Option<QueryStartParams>,
     /// Whether the session or the server sets `processing.guarantee`.
     pub has_own_guarantee: bool,
@@ -66,7 +66,7 @@ impl PersistentQuery {
             step,
             output,
         };
-        // The longest name is that of a foreign-key join's subscriptions.
+        // A foreign-key join's subscription topic has the longest internal topic name.
         let longest = |topic: &QueryTopic| format!("{}-subscription-registration", topic.name);
         let problem = query.internal_topics().iter().find_map(|topic| topic_name::validate(&longest(topic)).err());
         problem.map_or(Ok(query), |problem| {
@@ -108,13 +108,12 @@ impl PersistentQuery {
         self.streams.get(GUARANTEE).is_some_and(|guarantee| guarantee == EXACTLY_ONCE)
     }
 
-    /// The properties of Streams for its application, without prefix: the defaults, then the
-    /// server's, then the session's.
+    /// Returns the unprefixed Streams config. Precedence: session, server, defaults.
     pub fn streams_properties(&self) -> Properties {
         self.streams.clone()
     }
 
-    /// Whether the query reads the records that a topic had before its statement.
+    /// Whether the query consumes `topic` from the earliest offset.
     pub fn from_beginning(&self, topic: &str) -> bool {
         self.step.reads_from_beginning(topic)
     }

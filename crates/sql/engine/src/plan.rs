@@ -1,4 +1,4 @@
-//! A checked statement, and what it does outside the engine: to topics and to subjects.
+//! A validated statement and its side effects on topics and Schema Registry subjects.
 
 use std::sync::Arc;
 
@@ -32,14 +32,13 @@ pub(crate) struct SchemaRegistration {
     pub(crate) topic: String,
     pub(crate) part: Part,
     pub(crate) schema: SchemaText,
-    /// The id that the statement has named.
+    /// The schema id specified in the statement, if any.
     pub(crate) id: Option<i32>,
     pub(crate) is_new_subject: bool,
 }
 
 impl Plan {
-    /// True for IF NOT EXISTS of something that exists: there is nothing to perform or store, and
-    /// `warnings` says so.
+    /// Whether the plan is a no-op (IF NOT EXISTS on an existing object), as noted in `warnings`.
     pub fn is_empty(&self) -> bool {
         self.is_no_op
     }
@@ -56,8 +55,7 @@ impl Plan {
         self.effects.registrations.iter().map(|registration| &*registration.topic)
     }
 
-    /// Creates the topic and registers the schemas. If one step fails, it deletes the topic and the
-    /// subjects that it has made.
+    /// Creates the topic and registers the schemas. On failure, deletes whatever it created.
     pub fn perform(&self, topics: &dyn Topics) -> SqlResult<()> {
         self.create_topic(topics)?;
         // New versions of existing subjects cannot be rolled back, so register them last, and the
@@ -71,8 +69,7 @@ impl Plan {
         outcome.map_err(|error| error.at(self.place))
     }
 
-    /// Deletes the topic and the subjects that [`Plan::perform`] has made, for a command that could
-    /// not be stored.
+    /// Deletes the topic and subjects created by [`Plan::perform`] if storing the command failed.
     pub fn roll_back(&self, topics: &dyn Topics) {
         let subjects = self.effects.registrations.iter().filter(|each| each.is_new_subject).map(|each| subject(&each.topic, each.part));
         let deletions =
@@ -82,8 +79,7 @@ impl Plan {
         }
     }
 
-    /// Deletes what `DELETE TOPIC` names. Call it after the command is applied and its queries have
-    /// stopped.
+    /// Performs `DELETE TOPIC`. Call after the command is applied and its queries have stopped.
     pub fn clean_up(&self, topics: &dyn Topics) -> SqlResult<()> {
         self.delete_topic(topics)?;
         let (Some((topic, parts)), Some(registry)) = (&self.effects.deletion, &self.registry) else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! What a query reports about records that it cannot read, compute or write.
+//! The processing log, which reports records that fail to deserialize, evaluate or serialize.
 
 use std::fmt::Display;
 use std::sync::Arc;

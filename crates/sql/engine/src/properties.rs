@@ -16,7 +16,7 @@ pub(crate) const GUARANTEE: &str = "processing.guarantee";
 pub(crate) const EXACTLY_ONCE: &str = "exactly_once_v2";
 const COMMIT_INTERVAL: &str = "commit.interval.ms";
 
-/// ksqlDB's defaults, where they differ from the library's.
+/// ksqlDB's overrides of the Streams defaults.
 const STREAMS_DEFAULTS: [(&str, &str); 3] =
     [(COMMIT_INTERVAL, "2000"), (GUARANTEE, "at_least_once"), ("statestore.cache.max.bytes", "10000000")];
 /// Short, because pull queries see only committed rows. An idle query does not commit.
@@ -97,7 +97,7 @@ pub fn default_properties() -> Vec<(&'static str, Option<&'static str>)> {
     ALL.iter().map(|property| (property.name, property.default)).collect()
 }
 
-/// Refuses a property that a session may not set, or a value that it cannot have.
+/// Rejects an invalid value, or a property that sessions may not set.
 pub fn check_property(name: &str, value: &str) -> SqlResult<()> {
     if let Some(property) = find(name) {
         if property.reach == PropertyScope::Server {
@@ -127,7 +127,7 @@ fn find(name: &str) -> Option<&'static Property> {
     ALL.iter().find(|property| property.name == name)
 }
 
-/// The name by which Streams knows a property of a session, which may leave out the prefix.
+/// Maps a session property, with or without prefix, to its Streams config name.
 fn streams_name(name: &str) -> Option<&str> {
     let name = name.strip_prefix(STREAMS_PREFIX).or(Some(name).filter(|name| !name.starts_with("ksql.")))?;
     Some(match name {
@@ -153,29 +153,27 @@ pub(crate) fn parse_bool(text: &str) -> Option<bool> {
     [("true", true), ("false", false)].into_iter().find(|(word, _)| text.trim().eq_ignore_ascii_case(word)).map(|(_, value)| value)
 }
 
-/// The properties that hold for one statement.
+/// The effective settings for one statement.
 #[derive(Clone, Default)]
 pub(crate) struct Settings {
     own: Properties,
     streams: Properties,
     pub(crate) functions: ottla_sql_functions::Settings,
-    /// The budget of persistent queries. That in `functions` is for the queries of clients.
+    /// The memory budget for persistent queries. Client queries use the budget in `functions`.
     pub(crate) stored_budget: Arc<Budget>,
     /// Set only when a command is replayed.
     pub(crate) start: Option<QueryStartParams>,
 }
 
 impl Settings {
-    /// Extracts the engine's settings from all of a server's properties.
     pub(crate) fn from_server_properties(properties: &Properties) -> SqlResult<Settings> {
         let is_ours = |name: &str| name.starts_with("ksql.") || streams_name(name).is_some_and(crate::streams_properties::is_known);
         let settings = Settings::default().with(properties.iter().filter(|(name, _)| is_ours(name)))?;
-        // Streams never sees this value, so it cannot refuse a wrong one.
+        // Validate here, because this value is never passed to Streams.
         settings.streams.get(OFFSET_RESET).map_or(Ok(()), |reset| crate::streams_properties::check(OFFSET_RESET, reset))?;
         Ok(settings)
     }
 
-    /// Returns these settings with a session's overrides applied.
     pub(crate) fn with_session(&self, session: &Properties) -> SqlResult<Settings> {
         self.clone().with(session.iter().filter(|(name, _)| find(name).is_none_or(|property| property.reach != PropertyScope::Server)))
     }
@@ -237,13 +235,12 @@ impl Settings {
         Format::from_name(self.text(property)?).ok()
     }
 
-    /// The format of a key whose source has none.
+    /// The key format to use when the source has no key.
     pub(crate) fn key_format(&self) -> Format {
         self.format(KEY_FORMAT).unwrap_or(Format::Kafka)
     }
 
-    /// The properties of a query's application. A record that cannot be read is skipped, unless a
-    /// property says otherwise.
+    /// Returns a query's Streams config. By default, undeserializable records are skipped.
     pub(crate) fn streams_config(&self, reads_from_beginning: bool) -> Properties {
         let mut properties: Properties = STREAMS_DEFAULTS.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         properties.extend(self.streams.clone());
@@ -256,7 +253,7 @@ impl Settings {
         properties
     }
 
-    /// As [`Settings::streams_config`], with the defaults of a persistent query.
+    /// Like [`Settings::streams_config`], plus the defaults for persistent queries.
     pub(crate) fn persistent_config(&self, reads_from_beginning: bool) -> Properties {
         let mut properties = self.streams_config(reads_from_beginning);
         if !self.sets(COMMIT_INTERVAL) {
@@ -268,7 +265,7 @@ impl Settings {
         properties
     }
 
-    /// Whether the server or the session sets this property of Streams.
+    /// Whether the server or session explicitly sets this Streams property.
     pub(crate) fn sets(&self, name: &str) -> bool {
         self.streams.contains_key(name)
     }
@@ -278,7 +275,7 @@ impl Settings {
         self.streams.get("max.task.idle.ms").is_some_and(|text| text.trim().parse().is_ok_and(|ms: i64| ms > 0))
     }
 
-    /// Whether streams are read from their start. `None` leaves it to the kind of source.
+    /// Whether to read from the earliest offset. If `None`, the source kind decides.
     pub(crate) fn starts_at_beginning(&self) -> Option<bool> {
         self.streams.get(OFFSET_RESET).map(|reset| reset.trim().eq_ignore_ascii_case("earliest"))
     }

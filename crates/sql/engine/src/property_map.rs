@@ -1,6 +1,6 @@
-//! Properties as plain text, before they are checked or given a meaning.
+//! Raw, unvalidated string properties.
 
 use std::collections::BTreeMap;
 
-/// Properties by name, as `SET` or a server's file gives them.
+/// Properties by name, from `SET` or the server's config file.
 pub type Properties = BTreeMap<String, String>;

@@ -32,14 +32,14 @@ impl fmt::Display for WindowType {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WindowInfo {
     pub kind: WindowType,
-    /// `None` for sessions, whose keys hold both bounds.
+    /// The window size. `None` for session windows, whose keys contain both start and end.
     pub size_ms: Option<i64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TimestampColumn {
     pub column: Name,
-    /// The pattern of a column of the type STRING.
+    /// The TIMESTAMP_FORMAT pattern for parsing a STRING column.
     pub format: Option<String>,
 }
 
@@ -54,7 +54,7 @@ pub struct Source {
     pub window: Option<WindowInfo>,
     pub value_format: FormatSpec,
     pub timestamp: Option<TimestampColumn>,
-    /// The statement that made it, and those that altered it.
+    /// The CREATE statement, followed by any ALTER statements.
     pub statement: String,
     /// Made by `CREATE SOURCE …`, and so read-only.
     pub is_source: bool,
@@ -63,7 +63,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// The `cleanup.policy` that its topic needs.
+    /// Returns the `cleanup.policy` required for the source's topic.
     pub fn cleanup_policy(&self) -> &'static str {
         match self.kind {
             SourceKind::Stream => "delete",
@@ -80,8 +80,8 @@ impl Source {
         KeyFormat { spec: self.key_format.clone(), window: self.window }
     }
 
-    /// The key, and a row that has all that a query can name: values, headers, pseudo-columns, key
-    /// and window, in this order.
+    /// Returns the schema visible to queries. Its value columns are, in order: the source's values,
+    /// headers, pseudo-columns, key columns and window bounds.
     pub(crate) fn query_schema(&self) -> LogicalSchema {
         let schema = &self.schema;
         let pseudo = PSEUDO_COLUMNS.into_iter().map(|(name, sql_type)| Column::value(name, sql_type));
@@ -112,7 +112,7 @@ pub(crate) struct KeyFormat {
 }
 
 impl KeyFormat {
-    /// The format for a new key with these columns: this one if it can hold them, else JSON.
+    /// Returns this format if it supports the given key columns, otherwise JSON.
     pub(crate) fn for_key(&self, key: &[Column]) -> KeyFormat {
         let format = self.spec.format;
         let fits =

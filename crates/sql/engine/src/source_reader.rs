@@ -1,4 +1,4 @@
-//! Reads the parts of a source's records for an ad-hoc query, as a stream's first step does.
+//! Decodes a source's records for ad-hoc queries, the same way streaming queries do.
 
 use ottla_sql_formats::{ErrorCause, RecordError, Serde};
 use ottla_sql_language::{Row, Value};
@@ -9,12 +9,12 @@ use crate::run::data::Key;
 use crate::run::records::key_format;
 use crate::step::{SourceStep, TimeColumn};
 
-/// What a session's properties mean to an ad-hoc query.
+/// The session properties that apply to ad-hoc queries.
 #[derive(Clone)]
 pub struct AdHocSettings {
     pub functions: ottla_sql_functions::Settings,
     pub allows_lambdas: bool,
-    /// Whether a record that cannot be read ends the query.
+    /// Whether a deserialization error fails the query.
     pub stops_at_unreadable: bool,
     /// Whether a record with an invalid TIMESTAMP column ends the query.
     pub stops_without_time: bool,
@@ -42,7 +42,7 @@ pub struct SourceReader {
 }
 
 impl SourceReader {
-    /// A column of the value whose entry in `used` is false may be NULL.
+    /// Creates a reader. Value columns not flagged in `used` may be decoded as NULL.
     pub(crate) fn new(reading: &SourceStep, used: &[bool]) -> SourceReader {
         let mut used = used.to_vec();
         if let Some(time) = reading.time.as_ref().filter(|time| !time.in_key) {
@@ -56,7 +56,7 @@ impl SourceReader {
         }
     }
 
-    /// Returns the columns of a key, and after them the bounds of its window.
+    /// Decodes the key columns, followed by the window bounds.
     pub fn key(&self, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         let failure = |error: BoxError| {
             let fault = if error.is::<Unavailable>() { ErrorCause::Setup } else { ErrorCause::Record };
@@ -72,7 +72,7 @@ impl SourceReader {
         self.values.read(&self.topic, bytes)
     }
 
-    /// Returns the time in the source's TIMESTAMP column, if it has one, or why the column gives none.
+    /// Extracts the TIMESTAMP column's value. `None` if the source has no such column.
     pub fn time(&self, key: &[Value], value: &[Value]) -> Option<Result<i64, String>> {
         self.time.as_ref().map(|time| time.read_in(if time.in_key { key } else { value }))
     }

@@ -13,10 +13,10 @@ use crate::source::{KeyFormat, QueryTopic, Source};
 /// until the last projection.
 #[derive(Clone)]
 pub(crate) struct Step {
-    /// ksqlDB's name, which the processing log and the internal topics show.
+    /// The step's name in ksqlDB, used in the processing log and internal topic names.
     pub(crate) name: String,
     pub(crate) op: Op,
-    /// None for a source, two for a join, else one.
+    /// The upstream steps: zero for a source, two for a join, otherwise one.
     pub(crate) inputs: Vec<Step>,
     pub(crate) schema: LogicalSchema,
     pub(crate) kind: SourceKind,
@@ -27,7 +27,7 @@ pub(crate) struct Step {
 pub(crate) enum Op {
     Read(Arc<SourceStep>),
     Filter(CompiledTerm),
-    /// Makes a new key. The row gets each part of it that is not one of its columns already.
+    /// Computes a new key, and appends any key parts that are not already columns of the row.
     Rekey(Vec<KeyPart>),
     Repartition(Channel),
     /// Keeps the last row of each key in a store.
@@ -57,7 +57,6 @@ impl Op {
     }
 }
 
-/// An expression and its compiled form.
 #[derive(Clone)]
 pub(crate) struct CompiledTerm {
     pub(crate) expression: Arc<Expr>,
@@ -68,12 +67,12 @@ pub(crate) struct CompiledTerm {
 pub(crate) struct KeyPart {
     pub(crate) term: CompiledTerm,
     pub(crate) is_new_column: bool,
-    /// For each column that the expression reads, its positions in the row and in the old key, if
-    /// all are in that key. Such a part can be computed for a record without a value.
+    /// The (row index, old key index) of each column the expression reads. Set only if all are key
+    /// columns, so that the part can be computed even for a record with a null value.
     pub(crate) from_key: Option<Vec<(usize, usize)>>,
 }
 
-/// A topic or a store, with the readers and writers of its records.
+/// A topic or state store, together with its serdes.
 #[derive(Clone)]
 pub(crate) struct Channel {
     /// Internal names omit the application id and the `-repartition` or `-changelog` suffix.
@@ -88,7 +87,7 @@ pub(crate) struct SourceStep {
     pub(crate) channel: Channel,
     pub(crate) time: Option<TimeColumn>,
     pub(crate) from_beginning: bool,
-    /// Whether it leaves out the records whose key is null.
+    /// Whether records with a null key are dropped.
     pub(crate) needs_key: bool,
 }
 
@@ -98,7 +97,6 @@ pub(crate) struct Sink {
     pub(crate) time: Option<TimeColumn>,
 }
 
-/// The location and format of a TIMESTAMP column.
 #[derive(Clone)]
 pub(crate) struct TimeColumn {
     pub(crate) in_key: bool,
@@ -109,25 +107,25 @@ pub(crate) struct TimeColumn {
 /// An aggregation step. Output columns: `kept`, the results of `calls`, `from_key`, then any window
 /// bounds.
 pub(crate) struct Aggregation {
-    /// Empty if the rows have the group's key already.
+    /// The GROUP BY expressions. Empty if the input is already keyed by them.
     pub(crate) by: Vec<CompiledTerm>,
     pub(crate) repartition: Option<Channel>,
-    /// Its rows have the columns `kept`, and the states of `calls`.
+    /// The state store. Each row holds the `kept` columns and the aggregate states.
     pub(crate) store: Channel,
-    /// The positions of the input's columns that are used outside the calls.
+    /// Indexes of the input columns that are used outside aggregate calls.
     pub(crate) kept: Vec<usize>,
-    /// The positions of the key's columns that are used outside the calls, but not stored.
+    /// Indexes of the key columns that are used outside aggregate calls but not stored.
     pub(crate) from_key: Vec<usize>,
     pub(crate) calls: Vec<(Expr, Aggregate)>,
     pub(crate) window: Option<Windowing>,
 }
 
-/// All lengths are in milliseconds.
+/// Window parameters. All durations are in milliseconds.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Windowing {
-    /// The gap, for sessions.
+    /// The window size, or the inactivity gap for session windows.
     pub(crate) size: i64,
-    /// `None` for sessions.
+    /// The hop size. `None` for session windows.
     pub(crate) advance: Option<i64>,
     pub(crate) grace: i64,
     pub(crate) retention: Option<i64>,
@@ -136,11 +134,11 @@ pub(crate) struct Windowing {
 
 /// A join step. Output columns: the first input's, the second's, then optionally the key.
 pub(crate) struct JoinStep {
-    /// Never RIGHT, which is LEFT with the inputs swapped.
+    /// Never RIGHT: a right join is planned as a LEFT join with swapped inputs.
     pub(crate) kind: JoinKind,
     pub(crate) is_swapped: bool,
     pub(crate) how: JoinStrategy,
-    /// The position in the row that gets the key, if no column of a source holds it.
+    /// The row index to copy the key to, if the key is not a source column.
     pub(crate) copies_key_to: Option<usize>,
 }
 
@@ -157,7 +155,7 @@ impl Step {
         Step { name: name.into(), op, schema, kind: self.kind, key: self.key.clone(), inputs: vec![self] }
     }
 
-    /// This step and all before it, with the leftmost source first and this step last.
+    /// Returns the plan's steps in post-order, from the leftmost source to this step.
     pub(crate) fn walk(&self) -> Vec<&Step> {
         let mut steps: Vec<_> = self.inputs.iter().flat_map(Step::walk).collect();
         steps.push(self);
@@ -169,7 +167,7 @@ impl Step {
         source_steps.collect::<Vec<_>>().into_iter()
     }
 
-    /// The sources in the order of the text.
+    /// Returns the sources in statement order.
     pub(crate) fn sources(&self) -> Vec<Arc<Source>> {
         let mut inputs: Vec<_> = self.inputs.iter().collect();
         match &self.op {
@@ -199,7 +197,7 @@ impl Step {
         Step { name: self.name.clone(), op, inputs, schema: self.schema.clone(), kind: SourceKind::Stream, key: self.key.clone() }
     }
 
-    /// An upper bound for the sub-topologies with stores. Only a repartition begins another one.
+    /// An upper bound on stateful sub-topologies. Only a repartition starts a new sub-topology.
     pub(crate) fn max_stateful_tasks(&self) -> usize {
         let (mut stores, mut parts) = (0, 1);
         for step in self.walk() {
@@ -230,7 +228,7 @@ impl Step {
         }
     }
 
-    /// Whether a row may be in another partition than that of its key.
+    /// Whether the key has changed without a subsequent repartition.
     pub(crate) fn is_rekeyed(&self) -> bool {
         matches!(self.origin().op, Op::Rekey(_))
     }

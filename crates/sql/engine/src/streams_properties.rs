@@ -1,4 +1,4 @@
-//! The properties of Streams that a session may set for its queries.
+//! The Streams properties that a session may override.
 
 use ottla_sql_language::{SqlError, SqlResult};
 
@@ -34,7 +34,6 @@ const ALLOWED: [(&str, ValueRule); 19] = [
     ("windowstore.changelog.additional.retention.ms", ANY_COUNT),
 ];
 
-/// The name without the prefix of the one client that has the property.
 pub(crate) fn strip_client_prefix(name: &str) -> &str {
     let is_for_consumers = name.contains("fetch.") || name.ends_with("isolation.level");
     let is_for_producers = ["batch.size", "compression.type", "linger.ms", "max.request.size"].iter().any(|end| name.ends_with(end));
@@ -50,7 +49,7 @@ pub(crate) fn is_known(name: &str) -> bool {
     rule(name).is_some()
 }
 
-/// Checks a property under its name in Streams.
+/// Validates a property, given its unprefixed Streams name.
 pub(crate) fn check(name: &str, value: &str) -> SqlResult<()> {
     let expected = match rule(name) {
         None => {

@@ -1,4 +1,4 @@
-//! The partitions, replicas and configs of the topic of a new stream or table.
+//! Determines the partitions, replicas and configs for a new stream's or table's topic.
 
 use ottla_sql_language::ast::{CreateSource, Properties, Statement, Window};
 use ottla_sql_language::{Span, SqlError, SqlResult};
@@ -19,12 +19,12 @@ pub(crate) struct RequestedTopic<'a> {
     partitions: Option<i32>,
     replicas: Option<i16>,
     retention_ms: Option<i64>,
-    /// The RETENTION of a window, which the topic must at least have.
+    /// The window's RETENTION, which is a lower bound for the topic's retention.
     min_retention_ms: Option<i64>,
     place: Span,
 }
 
-/// A statement may repeat the policy that it gets anyway, as the one that DESCRIBE prints does.
+/// Accepts an explicit cleanup policy only if it matches the implied one, as in DESCRIBE.
 fn check_cleanup_policy(with: WithClause<'_>, source: &Source) -> SqlResult<()> {
     let inferred = source.cleanup_policy();
     if with.text("CLEANUP_POLICY")?.is_none_or(|stated| stated.eq_ignore_ascii_case(inferred)) {
@@ -91,7 +91,7 @@ impl<'a> RequestedTopic<'a> {
     }
 }
 
-/// The topic to create for a statement without a query, if it is missing.
+/// Plans the creation of a declared source's topic, unless it exists.
 pub(crate) fn plan_source_topic(create: &CreateSource, mut wanted: RequestedTopic<'_>, topics: &dyn Topics) -> SqlResult<Option<NewTopic>> {
     match (topics.describe(&wanted.source.topic).map_err(SqlError::new)?, wanted.partitions) {
         (Some(actual), _) => wanted.check_against(actual).map(|()| None),
@@ -115,8 +115,8 @@ pub(crate) fn plan_source_topic(create: &CreateSource, mut wanted: RequestedTopi
     }
 }
 
-/// The topic to create for a query, if it is missing. What the statement leaves open comes from the
-/// topic `origin`, and goes into `properties`.
+/// Plans the creation of a query's sink topic, unless it exists. Unspecified settings are inherited
+/// from the `origin` topic and added to `properties`.
 pub(crate) fn plan_sink_topic(
     properties: &mut Properties,
     mut wanted: RequestedTopic<'_>,
@@ -130,7 +130,7 @@ pub(crate) fn plan_sink_topic(
     let partitions = wanted.partitions.unwrap_or(model.partitions);
     wanted.replicas = wanted.replicas.or(Some(model.replicas).filter(|_| settings.is_on(INHERIT_REPLICAS)));
     let retention = wanted.retention_ms.or(model.retention_ms).unwrap_or(WEEK_MS);
-    // -1 keeps records for ever, which is more than any window asks for.
+    // -1 means infinite retention, which satisfies any window.
     let retention = if retention < 0 || actual.is_some() { retention } else { retention.max(wanted.min_retention_ms.unwrap_or(0)) };
     wanted.retention_ms = Some(retention);
     properties.set("CLEANUP_POLICY", wanted.source.cleanup_policy());

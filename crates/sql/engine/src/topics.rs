@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ottla_sql_language::{SqlError, SqlResult};
 use ottla_wire::internal::sync::Mutex;
 
-/// The topics of a cluster. Calls may block. An error is a whole sentence.
+/// Topic administration. Calls may block, and error strings are complete sentences.
 pub trait Topics {
     fn describe(&self, topic: &str) -> Result<Option<TopicInfo>, String>;
     fn create(&self, topic: &NewTopic) -> Result<(), String>;
@@ -95,7 +95,7 @@ impl Topics for DryRunTopics<'_> {
     }
 }
 
-/// Describes a topic that a query is to read.
+/// Describes a query's input topic, failing if it does not exist.
 pub(crate) fn require_topic(topics: &dyn Topics, topic: &str) -> SqlResult<TopicInfo> {
     topics.describe(topic).map_err(SqlError::new)?.ok_or_else(|| SqlError::new(format!("Kafka topic does not exist: {topic}")))
 }

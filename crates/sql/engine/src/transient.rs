@@ -1,5 +1,5 @@
-//! A query whose rows go to its caller: a push query, a pull query on a stream, or one with which
-//! the shell follows topics.
+//! Transient queries, which return rows to the caller: push queries, pull queries on streams, and
+//! the shell's direct streaming queries.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ use crate::source::Source;
 use crate::step::Step;
 use crate::topics::{Topics, require_topic};
 
-/// A topology without group, changelog or sink.
+/// A query that runs without a consumer group, changelogs or a sink topic.
 #[derive(Clone)]
 pub struct TransientQuery {
-    /// The columns of each row, as the header shows them.
+    /// The result schema, as sent in the response header.
     pub schema: LogicalSchema,
     pub sources: Vec<Arc<Source>>,
     pub kind: SourceKind,
     /// The LIMIT, which the caller enforces.
     pub limit: Option<u32>,
-    /// Whether it reads from the start to the ends that the topics have now, and stops.
+    /// Whether the query reads from the beginning and stops at the current end offsets.
     pub ends: bool,
     /// Whether ksqlDB would run it as a scalable push query.
     pub is_scalable: bool,
@@ -45,8 +45,8 @@ pub struct TransientQuery {
     is_one_off: bool,
 }
 
-/// A tombstone has the key's columns and NULL in all others. `key` and `window` tell the rows of a
-/// table apart.
+/// A result row. In a table, `key` and `window` identify the row, and a tombstone has NULL in all
+/// non-key columns.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OutputRow {
     pub columns: Row,
@@ -85,7 +85,7 @@ impl TransientQuery {
             .map_err(|error| error.at(query.from.source.place))?;
         planned.copartitioned.iter().try_for_each(|pair| pair.check(around.topics))?;
         let is_scalable = purpose == QueryKind::Push && is_scalable(query, analysis, around);
-        // A scalable push query shows what is written from now on, also to a table.
+        // A scalable push query emits only new records, even for a table.
         let step = if is_scalable { step.as_latest_changes() } else { step.clone() };
         let streams = settings.streams_config(step.source_steps().all(|reading| reading.from_beginning));
         Ok(TransientQuery {
@@ -104,7 +104,7 @@ impl TransientQuery {
         })
     }
 
-    /// Adds the query's operators to `app`. `rows` gets each result on a thread of the application.
+    /// Adds the query's operators to `app`. `rows` is called for each result, on a stream thread.
     pub fn build(&self, app: &Topology, log: &ProcessingLog, rows: Arc<dyn Fn(OutputRow) + Send + Sync>) {
         let log = Logger::new("transient", log);
         let builder = Builder {
@@ -166,8 +166,7 @@ fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> b
         && !columns.any(|name| matches!(&**name, ROWPARTITION | ROWOFFSET))
 }
 
-/// Keeps the last row of each key of a one-off query whose `kind` is a table, in the order in which
-/// the keys first came.
+/// Collects the latest row per key of a one-off table query, in first-seen key order.
 #[derive(Default)]
 pub struct FinalRows {
     rows: IndexMap<Key, Option<Row>>,

@@ -8,12 +8,10 @@ use ottla_sql_language::{Span, SqlError, SqlResult};
 /// Appended to the error for a rejected pull query.
 pub(crate) const PULL_HELP: &str = "\nAdd EMIT CHANGES if you intended to issue a push query.";
 
-/// Returns an error located at `place`.
 pub(crate) fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
-/// Returns an error whose message starts with its line and column.
 pub(crate) fn error_with_position(place: Span, message: impl Display) -> SqlError {
     SqlError::new(if place.is_known() { format!("{place}: {message}") } else { message.to_string() }).at(place)
 }
@@ -22,7 +20,7 @@ pub(crate) fn join_commas(parts: impl IntoIterator<Item = impl Display>) -> Stri
     parts.into_iter().map(|part| part.to_string()).collect::<Vec<_>>().join(", ")
 }
 
-/// `A, B and C`, where `word` is "and".
+/// Joins items into a list such as `A, B and C`, with `word` as the conjunction.
 pub(crate) fn join_with_conjunction(parts: impl IntoIterator<Item = impl Display>, word: &str) -> String {
     let mut parts: Vec<_> = parts.into_iter().map(|part| part.to_string()).collect();
     match parts.pop() {
@@ -32,12 +30,10 @@ pub(crate) fn join_with_conjunction(parts: impl IntoIterator<Item = impl Display
     }
 }
 
-/// The plural suffix for `count` items.
 pub(crate) fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
 }
 
-/// "stream" or "table".
 pub(crate) fn lowercase_kind(kind: SourceKind) -> &'static str {
     match kind {
         SourceKind::Stream => "stream",
@@ -45,7 +41,6 @@ pub(crate) fn lowercase_kind(kind: SourceKind) -> &'static str {
     }
 }
 
-/// "Stream" or "Table".
 pub(crate) fn capitalized_kind(kind: SourceKind) -> &'static str {
     match kind {
         SourceKind::Stream => "Stream",

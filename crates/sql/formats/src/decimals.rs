@@ -3,7 +3,7 @@
 pub(crate) use ottla_java::decimal::to_java_string;
 use ottla_java::decimal::{self, BigDecimal};
 
-/// Returns the number with the column's scale, unless that would round it or it is too large.
+/// Rescales a decimal to the column's scale. Fails on rounding or overflow.
 pub fn rescale_exact(number: BigDecimal, precision: u32, scale: u32) -> Result<BigDecimal, String> {
     let own = number.fractional_digit_count();
     let whole = precision.saturating_sub(scale);

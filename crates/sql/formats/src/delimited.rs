@@ -16,7 +16,7 @@ pub(crate) struct Delimited {
     columns: Vec<Column>,
     delimiter: char,
     is_strict: bool,
-    /// Whether only a field without quotes is NULL, and an empty line is one such field.
+    /// In internal topics, only an unquoted empty field (or an empty line) is NULL.
     is_internal: bool,
 }
 

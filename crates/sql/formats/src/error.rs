@@ -1,4 +1,4 @@
-//! Why a record could not be read or written, and what its reader should do about it.
+//! Serialization errors, classified by whether to skip, retry or stop.
 
 use std::fmt::Display;
 

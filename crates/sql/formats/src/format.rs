@@ -7,14 +7,14 @@ use ottla_schema::SchemaType;
 use ottla_sql_language::{Column, Name, SqlError, SqlResult, SqlType};
 use ottla_wire::internal::java;
 
-/// The names of the properties of a [`FormatSpec`](super::FormatSpec), as ksqlDB's plans have them.
+/// [`FormatSpec`](super::FormatSpec) property names, as used in ksqlDB's query plans.
 pub mod property {
     pub const DELIMITER: &str = "delimiter";
     pub const FULL_SCHEMA_NAME: &str = "fullSchemaName";
     pub const SCHEMA_ID: &str = "schemaId";
-    /// `true` reads Protobuf's wrapper messages as their values. A statement sets it for PROTOBUF.
+    /// If `true`, Protobuf wrapper types are read as primitives. Statements set it for PROTOBUF.
     pub const UNWRAP_PRIMITIVES: &str = "unwrapPrimitives";
-    /// `optional` or `wrapper`.
+    /// How Protobuf represents nullable fields: `optional` or `wrapper`.
     pub const NULLABLE_REPRESENTATION: &str = "nullableRepresentation";
 }
 
@@ -40,7 +40,7 @@ pub enum Wrapping {
 }
 
 impl Wrapping {
-    /// Returns the name of ksqlDB's feature.
+    /// Returns the name of the matching ksqlDB serde feature.
     pub fn name(self) -> &'static str {
         match self {
             Wrapping::Wrap => "WRAP_SINGLES",
@@ -48,7 +48,7 @@ impl Wrapping {
         }
     }
 
-    /// Takes the value of `WRAP_SINGLE_VALUE`.
+    /// Converts the `WRAP_SINGLE_VALUE` property.
     pub fn from_flag(wraps: bool) -> Wrapping {
         if wraps { Wrapping::Wrap } else { Wrapping::Unwrap }
     }
@@ -85,7 +85,7 @@ impl Format {
         found.ok_or_else(|| SqlError::new(format!("Unknown format: {}", name.to_uppercase())))
     }
 
-    /// Returns the language of the schemas that this format keeps in a registry.
+    /// Returns this format's Schema Registry schema type, if any.
     pub fn schema_type(self) -> Option<SchemaType> {
         match self {
             Format::Avro => Some(SchemaType::Avro),
@@ -95,7 +95,7 @@ impl Format {
         }
     }
 
-    /// Returns whether records name a schema, from which columns can be inferred.
+    /// Returns whether records carry a schema id, so that columns can be inferred.
     pub fn uses_registry(self) -> bool {
         self.schema_type().is_some()
     }
@@ -109,7 +109,7 @@ impl Format {
         }
     }
 
-    /// Returns whether a query may keep this format for a new key column. If not, it takes JSON.
+    /// Returns whether a new key of this type can use this format. The fallback is JSON.
     pub fn supports_key_type(self, sql_type: &SqlType) -> bool {
         match self {
             Format::None => false,
@@ -151,7 +151,7 @@ impl Format {
         }
     }
 
-    /// Returns whether the sink of a query takes this property from a source of the same format.
+    /// Returns whether a sink inherits this property from a source with the same format.
     pub fn inherits(self, property: &str) -> bool {
         match self {
             Format::Avro | Format::JsonSr => false,
@@ -167,13 +167,13 @@ impl fmt::Display for Format {
     }
 }
 
-/// How the keys or the values of a topic are laid out.
+/// The serialization format and options for a topic's keys or values.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FormatSpec {
     pub format: Format,
-    /// The keys are those of [`property`].
+    /// Format options, keyed by the constants in [`property`].
     pub properties: BTreeMap<String, String>,
-    /// `None` leaves it to the format, which wraps if it can.
+    /// `None` selects the format's default: wrapped, if supported.
     pub wrapping: Option<Wrapping>,
     /// For inferred columns: reject trailing bytes, truncation and overflow, unlike ksqlDB.
     pub is_strict: bool,
@@ -189,7 +189,7 @@ impl FormatSpec {
         FormatSpec { format, properties: BTreeMap::new(), wrapping: None, is_strict: false, is_internal: false, renamed: BTreeMap::new() }
     }
 
-    /// Returns the columns under the names that their fields have in the records.
+    /// Returns the columns renamed to their serialized field names.
     pub(crate) fn as_written(&self, columns: &[Column]) -> Vec<Column> {
         let written = |column: &Column| Column { name: self.renamed.get(&column.name).unwrap_or(&column.name).clone(), ..column.clone() };
         columns.iter().map(written).collect()
@@ -224,7 +224,7 @@ impl FormatSpec {
         self.wrapping == Some(Wrapping::Unwrap)
     }
 
-    /// Refuses a property that the format lacks, and one without a usable value.
+    /// Rejects unsupported properties and invalid values.
     pub fn validate_properties(&self) -> SqlResult<()> {
         let unknown: Vec<&str> = self.properties.keys().map(String::as_str).filter(|key| !self.format.properties().contains(key)).collect();
         if !unknown.is_empty() {
@@ -241,7 +241,7 @@ impl FormatSpec {
     }
 }
 
-/// Returns the name that an Avro key of this stream or table has unless the statement gives one.
+/// Returns the default Avro key schema name for a stream or table.
 pub fn avro_key_schema_name(source: &str) -> String {
     let mut name = format!("{AVRO_NAMESPACE}.");
     for word in source.split('_') {

@@ -1,4 +1,4 @@
-//! KAFKA: one column in the bytes of Kafka's own serializers.
+//! The KAFKA format: a single column encoded by Kafka's built-in serializers.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl RowCodec for Kafka {
             (_, Value::Null) => return Ok(false),
             (SqlType::Integer, Value::Integer(number)) => out.extend(number.to_be_bytes()),
             (SqlType::BigInt, Value::BigInt(number)) => out.extend(number.to_be_bytes()),
-            // Java has one NaN on the wire, so that equal keys have equal bytes.
+            // Canonicalize NaN like Java, so that equal keys have equal bytes.
             (SqlType::Double, Value::Double(number)) => out.extend(if number.is_nan() { f64::NAN } else { *number }.to_be_bytes()),
             (SqlType::String, Value::String(text)) => out.extend_from_slice(text.as_bytes()),
             (SqlType::Bytes, Value::Bytes(bytes)) => out.extend_from_slice(bytes),

@@ -1,4 +1,4 @@
-//! What each format implements, and the helpers that several of them share.
+//! The `RowCodec` trait that every format implements, and shared helpers.
 
 use std::any::Any;
 use std::fmt::Display;
@@ -27,7 +27,6 @@ impl Input<'_> {
     }
 }
 
-/// Serializes and deserializes rows in one format.
 pub(crate) trait RowCodec: Any + Send + Sync {
     fn read(&self, input: Input<'_>) -> Result<Row, RecordError>;
 
@@ -40,7 +39,7 @@ pub(crate) trait RowCodec: Any + Send + Sync {
     }
 }
 
-/// Prints columns as Java prints a list.
+/// Formats columns like Java's `List.toString`.
 pub(crate) fn format_columns(columns: &[Column]) -> String {
     format!("[{}]", columns.iter().map(Column::to_string).collect::<Vec<_>>().join(", "))
 }
@@ -52,7 +51,7 @@ pub(crate) fn time(ms: i64) -> Result<Value, String> {
     }
 }
 
-/// Decodes as Java does, which needs no padding.
+/// Decodes Base64. Padding is optional, like in Java.
 pub(crate) fn from_base64(text: &str) -> Result<Value, String> {
     const CONFIG: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent);
@@ -60,8 +59,8 @@ pub(crate) fn from_base64(text: &str) -> Result<Value, String> {
     DECODER.decode(text).map(|bytes| Value::Bytes(bytes.into())).map_err(|_| format!("Value is not a valid Base64 encoded string: {text}"))
 }
 
-/// Returns a map in the order of Java's `HashMap`, which functions such as MAP_KEYS show. `is_presized`
-/// says that Java makes the map for just these entries, and not with the default size.
+/// Builds a map in Java `HashMap` iteration order, which MAP_KEYS and others expose. `is_presized`
+/// mimics a map sized for these entries instead of the default capacity.
 pub(crate) fn java_map(mut entries: Entries, is_presized: bool) -> Value {
     let count = entries.len();
     if count > 1 {

@@ -2,8 +2,8 @@
 //! value is laid out, and a [`Serde`] reads and writes its columns. [`infer`] takes columns from a
 //! [`SchemaRegistry`], [`schema_of`] makes the schema for columns, and [`guess`] looks at records.
 //!
-//! Invariant: only a fault of the record itself is [`ErrorCause::Record`], so that an outage of the
-//! registry never makes a query skip records.
+//! Invariant: only invalid records yield [`ErrorCause::Record`], so a Schema Registry outage never
+//! makes a query skip records.
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 

@@ -12,7 +12,7 @@ use crate::registered::{DEFAULT_PRECISION, PRECISION, SchemaCodec, message_name,
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Returns the schema that ksqlDB registers for these columns, or `None` if the format uses no
-/// registry. A schema id in `spec` plays no part.
+/// registry. A schema id in `spec` is ignored.
 pub fn schema_of(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Option<SchemaText>> {
     spec.format.uses_registry().then(|| generate_schema(spec, columns)).transpose()
 }
@@ -22,14 +22,14 @@ pub fn schema_of(spec: &FormatSpec, columns: &[Column]) -> SqlResult<Option<Sche
 pub struct InferredColumns {
     pub columns: Vec<Column>,
     pub stored: StoredSchema,
-    /// The full name of the record or of the first message, or the title.
+    /// The full name of the Avro record or first Protobuf message, or the JSON Schema title.
     pub name: Option<String>,
-    /// The full names of all definitions at the top of the schema.
+    /// The full names of all top-level definitions.
     pub names: Vec<String>,
 }
 
 impl InferredColumns {
-    /// Refuses a schema with several messages, for a statement that names none of them.
+    /// Rejects a schema with multiple messages. Called when the statement does not select one.
     pub fn require_one_definition(&self, part: Part) -> SqlResult<()> {
         if self.names.len() < 2 {
             return Ok(());
@@ -48,9 +48,9 @@ fn capitalized(part: Part) -> &'static str {
     if part == Part::Key { "Key" } else { "Value" }
 }
 
-/// Finds the columns of the schema whose id `spec` has, or else of the topic's latest one. Names keep
-/// their case only with an id. A bare key is the column ROWKEY, and a bare value ROWVAL. A key is
-/// bare wherever the format allows it, whatever `spec` says.
+/// Infers columns from the schema id in `spec`, or else from the topic's latest schema. Name case
+/// is preserved only with an id. An unwrapped key becomes ROWKEY, and an unwrapped value ROWVAL.
+/// Keys are always unwrapped if the format allows it, regardless of `spec`.
 pub fn infer(registry: &dyn SchemaRegistry, topic: Option<&str>, part: Part, spec: &FormatSpec) -> SqlResult<InferredColumns> {
     spec.validate_properties()?;
     let (id, subject) = (spec.schema_id(), topic.map(|topic| subject(topic, part)));
@@ -112,7 +112,6 @@ fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
     SqlError::new(opening + "- The schema is registered on a different instance of the Schema Registry")
 }
 
-/// Returns the columns of a schema under the wrapping of `spec`.
 pub(crate) fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, keeps_case: bool) -> SqlResult<Vec<Column>> {
     let physical = SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
     let schema = physical.schema().ok_or_else(|| SqlError::new("the schema allows values of every type"))?;
@@ -167,8 +166,8 @@ fn sql_type(schema: &Schema, keeps_case: bool) -> SqlResult<Option<SqlType>> {
     }))
 }
 
-/// Returns `spec` with the id of the schema by which `INSERT … VALUES` writes. A key under a second
-/// schema would have other bytes than the equal keys that are in the topic.
+/// Pins `spec` to the schema id that `INSERT … VALUES` must use. With a different id, a key would
+/// serialize differently from equal keys already in the topic.
 pub(crate) fn spec_for_insert(
     registry: &dyn SchemaRegistry,
     topic: &str,

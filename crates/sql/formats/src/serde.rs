@@ -33,7 +33,7 @@ pub struct Serde {
 }
 
 impl Serde {
-    /// Fails as [`validate`] does. The registry is first asked when a record needs it.
+    /// Creates a serde after running [`validate`]. The registry is contacted lazily.
     pub fn new(spec: &FormatSpec, part: Part, columns: &[Column], registry: Option<Arc<dyn SchemaRegistry>>) -> SqlResult<Serde> {
         let has_map = |column: &&Column| column.sql_type.contains(&|inner| matches!(inner, SqlType::Map(..)));
         if let Some(column) = columns.iter().find(has_map).filter(|_| part == Part::Key) {
@@ -56,8 +56,8 @@ impl Serde {
         Ok(Serde { layout, part, columns: columns.len(), used: Arc::default() })
     }
 
-    /// Returns the writer for `INSERT … VALUES` into `topic`. It writes with the topic's latest
-    /// schema where ksqlDB does, and refuses a key whose registered schema has other columns.
+    /// Creates the serde for `INSERT … VALUES`. Uses the topic's latest schema when ksqlDB would,
+    /// and fails if the registered key schema has different columns.
     pub fn for_insert(
         spec: &FormatSpec,
         part: Part,
@@ -74,35 +74,35 @@ impl Serde {
         }
     }
 
-    /// Returns a reader that may give NULL for each column whose entry is false. It refuses the same
-    /// records as before, so a query's rows do not depend on the columns that it selects.
+    /// Returns a reader that may leave unused columns NULL. It still validates them, so the set of
+    /// rejected records does not depend on the projection.
     #[must_use]
     pub fn only(self, used: &[bool]) -> Serde {
         Serde { used: used.into(), ..self }
     }
 
-    /// Returns a reader that takes JSON_SR as the JSON behind the schema's id, and asks no registry.
-    /// It reads any other format as before. The arguments are those of [`Serde::new`].
+    /// Returns a reader that skips the schema id and reads JSON_SR as plain JSON, without the
+    /// registry. Other formats are unaffected. Takes the same arguments as [`Serde::new`].
     #[must_use]
     pub fn ignoring_json_schemas(self, spec: &FormatSpec, columns: &[Column]) -> Serde {
         let Some(writer) = self.layout.clone().filter(|_| spec.format == Format::JsonSr) else { return self };
         Serde { layout: Some(Arc::new(LenientJsonSrCodec { reader: Json::new(spec, columns), writer, part: self.part })), ..self }
     }
 
-    /// Reads bytes that are not null. The row is `None` if the format is NONE, or KAFKA without a column.
+    /// Deserializes non-null bytes. Returns `None` for NONE, and for KAFKA with no column.
     pub fn read(&self, topic: &str, bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         self.read_with_headers(topic, &[], bytes)
     }
 
-    /// As [`Serde::read`], for a record that may name its schema in a header.
+    /// Like [`Serde::read`], but also looks for the schema id in the record headers.
     pub fn read_with_headers(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8]) -> Result<Option<Row>, RecordError> {
         let Some(layout) = &self.layout else { return Ok(None) };
         let row = layout.read(Input { topic, headers, bytes, used: &self.used });
         row.map(Some).map_err(|error| error.after(format_args!("Failed to deserialize {} from topic: {topic}. ", self.part.name())))
     }
 
-    /// Appends the bytes of a row. It returns false if the row is written as null, as a bare NULL
-    /// is. After that, and after an error, `out` is as it was.
+    /// Serializes a row into `out`. Returns false if the row serializes to null (an unwrapped
+    /// NULL). `out` is unchanged in that case and on error.
     pub fn write(&self, topic: &str, row: &[Value], out: &mut Vec<u8>) -> Result<bool, RecordError> {
         let Some(layout) = &self.layout else { return Ok(false) };
         let start = out.len();

@@ -1,4 +1,4 @@
-//! The values that a function is called with.
+//! Typed access to a function call's arguments.
 
 use bytes::Bytes;
 use ottla_sql_language::{Entries, Value};
@@ -6,7 +6,7 @@ use ottla_sql_language::{Entries, Value};
 use crate::decimal;
 use crate::failure::{Failure, Outcome};
 
-/// An argument that the overload does not have reads as NULL.
+/// A call's argument values. An out-of-range index reads as NULL.
 #[derive(Clone, Copy)]
 pub(crate) struct Arguments<'a>(pub(crate) &'a [Value]);
 
@@ -24,7 +24,7 @@ impl<'a> Arguments<'a> {
         self.get(index).as_str().unwrap_or(absent)
     }
 
-    /// Returns an integer, the number behind a date or a time, or the milliseconds of a unit.
+    /// Returns an integer, a date or time's underlying number, or a time unit in milliseconds.
     pub(crate) fn integer(self, index: usize) -> Outcome<i64> {
         match self.get(index) {
             Value::Integer(number) | Value::Date(number) | Value::Time(number) => Ok((*number).into()),
@@ -69,7 +69,6 @@ pub(crate) fn double(value: &Value) -> Outcome<f64> {
     }
 }
 
-/// Returns a length or a position as an INT.
 pub(crate) fn int_from_usize(count: usize) -> Value {
     Value::Integer(i32::try_from(count).unwrap_or(i32::MAX))
 }

@@ -1,7 +1,7 @@
-//! The memory and the time that one row may take, with all its columns and intermediate values.
+//! Per-row memory and time budgets, covering all columns and intermediate values.
 //!
-//! A value that is too large becomes NULL. A row that is too large fails its query, because no one
-//! column is at fault.
+//! An oversized value becomes NULL. An oversized row fails the query, because the error cannot be
+//! attributed to a single column.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -15,7 +15,7 @@ pub const ROW_BYTES: &str = "ksql.query.row.max.bytes";
 pub const LARGE_ROWS_BYTES: &str = "ksql.query.large.rows.max.bytes";
 pub const ROW_TIMEOUT: &str = "ksql.query.row.timeout.ms";
 
-/// Above this size a row also counts towards the limit of all large rows together.
+/// Rows above this size are also charged to the shared budget for large rows.
 pub const LARGE_ROW_MIN_BYTES: usize = 1 << 20;
 /// Steps between clock checks; most rows need none. A call is one step, plus one per KiB.
 const STEPS_PER_CHECK: usize = 64;
@@ -90,7 +90,7 @@ impl Drop for MemoryReservation {
     }
 }
 
-/// Returns about how large a row is, in memory and when it is written.
+/// Estimates a row's size, both in memory and serialized.
 pub fn row_bytes(row: &[Value], columns: &[Column]) -> usize {
     row.iter().zip(columns).map(|(value, column)| ELEMENT_BYTES + size_of(value, Some(&column.sql_type))).sum()
 }
@@ -129,7 +129,7 @@ fn nested_size(value: &Value, sql_type: Option<&SqlType>) -> usize {
 /// Tracks the memory and time used by all expressions of one row.
 #[derive(Default)]
 pub struct Meter {
-    /// The size of the values that are alive.
+    /// The total size of the live values, in bytes.
     pub(crate) held: usize,
     steps: usize,
     first_check: Option<Instant>,
@@ -142,7 +142,7 @@ impl Meter {
         Meter { deadline, ..Meter::default() }
     }
 
-    /// Counts a value that stays until the row is done.
+    /// Charges for a value that stays live until the row is complete.
     #[inline]
     pub fn keep(&mut self, budget: &Arc<Budget>, value: &Value, sql_type: Option<&SqlType>) -> Result<(), OverBudget> {
         self.keep_bytes(budget, size_of(value, sql_type))
@@ -154,7 +154,6 @@ impl Meter {
         self.ensure_capacity(budget, 0)
     }
 
-    /// Checks that the row can take `bytes` more.
     #[inline]
     pub(crate) fn ensure_capacity(&mut self, budget: &Arc<Budget>, bytes: usize) -> Result<(), OverBudget> {
         if self.held + bytes <= budget.small_bytes { Ok(()) } else { self.grow(budget, self.held + bytes) }

@@ -23,7 +23,7 @@ pub(crate) enum Mode {
     Exact,
 }
 
-/// Refuses a cast that no value could pass.
+/// Rejects casts between incompatible types.
 pub(crate) fn check(from: &SqlType, to: &SqlType) -> SqlResult<()> {
     fn is_supported(from: &SqlType, to: &SqlType) -> bool {
         match (from, to) {

@@ -36,7 +36,6 @@ pub fn functions() -> &'static [Function] {
     &ALL
 }
 
-/// Looks up a function by name, ignoring case.
 pub fn function(name: &str) -> Option<&'static Function> {
     let name = name.to_ascii_uppercase();
     functions().binary_search_by(|function| function.name.cmp(&name)).ok().map(|index| &functions()[index])

@@ -10,14 +10,14 @@ use crate::limits::{self, MAX_WORK_BYTES};
 
 pub(crate) type Code = Arc<dyn Fn(&mut Context) -> Outcome + Send + Sync>;
 
-/// A lambda can fail for each element of an array, and the log needs only the first failures.
+/// Caps logged errors, because a lambda may fail for every element of an array.
 const MAX_REPORTED_FAILURES: u32 = 100;
 /// The work charged for one lambda call.
 const LAMBDA_CALL_COST_BYTES: usize = 32;
 
 pub(crate) struct Context<'a> {
     pub(crate) row: &'a [Value],
-    /// The parameters of the lambdas that are running, from the outermost on.
+    /// The arguments of the active lambdas, outermost first.
     pub(crate) variables: Vec<Value>,
     report: FailureCallback<'a>,
     reports: u32,
@@ -50,7 +50,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// Turns the failure of a part into NULL, unless the row has used up its work or its budget.
+    /// Turns a subexpression's error into NULL, unless the row exceeded a resource limit.
     pub(crate) fn recover(&mut self, failure: Failure) -> Outcome {
         if self.work > MAX_WORK_BYTES || self.over.is_some() {
             return Err(failure);
@@ -84,7 +84,6 @@ impl<'a> Context<'a> {
         self.meter.held -= bytes;
     }
 
-    /// Checks that the row can take `bytes` more.
     pub(crate) fn ensure_capacity(&mut self, bytes: usize) -> Outcome<()> {
         self.meter.ensure_capacity(self.budget, bytes).map_err(|over| self.fail_over_budget(over))
     }
@@ -111,7 +110,6 @@ impl<'a> Context<'a> {
         Ok(value)
     }
 
-    /// Runs the body of a lambda.
     pub(crate) fn call(&mut self, body: &Code, arguments: &[&Value]) -> Outcome {
         self.charge_work(LAMBDA_CALL_COST_BYTES)?;
         let (outer, before) = (self.variables.len(), self.held());

@@ -1,4 +1,4 @@
-//! Decimals: their types, their arithmetic, and how they are fitted to a type.
+//! Decimal type inference, arithmetic and rescaling.
 
 use bigdecimal::{BigDecimal, RoundingMode, Zero};
 pub(crate) use ottla_java::decimal::{double_value, long_value, to_plain_string, to_java_string};
@@ -11,7 +11,7 @@ use crate::failure::{Failure, Outcome, fail};
 /// The maximum digit count and scale of a parsed decimal. More would not fit any type.
 const MAX_DIGITS: usize = 2 * MAX_PRECISION as usize;
 
-/// Returns the digits before and after the point that hold every value of an exact type.
+/// Returns the number of integer and fractional digits of an integer or decimal type.
 pub(crate) fn digit_counts(sql_type: &SqlType) -> (i64, i64) {
     match sql_type {
         SqlType::Decimal { precision, scale } => (i64::from(*precision) - i64::from(*scale), i64::from(*scale)),
@@ -63,7 +63,7 @@ pub(crate) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &B
     })
 }
 
-/// Rounds half up to the scale of the type `to`, and fails if the digits before the point do not fit.
+/// Rounds half up to the scale of `to`. Fails if the integer part overflows.
 pub(crate) fn round_to_type(number: &BigDecimal, to: &SqlType) -> Outcome<BigDecimal> {
     let (whole, scale) = digit_counts(to);
     let rounded = number.with_scale_round(scale, RoundingMode::HalfUp);
@@ -96,19 +96,19 @@ pub fn rescale_to_type(value: &Value, sql_type: &SqlType) -> Value {
     }
 }
 
-/// The same number with the scale of the type `to`, or `None` if it stays as it is.
+/// Rescales to the scale of `to`. Returns `None` if the number is left unchanged.
 fn rescale_if_needed(number: &BigDecimal, to: &SqlType) -> Option<BigDecimal> {
     let ((whole, scale), own) = (digit_counts(to), number.fractional_digit_count());
     // Bound the cost for huge exponents. Allow one extra digit, which rounding up can add.
     if own != scale && integer_digit_count(number) <= whole + 1 { set_scale(number, scale) } else { None }
 }
 
-/// Reads what `new BigDecimal(text)` reads.
+/// Parses the same syntax as Java's `new BigDecimal(text)`.
 pub(crate) fn parse(text: &str) -> Outcome<BigDecimal> {
     parse_with_limits(text, MAX_DIGITS, MAX_DIGITS as u64).ok_or_else(|| Failure::new(format!("Not a decimal number: \"{text}\"")))
 }
 
-/// Returns a number as a decimal. A double has the digits with which it is printed.
+/// Converts a number to a decimal. Doubles are converted via their string form.
 pub(crate) fn from_value(value: &Value) -> Outcome<BigDecimal> {
     match value {
         Value::Integer(number) => Ok((*number).into()),

@@ -2,7 +2,6 @@
 
 use ottla_sql_language::{SqlError, Value};
 
-/// An evaluation error for one row.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Failure {

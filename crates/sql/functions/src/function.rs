@@ -1,4 +1,4 @@
-//! What a function is: its names, its description, its overloads and its code.
+//! Function definitions: name, description, overloads and implementation.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ pub enum FunctionKind {
 /// A function with all its overloads, as `DESCRIBE FUNCTION` shows it.
 #[derive(Clone, Copy)]
 pub struct Function {
-    /// In upper case.
+    /// The function name, in upper case.
     pub name: &'static str,
     pub kind: FunctionKind,
-    /// As `SHOW FUNCTIONS` has it: `STRING`, `MATHEMATICAL`, `DATE / TIME` and so on.
+    /// The category in `SHOW FUNCTIONS`, such as `STRING`, `MATHEMATICAL` or `DATE / TIME`.
     pub category: &'static str,
     pub description: &'static str,
     pub(crate) overloads: &'static [&'static str],
@@ -55,7 +55,7 @@ pub(crate) enum Body {
     Plain(fn(Arguments) -> Outcome),
     /// Builds the code for one call site from its argument types, so that it can keep a cache.
     Prepared(fn(&[Option<SqlType>]) -> ScalarClosure),
-    /// Gets the arguments that are values, and the bodies of those that are lambdas.
+    /// A higher-order function. Receives the value arguments and the lambda bodies separately.
     Lambda(fn(Arguments, &[Code], &mut Context) -> Outcome),
     Table(fn(Arguments) -> Outcome<Vec<Value>>),
     Aggregate(fn(&AggregateSetup) -> SqlResult<AggregateImpl>),
@@ -65,7 +65,7 @@ pub(crate) enum Body {
 pub(crate) struct AggregateSetup<'a> {
     /// The type of the first argument.
     pub(crate) input: &'a SqlType,
-    /// The types of the further arguments that come from each row.
+    /// The types of the remaining per-row arguments.
     pub(crate) others: &'a [SqlType],
     pub(crate) literals: Arguments<'a>,
     pub(crate) settings: &'a Settings,
@@ -84,7 +84,7 @@ impl AggregateImpl {
     }
 }
 
-/// The code of an aggregate. A step that fails leaves the state as it was.
+/// An aggregate function's implementation. A failed update must leave the state unchanged.
 pub(crate) trait Fold: Send + Sync {
     fn init(&self) -> Value;
 

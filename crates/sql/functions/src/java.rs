@@ -53,7 +53,7 @@ pub(crate) fn base64(bytes: &[u8]) -> String {
     STANDARD.encode(bytes)
 }
 
-/// Reads Base64 as Java does, which does not need the padding.
+/// Decodes Base64. Padding is optional, like in Java.
 pub(crate) fn from_base64(text: &str) -> Outcome<Bytes> {
     const CONFIG: GeneralPurposeConfig =
         GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true).with_decode_padding_mode(DecodePaddingMode::Indifferent);

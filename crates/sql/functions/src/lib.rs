@@ -1,7 +1,7 @@
 //! The expressions and functions of ottla's SQL. This crate has no API: any release may change it.
 //!
-//! A [`Compiler`] checks an expression against the columns of a row, and turns it once into a closure
-//! over that row. `None` as a type is the type of a bare `NULL`. [`functions`] lists what can be called.
+//! A [`Compiler`] type-checks an expression and compiles it to a closure that evaluates rows. A
+//! type of `None` denotes an untyped `NULL`. [`functions`] lists the built-in functions.
 //!
 //! | Modules | Hold |
 //! |---|---|

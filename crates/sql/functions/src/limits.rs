@@ -1,4 +1,4 @@
-//! How large a value may become, and how much work one row may cause.
+//! Limits on value size and on per-row work.
 //!
 //! Every result's size is checked. Functions that can expand their input check before allocating.
 
@@ -6,8 +6,8 @@ use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
 
 use crate::failure::{Outcome, fail};
 
-/// The largest value that an expression or an aggregate makes. Text and bytes count by their length,
-/// and each element, entry or field counts 16 bytes more.
+/// The maximum size of a computed value. Strings and bytes count their length, and each element,
+/// entry or field adds 16 bytes.
 pub const MAX_VALUE_BYTES: usize = 16 << 20;
 
 pub(crate) const ELEMENT_BYTES: usize = 16;
@@ -15,7 +15,7 @@ pub(crate) const ELEMENT_BYTES: usize = 16;
 /// The total bytes that an expression may read and create per row. It bounds nested lambdas.
 pub(crate) const MAX_WORK_BYTES: usize = 16 * MAX_VALUE_BYTES;
 
-/// Lambdas can double a type at each level of a short statement.
+/// Limits type size, which nested lambdas can grow exponentially.
 const MAX_TYPE_PARTS: usize = 100_000;
 
 pub(crate) fn check_bytes(bytes: usize) -> Outcome<()> {
@@ -48,14 +48,12 @@ pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> 
     add_size(value, total)
 }
 
-/// Appends to a string within the size limit.
 pub(crate) fn push_bounded(text: &mut String, more: &str) -> Outcome<()> {
     check_bytes(text.len() + more.len())?;
     text.push_str(more);
     Ok(())
 }
 
-/// Appends items in brackets, with a separator between them.
 pub(crate) fn push_list<T>(
     out: &mut String,
     [open, separator, close]: [&str; 3],
@@ -70,7 +68,7 @@ pub(crate) fn push_list<T>(
     push_bounded(out, close)
 }
 
-/// Collects elements, and stops when there are too many.
+/// Collects items into an array, failing at the size limit.
 pub(crate) fn collect_array(items: impl IntoIterator<Item = Value>) -> Outcome {
     let items: Vec<Value> = items.into_iter().take(MAX_VALUE_BYTES / ELEMENT_BYTES + 1).collect();
     check_elements(items.len())?;

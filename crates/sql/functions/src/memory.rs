@@ -1,11 +1,11 @@
-//! The memory that values take, for the queries that keep rows within a limit.
+//! Estimates the memory usage of values, for queries with a memory limit.
 
 use bigdecimal::BigDecimal;
 use ottla_sql_language::Value;
 
-/// Returns about how much memory a value holds. What it shares with others counts in full.
+/// Estimates a value's memory usage. Shared allocations are counted in full.
 pub fn bytes_of(value: &Value) -> usize {
-    /// The counters of an `Arc`, and what the allocator adds.
+    /// `Arc` reference counts plus allocator overhead.
     const ALLOCATION_OVERHEAD: usize = 32;
     /// The per-entry overhead of a map: its hash and index slot.
     const ENTRY_OVERHEAD: usize = 24;

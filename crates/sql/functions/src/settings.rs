@@ -1,4 +1,4 @@
-//! The properties that change what expressions do.
+//! Settings that affect expression evaluation.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Takes what concerns functions from a statement's properties, and ignores the others.
+    /// Reads the function settings from a statement's properties, ignoring other keys.
     pub fn from_properties<'a>(properties: impl IntoIterator<Item = (&'a str, &'a str)>) -> SqlResult<Settings> {
         let mut settings = Settings::default();
         for (name, value) in properties {

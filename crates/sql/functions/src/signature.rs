@@ -1,4 +1,4 @@
-//! The overloads of a function, and the choice among them.
+//! Function signatures and overload resolution.
 //!
 //! Functions state their overloads as text: `VARCHAR input, INT length -> VARCHAR`. A single letter is a
 //! generic type. `INT|BIGINT: # value -> #` stands for two overloads. After a parameter's type, `...`
@@ -16,7 +16,7 @@ pub(crate) enum ParamType {
     Plain(SqlType),
     /// As a return type: wide enough for all arguments declared as `Decimal`.
     Decimal,
-    /// A result with only the digits before the point of those arguments.
+    /// Like `Decimal` as a return type, but with only the integer digits.
     WholeDecimal,
     Generic(char),
     Any,
@@ -50,14 +50,13 @@ pub(crate) enum ArgType {
     Typed(SqlType),
 }
 
-/// The types that a call gives to the generic types.
+/// The concrete types bound to a call's generic type parameters.
 #[derive(Default)]
 pub(crate) struct Bindings {
     generics: Vec<(char, SqlType)>,
     decimals: Vec<SqlType>,
 }
 
-/// Splits at the commas that stand outside brackets.
 fn split_top_level(text: &str) -> impl Iterator<Item = &str> {
     let mut depth = 0;
     let is_boundary = move |character| {
@@ -129,7 +128,6 @@ impl ParamType {
         }
     }
 
-    /// Substitutes a call's bindings for the generic types.
     pub(crate) fn resolve(&self, bindings: &Bindings) -> SqlResult<SqlType> {
         let unknown = || SqlError::new(format!("Could not find mapping for generic type: {self}. Cast NULL to the type that you mean."));
         match self {

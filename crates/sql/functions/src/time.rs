@@ -8,8 +8,7 @@ use ottla_java::time::{DateTimeFormatter, ZoneId};
 
 use crate::failure::{Failure, Outcome};
 
-/// Reads a timestamp as `TIMESTAMP_FORMAT` does: by a pattern of Java's `DateTimeFormatter`, and in UTC
-/// unless the text has a zone.
+/// A `TIMESTAMP_FORMAT` parser, using Java `DateTimeFormatter` patterns. Defaults to UTC.
 #[derive(Clone, Debug)]
 pub struct TimestampFormat(Arc<DateTimeFormatter>);
 
@@ -24,7 +23,7 @@ impl TimestampFormat {
     }
 }
 
-/// Reads milliseconds since 1970 from a text such as `2020-01` or `2020-01-02T03:04:05.678+0100`.
+/// Parses a string such as `2020-01` or `2020-01-02T03:04:05.678+0100` to epoch millis.
 pub fn parse_partial_timestamp(text: &str) -> Result<i64, Failure> {
     const FORMAT: &str = "yyyy-MM-dd'T'HH:mm:ss.SSS";
     static PATTERN: LazyLock<DateTimeFormatter> = LazyLock::new(|| DateTimeFormatter::from_pattern(FORMAT).expect("a valid pattern"));
@@ -85,7 +84,7 @@ pub(crate) fn parse_time(text: &str) -> Outcome<i32> {
     })
 }
 
-/// Prints a TIME as a cast does: without milliseconds, and without seconds if they are 0.
+/// Formats a TIME for CAST to STRING, omitting milliseconds and zero seconds.
 pub fn time_text(ms: i64) -> String {
     format_time(ms)[..if ms / 1000 % 60 == 0 { 5 } else { 8 }].to_owned()
 }

@@ -1,4 +1,4 @@
-//! The names that columns get when a statement gives none.
+//! Generates names for columns without an explicit alias.
 
 use std::collections::{HashMap, HashSet};
 
@@ -14,9 +14,9 @@ pub const SYNTHETIC_KEY: &str = "ROWKEY";
 /// Generates unique column aliases.
 #[derive(Default)]
 pub struct Aliases {
-    /// The numbers that are taken, by stem. A name without a number takes 0.
+    /// The numeric suffixes in use, per base name. A name without a suffix occupies 0.
     taken: HashMap<String, HashSet<u32>>,
-    /// The first number that may be free, by stem.
+    /// The next suffix to try, per base name.
     next: HashMap<String, u32>,
 }
 
@@ -34,12 +34,12 @@ impl Aliases {
         aliases
     }
 
-    /// A struct's field keeps its name if that is free, and every other expression is numbered.
+    /// Generates an alias: a struct field's own name if unused, otherwise a numbered name.
     pub fn of(&mut self, expression: &Expr) -> Name {
         self.alias_for_field(if let ExprKind::Dereference { field, .. } = &expression.kind { Some(field) } else { None })
     }
 
-    /// As [`Aliases::of`], for the name of the field, if the expression is one.
+    /// Like [`Aliases::of`], given just the struct field name (`None` for other expressions).
     pub fn alias_for_field(&mut self, field: Option<&str>) -> Name {
         self.unique_alias(field.map_or(GENERATED_PREFIX, |field| split_numeric_suffix(field).0))
     }
@@ -55,7 +55,7 @@ impl Aliases {
     }
 }
 
-/// What a source's column is called inside a join.
+/// Returns a column's name within a join: `SOURCE_COLUMN`.
 pub fn join_column_name(source: &str, column: &str) -> Name {
     format!("{source}_{column}").into()
 }

@@ -5,13 +5,13 @@ use std::fmt;
 /// A span of a statement's text. The default means unknown, as for a generated node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Span {
-    /// The first byte, counted from the start of the text that was parsed.
+    /// The start byte offset in the parsed text.
     pub start: u32,
-    /// The byte after the last.
+    /// The end byte offset (exclusive).
     pub end: u32,
-    /// The line of the first character, from 1.
+    /// The 1-based start line.
     pub line: u32,
-    /// The column of the first character, in characters and from 1.
+    /// The 1-based start column, in characters.
     pub column: u32,
 }
 
@@ -50,7 +50,7 @@ impl SqlError {
         Self { message: message.into(), place: None }
     }
 
-    /// Sets the span unless there is one: the innermost is the most useful.
+    /// Sets the span unless already set, so that the innermost location wins.
     #[must_use]
     pub fn at(mut self, place: Span) -> Self {
         if self.place.is_none() && place.is_known() {

@@ -25,7 +25,7 @@ pub fn literal_text(value: &Value) -> String {
     }
 }
 
-/// Prints what the closure writes.
+/// Adapts a closure to `Display`.
 struct DisplayFn<F>(F);
 
 impl<F: Fn(&mut Formatter<'_>) -> fmt::Result> Display for DisplayFn<F> {
@@ -34,14 +34,12 @@ impl<F: Fn(&mut Formatter<'_>) -> fmt::Result> Display for DisplayFn<F> {
     }
 }
 
-/// Prints the items with commas between them.
 fn commas<T: Display>(items: impl Iterator<Item = T> + Clone) -> impl Display {
     DisplayFn(move |f: &mut Formatter<'_>| {
         items.clone().enumerate().try_for_each(|(index, item)| write!(f, "{}{item}", if index == 0 { "" } else { ", " }))
     })
 }
 
-/// Prints `prefix` and the item, if there is one.
 fn optional(prefix: &'static str, item: Option<impl Display>) -> impl Display {
     DisplayFn(move |f: &mut Formatter<'_>| item.as_ref().map_or(Ok(()), |item| write!(f, "{prefix}{item}")))
 }
@@ -67,7 +65,7 @@ impl Display for Literal<'_> {
             Value::BigInt(number) | Value::Timestamp(number) => number.fmt(f),
             Value::Double(number) => write!(f, "{number:E}"),
             Value::Decimal(number) => {
-                // Without the point it would read back as an integer.
+                // Add a decimal point, or the literal would be reparsed as an integer.
                 write!(f, "{}{}", number.to_plain_string(), text_if(number.fractional_digit_count() <= 0 && quoting != Quoting::Never, "."))
             }
             Value::String(text) => f.write_str(&string(text)),
@@ -170,7 +168,6 @@ impl Display for Expr {
     }
 }
 
-/// Quotes the name if needed.
 impl Display for Identifier {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         f.write_str(&quoted_if_needed(&self.name))
@@ -282,7 +279,7 @@ impl Display for TableElement {
     }
 }
 
-/// Prints the statement from STREAM or TABLE on.
+/// Writes the part of a statement that starts at the STREAM or TABLE keyword.
 fn write_source(f: &mut Formatter<'_>, source: &CreateSource) -> fmt::Result {
     write!(f, "{} {}{}", source.kind.keyword(), text_if(source.if_not_exists, "IF NOT EXISTS "), source.name)?;
     if !source.elements.is_empty() {
@@ -363,7 +360,7 @@ impl Display for Statement {
             Self::Resume(query) => write!(f, "RESUME {}", id(query)),
             Self::List(listing) => write!(f, "SHOW {listing}"),
             Self::Describe { name, extended } => {
-                // Without quotes, it would ask for all tables.
+                // Unquoted, this would parse as `DESCRIBE TABLES`.
                 let name = if &*name.name == "TABLES" { "`TABLES`".to_owned() } else { name.to_string() };
                 write!(f, "DESCRIBE {name}{}", text_if(*extended, " EXTENDED"))
             }

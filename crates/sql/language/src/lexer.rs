@@ -29,12 +29,12 @@ pub const KEYWORDS: &[&str] = &[
     "VARCHAR", "VARIABLES", "WHEN", "WHERE", "WINDOW", "WITH", "WITHIN",
 ];
 
-/// Whether the word, in any case, needs quotes to be a name.
+/// Whether `word` is reserved, ignoring case.
 pub fn is_reserved(word: &str) -> bool {
     RESERVED.binary_search_by(|reserved| reserved.bytes().cmp(word.bytes().map(|byte| byte.to_ascii_uppercase()))).is_ok()
 }
 
-/// Whether the name reads back as itself without quotes.
+/// Whether the name parses back unchanged when unquoted.
 pub(crate) fn is_plain_identifier(name: &str) -> bool {
     !name.is_empty()
         && scan(name) == (TokenKind::Word, name.len())
@@ -62,7 +62,7 @@ pub enum TokenKind {
     Comment,
     /// A comment that begins with `--@`.
     Directive,
-    /// A string, quoted name or comment that the text does not close.
+    /// A string, quoted name or comment without its closing delimiter.
     Unterminated,
     /// A character that is invalid in SQL.
     Unknown,
@@ -71,7 +71,7 @@ pub enum TokenKind {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token<'a> {
     pub kind: TokenKind,
-    /// As written, with its quotes.
+    /// The token's source text, including any quotes.
     pub text: &'a str,
     pub place: Span,
 }
@@ -87,7 +87,7 @@ impl Token<'_> {
         matches!(self.kind, TokenKind::Whitespace | TokenKind::Comment | TokenKind::Directive)
     }
 
-    /// The text of a string or a quoted name without its quotes; of any other token, its text.
+    /// Returns the token's text, unquoted if it is a string or quoted name.
     pub fn unquoted(&self) -> String {
         if !matches!(self.kind, TokenKind::String | TokenKind::QuotedName) {
             return self.text.to_owned();
@@ -114,7 +114,7 @@ pub fn tokens(text: &str) -> impl Iterator<Item = Token<'_>> {
     tokens_from(text, Span { start: 0, end: 0, line: 1, column: 1 })
 }
 
-/// The tokens of `text`, which begins at `origin` of a longer one.
+/// Tokenizes a fragment that starts at position `origin` in a larger script.
 pub(crate) fn tokens_from(mut text: &str, origin: Span) -> impl Iterator<Item = Token<'_>> {
     let Span { mut start, mut line, mut column, .. } = origin;
     std::iter::from_fn(move || {
@@ -142,12 +142,12 @@ fn is_word_byte(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'@')
 }
 
-/// Where the run of bytes that begins at `from` and passes `test` ends.
+/// Returns the end offset of the run of bytes matching `test`, starting at `from`.
 fn scan_while(bytes: &[u8], from: usize, test: impl Fn(u8) -> bool) -> usize {
     from + bytes[from..].iter().take_while(|byte| test(**byte)).count()
 }
 
-/// The kind and the length of the first token of a text that is not empty.
+/// Returns the kind and length of the first token. `text` must not be empty.
 fn scan(text: &str) -> (TokenKind, usize) {
     let bytes = text.as_bytes();
     match bytes {

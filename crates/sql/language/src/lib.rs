@@ -1,4 +1,4 @@
-//! The types, values and grammar of ottla's SQL, which is ksqlDB's.
+//! The types, values and parser for ottla's ksqlDB-compatible SQL.
 //!
 //! [`split`] cuts a script into statements, [`substitute`] fills in variables, and [`StatementText::parse`]
 //! makes a tree of [`ast`] from one statement. The nodes print as ksqlDB formats them.

@@ -5,7 +5,7 @@ use crate::lexer::{Token, TokenKind, tokens};
 
 pub(crate) const MASK: &str = "'[string]'";
 
-/// The one key of a connector whose value is never a secret.
+/// The only connector config key whose value is never masked.
 pub(crate) const CONNECTOR_CLASS: &str = "connector.class";
 
 pub fn is_secret_name(name: &str) -> bool {
@@ -15,8 +15,7 @@ pub fn is_secret_name(name: &str) -> bool {
         .any(|word| name.contains(word))
 }
 
-/// The text with every value of a connector's config hidden, and every other value whose name
-/// suggests a secret. Lines keep their numbers.
+/// Masks connector config values and any value with a secret-like name. Keeps line numbers.
 pub fn mask_secrets(text: &str) -> String {
     let all: Vec<_> = tokens(text).collect();
     let mut masked = String::with_capacity(text.len());
@@ -35,7 +34,6 @@ pub fn mask_secrets(text: &str) -> String {
     masked
 }
 
-/// For each token of one statement, whether to hide it.
 pub(crate) fn mark_secret_tokens(words: &[&Token<'_>]) -> Vec<bool> {
     let is_connector = words.iter().any(|word| word.is("CONNECTOR") || word.text.contains(CONNECTOR_CLASS));
     let config = words.iter().position(|word| word.is("(") || word.is("WITH")).filter(|_| is_connector);

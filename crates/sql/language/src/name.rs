@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::lexer::is_plain_identifier;
 
-/// A name after the case rules: an unquoted one is in upper case, a quoted one as it was written.
+/// A normalized identifier: uppercased if unquoted, verbatim if quoted.
 pub type Name = Arc<str>;
 
 /// The name in backquotes, which is how ksqlDB's messages and schemas print it.
@@ -20,11 +20,11 @@ pub fn quoted_if_needed(name: &str) -> String {
 /// Which names are printed in backquotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Quoting {
-    /// All, as in the text of a type or a schema.
+    /// Quote every name. Used for types and schemas.
     Always,
-    /// Those that would not read back otherwise, as in the text of a statement.
+    /// Quote only names that would not parse back unchanged. Used for statements.
     IfNeeded,
-    /// None, as in the text of an expression in most messages.
+    /// Never quote. Used for expressions in most error messages.
     Never,
 }
 

@@ -71,7 +71,7 @@ impl fmt::Display for Column {
     }
 }
 
-/// Columns in the order of their declaration. A name may stand once in the key and once in the value.
+/// Columns in declaration order. The same name may appear in both the key and the value.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct LogicalSchema {
     pub columns: Vec<Column>,
@@ -99,17 +99,17 @@ impl LogicalSchema {
         self.columns.iter().find(|column| &*column.name == name)
     }
 
-    /// The column of this name in the key, and its position among the key's columns.
+    /// Finds a key column by name, along with its index in the key.
     pub fn find_key(&self, name: &str) -> Option<(usize, &Column)> {
         self.key().enumerate().find(|(_, column)| &*column.name == name)
     }
 
-    /// The column of this name in the value, and its position among the value's columns.
+    /// Finds a value column by name, along with its index in the value.
     pub fn find_value(&self, name: &str) -> Option<(usize, &Column)> {
         self.value().enumerate().find(|(_, column)| &*column.name == name)
     }
 
-    /// The columns as SQL, between commas.
+    /// Formats the columns as a comma-separated SQL list.
     pub fn to_sql(&self, quoting: Quoting) -> String {
         self.columns.iter().map(|column| column.to_sql(quoting)).collect::<Vec<_>>().join(", ")
     }
@@ -121,7 +121,7 @@ impl FromIterator<Column> for LogicalSchema {
     }
 }
 
-/// Prints as the header of a query's result does: `` `ID` INTEGER KEY, `NAME` STRING ``.
+/// Uses the format of query result headers: `` `ID` INTEGER KEY, `NAME` STRING ``.
 impl fmt::Display for LogicalSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.to_sql(Quoting::Always))

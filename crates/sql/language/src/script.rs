@@ -10,19 +10,19 @@ use crate::parser::{Grammar, MAX_STATEMENT_BYTES, TypeRegistry, check_syntax_at,
 /// The text of one statement of a script.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatementText<'a> {
-    /// From its first word through its semicolon. Empty in a last piece that only holds directives.
+    /// The statement, including its semicolon. Empty if the script ends with only directives.
     pub text: &'a str,
     pub place: Span,
-    /// The directives since the statement before.
+    /// The directives that follow the previous statement.
     pub directives: Vec<Directive>,
-    /// Whether it ends with a semicolon, which only the last piece may lack.
+    /// Whether the statement ends with a semicolon. Only the last one may not.
     pub terminated: bool,
 }
 
 /// A comment of the form `--@name: value`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directive {
-    /// In lower case.
+    /// The directive name, lowercased.
     pub name: String,
     pub value: String,
     pub place: Span,
@@ -34,7 +34,7 @@ impl StatementText<'_> {
         parse_at(self.text, self.place, types, grammar)
     }
 
-    /// Checks the syntax alone, which does not depend on what the statements before this one do.
+    /// Checks only the syntax, which is independent of earlier statements.
     pub fn check_syntax(&self, grammar: Grammar) -> SqlResult<()> {
         check_syntax_at(self.text, self.place, grammar)
     }
@@ -62,7 +62,7 @@ pub fn split(script: &str) -> Vec<StatementText<'_>> {
     pieces
 }
 
-/// The statements of a script for a server.
+/// Parses a whole script with the server grammar.
 pub fn parse(script: &str, types: &dyn TypeRegistry) -> SqlResult<Vec<Statement>> {
     split(script).iter().filter(|piece| !piece.text.is_empty()).map(|piece| piece.parse(types, Grammar::Server)).collect()
 }
@@ -86,7 +86,7 @@ impl Variables {
         self.0.insert(name.to_lowercase(), (name, value.into()));
     }
 
-    /// Removes a variable, and says whether there was one.
+    /// Removes a variable. Returns whether it was defined.
     pub fn undefine(&mut self, name: &str) -> bool {
         self.0.remove(&name.to_lowercase()).is_some()
     }
@@ -105,8 +105,8 @@ impl Variables {
     }
 }
 
-/// One statement with its variables filled in. A value becomes one name, one literal or part of a
-/// string, never more SQL.
+/// Substitutes variables in a statement. To prevent SQL injection, a value can only become one
+/// identifier, one literal or part of a string.
 pub fn substitute(text: &str, variables: &Variables) -> SqlResult<String> {
     if variables.is_empty() {
         return Ok(text.to_owned());

@@ -1,4 +1,4 @@
-//! Tests of the grammar as a whole: from text to tree and back.
+//! Parser and formatter round-trip tests.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,6 @@ fn parse_error(text: &str) -> SqlError {
     parse(text, &NoTypes).expect_err(text)
 }
 
-/// The words of `text` that its error points at.
 fn error_span_text(text: &str) -> &str {
     let place = parse_error(text).place.expect(text);
     &text[place.start as usize..place.end as usize]

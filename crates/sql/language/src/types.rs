@@ -43,7 +43,7 @@ impl Field {
 }
 
 impl SqlType {
-    /// A DECIMAL, if precision and scale fit together.
+    /// Creates a DECIMAL type, validating the precision and scale.
     pub fn decimal(precision: i64, scale: i64) -> SqlResult<Self> {
         let problem = if precision < 1 {
             format!("DECIMAL precision must be >= 1: DECIMAL({precision},{scale})")
@@ -67,7 +67,7 @@ impl SqlType {
         Self::Map(Arc::new(key), Arc::new(value))
     }
 
-    /// A STRUCT, if no two fields have one name.
+    /// Creates a STRUCT type, rejecting duplicate field names.
     pub fn structure(fields: impl IntoIterator<Item = Field>) -> SqlResult<Self> {
         let fields: Arc<[Field]> = fields.into_iter().collect();
         let mut seen = std::collections::HashMap::new();
@@ -130,7 +130,7 @@ impl SqlType {
         fields.iter().position(|field| &*field.name == name).map(|index| (index, &fields[index].sql_type))
     }
 
-    /// Whether this type, or one inside it, passes the test.
+    /// Whether this type or any nested type matches the predicate.
     pub fn contains(&self, test: &dyn Fn(&SqlType) -> bool) -> bool {
         test(self)
             || match self {
@@ -141,7 +141,7 @@ impl SqlType {
             }
     }
 
-    /// The levels of nesting: 1 for a type that holds no other.
+    /// Returns the nesting depth, which is 1 for a scalar type.
     pub fn depth(&self) -> usize {
         1 + match self {
             Self::Array(item) => item.depth(),

@@ -10,10 +10,10 @@ use indexmap::IndexMap;
 /// The values of a row's columns, in the order of its schema.
 pub type Row = Vec<Value>;
 
-/// The entries of a MAP. They keep the order of insertion, which plays no part in equality.
+/// The entries of a MAP, in insertion order. Equality ignores the order.
 pub type Entries = IndexMap<Value, Value>;
 
-/// A value of any type. A clone copies no text and no element.
+/// A SQL value. Cloning is shallow: strings and collections are shared.
 ///
 /// `==` is Java's `equals`, which keys need, and not SQL's comparison: NULL equals NULL, NaN equals
 /// NaN, 0.0 differs from -0.0, the decimal 1.0 from 1.00, and an INTEGER from every BIGINT.
@@ -36,7 +36,7 @@ pub enum Value {
     Timestamp(i64),
     Array(Arc<[Value]>),
     Map(Arc<Entries>),
-    /// The values of the fields in the order of the type, which has their names.
+    /// The field values in declaration order. Field names are stored in the type.
     Struct(Arc<[Value]>),
 }
 
@@ -61,7 +61,6 @@ impl Value {
         if let Self::Boolean(value) = self { Some(*value) } else { None }
     }
 
-    /// The number of an INTEGER or a BIGINT.
     pub fn as_i64(&self) -> Option<i64> {
         match self {
             Self::Integer(value) => Some(i64::from(*value)),
@@ -75,7 +74,6 @@ impl Value {
     }
 }
 
-/// The bits of a double, with NaN canonicalized.
 fn canonical_bits(value: f64) -> u64 {
     if value.is_nan() { f64::NAN.to_bits() } else { value.to_bits() }
 }
@@ -114,7 +112,7 @@ impl Hash for Value {
             Self::Bytes(value) => value.hash(state),
             Self::Array(values) | Self::Struct(values) => values.hash(state),
             Self::Map(entries) => {
-                // A sum, because equal maps may differ in order.
+                // Sum the entry hashes, so that the hash is independent of entry order.
                 let hash_of = |entry| {
                     let mut hasher = std::hash::DefaultHasher::new();
                     Hash::hash(&entry, &mut hasher);

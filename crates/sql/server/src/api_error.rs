@@ -1,4 +1,4 @@
-//! ksqlDB's errors, and responses in JSON.
+//! ksqlDB-compatible API errors and JSON responses.
 
 use std::fmt::Display;
 
@@ -35,7 +35,7 @@ pub(crate) struct ApiError {
     /// The failed statement, with secrets masked.
     statement: Option<String>,
     pub(crate) place: Option<Span>,
-    /// The results of the statements before it.
+    /// The results of the request's earlier statements.
     pub(crate) entities: Vec<Value>,
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn json_response(body: &Value) -> Response<Bytes> {
     response("application/json", body.to_string())
 }
 
-/// Runs what may block, such as a call of the engine that asks brokers or the registry.
+/// Runs `work` on the blocking thread pool, for engine calls that do broker or registry I/O.
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|_| Err(ApiError::new(SERVER_ERROR, "Internal Server Error")))
 }

@@ -1,4 +1,4 @@
-//! ASSERT TOPIC and ASSERT SCHEMA, with which a migration waits for what it needs.
+//! ASSERT TOPIC and ASSERT SCHEMA, which let migrations wait for a topic or schema.
 
 use std::time::Duration;
 

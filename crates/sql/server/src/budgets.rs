@@ -28,8 +28,8 @@ pub(crate) struct Budgets {
     pub(crate) persistent_rows: Arc<Budget>,
     pub(crate) query_bytes: usize,
     pub(crate) pull_timeout: Duration,
-    /// Functions allocate before they are metered, so these limit how many run concurrently: in
-    /// pull queries, and in other queries that have left the thread pool.
+    /// Concurrency limits for pull queries and for queries running off the thread pool. Needed
+    /// because functions allocate memory before it is metered.
     pub(crate) pull_permits: Semaphore,
     pub(crate) off_pool_permits: Semaphore,
     open_files: u32,
@@ -44,7 +44,7 @@ pub(crate) struct FileDemand {
     /// The number of Kafka clients, each with a connection to every broker.
     pub(crate) clients: usize,
     pub(crate) brokers: usize,
-    /// Each may open one state file.
+    /// The number of stateful tasks, each of which may open one state file.
     pub(crate) stateful_tasks: usize,
 }
 

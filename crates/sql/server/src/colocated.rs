@@ -14,7 +14,7 @@ const NAME: &str = "sql";
 pub const SERVICE: ColocatedService = ColocatedService {
     name: NAME,
     default_port: DEFAULT_PORT,
-    // It deletes topics, and makes connectors, which read and write files.
+    // SQL can delete topics, and create connectors that access local files.
     stays_on_localhost: true,
     is_in_all: true,
     is_parallel: true,
@@ -27,7 +27,7 @@ fn start_boxed(context: ServiceContext) -> Pending<'static, Result<RunningServic
     Box::pin(start(context))
 }
 
-/// `given` are the user's properties.
+/// Builds the server's properties from the broker context and the user's (`given`).
 fn properties(context: &ServiceContext, given: Properties) -> anyhow::Result<(Properties, InheritedSecurity)> {
     let registry_url = format!("{REGISTRY}url");
     let mut all = Properties::from([

@@ -1,7 +1,7 @@
-//! The command topic, in which the servers of a service keep their statements.
+//! The command topic, the statement log shared by all servers with the same service id.
 //!
-//! Invariant: a server writes only after it has read all records, so it never adds to a topic that
-//! it does not understand.
+//! Invariant: a server reads the whole topic before writing, so it never appends to a topic with
+//! records that it cannot parse.
 
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -32,9 +32,9 @@ const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 pub(crate) struct Progress {
     /// The next offset to read.
     pub(crate) offset: i64,
-    /// Why the last fetch has failed.
+    /// The error from the last fetch, if it failed.
     pub(crate) trouble: Option<String>,
-    /// Whether the reader has stopped for good, because of `trouble`.
+    /// Whether the reader has stopped permanently. `trouble` holds the error.
     pub(crate) is_broken: bool,
 }
 
@@ -53,8 +53,7 @@ impl CommandTopic {
     pub(crate) async fn load(kafka: &Kafka, config: &Config, engine: Engine) -> anyhow::Result<(CommandTopic, ReadPosition)> {
         let name = config.command_topic();
         let cannot_open = || format!("cannot open the command topic {name}");
-        // Check before reading the topic: a query that another server starts now has its statement
-        // there.
+        // Check before reading the topic, so a concurrently started query does not look orphaned.
         let leftover = find_orphaned_resource(kafka, config).await.with_context(cannot_open)?;
         let was_deleted = |leftover| {
             let prefix = config.query_prefix();
@@ -160,7 +159,7 @@ impl CommandTopic {
             };
             match &trouble {
                 Some(trouble) if is_broken => error!("{trouble}. Queries keep running, but this server accepts no more changes"),
-                // The first failure is often only a change of the partition's leader.
+                // Warn on the second failure: the first is often just a leader change.
                 Some(trouble) if failures == 2 && !self.ledger().is_terminated => warn!("{trouble}"),
                 None if failures > 2 => info!("Resumed reading the command topic {name}"),
                 _ => {}
@@ -210,7 +209,7 @@ impl CommandTopic {
 
     /// Appends an entry that was planned after `follows` accepted entries.
     ///
-    /// After the error [`CATCH_UP_TIMEOUT`] the entry may still take effect; after any other it does not.
+    /// On [`CATCH_UP_TIMEOUT`] the outcome is unknown. Any other error means it was not applied.
     pub(crate) async fn write(&self, key: &str, follows: u64, action: Action) -> Result<EntryOutcome> {
         let token = Uuid::random(&mut Random::from_entropy()).to_string();
         let value = serde_json::to_vec(&Entry { ottla: FORMAT_VERSION, follows, token: token.clone(), action });
@@ -241,7 +240,7 @@ fn degraded_error(trouble: &str) -> ApiError {
     ApiError::new(SERVER_ERROR, format!("{trouble}. The server is DEGRADED: its queries keep running, but it accepts no changes."))
 }
 
-/// A group or an internal topic of this service's queries, if there is one.
+/// Returns any existing consumer group or internal topic of this service's queries.
 async fn find_orphaned_resource(kafka: &Kafka, config: &Config) -> anyhow::Result<Option<String>> {
     let prefix = config.query_prefix();
     let groups = kafka.groups().await?.into_iter().map(|group| ("group", group));
@@ -254,7 +253,7 @@ async fn create(kafka: &Kafka, config: &Config) -> anyhow::Result<()> {
     let mut configs = config.command_configs.clone();
     let for_ever =
         [("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1"), ("unclean.leader.election.enable", "false")];
-    // A single replica syncs every write, because no other one would have it after a power cut.
+    // With a single replica, fsync every write so that commands survive a power loss.
     configs.extend(
         for_ever
             .into_iter()

@@ -26,10 +26,10 @@ use crate::budgets::Budgets;
 pub const DEFAULT_PORT: u16 = 8088;
 /// The prefix of the environment variables that set properties.
 pub const ENV_PREFIX: &str = "KSQL_";
-/// The variable in which ksqlDB's scripts take the options for Java.
+/// The environment variable for JVM options in ksqlDB's scripts.
 pub const JAVA_OPTIONS: &str = "KSQL_OPTS";
 
-/// The property that says whether `${NAME}` stands for a variable. A session may set it too.
+/// The server or session property that enables `${NAME}` variable substitution.
 pub const SUBSTITUTION_KEY: &str = "ksql.variable.substitution.enable";
 
 pub(crate) const STREAMS_PREFIX: &str = "ksql.streams.";
@@ -85,22 +85,22 @@ pub(crate) struct Config {
 }
 
 pub(crate) struct ConnectConfig {
-    /// Without a slash at the end.
+    /// The base URL, without a trailing slash.
     pub(crate) url: String,
     /// The server's configured credentials for Connect.
     pub(crate) authorization: Option<HeaderValue>,
-    /// Whether the caller's credentials are forwarded otherwise, as in ksqlDB.
+    /// Whether to forward the caller's credentials when none are configured, like ksqlDB.
     pub(crate) forwards_credentials: bool,
     pub(crate) tls: Option<Arc<ClientTls>>,
     pub(crate) timeout: Duration,
 }
 
 pub(crate) struct ProcessingLogConfig {
-    /// `None` if incidents only go to the server's log.
+    /// The processing log topic. If `None`, errors go only to the server log.
     pub(crate) topic: Option<String>,
     /// The partitions and replicas of the topic, if the server creates it.
     pub(crate) creation: Option<(i32, i16)>,
-    /// The stream that a new service gets.
+    /// The name of the processing log stream to auto-create for a new service.
     pub(crate) stream: Option<String>,
     pub(crate) includes_rows: bool,
 }
@@ -119,7 +119,7 @@ pub(crate) struct InheritedSecurity {
     pub(crate) users: Option<Users>,
     /// Topics of co-located services, which the server may access but its users must not.
     pub(crate) kept_topics: Vec<String>,
-    /// Whether the login for the registry is the administrator's.
+    /// Whether the Schema Registry credentials are the administrator's.
     pub(crate) has_registry_login: bool,
     /// Whether Connect is co-located, and so may receive the passwords of cluster users.
     pub(crate) has_own_connect: bool,
@@ -209,7 +209,7 @@ fn is_engine_key(key: &str) -> bool {
     key.starts_with("ksql.functions.") || default_properties().iter().any(|(name, _)| *name == key)
 }
 
-/// As in ksqlDB, the listeners and the clients of the brokers share such a key.
+/// Whether `key` is a TLS setting shared by the listeners and Kafka clients, like in ksqlDB.
 fn is_client_tls(key: &str) -> bool {
     key.starts_with("ssl.") && !key.starts_with("ssl.client.auth")
 }

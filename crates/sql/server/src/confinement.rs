@@ -13,7 +13,7 @@ use crate::budgets::QUERY_BYTES_KEY;
 use crate::config::Config;
 use crate::first_offsets::EndOffsets;
 
-/// Without a lambda, the work for a row grows only with the length of the statement.
+/// Lambda-free statements up to this length count as cheap: length bounds their per-row cost.
 const MAX_CHEAP_STATEMENT_LEN: usize = 4_096;
 
 pub(crate) struct QueryGuard {
@@ -43,7 +43,7 @@ impl QueryGuard {
         })
     }
 
-    /// Makes the query begin at these offsets, where its group has none.
+    /// Sets the start offsets for partitions without a committed offset.
     pub(crate) fn set_start_offsets(&self, ends: EndOffsets) {
         self.first_offsets.get_or_init(|| ends);
     }
@@ -60,7 +60,6 @@ impl QueryGuard {
         }
     }
 
-    /// Returns whether the query has written rows that its next start would write again.
     pub(crate) fn restart_would_duplicate(&self) -> bool {
         self.restart_would_duplicate.load(Ordering::Relaxed)
     }
@@ -85,7 +84,7 @@ impl Host for QueryGuard {
         }
     }
 
-    /// The supervisor of a persistent query resumes it, unless it is to stay paused.
+    /// Persistent queries start paused. Their supervisor resumes them if appropriate.
     fn starts_paused(&self) -> bool {
         self.job.is_some()
     }

@@ -1,4 +1,4 @@
-//! The statements about connectors, which Connect's REST API carries out.
+//! Executes connector statements by calling Connect's REST API.
 
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
@@ -17,7 +17,6 @@ const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
 pub(crate) struct Connectors(Option<(ConnectConfig, HttpClient)>);
 
-/// A Connect REST client for one caller.
 pub(crate) struct ConnectClient<'a> {
     connect: &'a Option<(ConnectConfig, HttpClient)>,
     caller: &'a Caller,
@@ -31,8 +30,8 @@ fn kind_name(kind: ConnectorKind) -> &'static str {
     if kind == ConnectorKind::Source { "source" } else { "sink" }
 }
 
-/// As in ksqlDB, `key` names the column that a JDBC source makes the key of its records. The
-/// transforms have ksqlDB's names, and follow the user's own.
+/// Expands ksqlDB's `key` shorthand for JDBC sources into transforms that make that column the
+/// record key. They use ksqlDB's names and run after the user's transforms.
 fn with_key_transforms(mut config: Map<String, Value>) -> Map<String, Value> {
     if config.get("connector.class").is_none_or(|class| class != JDBC_SOURCE) {
         return config;
@@ -67,7 +66,7 @@ impl Connectors {
 }
 
 impl ConnectClient<'_> {
-    /// The body of the response, or `None` for the status 404. `doing` begins the message of an error.
+    /// Returns the response body, or `None` on 404. `doing` is the error message prefix.
     async fn call(&self, method: Method, path: &str, body: Option<Value>, doing: &str) -> Result<Option<Value>> {
         let Some((connect, client)) = self.connect else {
             return Err(ApiError::new(
@@ -108,7 +107,7 @@ impl ConnectClient<'_> {
 
     pub(crate) async fn create(&self, kind: ConnectorKind, name: &str, config: &Properties, if_not_exists: bool) -> Result<Value> {
         const ERROR_PREFIX: &str = "Failed to create connector";
-        // Listing needs no more permissions than creating, unlike reading one connector.
+        // Check existence by listing, since fetching one connector needs extra permissions.
         if self.get("/connectors", ERROR_PREFIX).await?.as_array().is_some_and(|names| names.iter().any(|known| known == name)) {
             let message = format!("Connector {name} already exists");
             return if if_not_exists { Ok(warning(message)) } else { Err(ApiError::from_status(StatusCode::CONFLICT, message)) };
@@ -159,11 +158,11 @@ impl ConnectClient<'_> {
         Ok(json!({ "@type": "connector_plugins_list", "connectorsPlugins": listed.collect::<Vec<_>>() }))
     }
 
-    /// The entity without its `sources`.
+    /// Builds the DESCRIBE CONNECTOR entity, except for its `sources` field.
     pub(crate) async fn describe(&self, name: &str) -> Result<Value> {
         let doing = format!("Failed to query the connector {name}");
         let (status, info) = (self.get(&path(name, "/status"), &doing).await?, self.get(&path(name, ""), &doing).await?);
-        // A worker may have turned off the tracking of topics.
+        // Topic tracking may be disabled on the Connect worker.
         let topics =
             self.get(&path(name, "/topics"), &doing).await.unwrap_or_default()[name]["topics"].as_array().cloned().unwrap_or_default();
         Ok(
@@ -172,7 +171,7 @@ impl ConnectClient<'_> {
     }
 }
 
-/// Such as `RUNNING (1/2 tasks RUNNING)`.
+/// Formats a connector's status, such as `RUNNING (1/2 tasks RUNNING)`.
 fn format_state(status: &Value) -> String {
     let tasks = status["tasks"].as_array().map_or(&[][..], Vec::as_slice);
     let running = tasks.iter().filter(|task| task["state"] == "RUNNING").count();

@@ -113,7 +113,7 @@ async fn topics(node: &Node, caller: &Caller, all: bool, extended: bool) -> Resu
     Ok(json!({ "@type": if extended { "kafka_topics_extended" } else { "kafka_topics" }, "topics": topics }))
 }
 
-/// For each topic, the number of each group's members that read it.
+/// Counts consumers by topic and consumer group.
 async fn consumer_counts(node: &Node) -> Result<BTreeMap<String, BTreeMap<String, usize>>> {
     let (admin, mut readers) = (&node.kafka.admin, BTreeMap::<String, BTreeMap<String, usize>>::new());
     let groups = admin.list_groups(&ListGroupsFilter::default()).await.map_err(broker_error)?.groups;
@@ -213,7 +213,7 @@ async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, 
         }
     }
     let is_seen = |name: &str| engine.source(name).is_none_or(|other| can_see_topic(caller, &other.topic));
-    // A statement reveals its sources, and those of a terminated query are no longer known.
+    // The statement reveals its inputs, which cannot be authorized once its query has ended.
     let shows_statement = !source.is_derived || caller.is_unrestricted() || writers.iter().any(|query| query.statement == source.statement);
     let summaries = |queries: &[&Arc<PersistentQuery>]| queries.iter().map(|query| running_query(node, query)).collect::<Value>();
     json!({
@@ -229,7 +229,7 @@ async fn source(node: &Node, caller: &Caller, engine: &Engine, source: &Source, 
     })
 }
 
-/// The time of the task that is furthest behind, because it keeps its windows open longest.
+/// Returns the lowest stream time of any task, since that task closes its windows last.
 fn stream_time(seen: &QueryStatus) -> Option<i64> {
     seen.streams.as_ref()?.tasks().iter().filter_map(|task| task.stream_time).min()
 }
@@ -263,7 +263,7 @@ async fn offset_summary(node: &Node, query: &PersistentQuery) -> Value {
     json!({ "groupId": query.application_id, "topicSummaries": summaries })
 }
 
-/// ksqlDB's `QueryDescription` of a query that does not run.
+/// Builds ksqlDB's `QueryDescription` for a query that is not running.
 pub(crate) fn explanation(id: &str, text: &str, explanation: Explanation, overrides: &Properties, kind: &str) -> Value {
     json!({
         "id": id, "statementText": text, "windowType": explanation.window.map(|window| window.kind.name().to_uppercase()),

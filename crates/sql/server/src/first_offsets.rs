@@ -1,10 +1,10 @@
-//! Where a persistent query with `auto.offset.reset=latest` begins.
+//! Starting offsets for persistent queries with `auto.offset.reset=latest`.
 //!
 //! The sources' end offsets are stored with the statement. Partitions with neither a stored nor a
 //! committed offset start at `earliest`. Without stored offsets, Streams applies `latest` itself.
 //!
-//! The ends are not committed before the group has a member, because such offsets can keep a
-//! coordinator of Kafka 4.2.0 from loading (KAFKA-20254).
+//! The offsets are not committed while the group is empty, because that can prevent a Kafka 4.2.0
+//! group coordinator from loading (KAFKA-20254).
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ fn isolation(query: &PersistentQuery, is_exactly_once: bool) -> IsolationLevel {
 async fn fetch_end_offsets(kafka: &Kafka, topics: &[String], isolation: IsolationLevel) -> Result<EndOffsets, ClientError> {
     let mut ends = EndOffsets::new();
     for name in topics {
-        // All records of a topic that does not exist yet will be new.
+        // Skip missing topics: once created, they are read from the beginning.
         let Some(topic) = kafka.describe(name).await? else { continue };
         let specs = partitions_of(&topic).into_iter().map(|partition| (partition, OffsetSpec::Latest)).collect();
         let listed = kafka.admin.list_offsets(&specs, isolation).await;

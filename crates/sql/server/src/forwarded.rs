@@ -19,7 +19,7 @@ use crate::json::read_row;
 use crate::plans::PullPlan;
 use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 
-/// Up to this size, parsing rows does not delay other requests.
+/// Responses up to this size are cheap enough to parse on the request thread.
 const MAX_INLINE_PARSE_BYTES: usize = 64 << 10;
 /// The bytes of each response that are buffered before the first row is sent.
 const PREFETCH_BYTES: usize = 1 << 20;
@@ -27,15 +27,14 @@ const MAX_LINE_BYTES: usize = 64 << 20;
 
 /// Another server's response: a header line, then a line per row. Any line may be an error.
 pub(crate) struct PeerResponse {
-    /// The server and its partitions, as errors name them.
+    /// Identifies the remote server and its partitions in error messages.
     name: String,
     pull: Arc<PullPlan>,
     /// `None` once it is fully read.
     body: Option<Incoming>,
-    /// The read timeout.
     read_timeout: Duration,
     received: Vec<u8>,
-    /// How many of the received bytes are whole lines.
+    /// The number of buffered bytes that form complete lines.
     whole_bytes: usize,
     has_columns: bool,
 }
@@ -45,7 +44,7 @@ impl PeerResponse {
         PeerResponse { name, pull, body: Some(body), read_timeout, received: Vec::new(), whole_bytes: 0, has_columns: false }
     }
 
-    /// Returns the first rows, or all of a short answer.
+    /// Prefetches the first rows, or all rows if the response is short.
     pub(crate) async fn first_rows(&mut self) -> Result<Vec<Row>> {
         while self.body.is_some() && self.whole_bytes < PREFETCH_BYTES {
             self.receive().await?;
@@ -57,7 +56,7 @@ impl PeerResponse {
         unavailable(format_args!("{}: {cause}", self.name))
     }
 
-    /// Waits for the next piece of the answer, or for its end.
+    /// Waits for the next chunk of the response body, or EOF.
     async fn receive(&mut self) -> Result<()> {
         let Some(body) = &mut self.body else { return Ok(()) };
         let next = timeout(self.read_timeout, poll_fn(|context| Pin::new(&mut *body).poll_frame(context))).await;
@@ -79,7 +78,7 @@ impl PeerResponse {
         Ok(())
     }
 
-    /// Reads the whole lines that have been received.
+    /// Parses the complete lines received so far into rows.
     fn take_rows(&mut self) -> Result<Vec<Row>> {
         let whole: Vec<u8> = self.received.drain(..std::mem::take(&mut self.whole_bytes)).collect();
         let mut lines = whole.split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
@@ -97,7 +96,6 @@ impl PeerResponse {
     }
 }
 
-/// Extracts an error message from an unexpected line.
 fn error_message(line: &[u8]) -> String {
     let error: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
     let message = error["message"].as_str().unwrap_or("the response does not match the query's columns");
@@ -105,7 +103,6 @@ fn error_message(line: &[u8]) -> String {
     cause.trim_end_matches('.').to_owned()
 }
 
-/// The rows of all other servers.
 #[derive(Default)]
 pub(crate) struct RemoteRows {
     rows: VecDeque<Row>,
@@ -114,7 +111,7 @@ pub(crate) struct RemoteRows {
 }
 
 impl RemoteRows {
-    /// Adds the rows that were read from a server, and what it has yet to send.
+    /// Adds a peer's prefetched rows, and its response for reading the remainder.
     pub(crate) fn add(&mut self, rows: Vec<Row>, peer: PeerResponse) {
         self.rows.extend(rows);
         if peer.body.is_some() {
@@ -126,7 +123,7 @@ impl RemoteRows {
         self.unfinished.is_empty()
     }
 
-    /// Returns the next row. It blocks unless all rows have arrived.
+    /// Returns the next row. May block while responses are still streaming.
     pub(crate) fn next_row(&mut self) -> Result<Option<Row>> {
         while self.rows.is_empty()
             && let Some(mut peer) = self.unfinished.pop_front()

@@ -13,7 +13,7 @@ use crate::kafka::{Kafka, client_config};
 const TRANSACTION_LOG: &str = "__transaction_state";
 const REPLICAS: &str = "transaction.state.log.replication.factor";
 const MIN_IN_SYNC: &str = "transaction.state.log.min.isr";
-/// The first transaction of a cluster waits for the brokers to create their log.
+/// Allows time for the brokers to create the transaction log topic on first use.
 const FIRST_PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A shorter timeout after the first has expired, so that scripts are not slowed per query.
 const LATER_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,7 +82,7 @@ fn exactly_once_conflict(properties: &Properties) -> Option<String> {
     if reads_uncommitted("main.consumer.") || reads_uncommitted("global.consumer.") {
         return Some("isolation.level is read_uncommitted".to_owned());
     }
-    // This is the default of Streams, which is shorter than the producer's.
+    // Default to the Streams timeout, which is shorter than the producer's default.
     let transaction_ms = millis(&["producer.", ""], "transaction.timeout.ms").unwrap_or(10_000);
     if millis(&[""], "commit.interval.ms").is_some_and(|commit_ms| commit_ms >= transaction_ms) {
         return Some(format!("commit.interval.ms is not below transaction.timeout.ms, which is {transaction_ms}"));

@@ -1,4 +1,4 @@
-//! A server without a port or a command topic, which runs the statements of a file.
+//! Headless mode: runs a queries file, with no REST API or command topic.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::session::{Session, split_statements};
 
 type Step<'a> = &'a dyn Fn(&mut Engine, &Statement, &str, &Properties) -> SqlResult<ottla_sql::AppliedCommand>;
 
-/// Checks the whole file, and then carries it out. `groups` are those of the cluster. It blocks.
+/// Validates the whole file, then executes it. `groups` lists the cluster's groups. Blocks.
 pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Config, groups: &BTreeSet<String>) -> anyhow::Result<Engine> {
     let script = read_text(Path::new(file)).map_err(anyhow::Error::msg)?;
     let pieces = split_statements(&script).map_err(|refusal| anyhow!("{file}: {refusal}"))?;
@@ -53,7 +53,7 @@ pub(crate) fn load(file: &str, mut engine: Engine, kafka: &Kafka, config: &Confi
     Ok(engine)
 }
 
-/// A query without a group, and a group without a query, whose names differ only in their numbers.
+/// Finds a new query and an orphaned group whose ids differ only in the query number.
 fn find_renumbered_query<'a>(engine: &'a Engine, groups: &'a BTreeSet<String>) -> Option<(&'a str, &'a str)> {
     let stem = |name: &'a str| name.trim_end_matches(|last: char| last.is_ascii_digit());
     let is_orphan = |group: &&String| engine.queries().all(|query| query.application_id != **group);
@@ -63,7 +63,7 @@ fn find_renumbered_query<'a>(engine: &'a Engine, groups: &'a BTreeSet<String>) -
     })
 }
 
-/// An error comes with the line of its statement.
+/// Runs the statements. Errors include the failing statement's line number.
 fn run(pieces: &[StatementText<'_>], engine: &mut Engine, config: &Config, step: Step<'_>) -> Result<(), (u32, ApiError)> {
     let mut session = Session::default();
     pieces.iter().try_for_each(|piece| {

@@ -51,7 +51,7 @@ pub(crate) fn statuses(node: &Node) -> Value {
     json!({ "commandStatuses": node.commands.ledger().statuses.keys().map(|id| (id.clone(), "SUCCESS".into())).collect::<Map<_, _>>() })
 }
 
-/// The name may come with or without its backquotes.
+/// Returns a command's status. Backquotes in `id` are optional.
 pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
     let ledger = node.commands.ledger();
     let found = ledger
@@ -62,7 +62,7 @@ pub(crate) fn status(node: &Node, id: &str) -> Result<Value> {
     Ok(json!({ "status": "SUCCESS", "message": status.message, "queryId": status.query_id }))
 }
 
-/// The servers that the queries' groups know, with the partitions that each reads.
+/// Lists the servers in the queries' groups, and the partitions assigned to each.
 pub(crate) async fn cluster_status(node: &Node) -> Value {
     let queries: BTreeMap<_, _> = node.view().engine.queries().map(|query| (query.application_id.clone(), query.id.clone())).collect_map();
     let mut servers = BTreeMap::from([(node.address.clone(), BTreeMap::<&String, [BTreeSet<(bool, String, i32)>; 2]>::new())]);
@@ -116,7 +116,6 @@ pub(crate) async fn cluster_status(node: &Node) -> Value {
     json!({ "clusterStatus": statuses.collect::<Map<_, _>>() })
 }
 
-/// Returns the lag of each query for which it is known.
 async fn lags(node: &Node) -> BTreeMap<String, i64> {
     let mut asked = JoinSet::new();
     for query in node.view().engine.queries() {

@@ -1,4 +1,4 @@
-//! Rows that clients write: `INSERT … VALUES`, and the route `/inserts-stream`.
+//! Handles `INSERT … VALUES` and the `/inserts-stream` route.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ async fn check_topic(node: &Node, topic: &str) -> Result<()> {
     }
 }
 
-/// Returns how many of the first records were written, and the error of the next.
+/// Produces the records. Returns the count written before the first error, and that error.
 async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
     let (mut deliveries, mut written, mut outcome) = (Vec::new(), 0, Ok(()));
     for NewRecord { topic, key, value, timestamp } in records {
@@ -77,7 +77,7 @@ async fn write(node: &Node, records: &[NewRecord]) -> (u64, Result<()>) {
     (written, outcome)
 }
 
-/// The lines of a request's body.
+/// Reads a request body line by line.
 struct Lines {
     upload: Option<Upload>,
     rest: Vec<u8>,
@@ -123,7 +123,7 @@ pub(crate) async fn stream(node: &Arc<Node>, request: &mut Request<Bytes>) -> Re
     let node = Arc::clone(node);
     tokio::spawn(async move {
         let outcome = insert_streamed_rows(&node, inserter, &session, rows, &mut lines, &mut acks).await;
-        // A client of HTTP/1.1 may send all its rows before it reads.
+        // Drain the body: an HTTP/1.1 client may send all rows before reading the response.
         let skip_the_rest = async { while let Ok(Some(_)) = lines.next().await {} };
         tokio::join!(acks.finish(outcome), tokio::time::timeout(node.config.command_timeout, skip_the_rest)).0
     });
@@ -192,7 +192,7 @@ async fn insert_streamed_rows(
         let Some(source) = view.engine.source(&known.name).filter(|source| source.topic == known.topic) else {
             return Err(ApiError::new(BAD_STATEMENT, format!("{} was dropped.", known.name)));
         };
-        // With the old columns and formats, a row would lose its new values, or be unreadable.
+        // Detect a changed source: a stale schema would drop columns or write unreadable rows.
         if !Arc::ptr_eq(source, &known) {
             inserter = inserter_for(node, &view, &known.name, session).await?;
         }

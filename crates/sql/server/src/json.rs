@@ -1,4 +1,4 @@
-//! Values and schemas in the JSON of the REST interface.
+//! JSON encoding of values and schemas for the REST API.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -65,8 +65,8 @@ fn write_value(out: &mut Vec<u8>, value: &Value, sql_type: &SqlType) {
     }
 }
 
-/// A value as it goes to another server: with times as numbers. The text of a TIME has no
-/// milliseconds, and that of a TIMESTAMP before the year 0 cannot be read.
+/// Prepares a value for another server by encoding times as numbers. As strings, a TIME would lose
+/// its milliseconds, and a TIMESTAMP before year 0 would not parse.
 pub(crate) fn to_forwarded_value(value: &Value) -> Value {
     match value {
         Value::Date(number) | Value::Time(number) => Value::Integer(*number),
@@ -85,7 +85,7 @@ pub(crate) enum ValueOrigin {
     Server,
 }
 
-/// The value that the JSON stands for, or `None` if it does not fit the type.
+/// Parses JSON as a value of `sql_type`. Returns `None` on a type mismatch.
 pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigin) -> Option<Value> {
     let text = json.get();
     if text == "null" {
@@ -99,7 +99,7 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigi
             text.trim_matches('"').parse().ok().map(Value::Double)
         }
         SqlType::Double => text.parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Double),
-        // Rounding up, or a record in Protobuf, can give a decimal digits that its type lacks.
+        // Skip the precision check: rounding or Protobuf input can exceed the declared type.
         SqlType::Decimal { .. } if sender == ValueOrigin::Server => text.parse::<BigDecimal>().ok().map(Value::from),
         SqlType::Decimal { precision, scale } => read_decimal(text.trim_matches('"'), *precision, *scale),
         SqlType::String => serde_json::from_str::<String>(text).ok().map(Value::from),
@@ -131,7 +131,6 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigi
     }
 }
 
-/// The entries of an object in the order of its text.
 fn parse_ordered_entries(text: &str) -> Option<Vec<(String, &RawValue)>> {
     let mut entries = Vec::from_iter(serde_json::from_str::<BTreeMap<String, &RawValue>>(text).ok()?);
     entries.shared_sort_by_key(|(_, value)| value.get().as_ptr());
@@ -140,7 +139,7 @@ fn parse_ordered_entries(text: &str) -> Option<Vec<(String, &RawValue)>> {
 
 /// Reads an object's members by name. A key that unambiguously matches a known name keeps its case.
 ///
-/// Differs: ksqlDB wants backquotes around such a key, and silently drops its value without them.
+/// ksqlDB instead requires backquotes around such keys, and otherwise drops the value.
 pub(crate) fn read_object<'a>(
     text: &'a str,
     name_of: fn(&str) -> String,
@@ -155,13 +154,13 @@ fn read_decimal(text: &str, precision: u32, scale: u32) -> Option<Value> {
     ottla_sql_formats::internal::rescale_exact(number, precision, scale).ok().map(Value::from)
 }
 
-/// A row from another server.
+/// Parses a row forwarded by another server.
 pub(crate) fn read_row(values: &[&RawValue], columns: &[Column]) -> Option<Row> {
     let values = Some(values).filter(|values| values.len() == columns.len())?;
     values.iter().zip(columns).map(|(value, column)| read_value(value, &column.sql_type, ValueOrigin::Server)).collect()
 }
 
-/// The name that a key stands for by the rules of SQL: in upper case, unless it is in quotes.
+/// Normalizes a JSON key like a SQL identifier: uppercased unless quoted.
 pub(crate) fn sql_name(key: &str) -> String {
     use ottla_sql_language::ast::ExprKind;
     match key.starts_with(['`', '"']).then(|| parse_expression(key)) {

@@ -28,7 +28,7 @@ pub(crate) struct Kafka {
     runtime: Handle,
 }
 
-/// The config of a client: the properties without a prefix, then those with the client's, then `fixed`.
+/// Builds a client config. Precedence: `fixed`, client-prefixed properties, unprefixed ones.
 pub(crate) fn client_config(kind: ClientKind, properties: &Properties, fixed: &[(&str, &str)]) -> anyhow::Result<ClientConfig> {
     let prefix = match kind {
         ClientKind::Producer => "producer.",
@@ -95,7 +95,7 @@ impl Kafka {
         Ok(subtopologies.into_iter().flat_map(|part| part.source_topics).filter(|topic| !topic.starts_with(group)).collect())
     }
 
-    /// Creates a topic, and waits until a broker knows it.
+    /// Creates a topic and waits until it appears in broker metadata.
     pub(crate) async fn create(&self, topic: admin::NewTopic) -> Result<(), ClientError> {
         let name = topic.name.clone();
         self.admin.create_topics(&[topic], false).await.remove(&name).transpose()?;
@@ -104,7 +104,6 @@ impl Kafka {
         Ok(())
     }
 
-    /// Deletes a topic if it exists.
     pub(crate) async fn delete(&self, topic: &str) -> Result<(), ClientError> {
         match self.admin.delete_topics(&[topic.to_owned()]).await.remove(topic) {
             Some(Err(error)) if !error.is(ErrorCode::UnknownTopicOrPartition) => return Err(error),
@@ -114,7 +113,7 @@ impl Kafka {
         Ok(())
     }
 
-    /// Brokers learn of a change a moment after the controller.
+    /// Waits for a topic's creation or deletion to propagate from the controller to brokers.
     async fn await_existence(&self, topic: &str, exists: bool) {
         for pause in (0..10).map(|attempt| Backoff::new(Duration::from_millis(5), Duration::MAX).exact(attempt)) {
             if self.describe(topic).await.is_ok_and(|found| found.is_some() == exists) {
@@ -124,7 +123,7 @@ impl Kafka {
         }
     }
 
-    /// The offsets of those partitions for which a broker has answered.
+    /// Lists offsets, omitting partitions whose request failed.
     pub(crate) async fn offsets(&self, partitions: &[TopicPartition], spec: OffsetSpec) -> BTreeMap<TopicPartition, i64> {
         let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
         let listed = self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
@@ -138,7 +137,7 @@ impl Kafka {
     async fn info(&self, topic: &str) -> Result<Option<TopicInfo>, ClientError> {
         let Some(described) = self.describe(topic).await? else { return Ok(None) };
         let (resources, keys) = ([ConfigResource::topic(topic)], ["retention.ms".to_owned()]);
-        // A user may read a topic without the right to see its configs.
+        // Tolerate errors: the user may have Read but not DescribeConfigs on the topic.
         let configs = self.admin.describe_configs(&resources, Some(&keys), false, false).await.into_values().flatten().flatten();
         let retention_ms = configs.filter(|entry| entry.name == keys[0]).find_map(|entry| entry.value?.parse().ok());
         let replicas = described.partitions.first().map_or(0, |partition| partition.replicas.len());
@@ -150,7 +149,6 @@ pub(crate) fn partitions_of(topic: &TopicDescription) -> Vec<TopicPartition> {
     topic.partitions.iter().map(|partition| TopicPartition::new(topic.name.as_str(), partition.partition)).collect()
 }
 
-/// A blocking implementation of the engine's `Topics`.
 pub(crate) struct BlockingTopics {
     kafka: Kafka,
     created: Mutex<Vec<String>>,

@@ -1,4 +1,4 @@
-//! How far a persistent query is behind its inputs, also while it does not run.
+//! Computes a persistent query's consumer lag, whether or not it is running.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,7 +38,7 @@ async fn group_lag(kafka: &Kafka, query: &PersistentQuery) -> Option<i64> {
         let next = match committed.get(partition) {
             Some(Ok(Some(committed))) => committed.offset.max(start),
             _ if query.from_beginning(&partition.topic) => start,
-            // The partition was added after the query had begun.
+            // The partition was added after the query started, so count from its log start.
             _ if committed.keys().any(|other| other.topic == partition.topic) => start,
             _ => end,
         };

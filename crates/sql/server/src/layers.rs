@@ -6,7 +6,7 @@ use tracing::warn;
 
 use crate::config::STREAMS_PREFIX;
 
-/// What ksqlDB's own scripts set.
+/// The properties that ksqlDB's startup scripts set.
 const SCRIPT_KEYS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
 
 /// Applies overrides. A key also replaces its `ksql.streams.` form, which would otherwise win. TLS
@@ -20,8 +20,8 @@ pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, St
     Ok(())
 }
 
-/// Returns the security-related `-D` options. ksqlDB applies all `-D` options, but one such as
-/// `ksql.service.id` would hide the statements stored so far.
+/// Returns only the security-related `-D` options. ksqlDB applies all of them, but honoring
+/// `ksql.service.id`, for example, would orphan the existing command topic.
 pub fn java_properties() -> anyhow::Result<Properties> {
     let is_own = |name: &str| {
         name.starts_with("ksql.") || ["bootstrap.", "listener", "sasl.", "security.protocol", "ssl."].iter().any(|it| name.starts_with(it))

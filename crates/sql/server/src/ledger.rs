@@ -30,7 +30,7 @@ pub(crate) struct Entry {
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Action {
     Command(Box<Command>),
-    /// Ends the service.
+    /// Terminates the service on all servers.
     Terminate {},
 }
 
@@ -40,7 +40,7 @@ pub(crate) enum EntryOutcome {
     Lost,
 }
 
-/// The status of the last command with some id.
+/// The status of the latest command for a given command id.
 #[derive(Clone)]
 pub(crate) struct Status {
     pub(crate) message: String,
@@ -53,10 +53,10 @@ pub(crate) struct Ledger {
     pub(crate) statuses: BTreeMap<String, Status>,
     /// The application ids of terminated queries.
     pub(crate) retired: BTreeSet<String>,
-    /// How often each query was resumed.
+    /// The number of times each query has been resumed.
     resumes: BTreeMap<String, u64>,
     pub(crate) is_terminated: bool,
-    /// The number of skipped records that are not entries.
+    /// The number of records skipped because they are not valid entries.
     pub(crate) strays: u64,
     outcomes: VecDeque<(String, EntryOutcome)>,
 }
@@ -122,7 +122,7 @@ impl Ledger {
         self.outcomes.iter().find(|(known, _)| known == token).map(|(_, outcome_of)| outcome_of.clone())
     }
 
-    /// The queries that should run, and for each whether it is paused and how often it was resumed.
+    /// Returns (query, is paused, resume count) for each query that should be running.
     pub(crate) fn desired_queries(&self) -> Vec<(Arc<PersistentQuery>, bool, u64)> {
         let wish = |query: &Arc<PersistentQuery>| {
             (Arc::clone(query), self.engine.is_paused(&query.id), self.resumes.get(&query.id).copied().unwrap_or(0))

@@ -1,8 +1,7 @@
 //! Deletes a terminated query's internal topics, subjects and group.
 //!
-//! Invariant: only the topics that the query's own group names are deleted, so a name that merely
-//! looks alike is safe.
-//! Invariant: the group goes last, so a server that finds it at its start can finish the work.
+//! Invariant: only topics listed by the query's group are deleted, never similarly named ones. The
+//! group is deleted last, so a restarted server can finish an interrupted cleanup.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::kafka::Kafka;
 const MAX_ATTEMPTS: u32 = 60;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5));
 
-/// `declared` are the topics of the service's streams and tables, which stay in any case.
+/// Cleans up a query. Topics in `declared` back streams or tables and are never deleted.
 pub(crate) async fn remove(kafka: &Kafka, registry: Option<Arc<dyn SchemaRegistry>>, application: &str, declared: &BTreeSet<String>) {
     let mut problem = String::new();
     for attempt in 0..MAX_ATTEMPTS {
@@ -55,13 +54,13 @@ async fn try_to_remove(
     }
     if let Some(registry) = registry.clone().filter(|_| !topics.is_empty()) {
         let subjects: Vec<_> = topics.iter().flat_map(|topic| [subject(topic, Part::Key), subject(topic, Part::Value)]).collect();
-        // The deletion is soft, because the id of a schema may also stand in the records of a sink.
+        // Soft-delete, because sink records may reference the same schema ids.
         let delete = move || {
             registry.subjects(&prefix)?.iter().filter(|it| subjects.contains(it)).try_for_each(|it| registry.delete_subject(it, false))
         };
         tokio::task::spawn_blocking(delete).await??;
     }
-    // The configs of a group outlive it.
+    // Deleting a group does not delete its configs, so remove them explicitly.
     let resource = ConfigResource::new(ConfigResourceType::Group, application);
     let configs = kafka.admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.into_values().flatten().flatten();
     let own = configs.filter(|entry| entry.source == ConfigSource::DynamicGroupConfig);

@@ -1,4 +1,4 @@
-//! The server of ottla's SQL, with ksqlDB's REST interface.
+//! The SQL server, which implements ksqlDB's REST API.
 //!
 //! | File | Job |
 //! |---|---|

@@ -31,7 +31,7 @@ pub(crate) fn to_api_error(error: StreamsError) -> ApiError {
 pub(crate) struct LookUp {
     pub(crate) config: Arc<Config>,
     pub(crate) schema: Arc<LogicalSchema>,
-    /// The rows of other servers, which come first.
+    /// Rows from other servers, which are sent before local rows.
     pub(crate) remote_rows: RemoteRows,
     pub(crate) own: PullRows,
     /// How many more rows LIMIT allows.
@@ -40,7 +40,7 @@ pub(crate) struct LookUp {
     pub(crate) is_for_server: bool,
     /// Extended by the time spent waiting for the client or other servers.
     pub(crate) deadline: Instant,
-    /// A row that was too large to be among the first.
+    /// A row that was too large for the first batch.
     pub(crate) deferred_row: Option<Row>,
 }
 
@@ -107,7 +107,7 @@ impl LookUp {
         Ok(events)
     }
 
-    /// Sends the other rows and the last event. It blocks.
+    /// Sends the remaining rows and the final event. Blocks.
     pub(crate) fn send_rest(mut self, outbox: &Outbox) {
         let last = self.send_rows(outbox).map_or_else(Event::Failed, |()| Event::End(None));
         let _ = outbox.events.blocking_send(last);
@@ -129,7 +129,6 @@ impl LookUp {
     }
 }
 
-/// Blocks until the query gets a permit to compute a row.
 fn acquire_permit(config: &Config, deadline: Instant) -> Result<SemaphorePermit<'_>> {
     let turns = &config.budgets.pull_permits;
     let waited = || Handle::current().block_on(timeout_at(deadline.into(), turns.acquire())).ok()?.ok();

@@ -48,7 +48,7 @@ pub(crate) struct ServerCounters {
 pub(crate) struct Node {
     pub(crate) config: Arc<Config>,
     pub(crate) kafka: Kafka,
-    /// Writes the rows of clients.
+    /// The producer for rows that clients insert.
     pub(crate) producer: Producer,
     pub(crate) registries: Registries,
     pub(crate) connectors: Connectors,
@@ -57,7 +57,7 @@ pub(crate) struct Node {
     pub(crate) guarantees: GuaranteeSelector,
     pub(crate) transients: Transients,
     pub(crate) view: RwLock<Arc<CatalogView>>,
-    /// Calls the other servers, which have the same scheme as this one.
+    /// The client for other SQL servers, which use the same URL scheme as this one.
     pub(crate) peers: HttpClient,
     pub(crate) scheme: &'static str,
     /// This server's advertised `HOST:PORT`.
@@ -90,7 +90,7 @@ impl Node {
         self.view()
     }
 
-    /// Brings the view and the running queries into line with the ledger.
+    /// Reconciles the catalog view and the running queries with the ledger.
     pub(crate) fn follow(&self, ledger: &Ledger) {
         *self.view.write() = CatalogView::new(ledger.engine.clone());
         self.persistent.reconcile(ledger.desired_queries(), &declared_topics(&ledger.engine));

@@ -23,7 +23,7 @@ pub(crate) struct Outbox {
     pub(crate) events: mpsc::Sender<Event>,
     config: Arc<Config>,
     client: ClientKey,
-    /// PRINT has none.
+    /// The result schema. `None` for PRINT.
     schema: Option<Arc<LogicalSchema>>,
     /// Allows one large row in flight, so a slow reader blocks its query instead of failing it.
     large_row_permit: Arc<Semaphore>,
@@ -54,7 +54,7 @@ impl Outbox {
         }
     }
 
-    /// Waits for the reader. One that has gone away is not an error.
+    /// Queues an event, waiting for capacity. A disconnected client is not an error.
     pub(crate) async fn send(&self, event: Event) -> Result<()> {
         self.send_sized(self.bytes_of(&event), event).await
     }

@@ -40,12 +40,12 @@ pub(crate) fn check_owner(caller: &Caller, transient: &Transient) -> Result<()> 
     if can_manage_query(caller, transient) { Ok(()) } else { authorize_cluster(caller, Alter) }
 }
 
-/// Authorizes what the statement names. For a command, [`check_plan`] does the rest.
+/// Authorizes the objects a statement references. Commands also need [`check_plan`].
 pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Statement) -> Result<()> {
     if caller.is_unrestricted() {
         return Ok(());
     }
-    // The engine refuses a name that it does not know.
+    // Unknown sources pass here, because the engine rejects them later.
     let on_source = |operation, name: &str| engine.source(name).map_or(Ok(()), |source| authorize_topic(caller, operation, &source.topic));
     let reads = |query: &ottla_sql_language::ast::Query| {
         let mut relations = [&query.from].into_iter().chain(query.joins.iter().map(|join| &join.relation));
@@ -53,7 +53,7 @@ pub(crate) fn check_statement(caller: &Caller, engine: &Engine, statement: &Stat
     };
     match statement {
         Statement::Query(query) => reads(query),
-        // The errors of a plan quote the columns and the dependents of what it would replace.
+        // Require Describe: planning errors reveal a replaced source's columns and dependents.
         Statement::CreateAsSelect(create) => reads(&create.query).and_then(|()| on_source(Describe, &create.name.name)),
         Statement::CreateSource(create) => on_source(Describe, &create.name.name),
         Statement::InsertInto(insert) => reads(&insert.query).and_then(|()| on_source(Write, &insert.target.name)),
@@ -99,7 +99,7 @@ pub(crate) fn check_plan(caller: &Caller, before: &Engine, plan: &Plan) -> Resul
     needs.extend(plan.topics_with_new_schemas().map(|topic| (Write, topic)));
     needs.extend(plan.deleted_topic().map(|topic| (Delete, topic)));
     needs.extend(plan.new_topic().map(|topic| (Create, topic)));
-    // As at the brokers, `Create` on the cluster stands for every topic.
+    // As in Kafka, `Create` on the cluster allows creating any topic.
     let creates_all =
         |topic| caller.may(Create, Resource::CLUSTER) && (caller.uses_cluster_acls() || caller.may(Create, Resource::topic(topic)));
     needs.retain(|(operation, topic)| *operation != Create || !creates_all(topic));

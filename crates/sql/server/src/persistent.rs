@@ -26,7 +26,7 @@ use crate::api_error::ApiError;
 use crate::retries::RestartPolicy;
 use crate::{first_offsets, leftovers};
 
-/// Without these, a new group waits three seconds for its tasks.
+/// Group configs that avoid the three-second delay before a new group's first assignment.
 const GROUP_DEFAULTS: [(&str, &str); 2] =
     [("group.streams.initial.rebalance.delay.ms", "0"), ("group.streams.assignment.interval.ms", "0")];
 /// How long a stopping query may keep emitting the rows of its current record.
@@ -77,7 +77,6 @@ impl QueryEnv {
         self.config.budgets.reserve_files(files, &FileDemand { clients, brokers: self.kafka.brokers(), stateful_tasks })
     }
 
-    /// Sets an application's thread pool, properties and starting offsets.
     pub(crate) fn configure_app(
         &self,
         streams: Streams,
@@ -95,7 +94,7 @@ impl QueryEnv {
         properties.extend(query.streams_properties());
         properties.extend(self.address.clone().map(|address| ("application.server".to_owned(), address)));
         let streams = Streams::new(&query.application_id, |app| query.build(app, &self.log));
-        // With stored end offsets, a partition that has none was added later.
+        // If start offsets were stored, any partition missing from them was added later.
         let has_ends = first_offsets::stored_offsets(query).is_some();
         self.configure_app(streams, properties, &query.sources, |topic| has_ends || query.from_beginning(topic))
     }
@@ -115,7 +114,6 @@ impl QueryEnv {
     }
 }
 
-/// The topics of an engine's streams and tables.
 pub(crate) fn declared_topics(engine: &Engine) -> Arc<BTreeSet<String>> {
     Arc::new(engine.sources().map(|source| source.topic.clone()).collect())
 }
@@ -126,7 +124,7 @@ enum DesiredState {
         query: Arc<PersistentQuery>,
         is_paused: bool,
     },
-    /// The server stops.
+    /// Stop the query because the server is shutting down.
     Stop,
     /// Terminate the query and clean up, but keep these topics.
     Retire(Arc<BTreeSet<String>>),
@@ -134,14 +132,14 @@ enum DesiredState {
 
 #[derive(Clone, Default)]
 pub(crate) struct QueryStatus {
-    /// `None` before the start, and between a failure and the next attempt.
+    /// The running application. `None` before startup and while waiting to restart.
     pub(crate) streams: Option<Arc<RunningStreams>>,
     /// The last failures with their times, oldest first.
     pub(crate) errors: VecDeque<(i64, StreamsError)>,
     pub(crate) failures: u64,
     /// The version of the query that was last started.
     started: Option<Arc<PersistentQuery>>,
-    /// The counters of earlier attempts.
+    /// Counters accumulated before the latest restart.
     earlier: Counters,
     has_failed: bool,
     is_paused: bool,
@@ -149,7 +147,7 @@ pub(crate) struct QueryStatus {
 }
 
 impl QueryStatus {
-    /// The query's state, by ksqlDB's name.
+    /// Returns the query state, using ksqlDB's state names.
     pub(crate) fn state(&self) -> &'static str {
         let is_well = !self.has_failed || self.streams.as_ref().is_some_and(|streams| streams.state() == StreamsState::Running);
         match (self.is_paused, is_well) {
@@ -160,7 +158,7 @@ impl QueryStatus {
         }
     }
 
-    /// Returns why the query makes no progress, although it has not failed.
+    /// Returns the reason if the query is stalled but has not failed.
     pub(crate) fn stall(&self) -> Option<String> {
         stall_of(self.streams.as_ref()?)
     }
@@ -181,7 +179,7 @@ struct SupervisedQuery {
 pub(crate) struct QuerySupervisor {
     pub(crate) query_env: Arc<QueryEnv>,
     runs: Mutex<BTreeMap<String, SupervisedQuery>>,
-    /// Dropping it ends all queries at once.
+    /// The supervisor tasks. Dropping the set aborts all queries.
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -190,7 +188,7 @@ impl QuerySupervisor {
         QuerySupervisor { query_env: Arc::new(query_env), runs: Mutex::default(), tasks: Mutex::default() }
     }
 
-    /// Runs the `desired_queries` queries (query, is paused, resume count) and terminates all others.
+    /// Runs `desired_queries` (query, is paused, resume count) and terminates all others.
     pub(crate) fn reconcile(&self, desired_queries: Vec<(Arc<PersistentQuery>, bool, u64)>, declared: &Arc<BTreeSet<String>>) {
         let (mut runs, mut tasks) = (self.runs.lock(), self.tasks.lock());
         while tasks.try_join_next().is_some() {}
@@ -227,7 +225,7 @@ impl QuerySupervisor {
         self.runs.lock().get(id).map(|run| run.seen.borrow().clone()).unwrap_or_default()
     }
 
-    /// The application of exactly this version of a query, if it runs.
+    /// Returns the Streams application, if it is running exactly this version of the query.
     pub(crate) fn streams(&self, query: &Arc<PersistentQuery>) -> Option<Arc<RunningStreams>> {
         let runs = self.runs.lock();
         let seen = runs.get(&query.id)?.seen.borrow();
@@ -255,7 +253,7 @@ impl QuerySupervisor {
         self.await_status(id, |seen| seen.is_paused == is_paused).await;
     }
 
-    /// Waits until the query writes no more on this server.
+    /// Waits until the query has stopped producing on this server.
     pub(crate) async fn await_end(&self, id: &str) {
         self.await_status(id, |seen| seen.has_ended).await;
     }

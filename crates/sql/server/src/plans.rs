@@ -42,7 +42,7 @@ impl PlanCache {
 #[derive(Default)]
 pub(crate) struct Plans {
     by_request: PlanCache,
-    /// By the text before the key, for statements that end with `WHERE key = literal;`.
+    /// Plans for `… WHERE key = literal;` statements, keyed by the text before the literal.
     by_prefix: PlanCache,
 }
 
@@ -74,7 +74,7 @@ impl Plans {
     }
 }
 
-/// Splits a statement before the plain string or the digits with which it ends.
+/// Splits off a statement's trailing string or integer literal.
 fn split_literal(text: &str) -> Option<(&str, &str)> {
     let text = text.strip_suffix(';').filter(|text| text.len() < MAX_TEXT_BYTES && !text.contains("${"))?.trim_ascii_end();
     let start = match text.strip_suffix('\'') {
@@ -84,7 +84,7 @@ fn split_literal(text: &str) -> Option<(&str, &str)> {
     Some(text.split_at(start))
 }
 
-/// The value of a literal, if it has the type of `like` without a conversion.
+/// Parses a literal, provided that it has the same type as `like` without coercion.
 fn read_key(literal: &str, like: &Value) -> Option<Value> {
     match like {
         Value::String(_) => literal.strip_prefix('\'')?.strip_suffix('\'').map(Value::from),

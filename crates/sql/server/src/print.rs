@@ -1,4 +1,4 @@
-//! PRINT: the records of a topic as lines of text, in the formats that their bytes suggest.
+//! PRINT: streams a topic's records as text, auto-detecting their formats.
 
 use std::fmt::Write;
 use std::sync::Arc;
@@ -193,7 +193,7 @@ impl PartFormatter {
     }
 }
 
-/// The key without its window, and the window's bounds as text.
+/// Splits a windowed key into the key bytes and the formatted window bounds.
 fn split_window(bytes: &[u8], window: WindowInfo) -> Option<(&[u8], String)> {
     let (rest, start) = bytes.split_last_chunk()?;
     let start = i64::from_be_bytes(*start);
@@ -213,7 +213,7 @@ fn format_schemaless(bytes: &[u8]) -> (&'static str, String) {
         return ("KAFKA_INT", i32::from_be_bytes(bytes).to_string());
     }
     match bytes.try_into().map(|bytes| (i64::from_be_bytes(bytes), f64::from_be_bytes(bytes))) {
-        // As a BIGINT, a DOUBLE of an everyday size has 19 digits.
+        // Prefer DOUBLE for typical magnitudes, whose bytes would be a 19-digit BIGINT.
         Ok((_, double)) if (1e-9..1e15).contains(&double.abs()) => ("KAFKA_DOUBLE or KAFKA_BIGINT", number::double(double)),
         Ok((whole, _)) => ("KAFKA_BIGINT or KAFKA_DOUBLE", whole.to_string()),
         Err(_) => {

@@ -27,7 +27,6 @@ pub(crate) struct Counts {
     pub(crate) dropped: AtomicU64,
 }
 
-/// The statement that declares the log's stream.
 pub(crate) fn create_stream_sql(stream: &str, topic: &str) -> String {
     let cause = "cause ARRAY<STRING>";
     format!(

@@ -51,7 +51,7 @@ impl RowSink {
 
     fn close(&self, why: Result<()>) {
         self.left.store(0, Ordering::Relaxed);
-        // The waiter reads `end` as soon as it wakes.
+        // Set `end` before notifying, because the waiter reads it on wakeup.
         let _ = self.end.set(why);
         self.ended.notify_one();
     }
@@ -80,7 +80,7 @@ async fn await_topic_deletion(kafka: &Kafka, sources: &[Arc<Source>]) -> ApiErro
     }
 }
 
-/// Returns a log whose entries name the query. The engine calls every push query `transient`.
+/// Wraps the log to replace the engine's generic `transient` name with the query id.
 fn log_with_query_id(log: &ProcessingLog, id: String) -> ProcessingLog {
     let log = Arc::clone(log);
     Arc::new(move |incident: Incident| log(Incident { logger: incident.logger.replacen("transient", &id, 1), ..incident }))
@@ -120,7 +120,7 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     // Transient queries leave nothing in the cluster, so disable the dead letter queue.
     let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(to_api_error)?;
-    // The header tells the client that the query sees every record from now on.
+    // Wait before sending the header, which promises that no later record is missed.
     if !query.ends {
         let late = |_| ApiError::new(NOT_READY, "Timed out waiting for the query to start reading its topics.");
         timeout(node.config.command_timeout, streams.running()).await.map_err(late)?.map_err(to_api_error)?;

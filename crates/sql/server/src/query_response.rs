@@ -29,7 +29,6 @@ pub(crate) const COMPLETED: &str = "Query Completed";
 pub(crate) enum Event {
     Row(Row),
     Tombstone(Row),
-    /// A line of PRINT output.
     Line(String),
     /// A row, tombstone or line that is charged to the large-row budget until it is sent.
     Large(Box<Event>, RowReservation),
@@ -38,7 +37,6 @@ pub(crate) enum Event {
     Failed(ApiError),
 }
 
-/// The memory reservation that a large row holds until it is sent.
 pub(crate) struct RowReservation {
     pub(crate) _charge: (MemoryReservation, Share),
     /// Limits the query to one large row in flight.
@@ -52,7 +50,7 @@ impl Event {
 }
 
 pub(crate) struct QueryResponse {
-    /// The query's id and columns. PRINT has none.
+    /// The query id and result schema. `None` for PRINT.
     pub(crate) head: Option<(String, Arc<LogicalSchema>)>,
     pub(crate) ready: Vec<Event>,
     /// The events after `ready`. Dropping the receiver ends the query.
@@ -61,13 +59,13 @@ pub(crate) struct QueryResponse {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MediaType {
-    /// A line for the columns, and one for each row.
+    /// Newline-delimited JSON: a header line, then one line per row.
     Delimited,
-    /// The same in one array.
+    /// A single JSON array of the header and rows.
     Array,
     /// An array of objects with `header`, `row` or `finalMessage`.
     Objects,
-    /// The same, with each row in Protobuf.
+    /// Like `Objects`, but with Protobuf-encoded rows.
     Protobuf,
 }
 
@@ -197,7 +195,7 @@ impl BodyWriter {
         self.element(|out| _ = serde_json::to_writer(out, value));
     }
 
-    /// What was written since the last call. `ends_with_message` promises another element.
+    /// Drains the buffered output. `ends_with_message` means another element will follow.
     fn take(&mut self, ends_with_message: bool) -> Bytes {
         if ends_with_message && !self.is_ended && self.media != MediaType::Array {
             self.write_separator();
@@ -228,10 +226,10 @@ fn truncation_error() -> Event {
 }
 
 impl QueryResponse {
-    /// `ends_with_message` says that the query's last event has a final message or an error.
+    /// `ends_with_message` is true if the last event will carry a final message or error.
     pub(crate) fn into_response(self, media: MediaType, ends_with_message: bool) -> Result<Response<Bytes>> {
         let content_type = if self.head.is_some() { media.name() } else { "text/plain; charset=utf-8" };
-        // The types of the columns can be much longer than the statement.
+        // Nested column types can make the header far larger than the statement.
         let is_nested = self.head.as_ref().is_some_and(|(_, schema)| {
             schema.columns.iter().any(|column| matches!(column.sql_type, SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)))
         });
@@ -257,14 +255,14 @@ impl QueryResponse {
                 if !piece.is_empty() && body.send(piece).await.is_err() {
                     return;
                 }
-                // A fast reader of wide rows must not keep this thread from other requests.
+                // Yield, so that a fast client reading wide rows cannot starve other requests.
                 tokio::task::yield_now().await;
             }
         });
         Ok(response)
     }
 
-    /// Sends the columns and then each row as a message of its own.
+    /// Sends the schema and then each row as a separate WebSocket message.
     pub(crate) async fn send_to(mut self, socket: mpsc::Sender<Message>) {
         let columns = self.head.as_ref().map_or(&[][..], |(_, schema)| &schema.columns);
         if self.head.is_some() && socket.send(Message::Text(fields(columns).to_string().into())).await.is_err() {
@@ -292,7 +290,7 @@ impl QueryResponse {
     }
 }
 
-/// Returns a row or a line as a message of a WebSocket.
+/// Encodes a row or PRINT line as a WebSocket message.
 fn message_text(event: &Event, columns: &[Column]) -> Vec<u8> {
     let mut out = Vec::new();
     match event {

@@ -1,4 +1,4 @@
-//! The clients of the schema registry.
+//! Schema Registry clients for the server and its callers.
 //!
 //! Invariant: under `--secure`, requests made for a caller use that caller's credentials.
 
@@ -19,9 +19,9 @@ const MAX_CALLERS: usize = 32;
 
 pub(crate) struct Registries {
     pub(crate) own: Option<Arc<HttpRegistry>>,
-    /// The properties for the clients of callers, unless they use the server's.
+    /// The base config for per-caller clients. `None` if callers share the server's client.
     for_callers: Option<Properties>,
-    /// By `USER:PASSWORD`.
+    /// Per-caller clients, keyed by `USER:PASSWORD`.
     of_callers: Mutex<HashMap<String, Arc<HttpRegistry>>>,
 }
 

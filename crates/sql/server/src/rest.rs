@@ -53,7 +53,7 @@ const ROUTES: &[Route<Handler>] = &[
     route("GET", "status", READS.with_required_acl(AclOperation::Describe), Handler::Statuses),
     route("GET", "status/*/**", READS.with_required_acl(AclOperation::Describe), Handler::Status),
     route("GET", "is_valid_property/*/**", READS, Handler::IsValidProperty),
-    // As in ksqlDB, a load balancer needs no login.
+    // Unauthenticated, like in ksqlDB, so that load balancers can call it.
     route("GET", "healthcheck", READS.open(), Handler::HealthCheck),
     route("GET", "v1/metadata", READS.open(), Handler::Metadata),
     route("GET", "v1/metadata/id", READS.open(), Handler::ClusterId),
@@ -69,7 +69,7 @@ struct CloseQuery {
     query_id: String,
 }
 
-/// Slashes at the end make no difference.
+/// Splits a URL path into segments, ignoring trailing slashes.
 fn segments(path: &str) -> Vec<&str> {
     routes::segments(path.trim_end_matches('/'))
 }
@@ -91,7 +91,7 @@ impl Rest {
             Err(_) => return Err(ApiError::new(NOT_FOUND, "Not Found")),
         };
         let operand = || percent_decode_str(&path[1..].join("/")).decode_utf8_lossy().into_owned();
-        // The futures of the other routes are boxed, so that a look-up does not pay for their size.
+        // Box the other routes' futures, to keep this future small for pull queries.
         let entity = match handler {
             Handler::Query { is_older_route } => return select::handle_http(node, &request, is_older_route).await,
             Handler::WebSocket => return select::handle_websocket(node, &mut request),

@@ -1,4 +1,4 @@
-//! Decides whether a persistent query that has failed starts again by itself.
+//! Decides whether a failed persistent query restarts automatically.
 //!
 //! Without transactions each restart re-emits the rows since the last commit, so a recurring
 //! failure would fill the output with duplicates.
@@ -21,7 +21,7 @@ pub(crate) struct RestartPolicy {
 impl RestartPolicy {
     /// Records a failure, and returns whether automatic restarts must stop.
     pub(crate) fn should_stop_restarting(&mut self, failure: &StreamsError, ran_for: Duration, restart_would_duplicate: bool) -> bool {
-        // Streams passes the error of a closure on as text.
+        // Match on the message, because Streams converts callback errors to strings.
         let names = |keys: [&str; 2]| keys.iter().any(|key| failure.to_string().contains(key));
         if matches!(failure, StreamsError::Unavailable(_)) {
             return false;

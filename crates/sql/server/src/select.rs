@@ -43,12 +43,12 @@ pub(crate) fn handle_websocket(node: &Arc<Node>, request: &mut Request<Bytes>) -
     Ok(response)
 }
 
-/// The answer, and whether it will end with a final message.
+/// Starts a query. Returns the response, and whether it will end with a final message.
 async fn start(node: &Arc<Node>, body: &[u8], caller: &Caller) -> Result<(QueryResponse, bool)> {
     if let Some(pull) = node.view().plans.of_request(body) {
         return pull::run(node, &pull, None, caller).await.map(|answer| (answer, false)).map_err(|refusal| refusal.about(&pull.text));
     }
-    // Boxed, so that a query with a plan does not pay for the size of this future.
+    // Boxed, to keep the outer future small when the plan is cached.
     let started = Box::pin(plan_and_start(node, body, caller));
     // Variables can make a short request long, and JSON may escape their dollar signs.
     let is_short = body.len() < MAX_INLINE_REQUEST_BYTES && !body.contains(&b'$') && !body.windows(2).any(|pair| pair == b"\\u");

@@ -33,7 +33,7 @@ use crate::{guarantee, headless, processing_log, statements};
 #[error("{message}")]
 pub struct StartError {
     pub message: String,
-    /// Set if another program has the port. The caller knows the option that chooses another.
+    /// Set if the port is already in use, so that the caller can suggest the right option.
     pub port_in_use: Option<u16>,
 }
 
@@ -41,7 +41,7 @@ pub struct StartError {
 pub struct Server {
     urls: Vec<String>,
     persistent: Arc<QuerySupervisor>,
-    /// `None` for a server with a queries file.
+    /// `None` in headless mode.
     served: Option<ServingState>,
 }
 
@@ -60,11 +60,11 @@ impl Server {
         Server::start_with(properties, InheritedSecurity::default()).await
     }
 
-    /// Without the box, each crate that starts a server would compile it again.
+    /// Returns a boxed future, so that it is not recompiled in every calling crate.
     #[inline(never)]
     pub(crate) fn start_with(properties: Properties, lent: InheritedSecurity) -> Pending<'static, Result<Server, StartError>> {
         Box::pin(async {
-            // Programs that start ksqlDB wait for this line.
+            // Tools that launch ksqlDB wait for this exact log line.
             start(properties, lent).await.inspect(|_| info!("Server up and running")).map_err(|error| {
                 let port_in_use = if let Some(BindError::InUse(port)) = error.downcast_ref() { Some(*port) } else { None };
                 StartError { message: one_line(&error), port_in_use }
@@ -72,7 +72,7 @@ impl Server {
         })
     }
 
-    /// The URL of its first port. It is empty for a server with a queries file, which has no port.
+    /// Returns the first listener's URL, or an empty string in headless mode.
     pub fn url(&self) -> &str {
         self.urls.first().map_or("", String::as_str)
     }
@@ -123,7 +123,6 @@ impl Drop for Server {
     }
 }
 
-/// Ports that are bound, and not served yet.
 struct BoundPorts {
     listeners: Vec<Listener>,
     urls: Vec<String>,

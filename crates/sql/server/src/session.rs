@@ -1,4 +1,4 @@
-//! The body of a request, and the properties and variables that hold for its statements.
+//! Request parsing, and the session properties and variables that apply to a request.
 
 use std::collections::BTreeMap;
 
@@ -49,7 +49,7 @@ pub(crate) struct Arguments {
 
 pub(crate) fn read_body<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
     serde_json::from_slice(body).map_err(|error| {
-        // The error's own text may repeat a secret.
+        // Omit the parser's message, which may quote a secret.
         let what = if error.is_data() { "a field is missing or has the wrong type" } else { "it is malformed" };
         ApiError::new(BAD_REQUEST, format!("Invalid JSON in request: {what} at line {}, column {}", error.line(), error.column()))
     })
@@ -64,7 +64,7 @@ fn short_name(name: &str) -> &str {
     session_property(name).unwrap_or_else(|| name.strip_prefix(STREAMS_PREFIX).unwrap_or(name))
 }
 
-/// Refuses a property that no request may set.
+/// Rejects properties that requests may not override.
 pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
     match denial_reason(name, config) {
         Some(denial) => Err(ApiError::new(BAD_REQUEST, denial)),
@@ -74,7 +74,6 @@ pub(crate) fn check_name(name: &str, config: &Config) -> Result<()> {
     }
 }
 
-/// Returns why a request may not override this property, if it may not.
 fn denial_reason(name: &str, config: &Config) -> Option<String> {
     let short = short_name(name);
     let is_listed = config.denied_overrides.iter().any(|denied| short_name(denied) == short);
@@ -124,7 +123,7 @@ impl Session {
         self.properties.retain(|known, _| short_name(known) != short_name(name));
     }
 
-    /// The text of a statement with its variables filled in, and its tree.
+    /// Substitutes variables and parses the statement. Returns the new text and the AST.
     pub(crate) fn prepare(&self, text: &str, types: &dyn TypeRegistry, config: &Config) -> Result<(String, Statement)> {
         let substitutes = self.substitutes.unwrap_or(config.substitutes_variables);
         let filled = if substitutes { substitute(text, &self.variables) } else { Ok(text.to_owned()) };
@@ -134,7 +133,7 @@ impl Session {
         statement.map_err(|error| ApiError::from(error).about(&filled)).map(|statement| (filled, statement))
     }
 
-    /// Carries out SET, UNSET, DEFINE or UNDEFINE. Returns false for every other statement.
+    /// Executes SET, UNSET, DEFINE or UNDEFINE. Returns false for every other statement.
     pub(crate) fn apply_local(&mut self, statement: &Statement, config: &Config) -> Result<bool> {
         match statement {
             Statement::Set { name, value } => self.set(name, value, config)?,
@@ -153,7 +152,6 @@ impl Session {
     }
 }
 
-/// Splits a script into statements and checks their syntax.
 pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
     let pieces: Vec<_> = split(script).into_iter().filter(|piece| !piece.text.is_empty()).collect();
     if pieces.len() > MAX_STATEMENTS {

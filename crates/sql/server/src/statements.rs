@@ -1,4 +1,4 @@
-//! The route `/ksql`: all statements but queries.
+//! The `/ksql` route, which handles all non-query statements.
 //!
 //! Invariant: the whole request gets a dry run first, so an invalid one changes nothing.
 
@@ -24,11 +24,11 @@ use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, CATCH_UP_TIMEOUT, ApiError, R
 use crate::session::{Arguments, Session, read_body, split_statements};
 use crate::{assertions, describe, first_offsets, inserts, permissions};
 
-/// How long a statement waits for its query to read its topics.
+/// How long a statement waits for its query to start consuming.
 const START_WAIT: Duration = Duration::from_secs(5);
-/// The time for the brokers to learn of a topic that another server has made.
+/// The retry delay that lets a topic created by another server propagate to the brokers.
 const RACE_BACKOFF: Duration = Duration::from_millis(20);
-/// A request runs no further statement once its entities have this size.
+/// Once the response reaches this size, the request's remaining statements are not run.
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 pub(crate) async fn handle_request(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
@@ -108,7 +108,6 @@ fn check_kind(statement: &Statement) -> Result<()> {
     }
 }
 
-/// The push query that the statement terminates, if it does.
 fn push_query_to_terminate(node: &Node, statement: &Statement) -> Option<Arc<crate::transients::Transient>> {
     if let Statement::Terminate(Some(id)) = statement { node.transients.find(&id.name) } else { None }
 }
@@ -144,7 +143,7 @@ fn dry_run(node: &Node, texts: &[String], mut session: Session) -> Result<()> {
     Ok(())
 }
 
-/// Refuses the id of a query that has ended, because its group and state may still be there.
+/// Rejects reuse of a terminated query's id, whose group and state may still exist.
 fn check_id(node: &Node, applied: &AppliedCommand, also_ended: &[String]) -> Result<()> {
     match &applied.started {
         Some(query) if node.commands.ledger().retired.contains(&query.application_id) || also_ended.contains(&query.application_id) => {
@@ -229,7 +228,7 @@ struct ProvisionedPlan {
 fn plan_and_provision(node: &Node, mut engine: Engine, text: &str, Session { caller, properties, .. }: &Session) -> Result<Option<ProvisionedPlan>> {
     let topics = node.kafka.topics();
     let statement = engine.parse(text)?;
-    // This engine may be newer than the one that the statement was checked with.
+    // Authorize again: the catalog may have changed since the first check.
     permissions::check_statement(caller, &engine, &statement)?;
     let mut plan = node.engine_of(caller, &engine)?.plan(&statement, text, properties, &topics)?;
     permissions::check_plan(caller, &engine, &plan)?;
@@ -261,7 +260,7 @@ async fn record_start(node: &Node, plan: &mut Plan, query: &PersistentQuery, rep
     }
     let ends = match replaced {
         Some(old) => first_offsets::stored_offsets(old).cloned(),
-        // After a failure, the query begins where its sources end when it starts.
+        // If the fetch fails, the query uses the end offsets at the time it starts.
         None => first_offsets::fetch_current(&node.kafka, query, decision.is_exactly_once).await.ok(),
     };
     plan.command.start = Some(QueryStartParams { is_exactly_once: decision.is_exactly_once, ends });

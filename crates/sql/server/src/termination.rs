@@ -25,7 +25,7 @@ struct Arguments {
     delete_topic_list: Vec<String>,
 }
 
-/// The sink topics that match a pattern, each with the parts that have subjects.
+/// Returns the matching sink topics, and which of their key and value have subjects.
 fn topics_to_delete(engine: &Engine, patterns: &[Pattern]) -> Vec<(String, Vec<Part>)> {
     let of_users: BTreeSet<_> = engine.sources().filter(|source| !source.is_derived).map(|source| &source.topic).collect_set();
     let is_named = |topic: &str| patterns.iter().any(|pattern| pattern.is_match(topic).unwrap_or(false));
@@ -46,7 +46,7 @@ pub(crate) async fn terminate(node: &Arc<Node>, body: &[u8], caller: &Caller) ->
     for (topic, _) in topics_to_delete(&node.view().engine, &patterns) {
         permissions::authorize_topic(caller, AclOperation::Delete, &topic)?;
     }
-    // The server does not end while this is held.
+    // Holding this lock delays server shutdown.
     let _turn = node.commands.writing.lock().await;
     let offset = loop {
         node.commands.catch_up().await?;

@@ -1,7 +1,7 @@
 //! Encodes values for SQLite and as byte keys. Both preserve the order of `ordering::compare`.
 //!
-//! A key is a marker, and after `PRESENT` the bytes of the value. Equal values have the same key, so
-//! -0.0 comes back from a key as 0.0, and a decimal without its trailing zeros.
+//! A key is a marker byte, followed by the value if the marker is `PRESENT`. Equal values have
+//! equal keys, so decoding turns -0.0 into 0.0 and drops a decimal's trailing zeros.
 
 use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::{BigInt, Sign};
@@ -11,7 +11,7 @@ use rusqlite::types::{Value as Stored, ValueRef};
 
 use crate::types::Type;
 
-// The markers put a sequence before a longer one that starts with it, and NULL after all values.
+// Marker order makes a prefix sort before longer sequences, and NULL sort last.
 const END: u8 = 0;
 const PRESENT: u8 = 1;
 const NULL: u8 = 2;
@@ -20,7 +20,7 @@ const NEGATIVE: u8 = 0;
 const ZERO: u8 = 1;
 const POSITIVE: u8 = 2;
 
-/// In a text or in bytes, this follows a 0 that is part of the value. `END` follows the last 0.
+/// Follows a literal 0 byte in a string or BYTES value. The terminator is 0, `END`.
 const ESCAPED_ZERO: u8 = 1;
 
 pub(crate) fn to_sqlite(value: &Value) -> Stored {
@@ -29,7 +29,7 @@ pub(crate) fn to_sqlite(value: &Value) -> Stored {
         Value::Boolean(flag) => Stored::Integer(i64::from(*flag)),
         Value::Integer(number) | Value::Date(number) | Value::Time(number) => Stored::Integer(i64::from(*number)),
         Value::BigInt(number) | Value::Timestamp(number) => Stored::Integer(*number),
-        // SQLite would make NaN a NULL. It sorts a text after all numbers.
+        // SQLite stores NaN as NULL, so use a string, which sorts after all numbers.
         Value::Double(number) if number.is_nan() => Stored::Text("NaN".to_owned()),
         Value::Double(number) => Stored::Real(*number),
         Value::String(text) => Stored::Text(String::from(&**text)),
@@ -82,7 +82,7 @@ pub(crate) fn from_key(key: &[u8], ty: &Type) -> Value {
     KeyReader(key).value(ty).unwrap_or_default()
 }
 
-/// Returns whether `ordinal_of` has a number for the values of a type.
+/// Returns whether `ordinal_of` supports this type.
 pub(crate) fn has_ordinals(ty: &Type) -> bool {
     matches!(ty, Type::Boolean | Type::Integer | Type::BigInt | Type::Double | Type::Date | Type::Time | Type::Timestamp)
 }
@@ -216,7 +216,7 @@ impl<'a> KeyReader<'a> {
         Some(*taken)
     }
 
-    /// Returns the bytes before the next `stop`, and goes on after it.
+    /// Consumes through the next `stop` byte, and returns the bytes before it.
     fn until(&mut self, stop: u8) -> Option<&'a [u8]> {
         let (before, rest) = self.0.split_at(self.0.iter().position(|byte| *byte == stop)?);
         self.0 = &rest[1..];

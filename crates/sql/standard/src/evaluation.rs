@@ -11,14 +11,13 @@ use crate::ordering::compare;
 /// The bytes that one row's expressions may allocate. It also bounds the time of lambdas.
 const MAX_ROW_BYTES: usize = 256 << 20;
 
-/// An error that ends the query.
 pub(crate) type FatalError = String;
 
 /// The current column values, and the errors not yet reported.
 #[derive(Default)]
 pub(crate) struct Frame {
     values: Vec<Value>,
-    /// The arguments of the calls that are being computed.
+    /// The argument stack of the calls being evaluated.
     stack: Vec<Value>,
     pub(crate) failures: Vec<String>,
     /// The bytes allocated for the current row. The caller resets it.
@@ -49,7 +48,6 @@ impl Frame {
         Ok(self.evaluate(condition)?.as_bool() == Some(true))
     }
 
-    /// Turns a failure into NULL, unless it is fatal.
     pub(crate) fn null_unless_fatal(&mut self, outcome: Result<Value, Failure>) -> Result<Value, FatalError> {
         outcome.or_else(|failure| match failure {
             Failure::Fatal(message) => Err(message),

@@ -9,7 +9,7 @@ use ottla_wire::internal::Collect;
 use crate::function::{Function, Outcome};
 use crate::types::Type;
 
-/// Names a column, or a lambda's parameter, in a whole query.
+/// A query-wide unique id for a column or lambda parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ColumnId(pub(crate) usize);
 
@@ -29,7 +29,7 @@ pub(crate) enum Kind {
     Or,
     Not,
     IsNull,
-    /// Both arguments have one type, but for the precision and scale of decimals.
+    /// A comparison. Both operands have the same type, ignoring decimal precision and scale.
     Compare(ComparisonOperator),
     /// The arguments are pairs of a condition and a result, and then the default.
     Case,
@@ -40,7 +40,7 @@ pub(crate) enum Kind {
     Subquery(usize),
 }
 
-/// What a lambda does with the items of an array, each of which it sees as `item`.
+/// How a lambda is applied to an array. Each element is bound to `item`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Iteration {
     Transform {
@@ -69,7 +69,7 @@ impl Expr {
         Expr::new(Kind::Constant(value.into()), ty, Vec::new())
     }
 
-    /// A call with constant arguments becomes a constant, unless it fails.
+    /// Builds a call, folding it if its arguments are constant and evaluation succeeds.
     pub(crate) fn call(function: Function, ty: Type, arguments: Vec<Expr>) -> Expr {
         let constants: Option<Vec<Value>> = arguments.iter().map(|argument| argument.as_constant().cloned()).collect();
         let value = constants.filter(|_| !function.is_volatile).map(|values| {
@@ -94,7 +94,7 @@ impl Expr {
         Expr::predicate(Kind::Not, vec![self])
     }
 
-    /// The columns that it reads. The parameters of its lambdas are not among them.
+    /// Returns the referenced columns, excluding lambda parameters.
     pub(crate) fn columns(&self) -> BTreeSet<ColumnId> {
         let mut columns: BTreeSet<ColumnId> = self.walk().filter_map(Expr::as_column).collect_set();
         for node in self.walk() {
@@ -111,7 +111,7 @@ impl Expr {
         self.walk().any(|node| matches!(node.kind, Kind::Subquery(_)))
     }
 
-    /// Returns whether it depends on nothing but the values of its columns.
+    /// Returns whether the result depends only on the referenced columns.
     pub(crate) fn is_pure(&self) -> bool {
         !self.has_subquery() && !self.is_volatile()
     }
@@ -128,7 +128,6 @@ impl Expr {
         if let Kind::Column(id) = self.kind { Some(id) } else { None }
     }
 
-    /// Iterates over the expression tree in pre-order.
     pub(crate) fn walk(&self) -> impl Iterator<Item = &Expr> {
         let mut pending = vec![self];
         std::iter::from_fn(move || {

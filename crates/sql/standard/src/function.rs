@@ -1,4 +1,4 @@
-//! A scalar function whose overload has been chosen, and the ways in which it can fail.
+//! Resolved scalar functions and their error type.
 
 use std::fmt;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ pub(crate) type Outcome<T = Value> = Result<T, Failure>;
 
 type Body = dyn Fn(&[Value]) -> Outcome + Send + Sync;
 
-/// Two calls with the same name, arguments and type give the same value, unless they are volatile. So
-/// whatever a body has captured must show in one of the three.
+/// A scalar function. Non-volatile calls with the same name, arguments and type are treated as
+/// equal, so anything that the body captures must be reflected in one of those.
 #[derive(Clone)]
 pub(crate) struct Function {
     pub(crate) name: Arc<str>,

@@ -7,11 +7,11 @@
 //!
 //! | Modules | Job |
 //! |---|---|
-//! | `bind` | resolves names and types, and makes a `plan` of each clause |
-//! | `operators`, `functions`, `aggregates` | the types and the code of what an `expression` calls |
-//! | `rewrite` | moves conditions towards the tables, and drops what nothing needs |
-//! | `run` | reads the tables, and gives the rest of the plan to SQLite |
-//! | `encoding` | values as SQLite holds them, so that its order is that of `ordering` |
+//! | `bind` | resolves names and types, and builds the logical `plan` |
+//! | `operators`, `functions`, `aggregates` | type rules and implementations for each `expression` |
+//! | `rewrite` | predicate pushdown and column pruning |
+//! | `run` | scans the tables, and runs the rest of the plan in SQLite |
+//! | `encoding` | encodes values so that SQLite sorts them according to `ordering` |
 
 mod aggregates;
 mod bind;
@@ -40,7 +40,7 @@ pub use self::error::PlanError;
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;
 
-/// Returns the names of all functions, among which are some operators.
+/// Returns all function names, including operators implemented as functions.
 pub fn function_names() -> Vec<String> {
     [functions::names(), aggregates::names(), bind::own_function_names()].concat().into_iter().map(str::to_uppercase).collect()
 }

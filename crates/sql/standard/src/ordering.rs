@@ -1,4 +1,4 @@
-//! The order of values, which is PostgreSQL's with the collation "C".
+//! Value ordering, which matches PostgreSQL with the "C" collation.
 
 use std::cmp::Ordering;
 

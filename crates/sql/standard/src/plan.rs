@@ -17,15 +17,14 @@ pub(crate) type Columns = BTreeSet<ColumnId>;
 pub(crate) struct QueryPlan {
     pub(crate) root: Plan,
     pub(crate) outputs: Vec<ColumnId>,
-    /// Each output as it is printed. SQLite would not keep the zeros at the end of a decimal.
+    /// The display expression of each output, since SQLite drops decimals' trailing zeros.
     pub(crate) shown: Vec<Expr>,
     pub(crate) order: Vec<SortKey>,
     pub(crate) subqueries: Vec<Subquery>,
     /// The plans of the CTEs. Each may use earlier ones.
     pub(crate) shared: Vec<Plan>,
-    /// The type of each column, by its id.
     pub(crate) types: Vec<Type>,
-    /// The columns that some operator needs. Pruning finds them.
+    /// The columns that any operator uses, as computed by pruning.
     pub(crate) needed: Columns,
 }
 
@@ -57,7 +56,7 @@ pub(crate) enum Op {
         rows: Vec<Vec<Expr>>,
     },
     Filter(Vec<Expr>),
-    /// Adds columns, none of which uses another.
+    /// Adds computed columns, which must not depend on each other.
     Compute(Vec<(ColumnId, Expr)>),
     /// The kind is never `Right`.
     Join {
@@ -79,7 +78,7 @@ pub(crate) enum Op {
         take: Option<u64>,
     },
     Set(Set),
-    /// The rows that the last round of a recursion has added.
+    /// A recursive CTE's working table: the rows from the previous iteration.
     Working(Vec<ColumnId>),
     /// A CTE reference: pairs of (local column, CTE column). `outer` has its correlated columns.
     Shared {
@@ -93,9 +92,8 @@ pub(crate) enum Op {
 #[derive(Debug)]
 pub(crate) struct Read {
     pub(crate) scan: Scan,
-    /// The ids of the scan's columns.
     pub(crate) columns: Vec<ColumnId>,
-    /// The column that numbers the records.
+    /// The column holding each record's sequence number.
     pub(crate) sequence: ColumnId,
     pub(crate) is_tombstone: ColumnId,
     pub(crate) steps: Vec<Step>,
@@ -155,9 +153,9 @@ pub(crate) struct Set {
     pub(crate) operator: SetOperator,
     pub(crate) is_all: bool,
     pub(crate) columns: Vec<ColumnId>,
-    /// The columns that each input gives.
+    /// The output columns of each input.
     pub(crate) parts: [Vec<ColumnId>; 2],
-    /// The columns of the `Working` in the second input, if this is a recursion.
+    /// For a recursive CTE, the working table's columns in the second input.
     pub(crate) working: Option<Vec<ColumnId>>,
 }
 
@@ -191,7 +189,7 @@ impl Read {
 }
 
 impl Default for Plan {
-    /// One row without columns.
+    /// Returns a plan that yields a single row with no columns.
     fn default() -> Plan {
         Plan::leaf(Op::Values { columns: Vec::new(), rows: vec![Vec::new()] })
     }
@@ -202,7 +200,6 @@ impl Plan {
         Plan { op, inputs: Vec::new() }
     }
 
-    /// Puts an operator on top of this plan.
     pub(crate) fn push(&mut self, op: Op) {
         *self = Plan { op, inputs: vec![std::mem::take(self)] };
     }
@@ -213,7 +210,7 @@ impl Plan {
         }
     }
 
-    /// Takes the top operator away, which must have one input.
+    /// Removes the root operator, which must have exactly one input.
     pub(crate) fn pop(&mut self) {
         *self = self.inputs.pop().unwrap_or_default();
     }
@@ -227,7 +224,6 @@ impl Plan {
         })
     }
 
-    /// The plan's output columns.
     pub(crate) fn output_columns(&self) -> Columns {
         let mut columns: Columns = self.op.produced().into_iter().collect();
         match &self.op {
@@ -279,7 +275,7 @@ impl Op {
         }
     }
 
-    /// The columns that it needs from its inputs, or from a query around it.
+    /// Returns the columns that the operator reads from its inputs or an enclosing query.
     pub(crate) fn used(&self) -> Columns {
         let mut used: Columns = self.expressions().into_iter().flat_map(Expr::columns).collect();
         match self {

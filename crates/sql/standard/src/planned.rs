@@ -15,13 +15,13 @@ use crate::tables::{Host, Scan, Table};
 pub struct PlannedQuery {
     /// The result columns, with unique names.
     pub schema: LogicalSchema,
-    /// Whether the query has a `*`, and so would see a column that its tables lack.
+    /// Whether the query uses `*`, so that newly inferred columns would change its result.
     pub has_star: bool,
     program: QueryPlan,
     scans: Vec<Scan>,
 }
 
-/// Checks a query against the tables that it names.
+/// Validates and plans a query over `tables`.
 pub fn plan(query: &Query, tables: &[Table], settings: &Settings) -> Result<PlannedQuery, PlanError> {
     let BoundQuery { mut program, schema, has_star } = bind(query, tables, settings)?;
     let scans = rewrite(&mut program, tables);
@@ -34,7 +34,7 @@ impl PlannedQuery {
         self.scans.clone()
     }
 
-    /// Blocks until the host has all rows, or wants no more.
+    /// Runs the query, blocking until all rows are emitted or the host stops it.
     pub fn run(&self, host: &mut dyn Host, limits: &Limits) -> anyhow::Result<()> {
         run(&self.program, host, limits)
     }

@@ -8,12 +8,12 @@ use ottla_sql_language::{Name, Row};
 
 use crate::types::Type;
 
-/// A stream gives a row for each record. A table gives one for the last record of each key.
+/// A query input. A stream has one row per record, and a table one per key (the latest).
 #[derive(Clone, Debug)]
 pub struct Table {
     pub name: Name,
     pub kind: SourceKind,
-    /// In the order of `*`. ROWTIME, ROWPARTITION and ROWOFFSET are among them.
+    /// The columns in `*` order, including ROWTIME, ROWPARTITION and ROWOFFSET.
     pub columns: Vec<TableColumn>,
 }
 
@@ -26,7 +26,7 @@ pub struct TableColumn {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// Part of the primary key, as window bounds are too.
+    /// A primary key column, which includes window bounds.
     Key,
     Value,
     /// A pseudo-column, which `*` omits.
@@ -36,33 +36,33 @@ pub enum Role {
 /// A table scan. The bounds are only hints: the engine checks every condition itself.
 #[derive(Clone, Debug)]
 pub struct Scan {
-    /// The position among the tables that the query was planned with.
+    /// An index into the tables passed to the planner.
     pub table: usize,
-    /// The positions of the columns that it needs.
+    /// The indexes of the columns to read.
     pub columns: Vec<usize>,
     /// The range of ROWTIME that can match.
     pub times: RangeInclusive<i64>,
     pub offsets: RangeInclusive<i64>,
-    /// `None` stands for all.
+    /// The partitions to read, or `None` for all.
     pub partitions: Option<BTreeSet<i32>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry {
     Row,
-    /// It deletes its key's row. A stream has none.
+    /// Deletes the row with this key. Occurs only in tables.
     Tombstone,
 }
 
-/// Reads the tables and takes the result. An error ends the query, which returns it unchanged.
+/// Supplies table rows and receives results. Its errors abort the query and are passed through.
 pub trait Host {
-    /// Starts a scan, abandoning the last. Scans of a table must agree on records and order.
+    /// Starts a scan, abandoning any previous one. Rescans must yield the same record sequence.
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()>;
 
     /// Reads the next record's columns into `row`. Returns `None` at the end.
     fn next(&mut self, row: &mut Row) -> anyhow::Result<Option<Entry>>;
 
-    /// Takes a row of the result, and returns whether it wants another.
+    /// Receives a result row. Returns false to stop the query.
     fn emit(&mut self, row: Row) -> anyhow::Result<bool>;
 
     /// Reports why a value became NULL. `is_of_record` means that the last record caused it.

@@ -7,7 +7,7 @@ use ottla_sql_language::{Field, Name, Quoting, SqlType};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Type {
-    /// The type of `NULL`, and of a column in which no value has been seen. It fits every other type.
+    /// The type of `NULL`, and of columns with no sampled value. Coerces to any type.
     Null,
     Boolean,
     Integer,
@@ -20,13 +20,13 @@ pub enum Type {
         scale: u32,
     },
     String,
-    /// A STRING that holds a time in ISO 8601. It is printed as it is, and compared as a time.
+    /// An ISO 8601 string, which is printed verbatim but compared as a timestamp.
     TimeText,
     Bytes,
     Date,
     Time,
     Timestamp,
-    /// The value is a struct of two BIGINTs: months and milliseconds. It is printed as a text.
+    /// Stored as a struct of two BIGINTs (months, milliseconds), and printed as a string.
     Interval,
     Array(Arc<Type>),
     Map(Arc<Type>, Arc<Type>),
@@ -50,7 +50,7 @@ impl Type {
         matches!(self, Type::String | Type::TimeText)
     }
 
-    /// Returns whether this type, or one inside it, passes the test.
+    /// Returns whether this type or any nested type matches the predicate.
     pub fn contains(&self, test: &dyn Fn(&Type) -> bool) -> bool {
         test(self)
             || match self {
@@ -61,7 +61,7 @@ impl Type {
             }
     }
 
-    /// Returns the type under which values are printed.
+    /// Returns the SQL type used for output.
     pub fn to_sql(&self) -> SqlType {
         match self {
             Type::Boolean => SqlType::Boolean,

@@ -15,7 +15,7 @@ use crate::run::QueryContext;
 use crate::table::Table;
 use crate::worker::Event;
 
-/// Returns false if records could not be read.
+/// Returns false if unreadable records were skipped.
 pub(crate) fn run_ad_hoc_query(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool> {
     let query = parse_query(text, run.engine)?;
     if let Some(arrow) = tokens(text).find(|token| token.is("=>") && !run.settings.allows_lambdas) {
@@ -25,7 +25,7 @@ pub(crate) fn run_ad_hoc_query(run: &QueryContext<'_>, text: &str) -> anyhow::Re
     warn_of_open_transactions(run, &tables)?;
     let mentions = ColumnUsage::analyze(text, query.names().iter().map(|name| name.to_uppercase()).collect());
     let limits = Limits { max_bytes: run.max_bytes(), is_cancelled: run.worker.is_cancelled() };
-    // A query with a limit may never get to the records that a check would read.
+    // Skip the schema look-ahead with a limit: the query may never reach those records.
     let mut checks_ahead = query.limit.is_none() && run.row_limit.is_none();
     loop {
         let planned = plan_with_resampling(run, &query, &mut tables, &mentions)?;

@@ -24,7 +24,7 @@ use crate::table::{Table, SamplingStop};
 const MAX_CHECKED_RECORDS: u64 = 1_000_000;
 const MAX_CHECKED_BYTES: usize = 256 << 20;
 
-/// Ends an attempt, because the columns have changed or must be checked.
+/// Signals a restart, because the inferred columns changed or need verifying.
 #[derive(Debug)]
 pub(crate) struct RestartQuery;
 
@@ -36,7 +36,6 @@ impl fmt::Display for RestartQuery {
 
 impl std::error::Error for RestartQuery {}
 
-/// A scan of the plan, with its offsets.
 struct Task {
     scan: Scan,
     spans: OffsetRanges,
@@ -54,7 +53,7 @@ impl Task {
 struct TableState {
     layout: Layout,
     omissions: OmittedFieldFinder,
-    /// Set while the result would show a member that a schema lacks.
+    /// Detects JSON fields missing from the schema. Set only if they would be in the result.
     coverage: Option<Coverage>,
     has_warned_of_member: bool,
 }
@@ -107,7 +106,7 @@ impl<'a> Attempt<'a> {
             checks_ahead,
             output: Output::new(run, planned.schema.clone(), None),
         };
-        // A sink that blocks would make a later request for offsets time out.
+        // Fetch all offsets up front: a blocked sink could make later requests time out.
         planned.scans().iter().try_for_each(|scan| attempt.task_of(scan).map(drop))?;
         Ok(attempt)
     }
@@ -122,7 +121,7 @@ impl<'a> Attempt<'a> {
         Ok(self.tasks.len() - 1)
     }
 
-    /// Returns the tables of which some records have neither been sampled nor read.
+    /// Returns the tables that still have unsampled, unread records.
     pub(crate) fn unread_tables(&self) -> impl Iterator<Item = &Table> {
         let is_read = |index: usize, table: &Table| {
             let is_all =
@@ -140,7 +139,7 @@ impl<'a> Attempt<'a> {
         self.output.finish(self.tables)
     }
 
-    /// Shows the held rows, or first widens the columns to the records that are yet to come.
+    /// Emits the buffered rows, unless the unread records require wider columns first.
     fn release(&mut self) -> anyhow::Result<()> {
         let open: Vec<&Task> = self.tasks.iter().filter(|task| !task.is_done && self.tables[task.scan.table].may_change()).collect();
         let size = open.iter().map(|task| count_offsets(&task.spans)).fold(0, u64::saturating_add);
@@ -197,8 +196,8 @@ impl<'a> Attempt<'a> {
         let has_more = scanning.reading.fetch()?;
         let task = &mut self.tasks[scanning.task];
         task.is_done |= !has_more;
-        // The consumer passes over deleted records as it does over the gaps of compaction. A sink
-        // that blocks can make this request time out, which must not fail a query that has ended.
+        // Offset gaps may mean compaction, or records deleted during the scan. A blocked sink can
+        // make this check time out, which must not fail a finished query.
         let has_gaps = !has_more && scanning.reading.count < count_offsets(&task.spans);
         if has_gaps && self.run.worker.wait(self.run.cluster().has_log_start_advanced(&task.spans)).unwrap_or(false) {
             let topic = &self.tables[scanning.table].source().topic;
@@ -262,7 +261,7 @@ impl Host for Attempt<'_> {
 
     fn report(&mut self, message: &str, is_of_record: bool) {
         let scanning = self.scanning.as_ref().filter(|scanning| is_of_record && scanning.has_record);
-        // Only a cancellation fails here, and the next fetch or row notices that too.
+        // Ignore the error: it can only be a cancellation, which the next fetch or row detects.
         let _ = self.output.fail(scanning.map(|scanning| scanning.reading.current()).as_ref(), message);
     }
 }

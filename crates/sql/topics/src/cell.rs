@@ -1,4 +1,4 @@
-//! A value of a result as JSON. Numbers stay text, so that none loses a digit.
+//! Result values as JSON. Numbers are kept as strings to preserve precision.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -21,7 +21,7 @@ pub(crate) fn count_offsets(spans: &OffsetRanges) -> u64 {
     spans.values().map(|span| u64::try_from(span.end.saturating_sub(span.start)).unwrap_or(0)).fold(0, u64::saturating_add)
 }
 
-/// The committed records that a topic has at one moment.
+/// A topic's committed offset ranges at a point in time.
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     pub(crate) spans: OffsetRanges,
@@ -48,7 +48,7 @@ impl Cluster {
         Ok(Snapshot { spans, held_up })
     }
 
-    /// Makes each span begin with its first record of this time or a later one.
+    /// Advances each range's start to the first record with a timestamp of at least `time`.
     pub(crate) async fn skip_to_time(&self, spans: &mut OffsetRanges, time: i64) -> anyhow::Result<()> {
         let partitions: Vec<_> = spans.keys().cloned().collect();
         let firsts = self.offsets(&partitions, OffsetSpec::Timestamp(time), IsolationLevel::ReadCommitted).await?;
@@ -58,7 +58,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether a partition now starts later than its span.
+    /// Returns whether any partition's log start offset has moved past its range's start.
     pub(crate) async fn has_log_start_advanced(&self, spans: &OffsetRanges) -> anyhow::Result<bool> {
         let partitions: Vec<_> = spans.keys().cloned().collect();
         let starts = self.offsets(&partitions, OffsetSpec::Earliest, IsolationLevel::ReadCommitted).await?;
@@ -81,7 +81,7 @@ impl Cluster {
         Ok(starts.iter().try_for_each(|(partition, start)| self.consumer.seek(partition, *start))?)
     }
 
-    /// Goes to the ends of the spans, from where [`Cluster::poll`] follows the partitions.
+    /// Seeks to the end of each range, so that [`Cluster::poll`] tails the partitions.
     pub(crate) fn follow(&self, spans: &OffsetRanges) -> anyhow::Result<()> {
         self.assign(spans.iter().map(|(partition, span)| (partition.clone(), span.end)).collect())
     }

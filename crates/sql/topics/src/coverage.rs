@@ -1,5 +1,5 @@
-//! Finds the members of JSON records that the guessed columns leave out. A JSON Schema allows
-//! members that it does not name, so its records can have such members too.
+//! Finds JSON fields that the inferred columns omit. This also applies to JSON Schema records,
+//! which may have additional properties.
 
 use std::collections::HashSet;
 
@@ -22,7 +22,7 @@ pub(crate) struct Coverage {
 /// The part of a key or value that the columns cover.
 struct Shape {
     sql_type: SqlType,
-    /// How many bytes stand before the JSON.
+    /// The length of the wire format prefix before the JSON.
     prefix: usize,
 }
 
@@ -44,7 +44,7 @@ impl Coverage {
         Coverage { key: Shape::new(&source.key_format, source.schema.key()), value: Shape::new(&source.value_format, source.schema.value()) }
     }
 
-    /// Leaves out the parts in plain JSON, whose reader notices such members itself.
+    /// Covers only registry formats. The plain JSON reader detects unknown fields itself.
     pub(crate) fn from_registry_formats(source: &Source) -> Coverage {
         let Coverage { key, value } = Coverage::from_source(source);
         Coverage { key: key.filter(|shape| shape.prefix > 0), value: value.filter(|shape| shape.prefix > 0) }
@@ -58,7 +58,7 @@ impl Coverage {
     }
 }
 
-/// Whether a field stands for one choice of a schema's `oneOf`, and not for a member.
+/// Whether a field represents a `oneOf` branch rather than a JSON property.
 fn is_one_of_branch(field: &Field) -> bool {
     ["IO.CONFLUENT.CONNECT.JSON.ONEOF.FIELD.", "CONNECT_UNION_FIELD_"]
         .iter()

@@ -1,7 +1,7 @@
 //! Decodes records into a scan's columns, and detects changes to the inferred schema.
 //!
-//! A declared source is read as a server reads it, so a fault in any column skips the record. Of a
-//! guessed one, only the columns of the scan matter.
+//! For a declared source, an error in any column skips the record, like on a server. For an
+//! inferred source, only the scanned columns are checked.
 
 use std::mem::take;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use crate::run::QueryContext;
 pub(crate) enum DecodeOutcome {
     Row,
     Tombstone,
-    /// A stream's record has no value, or a table's no key.
+    /// A stream record with a null value, or a table record with a null key.
     Empty,
     /// The TIMESTAMP column is invalid, for this reason.
     BadTimestamp(String),
@@ -29,9 +29,9 @@ pub(crate) enum DecodeOutcome {
 /// Data in a record that the inferred schema does not cover.
 #[derive(Default)]
 pub(crate) struct UnknownData {
-    /// Whether it is in the key, and in the value.
+    /// Whether the key and the value, respectively, contain unknown data.
     pub(crate) parts: [bool; 2],
-    /// A member that the columns leave out.
+    /// A JSON field that is missing from the inferred columns.
     pub(crate) member: Option<String>,
 }
 
@@ -48,17 +48,17 @@ enum ColumnOrigin {
 
 enum PartReader {
     Unread,
-    /// No sampled record had a key, and the query would show one.
+    /// No sampled record had a key, but the query would output the key if one appeared.
     Absent,
     Declared,
-    /// By a schema, or in the format KAFKA.
+    /// Decoded with a registered schema or the KAFKA format.
     Guessed(Box<SchemaGuess>),
     Json(Box<Projection>),
 }
 
 pub(crate) struct Decoder {
     reader: SourceReader,
-    /// The readers and the columns of the key and of the value.
+    /// The reader and decoded row, for the key and the value.
     parts: [(PartReader, Row); 2],
     picks: Vec<ColumnOrigin>,
     is_table: bool,
@@ -80,9 +80,9 @@ impl BlankValuePolicy {
         let is_text = source.schema.value().all(|column| column.sql_type == SqlType::String);
         match (source.value_format.format, &layout.guesses) {
             _ if source.kind == SourceKind::Table => BlankValuePolicy::None,
-            // These formats can read such a value, and the declaration asks for that.
+            // When explicitly declared, these formats treat blank values as valid data.
             (Format::Kafka | Format::Delimited | Format::ProtobufNoSr, None) => BlankValuePolicy::None,
-            // The bytes of a number may happen to be those of blanks.
+            // A binary number may consist of whitespace bytes, so skip only empty values.
             (Format::Kafka, _) if !is_text => BlankValuePolicy::Empty,
             _ => BlankValuePolicy::Whitespace,
         }
@@ -171,7 +171,7 @@ impl Decoder {
         let time = match self.reader.time(keys, values) {
             None => record.timestamp,
             Some(Ok(time)) => time,
-            // A tombstone must delete its row, and has no other time.
+            // A tombstone has no timestamp column but must still apply: use the record timestamp.
             Some(Err(_)) if value.is_none() => record.timestamp.max(0),
             Some(Err(cause)) => return Ok(DecodeOutcome::BadTimestamp(cause)),
         };
@@ -245,8 +245,8 @@ fn column_origins(source: &Source, key_count: usize, columns: &[usize]) -> Vec<C
     columns.iter().enumerate().map(pick).collect()
 }
 
-/// Takes the unused columns out of a value with a schema, so that their types may differ among its
-/// versions. A column stays if a used one would otherwise take its field.
+/// Drops unused value columns, so that their types may vary between schema versions. Keeps a column
+/// if its field would otherwise be matched to a used column.
 fn drop_unused(source: &mut Source, used: &mut Vec<bool>, picks: &mut [ColumnOrigin]) {
     let values: Vec<Column> = source.schema.value().cloned().collect();
     let names: Vec<String> =

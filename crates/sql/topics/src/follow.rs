@@ -1,8 +1,8 @@
 //! Runs an `EMIT CHANGES` query on live topics, with the streaming engine.
 //!
-//! One task takes all partitions, so a join or a group sees them all. Tables are read first and
-//! whole, so a join sees their present rows. A record that does not fit the guessed columns widens
-//! them, and the query starts again, unless rows have been shown by then.
+//! A single task reads all partitions, so joins and aggregations see all data. Tables are fully
+//! loaded first. A record that does not fit the inferred columns widens them and restarts the
+//! query, unless rows have already been printed.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
@@ -29,12 +29,11 @@ use crate::reading::Record;
 use crate::run::QueryContext;
 use crate::table::Table;
 
-/// The window of a join of two streams that states none.
+/// The default window for a stream-stream join without WITHIN.
 const UNBOUNDED_JOIN_WINDOW: Interval = Interval { amount: 100_000, unit: TimeUnit::Days };
-/// How often a query looks for new partitions.
 const PARTITION_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns false if records could not be read. It returns only if the query has a limit.
+/// Runs until the query's limit, if any. Returns false if unreadable records were skipped.
 pub(crate) fn follow(run: &QueryContext<'_>, text: &str) -> anyhow::Result<bool> {
     let mut query = parse(run, text)?;
     let relations = std::iter::once(&query.from).chain(query.joins.iter().map(|join| &join.relation));
@@ -77,7 +76,7 @@ fn parse(run: &QueryContext<'_>, text: &str) -> Result<Query, SqlError> {
 struct TableState {
     layout: Layout,
     blanks: BlankValuePolicy,
-    /// Set while the result would show a member that the columns lack.
+    /// Detects JSON fields missing from the columns. Set only if they would be in the result.
     coverage: Option<Coverage>,
     omissions: OmittedFieldFinder,
 }
@@ -102,7 +101,7 @@ impl<'a> LiveQuery<'a> {
         let (mut engine, topics) = (run.engine.clone(), MemoryTopics::default());
         let offers = || tables.iter().filter_map(Table::offer);
         offers().for_each(|offer| engine.declare((*offer.source).clone()));
-        // To the engine each topic has one partition, because one task reads them all.
+        // Declare every topic with one partition, because a single task reads them all.
         tables.iter().for_each(|table| topics.insert(&table.source().topic, 1, 1));
         let query = engine.one_off(parsed, run.properties, &topics).map_err(|mut error| {
             error.message.extend(offers().map(|offer| offer.explanation()));
@@ -122,7 +121,7 @@ impl<'a> LiveQuery<'a> {
         let properties = properties.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let (waiting_bytes, max_bytes) = (Arc::new(AtomicUsize::new(0)), run.max_bytes());
         let waiting = Arc::clone(&waiting_bytes);
-        // One record can give any number of rows in a join. A row that is dropped here fails the query.
+        // Cap the buffer, since a join's fan-out is unbounded. Overflow fails the query.
         let take = move |row: OutputRow| {
             if waiting.fetch_add(row.bytes(), Ordering::Relaxed) <= max_bytes {
                 let _ = row_sender.send(row);
@@ -204,7 +203,7 @@ impl<'a> LiveQuery<'a> {
         self.collect()
     }
 
-    /// Reports what has gone wrong with a record, or asks for a new start with wider columns.
+    /// Reports a record's errors, or requests a restart with wider columns.
     fn check(&mut self, record: &Record<'_>) -> anyhow::Result<()> {
         let (run, output) = (self.run, &mut self.output);
         let guessed = self.tables.iter().position(|table| table.offer().is_some() && table.source().topic == **record.topic);

@@ -33,7 +33,7 @@ pub(crate) struct InferredTopic {
     /// Whether the sample covers every record.
     pub(crate) is_whole: bool,
     samples: [Sample; 2],
-    /// Whether a sample has grown since its guess.
+    /// Whether each sample has grown since its schema was last inferred.
     has_grown: [bool; 2],
     /// The inferred key, before conflicts with value columns were resolved.
     own_key: SchemaGuess,
@@ -52,7 +52,8 @@ impl InferredTopic {
         }
         let mut samples = PARTS.map(|part| Sample::new(part, is_time_text));
         let has_ends = sample_records(run, &first, SAMPLE_BYTES, &mut samples)? & sample_records(run, &last, SAMPLE_BYTES, &mut samples)?;
-        // Both ends may hold nothing but aborted records or tombstones. A schema needs no more records.
+        // The head and tail may hold only aborted records or tombstones. Topics with a registered
+        // schema need no full sample.
         let is_small = count_offsets(spans) <= SMALL_TOPIC_RECORDS && !samples.iter().any(Sample::is_framed);
         let has_middle = match () {
             () if samples[1].is_empty() || is_small => sample_records(run, &middle, SMALL_TOPIC_BYTES, &mut samples)?,
@@ -87,7 +88,7 @@ impl InferredTopic {
         Ok(std::mem::replace(&mut self.guesses, guesses) != self.guesses)
     }
 
-    /// Returns the columns and fields that a query names, each with its kind.
+    /// Returns the columns and fields that the query references, with their inferred types.
     fn named<'a>(&'a self, interest: &UsedFields) -> Vec<(&'a Name, &'a InferredType)> {
         let columns = self.guesses.iter().flat_map(|guess| guess.columns.iter().zip(&guess.members));
         let mut open: Vec<_> = columns.map(|(column, member)| (&column.name, &member.kind)).collect();
@@ -106,7 +107,7 @@ impl InferredTopic {
         named
     }
 
-    /// Returns whether a query names a column or field of which no value has been seen.
+    /// Returns whether the query references a column or field with no sampled value.
     pub(crate) fn uses_unseen_field(&self, interest: &UsedFields) -> bool {
         self.named(interest)
             .iter()
@@ -177,7 +178,7 @@ impl InferredTopic {
         format!("\nThe records of {} show: {}{hint}", self.source.topic, columns.join(", "))
     }
 
-    /// Returns the statement that declares the columns.
+    /// Returns a CREATE STREAM statement for the inferred columns.
     pub(crate) fn declaration(&self) -> String {
         let source = &self.source;
         let columns: Vec<String> = source.schema.columns.iter().map(|column| column.to_sql(Quoting::IfNeeded)).collect();

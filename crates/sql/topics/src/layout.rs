@@ -13,7 +13,7 @@ use crate::run::QueryContext;
 
 pub(crate) struct Layout {
     pub(crate) source: Arc<Source>,
-    /// Of the key and of the value, unless the source is declared.
+    /// The inferred key and value schemas. `None` for a declared source.
     pub(crate) guesses: Option<[SchemaGuess; 2]>,
 }
 
@@ -22,7 +22,7 @@ impl Layout {
         let Source { name, kind, schema, window, .. } = &*self.source;
         let [keys, values] = self.guesses.as_ref().map_or([&[][..]; 2], |[key, value]| [&key.members[..], &value.members[..]]);
         let mut columns = to_table_columns(schema.key(), keys, Role::Key);
-        // Only the key of a session has its end.
+        // The window end is part of the key only for session windows.
         let of_end = |kind| if kind == WindowType::Session { Role::Key } else { Role::Value };
         let bounds = window.iter().flat_map(|window| [(WINDOWSTART, Role::Key), (WINDOWEND, of_end(window.kind))]);
         columns.extend(bounds.map(|(name, role)| TableColumn { name: name.into(), ty: Type::BigInt, role }));
@@ -35,7 +35,7 @@ impl Layout {
         ottla_sql_standard::Table { name: name.clone(), kind: *kind, columns }
     }
 
-    /// Returns whether the bounds of a scan on ROWTIME hold for the timestamps of its records.
+    /// Returns whether ROWTIME is the record timestamp, so that ROWTIME bounds can limit a scan.
     pub(crate) fn is_bounded_by_time(&self) -> bool {
         self.source.kind == SourceKind::Stream && self.source.timestamp.is_none()
     }

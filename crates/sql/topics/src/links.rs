@@ -1,9 +1,9 @@
-//! Takes the links to other products' sites out of messages, such as those of ksqlDB's own server.
+//! Strips third-party documentation links from messages, such as a ksqlDB server's errors.
 
 const SITES: [&str; 5] =
     ["https://cnfl.io/", "https://github.com/confluentinc/", "https://docs.confluent.io/", "https://docs.ksqldb.io/", "https://ksqldb.io/"];
 
-/// Returns the message without such links, and without the words that only lead to them.
+/// Removes third-party links, and the phrases that introduce them.
 pub fn without_links(message: &str) -> String {
     let (mut kept, mut rest) = (String::new(), message);
     while let Some(start) = rest.match_indices("https://").map(|(at, _)| at).find(|at| is_foreign(&rest[*at..])) {

@@ -1,4 +1,4 @@
-//! A token-level analysis of how a query uses columns. In doubt, a use counts as whole and uncast.
+//! A conservative, token-level analysis of how a query uses its columns.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use ottla_wire::internal::Collect;
 
 pub(crate) struct ColumnUsage {
     pub(crate) interest: UsedFields,
-    /// The names that stand somewhere outside a cast.
+    /// The names that are used at least once outside a cast.
     pub(crate) uncast: BTreeSet<String>,
     pub(crate) divides: bool,
 }
@@ -25,16 +25,16 @@ fn is_keyword(token: &Token<'_>) -> bool {
     KEYWORDS.iter().any(|word| token.is(word))
 }
 
-/// Returns the names in a text, in upper case.
+/// Returns the identifiers in `text`, uppercased.
 pub(crate) fn names_in(text: &str) -> BTreeSet<String> {
     tokens(text).filter(is_name).map(|token| token.unquoted().to_uppercase()).collect_set()
 }
 
 impl ColumnUsage {
-    /// `names` are those of the query's columns and fields, in upper case.
+    /// `names` holds the uppercased column and field names that the query references.
     pub(crate) fn analyze(text: &str, mut names: BTreeSet<String>) -> ColumnUsage {
         let words: Vec<Token<'_>> = tokens(text).filter(|token| !token.is_trivia()).collect();
-        // The name in `a.*` may be that of a struct, and not of a table.
+        // In `a.*`, `a` may be a struct rather than a table.
         let starred = words.windows(3).filter(|three| is_name(&three[0]) && three[1].is(".") && three[2].is("*"));
         names.extend(starred.map(|three| three[0].unquoted().to_uppercase()));
         let (mut opened, mut whole, mut uncast) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
@@ -50,7 +50,7 @@ impl ColumnUsage {
             };
         }
         names.extend(excluded_names(&words));
-        // Any column may be one on which a natural join matches.
+        // A NATURAL join may use any column, so treat it like `*`.
         let has_star = words.iter().any(|word| word.is("NATURAL"));
         let takes_unnamed = has_star || words.windows(3).any(takes_unnamed_columns);
         opened.retain(|name| !takes_unnamed && !whole.contains(name));
@@ -80,7 +80,7 @@ fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
     }
 }
 
-/// Returns whether three words may hold a `*` for columns, or begin a list that renames them.
+/// Returns whether three tokens may contain a `*` projection or start a column alias list.
 fn takes_unnamed_columns(words: &[Token<'_>]) -> bool {
     let [first, second, third] = words else { return false };
     let is_star = second.is("*") && (is_path_separator(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));

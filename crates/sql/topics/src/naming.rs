@@ -1,4 +1,4 @@
-//! Finds the table that each name in a query stands for: a declared source, or else a topic.
+//! Resolves each table name in a query to a declared source, or else a topic.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use crate::inferred::InferredTopic;
 use crate::run::QueryContext;
 use crate::table::{Columns, Table};
 
-/// Returns a table for each distinct name. Those of one topic have the same snapshot.
+/// Returns one table per distinct name. Tables on the same topic share an offset snapshot.
 pub(crate) fn resolve_tables(run: &QueryContext<'_>, names: &[Identifier], text: &str) -> anyhow::Result<Vec<Table>> {
     let (topics, mut tables) = (run.worker.wait(run.shared.names())?, Vec::<Table>::new());
     for name in names {

@@ -1,4 +1,4 @@
-//! The rows and warnings of one query attempt. The first are buffered, so that it can restart.
+//! The rows and warnings of a query attempt. Early output is buffered to allow a restart.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use crate::run::QueryContext;
 use crate::table::Table;
 use crate::worker::Event;
 
-/// Rows are held back until one of these is reached.
+/// The initial rows are buffered until any of these limits is reached.
 const MAX_BUFFERED_ROWS: usize = 10_000;
 const MAX_BUFFERED_BYTES: usize = 64 << 20;
 const MAX_BUFFER_TIME: Duration = Duration::from_secs(1);
-/// After that, they reach the sink in batches of at most this size.
+/// The maximum number of rows per batch sent to the sink.
 const BATCH_ROWS: usize = 1_000;
 const BATCH_BYTES: usize = 1 << 20;
 /// The number of errors of each kind that are shown. The rest are only counted.
@@ -31,7 +31,7 @@ pub(crate) struct Output<'a> {
     rows: Vec<OutputRow>,
     /// The size of `rows`.
     bytes: usize,
-    /// How many more rows are wanted.
+    /// The number of rows remaining under the row limit.
     left: u64,
     unreadable: u64,
     failed: u64,
@@ -72,7 +72,7 @@ impl<'a> Output<'a> {
         self.is_held() && (self.rows.len() >= MAX_BUFFERED_ROWS || self.bytes >= MAX_BUFFERED_BYTES)
     }
 
-    /// Returns whether rows have been held for so long that they should be released.
+    /// Returns whether the buffering time limit has expired.
     pub(crate) fn is_overdue(&self) -> bool {
         let may_be_released = !self.rows.is_empty() && !self.run.cluster().confinement.holds_rows;
         may_be_released && self.held.as_ref().is_some_and(|held| held.since.elapsed() > MAX_BUFFER_TIME)
@@ -89,7 +89,7 @@ impl<'a> Output<'a> {
         if self.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES { self.flush() } else { Ok(()) }
     }
 
-    /// Passes on the rows that are not held.
+    /// Sends pending rows to the sink, unless output is still being held back.
     pub(crate) fn flush(&mut self) -> anyhow::Result<()> {
         if self.is_held() || self.rows.is_empty() {
             return Ok(());
@@ -98,7 +98,7 @@ impl<'a> Output<'a> {
         self.run.worker.send(Event::Rows(std::mem::take(&mut self.rows)))
     }
 
-    /// Passes on what was held back. From then on the query cannot start again.
+    /// Sends the buffered output to the sink. After this, the query cannot restart.
     pub(crate) fn release(&mut self, tables: &[Table]) -> anyhow::Result<()> {
         let Some(held) = self.held.take() else { return Ok(()) };
         let (worker, offers) = (self.run.worker, || tables.iter().filter_map(Table::offer));
@@ -119,7 +119,6 @@ impl<'a> Output<'a> {
         Ok(())
     }
 
-    /// Forwards the registry's schema warnings.
     pub(crate) fn warn_for_registry(&mut self) -> anyhow::Result<()> {
         self.run.registry().map(|registry| registry.notices()).unwrap_or_default().into_iter().try_for_each(|notice| self.warn(notice))
     }
@@ -131,7 +130,7 @@ impl<'a> Output<'a> {
         ))
     }
 
-    /// Counts a failure that gave NULL or left out a row.
+    /// Records an evaluation error that produced NULL or dropped a row.
     pub(crate) fn fail(&mut self, record: Option<&Record<'_>>, message: &str) -> anyhow::Result<()> {
         self.failed += 1;
         match record {
@@ -159,7 +158,7 @@ impl<'a> Output<'a> {
         self.warn(format!("skipped {}: {message}{advice}", record.place()))
     }
 
-    /// Returns false if records could not be read.
+    /// Finishes the output. Returns false if unreadable records were skipped.
     pub(crate) fn finish(&mut self, tables: &[Table]) -> anyhow::Result<bool> {
         self.warn_for_registry()?;
         self.release(tables)?;

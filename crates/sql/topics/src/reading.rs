@@ -90,7 +90,7 @@ struct PartitionBuffer {
     span: Range<i64>,
     waiting: VecDeque<BufferedRecord>,
     bytes: Vec<u8>,
-    /// Where the first waiting record begins in `bytes`.
+    /// The position of the first buffered record in `bytes`.
     front: usize,
     position: i64,
     is_paused: bool,
@@ -136,7 +136,6 @@ pub(crate) struct MergeReader<'a> {
     /// The current record: its partition buffer, byte position and metadata.
     current: (usize, usize, BufferedRecord),
     total: u64,
-    /// The number of records returned so far.
     pub(crate) count: u64,
 }
 
@@ -158,7 +157,7 @@ impl<'a> MergeReader<'a> {
         Ok(MergeReader { cluster, worker, keeps_headers, lanes, heads, current, total: count_offsets(spans), count: 0 })
     }
 
-    /// Goes to the next record. It returns false if that needs a [`MergeReader::fetch`].
+    /// Advances to the next record. Returns false if [`MergeReader::fetch`] must run first.
     pub(crate) fn advance(&mut self) -> bool {
         let Some(mut head) = self.heads.peek_mut() else { return false };
         let index = head.0.1;
@@ -181,7 +180,7 @@ impl<'a> MergeReader<'a> {
         true
     }
 
-    /// Returns the record to which [`MergeReader::advance`] has gone, until the next fetch.
+    /// Returns the current record, which is valid until the next fetch.
     pub(crate) fn current(&self) -> Record<'_> {
         let (index, start, slot) = &self.current;
         let lane = &self.lanes[*index];
@@ -197,7 +196,7 @@ impl<'a> MergeReader<'a> {
         }
     }
 
-    /// Waits until it is known which record is the oldest. It returns false at the end.
+    /// Fetches until the oldest record can be determined. Returns false at the end of the scan.
     pub(crate) fn fetch(&mut self) -> anyhow::Result<bool> {
         let worker = self.worker;
         worker.wait(self.fill())?;
@@ -222,7 +221,7 @@ impl<'a> MergeReader<'a> {
     }
 
     async fn fill(&mut self) -> anyhow::Result<()> {
-        // It counts polls and not the time, because a sink that blocks also holds up the fetches.
+        // Measure idleness in polls, not wall time, because a blocked sink also stalls fetches.
         let (mut idle, limit) = (Duration::ZERO, self.cluster.admin.cluster().call_timeout());
         // A partition with a drained buffer may still be paused.
         self.note_positions().await?;
@@ -246,7 +245,7 @@ impl<'a> MergeReader<'a> {
         Ok(())
     }
 
-    /// Pauses the partitions that have enough records, and returns whether any has moved.
+    /// Pauses partitions with full buffers. Returns whether any position advanced.
     async fn note_positions(&mut self) -> anyhow::Result<bool> {
         let (consumer, mut has_moved) = (&self.cluster.consumer, false);
         for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {

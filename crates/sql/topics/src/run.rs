@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, OffsetRanges};
 use crate::reading::MergeReader;
 use crate::worker::Worker;
 
-/// What all queries of one user have in common.
+/// The clients shared by all of one user's queries.
 pub(crate) struct SessionClients {
     pub(crate) cluster: Cluster,
     pub(crate) registry: Option<Arc<dyn SchemaRegistry>>,
@@ -28,7 +28,6 @@ impl SessionClients {
     }
 }
 
-/// The context of one query.
 pub(crate) struct QueryContext<'a> {
     pub(crate) shared: &'a SessionClients,
     pub(crate) worker: &'a Worker,

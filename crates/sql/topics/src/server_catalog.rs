@@ -1,6 +1,6 @@
 //! Decides whether a statement goes to an auto-detected server or directly to the topics.
 //!
-//! The server gets any statement that names one of its sources, and all doubtful cases.
+//! A statement goes to the server if it references a server source, or if that is unclear.
 
 use ottla_java::json::Json;
 use ottla_sql_language::Name;
@@ -9,7 +9,7 @@ use crate::stand_in::{self, items, text};
 use crate::statement::{is_ad_hoc, sources_in};
 use crate::topics::Topics;
 
-/// What a server has said about its cluster, and about its streams and tables.
+/// The cluster id, streams and tables reported by a SQL server.
 pub struct ServerCatalog {
     cluster_id: String,
     descriptions: Vec<Json<'static>>,
@@ -18,7 +18,7 @@ pub struct ServerCatalog {
 impl ServerCatalog {
     pub const STATEMENTS: &str = "DESCRIBE STREAMS; DESCRIBE TABLES;";
 
-    /// Takes the server's answers to `/info` and to [`ServerCatalog::STATEMENTS`].
+    /// Parses the server's responses to `/info` and [`ServerCatalog::STATEMENTS`].
     pub fn new<'a>(info: impl Into<Json<'a>>, described: impl Into<Json<'a>>) -> ServerCatalog {
         let (info, described) = (info.into(), described.into());
         let descriptions =
@@ -38,13 +38,13 @@ impl ServerCatalog {
         self.knows_no_source_of(statement) && self.has_sources(topics, &sources_in(statement).unwrap_or_default()).await
     }
 
-    /// Declares the server's sources locally. Returns whether its rejected query can run there.
+    /// Declares the server's sources locally. Returns whether the query can then run directly.
     pub async fn stand_in(&self, topics: &mut Topics, statement: &str) -> bool {
         let Some(names) = sources_in(statement).filter(|_| is_ad_hoc(statement)) else { return false };
         stand_in::declare(topics, &names, &self.descriptions).await && self.has_sources(topics, &names).await
     }
 
-    /// Returns whether this is the server's cluster, and has a source or a topic for each name.
+    /// Whether `topics` is on the server's cluster, and every name is a source or a topic.
     async fn has_sources(&self, topics: &Topics, names: &[Name]) -> bool {
         let (Ok(cluster), Ok(all)) = (topics.admin().describe_cluster(false).await, topics.names().await) else { return false };
         let is_there = |name: &Name| topics.engine().source(name).is_some() || all.iter().any(|topic| Topics::matches_topic(name, topic));

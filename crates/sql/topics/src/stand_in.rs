@@ -19,8 +19,8 @@ const FORMATS_WITH_OPTIONS: [&str; 2] = ["DELIMITED", "PROTOBUF_NOSR"];
 /// Topic settings, which do not affect decoding and may be stale.
 const TOPIC_SETTINGS: [&str; 4] = ["CLEANUP_POLICY", "PARTITIONS", "REPLICAS", "RETENTION_MS"];
 
-/// Declares each of the `names` that is among the server's `descriptions`. Returns false unless it
-/// is certain that all are then read as the server reads them.
+/// Declares the `names` found in the server's `descriptions`. Returns true only if all are certain
+/// to be decoded the same way as on the server.
 pub(crate) async fn declare(topics: &mut Topics, names: &[Name], descriptions: &[Json<'_>]) -> bool {
     for description in descriptions {
         let name = text(&description["name"]);
@@ -44,7 +44,7 @@ fn matches_description(own: &Source, theirs: &Json<'_>) -> bool {
     facts == ["type", "topic", "keyFormat", "valueFormat"].map(|member| text(&theirs[member])) && local_columns(own) == columns(theirs)
 }
 
-/// Returns the columns of a source as [`columns`] returns those of a description.
+/// Formats a local source's columns like [`columns`], for comparison.
 fn local_columns(source: &Source) -> Vec<String> {
     let column = |column: &Column| {
         let role = match column.namespace {
@@ -58,7 +58,7 @@ fn local_columns(source: &Source) -> Vec<String> {
     source.schema.key().chain(source.schema.value()).chain(source.schema.headers()).map(column).collect()
 }
 
-/// A description does not have the type of a map's keys.
+/// Formats a type without map key types, which DESCRIBE responses omit.
 fn own_type_sql(sql_type: &SqlType) -> String {
     match sql_type {
         SqlType::Decimal { precision, scale } => format!("DECIMAL({precision}, {scale})"),
@@ -129,7 +129,7 @@ pub(crate) fn items<'a, 'j>(value: &'a Json<'j>) -> &'a [Json<'j>] {
     if let Json::Array(items) = value { items } else { &[] }
 }
 
-/// Returns a string or a number without quotes, and nothing for null.
+/// Returns a string or number as plain text, and null as an empty string.
 pub(crate) fn text(value: &Json<'_>) -> String {
     match value {
         Json::Null => String::new(),

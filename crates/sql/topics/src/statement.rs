@@ -11,7 +11,7 @@ pub fn is_ad_hoc(statement: &str) -> bool {
     is_query(statement) && !words.windows(2).any(|pair| pair[0].is("EMIT") && (pair[1].is("CHANGES") || pair[1].is("FINAL")))
 }
 
-/// Returns the words that follow `FROM`, `JOIN` or `DESCRIBE`, as far as a topic's name could go.
+/// Returns the byte ranges of possible topic names after `FROM`, `JOIN` or `DESCRIBE`.
 pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
     let words: Vec<_> = tokens(statement).filter(|token| !token.is_trivia()).collect();
     let names_source = |index: &usize| {
@@ -41,7 +41,6 @@ pub fn with_quoted_topics(statement: &str) -> String {
     statement
 }
 
-/// Adds the semicolon that the last statement may lack.
 pub fn ensure_semicolon(statement: &str) -> String {
     let end = tokens(statement).filter(|token| !token.is_trivia() && !token.is(";")).last();
     format!("{};", &statement[..end.map_or(0, |token| token.place.end as usize)])

@@ -14,7 +14,6 @@ use crate::inferred::InferredTopic;
 use crate::reading::{MergeReader, Record};
 use crate::run::QueryContext;
 
-/// The maximum number of times that the inferred columns are revised.
 const MAX_SCHEMA_REVISIONS: usize = 50;
 
 pub(crate) enum Columns {
@@ -25,7 +24,7 @@ pub(crate) enum Columns {
 pub(crate) struct Table {
     pub(crate) columns: Columns,
     pub(crate) snapshot: Snapshot,
-    /// Whether every record has been compared with the columns that the query names.
+    /// Whether the whole topic has been searched for the query's columns.
     pub(crate) is_searched: bool,
     /// How many records the last search has read.
     searched: u64,
@@ -72,7 +71,7 @@ impl Table {
     /// Returns the offsets to scan. Timestamps may be out of order, so their upper bound is unused.
     pub(crate) fn spans_of(&self, scan: &Scan, run: &QueryContext<'_>) -> anyhow::Result<OffsetRanges> {
         let mut spans = self.snapshot.spans.clone();
-        // Any record of a table may replace or delete a row within the bounds.
+        // Scan tables fully: a record outside the bounds may update or delete a row inside.
         if self.source().kind == SourceKind::Table {
             return Ok(spans);
         }
@@ -90,7 +89,7 @@ impl Table {
         Ok(spans)
     }
 
-    /// Adds these parts of a record to the sample, and returns whether that changes the guess.
+    /// Adds a record's key and/or value to the sample. Returns whether the schema changed.
     pub(crate) fn widen(&mut self, parts: [bool; 2], record: &Record<'_>, run: &QueryContext<'_>) -> bool {
         let Columns::Guessed(offer) = &mut self.columns else { return false };
         if self.guesses >= MAX_SCHEMA_REVISIONS || !add_to_sample(offer, parts, record) {
@@ -107,7 +106,7 @@ impl Table {
             return Ok(false);
         }
         let mut reading = run.read(&self.snapshot.spans, false)?;
-        // Each search begins at the start, so it must get much further than the one before.
+        // Searches restart from the beginning, so each must read much further than the last.
         let has_changed = self.sample_more(&mut reading, &[], interest, SamplingStop::Change(self.searched.saturating_mul(4)), run)?;
         (self.searched, self.is_searched) = (reading.count, reading.has_ended());
         Ok(has_changed)
@@ -136,7 +135,7 @@ impl Table {
                 }
             };
             let Columns::Guessed(offer) = &mut self.columns else { return Ok(false) };
-            // The other records of a bare value may be objects, and the majority decides.
+            // If values look unwrapped, sample every record: the majority may still be objects.
             let takes_all = !offer.guesses[1].is_json_object() && !offer.source.value_format.format.uses_registry();
             while reading.advance() {
                 let record = reading.current();

@@ -1,4 +1,4 @@
-//! The parts that need no cluster.
+//! Unit tests that need no cluster.
 
 use ottla_data::json::DIALECT;
 use ottla_java::json::Parser;

@@ -1,4 +1,4 @@
-//! The topics of a cluster as the tables of one user's queries.
+//! Exposes a cluster's topics as queryable tables for one user.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ pub fn consumer_config(builder: ClientConfigBuilder) -> Result<ClientConfig, Con
         ("fetch.max.wait.ms", "50"),
     ];
     let config = own.into_iter().chain(FIXED_CONFIG).fold(builder, |builder, (key, value)| builder.flag(key, value)).build()?;
-    // One waiting partition keeps its whole response in memory, and a sample needs few records of each.
+    // Keep fetches small: a paused partition pins its whole response, and samples are small.
     config.or_default("max.partition.fetch.bytes", "262144")
 }
 
@@ -53,12 +53,12 @@ pub struct Request<'a> {
 
 pub struct Description {
     pub source: Arc<Source>,
-    /// How to get better columns than the guessed ones.
+    /// Advice on how to improve the inferred columns.
     pub hint: Option<String>,
 }
 
 impl Topics {
-    /// A query's groups, joins and sorts take about `max_bytes` of memory at most.
+    /// `max_bytes` is the approximate memory limit for a query's grouping, joins and sorts.
     pub fn new(admin: Admin, consumer: Consumer, registry: Option<Arc<dyn SchemaRegistry>>, max_bytes: usize) -> SqlResult<Topics> {
         Topics::with_confinement(admin, consumer, registry, max_bytes, Confinement::default())
     }
@@ -77,7 +77,7 @@ impl Topics {
     /// Waits until the thread of a cancelled query has ended, and closes the consumer.
     pub async fn close(self) {
         let _turn = self.shared.query_lock.lock().await;
-        // Without a group, it has no commit that could fail.
+        // Ignore errors: a groupless consumer has nothing to commit.
         let _ = self.shared.cluster.consumer.close(CLOSE_TIMEOUT).await;
     }
 
@@ -95,12 +95,12 @@ impl Topics {
         self.shared.names().await
     }
 
-    /// Returns whether a name in a query can stand for this topic.
+    /// Returns whether the identifier `name` can refer to `topic`.
     pub fn matches_topic(name: &str, topic: &str) -> bool {
         naming::name_matches_topic(name, topic)
     }
 
-    /// Carries out a CREATE or DROP of a source or a type. It creates no topic and registers no schema.
+    /// Executes CREATE or DROP locally, without creating topics or registering schemas.
     pub async fn declare(&mut self, statement: &Statement, text: &str, properties: &Properties) -> anyhow::Result<()> {
         let (names, topics) = (self.names().await?, MemoryTopics::default());
         names.iter().for_each(|name| topics.insert(name, 1, 1));
@@ -135,8 +135,8 @@ impl Topics {
         self.run(&Properties::new(), None, describe, &mut NullSink).await
     }
 
-    /// Answers a query, and returns false if the result lacks records that could not be read. An
-    /// invalid query gives a [`SqlError`]. Dropping the future cancels the query.
+    /// Runs a query. Returns false if unreadable records were skipped, and a [`SqlError`] if the
+    /// query is invalid. Dropping the future cancels the query.
     pub async fn answer(&self, request: Request<'_>, sink: &mut impl Sink) -> anyhow::Result<bool> {
         let text = request.text.to_owned();
         let query = move |run: &QueryContext<'_>| if is_ad_hoc(&text) { run_ad_hoc_query(run, &text) } else { follow(run, &with_quoted_topics(&text)) };
@@ -168,7 +168,7 @@ impl Topics {
     }
 }
 
-/// A server needs to move these futures between its threads.
+/// A compile-time check that these futures are `Send`, which servers require.
 #[expect(dead_code, reason = "the compiler checks it")]
 fn futures_are_send<'a>(topics: &'a Topics, request: Request<'a>, name: &'a Identifier, sink: &'a mut NullSink) -> impl Send + 'a {
     (topics.answer(request, sink), topics.describe(name, ""), topics.names())

@@ -32,10 +32,10 @@ pub trait Sink {
     /// Called once, before the first row.
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()>;
 
-    /// Only a query with `EMIT CHANGES` has tombstones.
+    /// Receives a row. Tombstones occur only with `EMIT CHANGES`.
     fn row(&mut self, values: &[Value], is_tombstone: bool) -> anyhow::Result<()>;
 
-    /// The rows so far should be shown, because the next may take long.
+    /// Flushes buffered rows. Called when the next row may be slow to arrive.
     fn flush(&mut self) -> anyhow::Result<()> {
         Ok(())
     }
@@ -105,7 +105,7 @@ impl Worker {
         }))
     }
 
-    /// Blocks while the sink is behind.
+    /// Sends an event to the sink, blocking under backpressure.
     pub(crate) fn send(&self, event: Event) -> anyhow::Result<()> {
         self.events.blocking_send(event).map_err(|_| cancelled())
     }

@@ -1,4 +1,4 @@
-//! Turns a seed into operators and records.
+//! Generates a random topology and input records from a seed.
 
 use ottla_streams::Topology;
 use ottla_wire::common::random::Random;
@@ -30,7 +30,7 @@ enum OutputKind {
 
 use OutputKind::{Global, Stream, Table, Windows};
 
-/// Each operator with its inputs and its result.
+/// Each operator's name, input kinds and output kind.
 const OPERATORS: &[(&str, &[OutputKind], OutputKind)] = &[
     ("filter", &[Stream], Stream),
     ("map", &[Stream], Stream),
@@ -70,7 +70,7 @@ pub(crate) fn generate(seed: u64) -> Case {
     let operators = loop {
         let operators = draw_operators(&mut random, seed.is_multiple_of(SEEDS_FOR_ONE_VERSIONED));
         let Ok(description) = Topology::describe("app", |app| operators::build(app, &operators)) else { continue };
-        // Java joins two views of one table wrongly, and its driver has one stream time for all tasks.
+        // Avoid Java quirks: wrong joins of a table with itself, and a driver-wide stream time.
         let has_copies = description.stores().iter().any(|store| store.ends_with("-left-store"));
         // Java fires simultaneous timers in an undefined order.
         let timers = operators.iter().filter(|operator| operator.name == "process" && operator.flag).count();

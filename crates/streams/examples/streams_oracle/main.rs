@@ -1,4 +1,4 @@
-//! Makes random topologies with their input, and prints what `ottla::streams` writes for them.
+//! Generates random topologies and inputs, and prints the output of `ottla::streams`.
 //!
 //! `streams_oracle FIRST COUNT` prints a line of JSON for each seed. Without arguments it reads such
 //! lines and computes their output again. tests/interop/StreamsOracle.java compares it with Java's.
@@ -28,7 +28,7 @@ fn main() -> Result<(), BoxError> {
     Ok(out.flush()?)
 }
 
-/// Returns for each input the records that it caused, topic by topic, one on a line.
+/// Returns the output for each input record, grouped by topic, one record per line.
 fn run(case: &Case) -> Result<Vec<String>, BoxError> {
     let mut driver = TestDriver::named("app", |app| operators::build(app, &case.operators))?;
     driver.set("emit.final.compat", "in_memory")?;
@@ -42,7 +42,7 @@ fn run(case: &Case) -> Result<Vec<String>, BoxError> {
             let records = driver.records(topic);
             let from = seen.insert(topic.to_owned(), records.len()).unwrap_or(0);
             let mut lines: Vec<_> = records[from..].iter().map(|record| line(topic, record)).collect();
-            // Java logs a suppression buffer in the order of a hash set.
+            // Java writes a suppression buffer's changelog in hash order, so ignore the order.
             if topic.contains("held") {
                 lines.sort();
             }
@@ -63,10 +63,10 @@ fn line(topic: &str, record: &RawRecord) -> String {
     };
     append(record.key.as_ref());
     append(record.value.as_ref());
-    // Java's other changelogs have headers that no restore reads.
+    // Ignore the headers of other changelogs: Java writes some that restoration never reads.
     if !topic.ends_with("-changelog") || topic.contains("held") {
         record.headers.iter().for_each(|header| append(header.value.as_ref()));
     }
-    // For the changelogs of buffers Java leaves the timestamp to the producer's clock.
+    // Omit timestamps of buffer changelogs, for which Java uses wall-clock time.
     if topic.contains("held") || topic.contains("-Buffer-") { format!("{line}\n") } else { format!("{line} @{}\n", record.timestamp) }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const KEYS: [&str; 3] = ["a", "ab", "c"];
 
-/// The result of the operator with the index N goes to the topic `out-N`. A source reads `in-N`.
+/// One generated operator. Operator N writes to topic `out-N`; a source reads `in-N`.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Operator {
     pub name: String,
@@ -26,7 +26,7 @@ fn number(text: Option<&String>) -> i64 {
     text.map_or(0, |text| text.bytes().fold(1, |sum, byte| (sum * 31 + i64::from(byte)) % 997))
 }
 
-/// A short text that depends on both arguments and their order.
+/// Combines two values into a short, order-sensitive string.
 fn combine_values(a: Option<&String>, b: Option<&String>) -> String {
     ((number(a) * 31 + number(b) * 7) % 1000).to_string()
 }
@@ -204,7 +204,7 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
     }
 }
 
-/// Forwards each value mixed with its key's last one. The timer forwards the store and empties it.
+/// Combines each value with its key's previous one. The timer emits and clears the store.
 fn process(app: &Topology, input: &Stream<Text, Text>, name: &str, interval: Option<u64>) -> Stream<Text, Text> {
     let processed = input.assume_partitioned().process(name, &app.store::<Text, Text>(name), |cx, store, key, value| {
         if key.is_some() {

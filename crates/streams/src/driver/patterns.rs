@@ -5,7 +5,7 @@ use crate::error::StreamsError;
 use crate::task::Task;
 
 impl TestDriver {
-    /// Gives each pattern as many partitions, and so tasks, as the widest topic that it may read.
+    /// Sets each pattern's task count to the highest partition count of any possible match.
     pub(super) fn widen_patterns(&mut self) -> Result<(), StreamsError> {
         for (topic, count) in self.partitions.clone() {
             if let Some(input) = self.plan.description.matching(&topic)? {
@@ -16,7 +16,7 @@ impl TestDriver {
         Ok(())
     }
 
-    /// Starts to read a topic, if it matches a pattern and is not read yet.
+    /// Subscribes to a topic if it matches a pattern and is not already subscribed.
     pub(super) fn subscribe(&mut self, topic: &str) -> Result<(), StreamsError> {
         let is_read = self.topics.get(topic).is_some_and(|log| log.queues.is_some());
         let Some((subtopology, pattern)) = (if is_read { None } else { self.plan.description.matching(topic)? }) else { return Ok(()) };

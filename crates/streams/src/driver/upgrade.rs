@@ -1,4 +1,4 @@
-//! Lets a test change its topology, as a new release of an application does.
+//! Lets a test swap its topology, to simulate an application upgrade.
 
 use std::collections::HashMap;
 
@@ -27,7 +27,6 @@ impl TestDriver {
         })
     }
 
-    /// The topic and the partition of a queue.
     fn queue_partition(&self, queue: &Queue) -> (String, i32) {
         let slot = &self.slots[queue.task];
         (slot.task.sources().nth(queue.input).map(|(_, topic)| topic.to_owned()).unwrap_or_default(), slot.partition)

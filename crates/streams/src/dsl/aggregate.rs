@@ -1,4 +1,4 @@
-//! Groups of records and of rows, and their aggregations without windows.
+//! Grouped streams and tables, and their non-windowed aggregations.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use crate::topic::Store;
 type Add<K, V, A> = Box<dyn Fn(&K, Option<A>, &V) -> Flow<A> + Send + Sync>;
 
 pub(super) struct Aggregator<K, V, A> {
-    /// `None` for a reduction, which starts with the first value.
+    /// The initial aggregate. `None` for `reduce`, which starts from the first value.
     pub initial: Option<A>,
     pub add: Add<K, V, A>,
 }
@@ -32,8 +32,8 @@ impl<K: Data, V: Data, A: Data> Aggregator<K, V, A> {
         Aggregator { initial: Some(initial), add: Box::new(add) }
     }
 
-    /// The old value to forward. For a new row Java forwards the initial value, so that a
-    /// downstream aggregation subtracts what it never added.
+    /// Returns the old value to forward. With `compat`, reproduces a Java bug: a new row forwards
+    /// the initial value, which a downstream aggregation then wrongly subtracts.
     pub(super) fn old(&self, row: Option<&A>, compat: bool) -> Option<A> {
         row.or(self.initial.as_ref().filter(|_| compat)).cloned().and_then(non_null)
     }
@@ -57,7 +57,7 @@ pub(super) fn infallible<K, A, V>(add: impl Fn(&mut A, &V)) -> impl Fn(&K, &mut 
     }
 }
 
-/// A stream whose records are about to be aggregated by key.
+/// A stream grouped by key, ready for aggregation.
 #[doc(alias = "KGroupedStream")]
 #[derive(Clone, Debug)]
 #[must_use = "a group does nothing until it is aggregated"]
@@ -65,7 +65,7 @@ pub struct GroupedStream<K, V> {
     pub(super) stream: Stream<K, V>,
 }
 
-/// A record of one of two streams that are aggregated together.
+/// A value from either of two cogrouped streams.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Either<L, R> {
     /// A record of the stream on which `cogroup` was called.
@@ -90,7 +90,7 @@ impl<K: Clone + 'static, V: Data> Stream<K, V> {
         self.key_by(key).group_by_key()
     }
 
-    /// Groups by the key that the records have. The aggregation repartitions only if that key has changed.
+    /// Groups by the current key. Repartitions only if the key was changed upstream.
     #[doc(alias = "groupByKey")]
     pub fn group_by_key(&self) -> GroupedStream<K, V> {
         GroupedStream { stream: self.clone() }
@@ -98,7 +98,7 @@ impl<K: Clone + 'static, V: Data> Stream<K, V> {
 }
 
 impl<K: Data, V: Data> GroupedStream<K, V> {
-    /// Gives the repartition topic, if there is one, this name instead of the store's.
+    /// Names the repartition topic, if one is needed. Defaults to the store's name.
     #[doc(alias = "Grouped")]
     pub fn named(&self, name: &str) -> GroupedStream<K, V> {
         GroupedStream { stream: self.stream.repartition_if_needed(name) }
@@ -118,7 +118,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
         self.fold(store, 0, |count, _| *count += 1)
     }
 
-    /// Starts with the first value of each key, and adds the others to it.
+    /// Combines each key's values with `add`, starting from the first value.
     pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> Table<K, V> {
         self.aggregate(self.with_value_format(store.into()), Aggregator::reduce(add))
     }
@@ -134,7 +134,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
         self.try_fold(store, initial, infallible(add))
     }
 
-    /// As [`fold`](Self::fold), with the key. After an error the row is as it was.
+    /// Like [`fold`](Self::fold), but fallible and with the key. Errors leave the row unchanged.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,
@@ -168,7 +168,7 @@ impl<K: Data, V: Data> GroupedStream<K, V> {
     }
 }
 
-/// A table whose rows are about to be aggregated by a new key.
+/// A table regrouped by a new key, ready for aggregation.
 #[doc(alias = "KGroupedTable")]
 #[derive(Clone)]
 #[must_use = "a group does nothing until it is aggregated"]
@@ -179,13 +179,13 @@ pub struct GroupedTable<K, V> {
 }
 
 impl<K: Data, V: Data> Table<K, V> {
-    /// Groups the rows by a new key. A row whose new key is null is in no group.
+    /// Groups the rows by a new key. Rows whose new key is null are excluded.
     #[doc(alias = "groupBy")]
     pub fn group_by<L: Data + PartialEq>(&self, key: impl Fn(&V) -> L + Send + Sync + 'static) -> GroupedTable<L, V> {
         self.group_by_with_key(move |_, value| key(value))
     }
 
-    /// As [`group_by`](Self::group_by), with the row's key.
+    /// Like [`group_by`](Self::group_by), with the row's key.
     pub fn group_by_with_key<L: Data + PartialEq>(&self, group: impl Fn(&K, &V) -> L + Send + Sync + 'static) -> GroupedTable<L, V> {
         (self.demand)(UpstreamRequirement::Old);
         let changes = self.changes.feed(self.changes.child(), move |cx, key, change, out| {
@@ -195,7 +195,7 @@ impl<K: Data, V: Data> Table<K, V> {
             let keyed = |value: Option<V>| value.and_then(|value| Some((non_null(group(&key, &value))?, value)));
             let mut emit = |key, new, old| out.emit(cx, key, Change { new, old, latest: true });
             match (keyed(change.new), keyed(change.old)) {
-                // One record, so that the result does not dip between subtraction and addition.
+                // Emit a single record, to avoid an intermediate result between subtract and add.
                 (Some((key, new)), Some((old_key, old))) if key == old_key => emit(key, Some(new), Some(old)),
                 (new, old) => {
                     old.map_or(Ok(()), |(key, old)| emit(key, None, Some(old)))?;
@@ -208,7 +208,7 @@ impl<K: Data, V: Data> Table<K, V> {
 }
 
 impl<K: Data, V: Data> GroupedTable<K, V> {
-    /// Gives the repartition topic this name instead of the store's.
+    /// Names the repartition topic. Defaults to the store's name.
     pub fn named(&self, name: &str) -> GroupedTable<K, V> {
         GroupedTable { name: Some(name.to_owned()), ..self.clone() }
     }
@@ -218,7 +218,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         GroupedTable { changes: self.changes.key_format(format), ..self.clone() }
     }
 
-    /// Counts the rows of each group. A group that has lost all its rows stays, at 0.
+    /// Counts the rows in each group. An emptied group remains, with a count of 0.
     pub fn count(&self, store: impl Into<Store<K, i64>>) -> Table<K, i64> {
         self.fold(store, 0, |count, _| *count += 1, |count, _| *count -= 1)
     }
@@ -235,7 +235,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         self.try_fold(store, initial, infallible(add), infallible(subtract))
     }
 
-    /// As [`fold`](Self::fold), with the key. After an error the row is as it was.
+    /// Like [`fold`](Self::fold), but fallible and with the key. Errors leave the row unchanged.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,
@@ -264,7 +264,7 @@ impl<K: Data, V: Data> GroupedTable<K, V> {
         table
     }
 
-    /// Sends the changes through a topic, in the bytes of Java's `ChangedSerializer`.
+    /// Repartitions the changes, in the wire format of Java's `ChangedSerializer`.
     fn repartition(&self, name: &str, store_key: Option<Format<K>>) -> Stream<K, Change<V>> {
         let mut builder = self.changes.app.builder();
         let place = format!("the repartition {name}");
@@ -317,7 +317,7 @@ fn encode_change(new: Option<Vec<u8>>, old: Option<Vec<u8>>, out: &mut Vec<u8>) 
     Ok(true)
 }
 
-/// The new and the old value.
+/// Decodes a serialized change into `[new, old]`.
 fn decode_change(bytes: &[u8]) -> Flow<[Option<&[u8]>; 2]> {
     let mut fields = FieldReader(bytes);
     match fields.last()? {

@@ -22,7 +22,7 @@ const DELETE_NO_PROPAGATE: u8 = 0;
 const DELETE_AND_PROPAGATE: u8 = 1;
 const PROPAGATE_ALWAYS: u8 = 2;
 const PROPAGATE_IF_FOUND: u8 = 3;
-/// The bit of the version byte that says that no hash follows.
+/// The flag in the version byte that marks the hash as absent.
 const NO_HASH: u8 = 0x80;
 
 type Hash = Option<[u8; 16]>;
@@ -32,7 +32,7 @@ struct Subscription<'a> {
     instruction: u8,
     hash: Hash,
     key: &'a [u8],
-    /// Version 0 lacks it.
+    /// The left row's partition. Absent in version 0.
     partition: Option<i32>,
 }
 
@@ -98,7 +98,7 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         Ok(())
     }
 
-    /// The rules of `SubscriptionSendProcessorSupplier`.
+    /// Handles a left-table change, like Java's `SubscriptionSendProcessorSupplier`.
     fn left_changed(&self, cx: &mut Cx, key: &K, change: &Change<V>) -> Flow {
         if !change.latest || change.new.is_none() && change.old.is_none() {
             return Ok(());
@@ -165,8 +165,8 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         let left = (self.left_rows)(cx, &key, LATEST)?.map(|row| row.0);
         let current = self.hash(left.as_ref())?;
         if hash != current {
-            // The newer subscription of an inner join gets no answer if its row is missing too. Java
-            // then keeps the old result for ever.
+            // In an inner join, the newer subscription gets no response if its right row is also
+            // missing. Java then keeps the stale result forever.
             if self.is_left || right.is_some() || cx.settings.compat {
                 return Ok(());
             } else if let Some(target) = self.target(left.as_ref())? {
@@ -197,9 +197,9 @@ fn notify_subscribers(cx: &mut Cx, store: usize, answers: Sink, span: KeyRange, 
 }
 
 impl<K: Data, V: Data> Table<K, V> {
-    /// Joins each row with the other table's row for the key that `foreign_key` finds in it. The
-    /// result has this table's keys, and follows the changes of both. The names of the join's two
-    /// topics and of its stores start with `name`.
+    /// Joins each row with the other table's row whose key `foreign_key` extracts. The result keeps
+    /// this table's keys, and updates when either table changes. `name` prefixes the join's two
+    /// topics and its stores.
     pub fn join_by<F: Data, W: Data, R: Data>(
         &self,
         name: &str,
@@ -210,7 +210,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.join_foreign(name, other, false, Box::new(foreign_key), Box::new(move |left, right| Some(join(left, right?))))
     }
 
-    /// As [`join_by`](Self::join_by), but keeps a row whose foreign key is `None` or finds nothing.
+    /// Like [`join_by`](Self::join_by), but keeps rows with a `None` or unmatched foreign key.
     pub fn left_join_by<F: Data, W: Data, R: Data>(
         &self,
         name: &str,

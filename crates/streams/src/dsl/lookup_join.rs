@@ -48,7 +48,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         self.join_table(name, table, false, move |value, row| row.map(|row| join(value, row)))
     }
 
-    /// As [`join`](Self::join), but keeps a record without a row, or with a null key.
+    /// Like [`join`](Self::join), but keeps unmatched and null-key records.
     #[doc(alias = "leftJoin")]
     pub fn left_join<W: Data, R: Clone + 'static>(
         &self,
@@ -86,8 +86,7 @@ impl<K: Data, V: Data> Stream<K, V> {
 }
 
 impl<K: Clone + 'static, V: Data> Stream<K, V> {
-    /// Joins each record with the global table's row for the key that `key` gives it, and drops it
-    /// if there is none.
+    /// Joins each record with the global table row that `key` selects. Drops unmatched records.
     pub fn join_global<G: Data, W: Data, R: Clone + 'static>(
         &self,
         table: &GlobalTable<G, W>,
@@ -97,7 +96,7 @@ impl<K: Clone + 'static, V: Data> Stream<K, V> {
         self.global(table.clone(), key, move |value, row| row.map(|row| join(value, row)))
     }
 
-    /// As [`join_global`](Self::join_global), but keeps a record without a row.
+    /// Like [`join_global`](Self::join_global), but keeps unmatched records.
     pub fn left_join_global<G: Data, W: Data, R: Clone + 'static>(
         &self,
         table: &GlobalTable<G, W>,

@@ -1,7 +1,7 @@
-//! The operators. Each is a closure that hands typed keys and values to the next one's closure.
+//! The DSL operators. Each is a closure that passes typed records directly downstream.
 //!
-//! The rules are those of the classes in Java's `org.apache.kafka.streams.kstream.internals`.
-//! `settings.compat` reproduces Java's bugs; docs/rust/streams.md lists those places.
+//! Semantics follow Java's `org.apache.kafka.streams.kstream.internals`. `settings.compat` also
+//! reproduces the Java bugs listed in docs/rust/streams.md.
 
 pub(crate) mod aggregate;
 mod foreign_key;

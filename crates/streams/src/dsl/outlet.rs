@@ -16,7 +16,7 @@ type Operator<K, V> = Box<dyn Fn(&mut Cx, Option<K>, V) -> Flow + Send + Sync>;
 
 struct Operators<K, V> {
     growing: Mutex<Vec<Operator<K, V>>>,
-    /// The first record moves the operators here, where reading takes no lock.
+    /// The downstream operators, frozen on the first record for lock-free access.
     complete: OnceLock<Vec<Operator<K, V>>>,
 }
 
@@ -37,7 +37,7 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// Adds an operator that needs the key. Records without one are dropped before it.
+    /// Adds a downstream operator that requires a key. Null-key records are dropped.
     pub(crate) fn attach(&self, operator: impl Fn(&mut Cx, K, V) -> Flow + Send + Sync + 'static) {
         self.attach_any_key(move |cx, key, value| match key {
             Some(key) => operator(cx, key, value),
@@ -53,7 +53,7 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
         self.pass(cx, Some(key), value)
     }
 
-    /// Carries a record through each following operator in turn, depth first.
+    /// Forwards a record to each downstream operator, depth first.
     pub(crate) fn pass(&self, cx: &mut Cx, key: Option<K>, value: V) -> Flow {
         let operators = self.0.complete.get_or_init(|| std::mem::take(&mut self.0.growing.lock()));
         let Some((last, others)) = operators.split_last() else { return Ok(()) };
@@ -67,7 +67,6 @@ impl<K: Clone, V: Clone> Outlet<K, V> {
 /// Appends the bytes of a key or value for the topic, and returns false for null.
 pub(crate) type Append<'a> = &'a dyn Fn(&str, &mut Vec<u8>) -> Flow<bool>;
 
-/// A topic that an operator writes.
 #[derive(Clone)]
 pub(crate) struct Sink {
     index: usize,
@@ -92,7 +91,7 @@ impl Sink {
         self.send_routed(cx, Route::default(), key, value, null_keys)
     }
 
-    /// As `send`, for a key and a value with their formats.
+    /// Like `send`, but serializes the key and value with the given formats.
     pub(crate) fn send_record<K: 'static, V: 'static>(
         &self,
         cx: &mut Cx,
@@ -131,13 +130,13 @@ impl Sink {
         cx.outputs.push_result(to, (key, value), &cx.record);
     }
 
-    /// Lets `write` append the value to the outputs. If that returns false, nothing is written.
+    /// Has `write` serialize the value directly into the output buffer. False cancels the write.
     #[inline]
     pub(crate) fn send_in_place(&self, cx: &mut Cx, key: Option<&[u8]>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
         cx.outputs.push_in_place(self.address(Route::default(), cx.partition), key, write, &cx.record)
     }
 
-    /// `own_partition` is the task's, which gets the records without a key.
+    /// Resolves the destination. Null-key records go to `own_partition`, the task's partition.
     #[inline]
     fn address<'a>(&self, route: Route<'a>, own_partition: i32) -> OutputAddress<'a> {
         let shape = route.topic.map_or(self.shape, |(_, shape)| shape);

@@ -1,4 +1,4 @@
-//! Operators that users write: closures with stores and timers.
+//! The processor API: user-defined operators with state stores and timers.
 
 use std::ops::{Deref, RangeBounds};
 use std::sync::Arc;
@@ -24,11 +24,11 @@ use crate::topology::Topology;
 
 type Forward<'a, K, V> = &'a (dyn Fn(&mut Cx, K, V) -> Flow + Sync);
 
-/// What a processor or timer can do. It forwards records with keys `K` and values `V`.
+/// The context passed to processors and timers. `K` and `V` are the forwarded record types.
 pub struct ProcessorContext<'a, K, V> {
     cx: &'a mut Cx,
     out: Forward<'a, K, V>,
-    /// The first error of a later operator. It fails the record, whatever the closure returns.
+    /// The first downstream error. It fails the record even if the closure succeeds.
     failed: Option<BoxError>,
 }
 
@@ -51,7 +51,7 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
         self.cx.stream_time
     }
 
-    /// The clock's time, in milliseconds since 1970.
+    /// Returns the wall-clock time in epoch milliseconds.
     pub fn clock_time(&self) -> i64 {
         self.cx.now_ms
     }
@@ -61,12 +61,12 @@ impl<K: Clone, V: Clone> ProcessorContext<'_, K, V> {
         self.cx.record.headers = headers(list);
     }
 
-    /// Hands a record to the next operators, with the current timestamp.
+    /// Forwards a record downstream with the current timestamp.
     pub fn forward(&mut self, key: K, value: V) {
         self.forward_at(key, value, self.cx.record.timestamp);
     }
 
-    /// Hands a record to the next operators. A negative timestamp is a processing error.
+    /// Forwards a record with the given timestamp. A negative one is a processing error.
     pub fn forward_at(&mut self, key: K, value: V, timestamp: i64) {
         if self.failed.is_none() && timestamp < 0 {
             self.failed = Some(format!("a processor has forwarded the negative timestamp {timestamp}").into());
@@ -88,14 +88,14 @@ impl<K, V> ProcessorContext<'_, K, V> {
     }
 }
 
-/// A processor's store of keys and values. Each task has its own part.
+/// A processor's key-value store. Each task has its own partition of it.
 #[derive(Clone)]
 pub struct KeyValueStore<K, V> {
     rows: TypedStore<K, V>,
     node: usize,
 }
 
-/// A processor's store with a value for each key and time. Old times expire.
+/// A processor's windowed store, keyed by key and window start. Old windows expire.
 #[derive(Clone)]
 pub struct WindowStore<K, V>(KeyValueStore<K, V>);
 
@@ -106,8 +106,8 @@ impl Topology {
         self.add_store(store.into(), StoreKind::KeyValue, 0)
     }
 
-    /// Adds a store of windows for [`Stream::process`]. It keeps a window until another starts `size`
-    /// later, or as long as [`Store::retention`] says.
+    /// Adds a window store for [`Stream::process`]. A window expires once another starts `size`
+    /// later, unless [`Store::retention`] is set.
     pub fn window_store<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, size: Duration) -> WindowStore<K, V> {
         WindowStore(self.add_store(store.into(), StoreKind::Windows { size_ms: millis(size) }, millis(size).max(1)))
     }
@@ -173,7 +173,7 @@ impl<K: Data, V: Data> KeyValueStore<K, V> {
 }
 
 impl<K: Data, V: Data> WindowStore<K, V> {
-    /// The starts and values of the key's windows that start in the range, oldest first.
+    /// Returns the (start, value) of the key's windows starting in the range, oldest first.
     pub fn fetch<A, B>(
         &self,
         cx: &mut ProcessorContext<'_, A, B>,
@@ -244,7 +244,7 @@ macro_rules! tuples {
 
 tuples!(() (A 0, B 1) (A 0, B 1, C 2) (A 0, B 1, C 2, D 3));
 
-/// The [`Stream`] of what a processor forwards. It can be given timers.
+/// A processor's output [`Stream`], to which timers can be attached.
 pub struct Processed<S, K, V> {
     stream: Stream<K, V>,
     name: String,
@@ -274,8 +274,8 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// As [`transform`](Self::transform), with stores and timers. If it has stores and the key has
-    /// changed, the stream goes through `APP-NAME-repartition` first. If the closure fails, its
+    /// Like [`transform`](Self::transform), with stores and timers. If it has stores and the key
+    /// has changed, the stream goes through `APP-NAME-repartition` first. If the closure fails, its
     /// writes and what it has forwarded are undone.
     #[doc(alias = "Processor")]
     pub fn process<S: Stores, L: Clone + 'static, W: Clone + 'static>(
@@ -288,7 +288,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         self.with_stores(name, stores, |input| input.transform(move |cx, key, value| work(cx, &given, key, value)))
     }
 
-    /// As [`process`](Self::process), but the results keep the record's key, so no later operator
+    /// Like [`process`](Self::process), but the results keep the record's key, so no later operator
     /// needs to repartition them. The closure forwards with `cx.forward((), value)`. A timer names
     /// its keys, and must forward only those that its task has seen.
     #[doc(alias = "processValues", alias = "FixedKeyProcessor")]
@@ -306,7 +306,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         })
     }
 
-    /// Puts an operator into the tasks that have its stores.
+    /// Adds an operator to the sub-topology that owns its stores.
     fn with_stores<S: Stores, L, W>(&self, name: &str, stores: &S, add: impl FnOnce(&Stream<K, V>) -> Stream<L, W>) -> Processed<S, L, W> {
         let nodes = stores.nodes();
         let stream = add(&if nodes.is_empty() { self.clone() } else { self.repartition_if_needed(name) });
@@ -327,7 +327,7 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
         self.timer(false, interval, Arc::new(work))
     }
 
-    /// Calls `work` in each task with the clock's time, once in every `interval`, even without records.
+    /// Calls `work` in each task every `interval` of wall-clock time, even without records.
     pub fn every_by_clock(
         self,
         interval: Duration,

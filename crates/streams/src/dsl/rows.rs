@@ -25,7 +25,7 @@ pub(crate) fn resolve_format<T: Data>(given: Option<Format<T>>, problem: &mut Op
     })
 }
 
-/// Like `resolve_format`, where the format is certain to be needed.
+/// Like `resolve_format`, but a missing format is always a topology error.
 pub(crate) fn require_format<T: Data>(builder: &mut Builder, given: Option<Format<T>>, place: &str) -> Format<T> {
     let mut problem = None;
     let format = resolve_format(given, &mut problem, place);
@@ -33,7 +33,7 @@ pub(crate) fn require_format<T: Data>(builder: &mut Builder, given: Option<Forma
     format
 }
 
-/// Returns whether the name of a type shows a `HashMap` or a `HashSet` within an `AsJson`.
+/// Detects a `HashMap` or `HashSet` inside `AsJson`, based on the type name.
 fn has_json_in_random_order(type_name: &str) -> bool {
     type_name.match_indices("::AsJson<").any(|(at, opening)| {
         let (inside, mut depth) = (&type_name[at + opening.len()..], 1);
@@ -87,7 +87,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         TypedStore::new(builder, node, Store { key: formats.0, value: formats.1, ..Store::named(name).uncached() }, kind, 0)
     }
 
-    /// The bytes of a key, or `None` for null.
+    /// Serializes a key. Returns `None` for null.
     pub(crate) fn key_bytes(&self, key: &K) -> Flow<Option<Vec<u8>>> {
         if key.is_null() { Ok(None) } else { self.key.encode(&self.topic, key) }
     }
@@ -104,7 +104,7 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         bytes.map_or(Ok(None), |bytes| self.value.decode(&self.topic, Some(bytes)))
     }
 
-    /// A value as the store has it, or `None` for null.
+    /// Serializes a value and timestamp for the store. Returns `None` for null.
     pub(crate) fn stored(&self, timestamp: i64, value: Option<&V>) -> Flow<Option<Blob>> {
         let Some(value) = value.filter(|value| !value.is_null()) else { return Ok(None) };
         // Start with an empty buffer, in case the format writes at absolute positions.
@@ -116,7 +116,6 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         Ok(Some(out.into()))
     }
 
-    /// The value and timestamp of a stored row.
     pub(crate) fn read(&self, stored: Option<&[u8]>) -> Flow<Option<(V, i64)>> {
         let Some((timestamp, bytes)) = stored.map(split_timestamp).transpose()? else { return Ok(None) };
         Ok(self.read_value(Some(bytes))?.map(|value| (value, timestamp)))

@@ -19,14 +19,14 @@ impl FastPathContext<'_> {
         &self.cx.record
     }
 
-    /// Gives the record its timestamp, as its source would. It fails if that is negative.
+    /// Sets the record's extracted timestamp. Fails if it is negative.
     #[inline]
     pub fn arrive(&mut self, timestamp: i64) -> Result<(), BoxError> {
         self.cx.arrive(timestamp)
     }
 
-    /// Writes a result whose value `write` appends to a buffer. If that returns false, so does this,
-    /// and nothing is written.
+    /// Emits a record whose value `write` serializes. If `write` returns false, nothing is emitted
+    /// and the result is false.
     #[inline]
     pub fn write(&mut self, key: Option<&[u8]>, write: impl FnOnce(&mut Vec<u8>) -> bool) -> bool {
         self.sink.send_in_place(self.cx, key, write)

@@ -14,28 +14,26 @@ use crate::topic::Topic;
 const PATTERN_NOT_WRITABLE: &str = "is a pattern, which only a stream can read";
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Writes the records to a topic, each to the partition that murmur2 or the topic's
-    /// [partitioner](Topic::partitioner) gives its key.
+    /// Writes to a topic, partitioning by murmur2 or the topic's [partitioner](Topic::partitioner).
     pub fn to(&self, topic: Topic<K, V>) {
         let partitioner = topic.partitioner.clone();
         self.write(topic, move |key, _| partitioner.as_ref()?.number(key?));
     }
 
-    /// Writes each record to the partition that its value chooses: the remainder of `number` by the
-    /// topic's number of partitions.
+    /// Writes each record to partition `number(value)`, modulo the topic's partition count.
     pub fn to_partition(&self, topic: Topic<K, V>, number: impl Fn(&V) -> u32 + Send + Sync + 'static) {
         self.write(topic, move |_, value| Some(number(value)));
     }
 
-    /// Writes each record to the topic that its value chooses, with that topic's formats and
-    /// partitioner. The topic must exist: a record for any other goes to the production handler.
+    /// Writes each record to the topic that `choose` returns, using that topic's formats and
+    /// partitioner. If the topic does not exist, the production handler is called.
     #[doc(alias = "TopicNameExtractor")]
     pub fn route(&self, choose: impl Fn(&V) -> Topic<K, V> + Send + Sync + 'static) {
         let router = Router::new(self);
         self.out.attach_any_key(move |cx, key, value| router.send(cx, &choose(&value), key.as_ref(), &value));
     }
 
-    /// As [`route`](Self::route), with the record's key and context. An error goes to the
+    /// Like [`route`](Self::route), with the record's key and context. An error goes to the
     /// processing handler.
     pub fn route_with_context(&self, choose: impl Fn(&K, &V, &RecordContext) -> Result<Topic<K, V>, BoxError> + Send + Sync + 'static) {
         let router = Router::new(self);
@@ -59,17 +57,15 @@ impl<K: Data, V: Data> Stream<K, V> {
         });
     }
 
-    /// The formats in which this stream's records are written to a topic.
     fn formats_in(&self, topic: &Topic<K, V>) -> (Option<Format<K>>, Option<Format<V>>) {
         let (key, value) = topic.formats(self.key.as_ref().map_or(KeyWindowing::Plain, |format| format.shape));
         (key.or(self.key.clone()), value.or(self.value.clone()))
     }
 }
 
-/// Writes each record to a dynamically chosen topic.
 struct Router<K, V> {
     sink: Sink,
-    /// The formats for a topic that has none of its own.
+    /// The fallback formats, for topics that specify none.
     key: Option<Format<K>>,
     value: Option<Format<V>>,
 }

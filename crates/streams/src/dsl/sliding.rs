@@ -1,4 +1,4 @@
-//! Sliding windows, as `KStreamSlidingWindowAggregate` makes them.
+//! Sliding window aggregation, following Java's `KStreamSlidingWindowAggregate`.
 //!
 //! A record has a left window, which ends at its timestamp, and a right window, which starts just
 //! after it and exists once another record falls into it. The timestamp of a window's row is that
@@ -12,13 +12,13 @@ use crate::context::{Cx, Flow};
 use crate::layout::{TimedKey, split_timestamp};
 use crate::stores::{self, Cursor};
 
-/// One record's pass over the windows of its key.
+/// The state of scanning a key's windows for one input record.
 struct WindowScan<'a, K, V, A> {
     windows: &'a Windows<K, V, A>,
     record: &'a InputRecord<'a, K, V>,
     size: i64,
     starts: Vec<i64>,
-    /// The newest window that held the record's time before the record came.
+    /// The latest existing window that contains the record's timestamp.
     right: Option<Blob>,
     /// The timestamp of the record before this one.
     previous: Option<i64>,
@@ -65,7 +65,7 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         }
         if let Some(previous) = self.previous.filter(|previous| previous + 1 >= left_start && !self.starts.contains(&(previous + 1))) {
             self.add(cx, previous + 1, None, None)?;
-            // Java makes this window a second time if it is the left window too.
+            // Unlike Java, avoid creating this window twice when it is also the left window.
             self.starts.extend(Some(previous + 1).filter(|_| !cx.settings.compat));
         }
         if !self.starts.contains(&left_start) {
@@ -102,7 +102,6 @@ impl<K: Data, V: Data, A: Data> WindowScan<'_, K, V, A> {
         self.windows.add(cx, self.record, start, was, self.windows.rows.read(base)?)
     }
 
-    /// Creates the right window of an out-of-order record.
     fn create_right_window(&self, cx: &mut Cx) -> Flow {
         let start = self.record.timestamp.saturating_add(1);
         match self.windows.rows.read(self.right.as_deref())? {

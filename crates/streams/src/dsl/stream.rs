@@ -1,4 +1,4 @@
-//! Streams: reading topics, the operators without state, and repartitioning.
+//! The `Stream` type: sources, stateless operators and repartitioning.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,8 +21,8 @@ use crate::topology::{Builder, Topology};
 ///
 /// Closures run on the application's threads. A panic in one is a processing error.
 ///
-/// A record without a key passes the operators whose closures get only the value. Unless `K` is an
-/// `Option`, the others drop and count it, with a warning.
+/// Null-key records pass through value-only operators. Operators that use the key drop them, with a
+/// counter and a warning, unless `K` is an `Option`.
 #[doc(alias = "KStream")]
 pub struct Stream<K, V> {
     pub(super) app: Topology,
@@ -74,7 +74,7 @@ impl Topology {
         self.stream(topic)
     }
 
-    /// `present` decides what becomes of a null value, and `format` gives the result its format.
+    /// Adds a source. `present` maps or drops null values, and `format` derives the output format.
     pub(super) fn source<K: Data, V: Data, W: Clone + 'static>(
         &self,
         topic: Topic<K, V>,
@@ -140,7 +140,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         Stream { app: self.app.share(), node, out: Outlet::new(), key: None, value: None, rekeyed: true }
     }
 
-    /// As `child`, for an operator that keeps the keys.
+    /// Like `child`, for an operator that keeps the keys.
     pub(super) fn keyed_child<W: Clone>(&self) -> Stream<K, W> {
         Stream { key: self.key.clone(), rekeyed: self.rekeyed, ..self.child() }
     }
@@ -155,7 +155,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         child
     }
 
-    /// As `feed`, for an operator that also takes records without a key.
+    /// Like `feed`, for an operator that also takes records without a key.
     pub(super) fn feed_any_key<L: Clone + 'static, W: Clone + 'static>(
         &self,
         child: Stream<L, W>,
@@ -166,7 +166,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         child
     }
 
-    /// As `child`, for an operator that keeps the keys and the values.
+    /// Like `child`, for an operator that keeps the keys and the values.
     fn same_type_child(&self) -> Stream<K, V> {
         Stream { value: self.value.clone(), ..self.keyed_child() }
     }
@@ -186,12 +186,12 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.try_filter(move |value| Ok::<_, BoxError>(keep(value)))
     }
 
-    /// As [`filter`](Self::filter), with the key.
+    /// Like [`filter`](Self::filter), with the key.
     pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Stream<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
-    /// As [`filter`](Self::filter). An error goes to the processing handler.
+    /// Like [`filter`](Self::filter). An error goes to the processing handler.
     pub fn try_filter<E: Into<BoxError>>(&self, keep: impl Fn(&V) -> Result<bool, E> + Send + Sync + 'static) -> Stream<K, V> {
         self.feed_any_key(
             self.same_type_child(),
@@ -199,7 +199,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         )
     }
 
-    /// As [`try_filter`](Self::try_filter), with the record's key, offset, timestamp and headers.
+    /// Like [`try_filter`](Self::try_filter), with the record's key, offset, timestamp and headers.
     pub fn filter_with_context(
         &self,
         keep: impl Fn(&K, &V, &RecordContext) -> Result<bool, BoxError> + Send + Sync + 'static,
@@ -210,23 +210,23 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         )
     }
 
-    /// Changes each value, and keeps its key.
+    /// Maps each value, keeping its key.
     #[doc(alias = "mapValues")]
     pub fn map<W: Clone + 'static>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Stream<K, W> {
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value)))
     }
 
-    /// As [`map`](Self::map), with the key.
+    /// Like [`map`](Self::map), with the key.
     pub fn map_with_key<W: Clone + 'static>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Stream<K, W> {
         self.map_with_context(move |key, value, _| Ok(map(key, value)))
     }
 
-    /// As [`map`](Self::map). An error goes to the processing handler.
+    /// Like [`map`](Self::map). An error goes to the processing handler.
     pub fn try_map<W: Clone + 'static, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Stream<K, W> {
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| out.pass(cx, key, map(value).map_err(Into::into)?))
     }
 
-    /// As [`try_map`](Self::try_map), with the record's key, offset, timestamp and headers.
+    /// Like [`try_map`](Self::try_map), with the record's key, offset, timestamp and headers.
     pub fn map_with_context<W: Clone + 'static>(
         &self,
         map: impl Fn(&K, V, &RecordContext) -> Result<W, BoxError> + Send + Sync + 'static,
@@ -237,7 +237,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         })
     }
 
-    /// Changes each value, and drops the record if the result is `None`.
+    /// Maps each value, dropping the record if the result is `None`.
     pub fn filter_map<W: Clone + 'static>(&self, map: impl Fn(V) -> Option<W> + Send + Sync + 'static) -> Stream<K, W> {
         self.feed_any_key(self.keyed_child(), move |cx, key, value, out| map(value).map_or(Ok(()), |value| out.pass(cx, key, value)))
     }
@@ -253,7 +253,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         })
     }
 
-    /// As [`flat_map`](Self::flat_map), with the record's key and context. An error goes to the
+    /// Like [`flat_map`](Self::flat_map), with the record's key and context. An error goes to the
     /// processing handler.
     pub fn flat_map_with_context<I: IntoIterator<Item: Clone + 'static>>(
         &self,
@@ -273,13 +273,13 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         self.feed_any_key(Stream { value: self.value.clone(), ..self.child() }, move |cx, _, value, out| out.emit(cx, key(&value), value))
     }
 
-    /// As [`key_by`](Self::key_by), with the old key.
+    /// Like [`key_by`](Self::key_by), with the old key.
     pub fn key_by_with_key<L: Clone + 'static>(&self, key: impl Fn(K, &V) -> L + Send + Sync + 'static) -> Stream<L, V> {
         self.feed(Stream { value: self.value.clone(), ..self.child() }, move |cx, old, value, out| out.emit(cx, key(old, &value), value))
     }
 
-    /// Promises that each record is in the partition of its key, which saves a repartition. If that
-    /// is false, several tasks each count a part of one key, and joins miss rows.
+    /// Declares the stream already partitioned by key, skipping repartitioning. If it is not,
+    /// aggregates are split across tasks and joins miss rows.
     pub fn assume_partitioned(&self) -> Stream<K, V> {
         Stream { rekeyed: false, ..self.clone() }
     }
@@ -296,7 +296,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         })
     }
 
-    /// Ends the stream in a closure. Its effects are not part of the transaction.
+    /// Calls a closure for each record. Its side effects are not transactional.
     #[doc(alias = "foreach")]
     pub fn for_each(&self, take: impl Fn(K, V, &RecordContext) + Send + Sync + 'static) {
         self.out.attach(move |cx, key, value| {
@@ -305,7 +305,7 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         });
     }
 
-    /// Returns the records that match, and the others.
+    /// Splits the stream into matching and non-matching records.
     #[doc(alias = "branch")]
     pub fn split(&self, matches: impl Fn(&V) -> bool + Send + Sync + 'static) -> (Stream<K, V>, Stream<K, V>) {
         let [yes, no] = [(); 2].map(|()| self.same_type_child());
@@ -313,8 +313,8 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
         (self.feed_any_key(yes, move |cx, key, value, out| if matches(&value) { out } else { &rest }.pass(cx, key, value)), no)
     }
 
-    /// The records of both streams. It keeps this stream's formats. A stream that is merged with
-    /// itself gives each record once, as in Java.
+    /// Merges two streams, keeping this stream's formats. Like in Java, merging a stream with
+    /// itself does not duplicate records.
     pub fn merge(&self, other: &Stream<K, V>) -> Stream<K, V> {
         let node = self.app.builder().node(&[self.node, other.node]);
         let merged = Stream { node, out: Outlet::new(), rekeyed: self.rekeyed || other.rekeyed, ..self.clone() };
@@ -353,25 +353,24 @@ impl<K: Clone + 'static, V: Clone + 'static> Stream<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Sends the records through the topic `APP-NAME-repartition`, so that each is in the partition
-    /// of its key. Operators do this by themselves; call it to share one topic between several.
-    /// Records with a null key are dropped, unless a left or outer join follows.
+    /// Repartitions by key through the topic `APP-NAME-repartition`. Operators repartition
+    /// automatically; call this to share one topic between several. Null-key records are dropped,
+    /// unless a left or outer join follows.
     pub fn repartition(&self, name: &str) -> Stream<K, V> {
         self.through(name, None, None)
     }
 
-    /// As [`repartition`](Self::repartition), with a number of partitions, and so of tasks.
+    /// Like [`repartition`](Self::repartition), with an explicit partition (and task) count.
     pub fn repartition_into(&self, name: &str, partitions: i32) -> Stream<K, V> {
         self.through(name, Some(partitions), None)
     }
 
-    /// As [`repartition`](Self::repartition), with a partitioner instead of murmur2. Without
-    /// `partitions` the topic has as many as the topics that it comes from, or is joined with.
+    /// Like [`repartition`](Self::repartition), with a custom partitioner. `partitions` defaults to
+    /// the partition count of the upstream or joined topics.
     pub fn repartition_by(&self, name: &str, partitioner: &Partitioner<K>, partitions: Option<i32>) -> Stream<K, V> {
         self.through(name, partitions, Some(partitioner.untyped.clone()))
     }
 
-    /// Repartitions if the key has changed.
     pub(super) fn repartition_if_needed(&self, name: &str) -> Stream<K, V> {
         if self.rekeyed { self.through(name, None, None) } else { self.clone() }
     }

@@ -49,8 +49,8 @@ impl Buffer {
         Buffer { emits_early: true, ..self }
     }
 
-    /// Once the task has had no records and no lag for this long, lets the buffer's time follow the
-    /// clock until it is empty. Windows have [their own](crate::TimeWindows::close_after_idle).
+    /// After the task has been idle with no lag for `idle`, advances the buffer by wall-clock time
+    /// until it is empty. Windows have [a separate setting](crate::TimeWindows::close_after_idle).
     pub const fn release_after_idle(self, idle: Duration) -> Buffer {
         Buffer { idle_ms: Some(millis(idle)), ..self }
     }
@@ -90,7 +90,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
         Ok(rows > self.buffer.rows || bytes > self.buffer.bytes)
     }
 
-    /// Emits the rows that are due, and the oldest while the buffer is too full.
+    /// Emits the rows that are due, and evicts the oldest while the buffer is over its limit.
     fn release(self: &Arc<Self>, cx: &mut Cx) -> Flow {
         let (store, oldest) = (self.rows.store, cx.description.stores[self.rows.store].oldest);
         let due = cx.state.register(self.time) - self.wait_ms + if cx.settings.compat { self.early_ms } else { 0 };
@@ -116,7 +116,7 @@ impl<K: Data, V: Data> Suppression<K, V> {
             let row = BufferedChange::parse(&was)?;
             stores::update_buffer_totals(cx, store, key, Some(&row), None)?;
             cx.write(store, &buffered_key(key), Some(was.clone()), None)?;
-            // Java's old value is one that it never forwarded, if the row changed twice.
+            // Java bug: if the row changed twice, its old value was never forwarded downstream.
             let old = if cx.settings.compat { row.old } else { row.prior };
             if row.new.is_some() || !self.is_final {
                 cx.release(row.record, key, row.new, |cx| {
@@ -142,8 +142,8 @@ impl<K: Data, V: Data> Suppression<K, V> {
 }
 
 impl<K: Data, V: Data> Table<K, V> {
-    /// Holds back each key's changes until stream time is `wait` past the first of them, and then
-    /// emits the last. The store is `NAME-store`.
+    /// Buffers each key's updates for `wait` of stream time after the first one, then emits only
+    /// the latest. The store is `NAME-store`.
     #[doc(alias = "untilTimeLimit")]
     pub fn suppress(&self, name: &str, wait: Duration, buffer: Buffer) -> Table<K, V> {
         self.suppression(name, buffer, (millis(wait), 0), None)
@@ -206,7 +206,7 @@ struct Sorter<K, V> {
 impl<K: Data, V: Data> Sorter<K, V> {
     fn hold(self: &Arc<Self>, cx: &mut Cx, key: K, value: V) -> Flow {
         let (timestamp, store) = (cx.record.timestamp, self.rows.store);
-        // As in Java, only a record that the buffer can hold moves its time.
+        // Like in Java, records with a null key or value do not advance the buffer's time.
         let bytes = self.rows.key_bytes(&key)?.zip(self.rows.value_bytes(Some(&value))?);
         let Some((bytes, new)) = bytes.filter(|_| timestamp >= cx.state.raise(self.time, timestamp) - self.grace_ms) else {
             return self.out.emit(cx, key, value);
@@ -253,9 +253,9 @@ impl<K: Data, V: Data> Sorter<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Holds each record until stream time is `grace` past it, and emits them by their timestamps.
-    /// Before a join with a versioned table, it gives the table's late rows time to come. A record
-    /// that is later than that, or has a null key or value, passes at once. The store is `NAME-Buffer`.
+    /// Buffers records for `grace` of stream time, and emits them in timestamp order. Use it before
+    /// a versioned table join to wait for late table updates. Records later than `grace`, or with a
+    /// null key or value, are forwarded immediately. The store is `NAME-Buffer`.
     #[doc(alias = "withGracePeriod")]
     pub fn in_order(&self, name: &str, grace: Duration) -> Stream<K, V> {
         let input = self.repartition_if_needed(name);

@@ -22,7 +22,7 @@ use crate::topology::{Flag, Topology};
 #[derive(Clone)]
 pub(super) struct Change<V> {
     pub new: Option<V>,
-    /// Known only if an operator has asked for old values.
+    /// The previous value. Set only if a downstream operator requires old values.
     pub old: Option<V>,
     /// False for a version that is older than the row's latest.
     pub latest: bool,
@@ -31,13 +31,13 @@ pub(super) struct Change<V> {
 /// What an operator requires from its upstream table, declared at build time.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum UpstreamRequirement {
-    /// Old values, if a store has them anyway.
+    /// Send old values only if the table is already materialized.
     OldIfStored,
     Old,
     Lookup,
 }
 
-/// Finds the value and timestamp of a key. A versioned table answers for the given time.
+/// Looks up a key's value and timestamp. Versioned tables are read as of the given time.
 pub(super) type Lookup<K, V> = Arc<dyn Fn(&mut Cx, &K, i64) -> Flow<Option<(V, i64)>> + Send + Sync>;
 pub(super) const LATEST: i64 = i64::MAX;
 
@@ -48,9 +48,9 @@ pub struct Table<K, V> {
     pub(super) changes: Stream<K, Change<V>>,
     pub(super) value: Option<Format<V>>,
     pub(super) lookup: Lookup<K, V>,
-    /// Returns whether the changes will have old values.
+    /// Registers a downstream requirement. Returns whether changes will include old values.
     pub(super) demand: Rc<dyn Fn(UpstreamRequirement) -> bool>,
-    /// The operators whose stores a look-up reads.
+    /// The operators that own the stores used by lookups on this table.
     pub(super) holders: Vec<usize>,
     pub(super) versioned: bool,
     /// The upstream window's grace period, and whether its end is exclusive.
@@ -139,7 +139,7 @@ impl<K: Data, V: Data> TableStore<K, V> {
         }
         let (time, stored) = (cx.record.timestamp, rows.stored(cx.record.timestamp, new.as_ref())?);
         let latest = stores::put_version(cx, store, &bytes, time, stored.clone())?;
-        // Java also logs a rejected version, which a restore after compaction may then accept.
+        // Java also logs rejected versions, which a restore may accept after compaction.
         if latest.is_some() || cx.settings.compat {
             cx.log(store, &TimedKey { key: &bytes, time, extra: 0 }.row(), stored.as_deref())?;
         }
@@ -171,7 +171,7 @@ impl<K: Data, V: Clone + 'static> Stream<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// The table that has the last value of each key.
+    /// Converts the stream to a table holding the latest value per key.
     #[doc(alias = "toTable")]
     pub fn to_table(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
         let mut store = store.into();
@@ -181,7 +181,8 @@ impl<K: Data, V: Data> Stream<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, Option<V>> {
-    /// As [`to_table`](Self::to_table), where `None` deletes the row. It undoes [`Table::changes`].
+    /// Like [`to_table`](Self::to_table), where `None` deletes the row. It undoes
+    /// [`Table::changes`].
     pub fn changes_to_table(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
         let mut store = store.into();
         let value = store.value.clone().map(Format::nullable).or(self.value.clone());
@@ -197,7 +198,7 @@ impl Topology {
         self.table_in(topic, store)
     }
 
-    /// Reads a topic as a table that is kept in this store, where queries can find it.
+    /// Reads a topic as a table, materialized in a queryable store.
     pub fn table_in<K: Data, V: Data>(&self, topic: Topic<K, V>, store: impl Into<Store<K, V>>) -> Table<K, V> {
         self.read_table(topic, store.into(), false).0
     }
@@ -227,7 +228,7 @@ impl Topology {
         } else if reuses_source && let Some((key, value)) = key.zip(value) {
             spec.description.changelog = Changelog::Source(name.clone());
             let rows = rows.clone();
-            // The store may have other formats, and must not get what the table has skipped.
+            // On restore, convert to the store's formats and drop records that the table skipped.
             spec.hooks.read_source = Some(Box::new(move |key_bytes, value_bytes| {
                 let (Some(key), value) = (key.decode(&name, Some(key_bytes))?, value.decode(&name, value_bytes)?) else { return Ok(None) };
                 Ok(rows.key_bytes(&key)?.zip(Some(rows.value_bytes(value.as_ref())?)))
@@ -248,7 +249,7 @@ impl<K: Data, V: Data> Table<K, V> {
         Table { value: Some(format), ..self.clone() }
     }
 
-    /// Each change of the table. `None` is a deletion.
+    /// Returns the table's changelog stream. `None` values are deletions.
     #[doc(alias = "toStream")]
     pub fn changes(&self) -> Stream<K, Option<V>> {
         Stream { value: self.value.clone().map(Format::nullable), ..self.changes.map(|change| change.new) }
@@ -262,7 +263,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.changes().to(nullable);
     }
 
-    /// Keeps the table in a store, where queries can find it.
+    /// Materializes the table in a queryable store.
     pub fn materialize(&self, store: impl Into<Store<K, V>>) -> Table<K, V> {
         let mut store = store.into();
         store.value = store.value.or(self.value.clone());
@@ -274,12 +275,12 @@ impl<K: Data, V: Data> Table<K, V> {
         self.filter_with_context(move |_, value, _| Ok(keep(value)))
     }
 
-    /// As [`filter`](Self::filter), with the key.
+    /// Like [`filter`](Self::filter), with the key.
     pub fn filter_with_key(&self, keep: impl Fn(&K, &V) -> bool + Send + Sync + 'static) -> Table<K, V> {
         self.filter_with_context(move |key, value, _| Ok(keep(key, value)))
     }
 
-    /// As [`filter`](Self::filter), with the key and the record's context. An error goes to the
+    /// Like [`filter`](Self::filter), with the key and the record's context. An error goes to the
     /// processing handler.
     pub fn filter_with_context(
         &self,
@@ -291,26 +292,25 @@ impl<K: Data, V: Data> Table<K, V> {
         Table { value: self.value.clone(), ..table }
     }
 
-    /// Changes each value. The closure also runs for old values and for look-ups, so it must give
-    /// the same result each time.
+    /// Maps each value. The closure must be deterministic: it reruns for old values and lookups.
     #[doc(alias = "mapValues")]
     pub fn map<W: Data>(&self, map: impl Fn(V) -> W + Send + Sync + 'static) -> Table<K, W> {
         self.map_with_context(move |_, value, _| Ok(map(value)))
     }
 
-    /// As [`map`](Self::map), with the key.
+    /// Like [`map`](Self::map), with the key.
     pub fn map_with_key<W: Data>(&self, map: impl Fn(&K, V) -> W + Send + Sync + 'static) -> Table<K, W> {
         self.map_with_context(move |key, value, _| Ok(map(key, value)))
     }
 
-    /// As [`map`](Self::map). An error goes to the processing handler.
+    /// Like [`map`](Self::map). An error goes to the processing handler.
     pub fn try_map<W: Data, E: Into<BoxError>>(&self, map: impl Fn(V) -> Result<W, E> + Send + Sync + 'static) -> Table<K, W> {
         self.map_with_context(move |_, value, _| map(value).map_err(Into::into))
     }
 
-    /// As [`try_map`](Self::try_map), with the record's context. An old value gets the context of
-    /// the change, and a look-up that of the other side with the row's timestamp. To keep what the
-    /// context said, follow it with [`materialize`](Self::materialize).
+    /// Like [`try_map`](Self::try_map), with the record context. Old values get the current
+    /// change's context. Join lookups get the other side's context, with the row's timestamp. Call
+    /// [`materialize`](Self::materialize) afterwards to preserve context-derived values.
     #[doc(alias = "transformValues")]
     pub fn map_with_context<W: Data>(
         &self,
@@ -319,7 +319,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.view(Arc::new(move |key, value, record| map(key, value, record).map(non_null)), false)
     }
 
-    /// A table without a store, whose rows are computed from this one's.
+    /// Derives an unmaterialized table, whose rows are computed on demand.
     fn view<W: Data>(&self, compute: View<K, V, W>, drops_needless_tombstones: bool) -> Table<K, W> {
         let (sends_old, parent, parent_demand) = (Flag::default(), self.lookup.clone(), self.demand.clone());
         let (has_old, on_lookup) = (sends_old.clone(), compute.clone());
@@ -353,7 +353,6 @@ impl<K: Data, V: Data> Table<K, V> {
         }
     }
 
-    /// Prepares the table for lookups by a join.
     pub(super) fn enable_lookup(&self) -> Lookup<K, V> {
         (self.demand)(UpstreamRequirement::Lookup);
         self.changes.app.builder().disable_upstream_caches(self.changes.node);

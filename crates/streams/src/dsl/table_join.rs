@@ -1,4 +1,4 @@
-//! Joins of two tables by their keys.
+//! Primary-key table-table joins.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::topology::Flag;
 
-/// Returns `None` if these sides give no row.
+/// Joins a left and a right value. Returns `None` if there is no result row.
 type Join<V, W, R> = Arc<dyn Fn(Option<&V>, Option<&W>) -> Option<R> + Send + Sync>;
 
 impl<K: Data, V: Data> Table<K, V> {
-    /// Has a row for each key that both tables have. If one table is made from the other's rows, the
-    /// join keeps copies of both, in the stores `NAME-left-store` and `NAME-right-store`.
+    /// Inner-joins two tables by key. If one is derived from the other, the join keeps copies of
+    /// both, in the stores `NAME-left-store` and `NAME-right-store`.
     pub fn join<W: Data, R: Data>(
         &self,
         name: &str,
@@ -25,7 +25,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.join_tables(name, other, [false, false], Arc::new(move |left, right| non_null(join(left?, right?))))
     }
 
-    /// As [`join`](Self::join), with a row for each key of this table.
+    /// Like [`join`](Self::join), with a row for each key of this table.
     #[doc(alias = "leftJoin")]
     pub fn left_join<W: Data, R: Data>(
         &self,
@@ -36,7 +36,7 @@ impl<K: Data, V: Data> Table<K, V> {
         self.join_tables(name, other, [true, false], Arc::new(move |left, right| non_null(join(left?, right))))
     }
 
-    /// As [`join`](Self::join), with a row for each key of either table.
+    /// Like [`join`](Self::join), with a row for each key of either table.
     #[doc(alias = "outerJoin")]
     pub fn outer_join<W: Data, R: Data>(
         &self,
@@ -51,7 +51,7 @@ impl<K: Data, V: Data> Table<K, V> {
 
     /// `alone` says for each side whether its unmatched rows are emitted.
     fn join_tables<W: Data, R: Data>(&self, name: &str, other: &Table<K, W>, alone: [bool; 2], join: Join<V, W, R>) -> Table<K, R> {
-        // One record would change both sides, and each would see the other's new row too early.
+        // Detect self-joins, where each side would see the other's update too early.
         let feeds = |holders: &[usize], node| {
             let above = self.changes.app.builder().ancestors(node, false);
             holders.iter().any(|holder| above.contains(holder))
@@ -94,7 +94,6 @@ impl<K: Data, V: Data> Table<K, V> {
     }
 }
 
-/// The operator for the changes of one side.
 fn join_side_operator<K: Data, V: Data, W: Data, R: Data>(
     others: Lookup<K, W>,
     alone: bool,

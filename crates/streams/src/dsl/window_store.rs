@@ -28,7 +28,7 @@ pub(super) type Merge<K, A> = Box<dyn Fn(&K, &mut A, A) -> Flow + Send + Sync>;
 
 pub(super) struct Windows<K, V, A> {
     pub kind: Kind,
-    /// For sessions it includes the gap.
+    /// The grace period, which for sessions includes the inactivity gap.
     pub grace: i64,
     pub rows: TypedStore<K, A>,
     pub aggregator: Aggregator<K, V, A>,
@@ -52,7 +52,7 @@ pub(super) struct InputRecord<'a, K, V> {
 
 impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
     pub(super) fn close_time(&self, cx: &Cx) -> i64 {
-        // Offsets that Java has committed lack the operator's time.
+        // Offsets committed by Java do not include the operator's stream time.
         let emitted = Some(cx.state.register(self.emitted)).filter(|emitted| *emitted >= 0);
         (cx.state.register(self.time) - self.grace).max(emitted.unwrap_or(i64::MIN))
     }
@@ -64,12 +64,12 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         }
     }
 
-    /// The timestamp of a window's result. That of a session is its end.
+    /// Returns a window result's timestamp. For a session, that is the session's end.
     pub(super) fn timestamp<B>(&self, row: &TimedKey<B>, stored: i64) -> i64 {
         if matches!(self.kind, Kind::Sessions { .. }) { row.time } else { stored }
     }
 
-    /// Writes a window, which had the row `was`, and forwards the change.
+    /// Writes a window and forwards the change. `was` is the previously stored row.
     pub(super) fn put(&self, cx: &mut Cx, key: &K, row: TimedKey<&[u8]>, was: Option<Blob>, change: Change<A>, timestamp: i64) -> Flow {
         let stored = self.rows.stored(timestamp, change.new.as_ref())?;
         if !stores::write_timed(cx, self.rows.store, &row, was, stored)? {
@@ -78,7 +78,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         cx.at(self.timestamp(&row, timestamp), |cx| self.updates.emit(cx, self.window(key.clone(), &row), change))
     }
 
-    /// Adds the record to `base`, which is the window's own row unless the window is new.
+    /// Aggregates the record into `base`: the window's current row, or the seed for a new one.
     pub(super) fn add(&self, cx: &mut Cx, record: &InputRecord<'_, K, V>, start: i64, was: Option<Blob>, base: Option<(A, i64)>) -> Flow {
         let (sum, timestamp) = base.unzip();
         let compat = cx.settings.compat;
@@ -112,7 +112,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         while let Some((row, stored)) = cursor.next(cx)? {
             let row = TimedKey::parse(&row)?;
             if row.extra > time.saturating_add(gap) {
-                // Sessions overlap only where Java has let one expire too early.
+                // Sessions can overlap only in Java-compatible mode, which expires some too early.
                 if compat { continue } else { break }
             }
             let Some((part, _)) = self.rows.read(Some(&stored))? else { continue };
@@ -140,7 +140,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(true)
     }
 
-    /// The largest time in the key of a window that is closed at `close`.
+    /// Returns the highest key timestamp among the windows that are closed at time `close`.
     pub(super) fn last_closed(&self, close: i64) -> i64 {
         match self.kind {
             Kind::Hopping { size, .. } => close - size,
@@ -215,7 +215,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         self.close(cx)
     }
 
-    /// Finds a window for a join. If `closed`, it must have had its final result.
+    /// Looks up a window for a join. With `closed`, only finalized windows are visible.
     pub(super) fn look_up(&self, cx: &mut Cx, window: &Windowed<K>, closed: bool) -> Flow<Option<(A, i64)>> {
         let Some(key) = self.rows.key_bytes(&window.key)? else { return Ok(None) };
         let (time, extra) = if matches!(self.kind, Kind::Sessions { .. }) { (window.end, window.start) } else { (window.start, 0) };
@@ -227,7 +227,7 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         Ok(self.rows.read(stored.as_deref())?.map(|(sum, timestamp)| (sum, self.timestamp(&row, timestamp))))
     }
 
-    /// Forwards a change that the cache has held.
+    /// Forwards a change flushed from the cache.
     pub(super) fn forward(&self, cx: &mut Cx, row: &[u8], old: Option<&[u8]>, new: Option<&[u8]>) -> Flow {
         let row = TimedKey::parse(row)?;
         let (old, (new, timestamp)) = (self.rows.read(old.filter(|_| self.sends_old.is_set()))?, self.rows.read(new)?.unzip());

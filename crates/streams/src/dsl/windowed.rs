@@ -1,4 +1,4 @@
-//! The kinds of windows, and the aggregations in them.
+//! Window definitions and windowed aggregations.
 
 use std::ops::Deref;
 use std::rc::Rc;
@@ -33,7 +33,7 @@ struct WindowOptions {
 #[derive(Clone, Copy, Debug)]
 pub struct TimeWindows(WindowOptions);
 
-/// Windows that follow each other without a gap, counted from 1970.
+/// Fixed-size, non-overlapping windows, aligned to the Unix epoch.
 #[derive(Debug)]
 pub enum Tumbling {}
 
@@ -73,8 +73,8 @@ impl TimeWindows {
         TimeWindows(WindowOptions { grace_ms: millis(grace), ..self.0 })
     }
 
-    /// Once the task has had no records and no lag for this long, lets stream time follow the
-    /// clock until the last window has closed. Records for such a window are then late.
+    /// After the task has been idle with no lag for `idle`, advances stream time by wall-clock time
+    /// until all windows close. Later records for those windows count as late.
     pub const fn close_after_idle(self, idle: Duration) -> TimeWindows {
         TimeWindows(WindowOptions { idle_ms: Some(millis(idle)), ..self.0 })
     }
@@ -91,7 +91,7 @@ impl Sessions {
         Sessions(WindowOptions { kind: Kind::Sessions { gap: millis(gap) }, grace_ms: 0, idle_ms: None })
     }
 
-    /// Keeps a session open until stream time is this far past its end and the gap. The default is 0.
+    /// Closes a session once stream time passes its end + gap + `grace`. The default is 0.
     pub const fn grace(self, grace: Duration) -> Sessions {
         Sessions(WindowOptions { grace_ms: millis(grace), ..self.0 })
     }
@@ -109,19 +109,19 @@ struct PendingAggregation<K, V> {
     late: Option<Topic<K, V>>,
 }
 
-/// A stream whose records are about to be aggregated by key and window.
+/// A stream grouped by key and time window, ready for aggregation.
 #[doc(alias = "TimeWindowedKStream")]
 #[derive(Clone, Debug)]
 #[must_use = "windows do nothing until they are aggregated"]
 pub struct WindowedStream<K, V>(PendingAggregation<K, V>);
 
-/// A stream whose records are about to be aggregated by key and session.
+/// A stream grouped by key and session window, ready for aggregation.
 #[doc(alias = "SessionWindowedKStream")]
 #[derive(Clone, Debug)]
 #[must_use = "sessions do nothing until they are aggregated"]
 pub struct SessionStream<K, V>(PendingAggregation<K, V>);
 
-/// The results of an aggregation in windows: a [`Table`] that changes with each record.
+/// The result of a windowed aggregation: a [`Table`] that is updated by each record.
 #[derive(Clone)]
 pub struct WindowedTable<K, V> {
     updates: Table<Windowed<K>, V>,
@@ -138,7 +138,7 @@ impl<K, V> Deref for WindowedTable<K, V> {
 }
 
 impl<K: Data, V: Data> WindowedTable<K, V> {
-    /// The table with one result for each window, which comes when the window closes.
+    /// Returns a table that emits only each window's final result, when the window closes.
     #[doc(alias = "onWindowClose", alias = "emitStrategy")]
     pub fn when_closed(&self) -> Table<Windowed<K>, V> {
         self.sends_finals.set();
@@ -170,7 +170,7 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
         self.fold(store, 0, |count, _| *count += 1)
     }
 
-    /// Starts each window with its first value, and adds the others to it.
+    /// Combines each window's values with `add`, starting from the first value.
     pub fn reduce(&self, store: impl Into<Store<K, V>>, add: impl Fn(&mut V, &V) + Send + Sync + 'static) -> WindowedTable<K, V> {
         self.0.aggregate(self.0.grouped.with_value_format(store.into()), Aggregator::reduce(add), None)
     }
@@ -186,7 +186,7 @@ impl<K: Data, V: Data> WindowedStream<K, V> {
         self.try_fold(store, initial, infallible(add))
     }
 
-    /// As [`fold`](Self::fold), with the key. After an error all the record's windows are as they were.
+    /// Like [`fold`](Self::fold), but fallible and with the key. An error changes no window.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,
@@ -239,7 +239,7 @@ impl<K: Data, V: Data> SessionStream<K, V> {
         })
     }
 
-    /// As [`fold`](Self::fold), with the key. After an error the sessions are as they were.
+    /// Like [`fold`](Self::fold), but fallible and with the key. An error changes no session.
     pub fn try_fold<A: Data>(
         &self,
         store: impl Into<Store<K, A>>,
@@ -324,7 +324,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
         let result = WindowedTable { updates: table(updates, false), finals: table(finals, true), sends_finals: this.sends_finals.clone() };
         let late = late.out;
         input.out.attach(move |cx, key, value| {
-            // Only Java's sliding windows drop null values.
+            // Like in Java, only sliding windows drop null values.
             let Some(bytes) = this.rows.key_bytes(&key)?.filter(|_| !(matches!(kind, Kind::Sliding { .. }) && value.is_null())) else {
                 return cx.drop_null();
             };
@@ -343,7 +343,7 @@ impl<K: Data, V: Data> PendingAggregation<K, V> {
                 cx.drop_late(this.rows.store);
                 late.emit(cx, key, value)?;
             }
-            // Java does not look for final results after a sliding window's early or late record.
+            // For sliding windows, Java skips emitting final results after an early or late record.
             let skips = cx.settings.compat && matches!(kind, Kind::Sliding { size } if timestamp < size || !taken);
             if skips { Ok(()) } else { this.close(cx) }
         });

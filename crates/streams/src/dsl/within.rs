@@ -15,7 +15,7 @@ use crate::plan::BufferingHook;
 use crate::stores::{self, Cursor, unmatched_key};
 use crate::time::millis;
 
-/// How far apart the records of two streams may be and still match.
+/// The join window of a stream-stream join.
 #[doc(alias = "JoinWindows")]
 #[derive(Clone, Debug)]
 pub struct Within {
@@ -29,7 +29,7 @@ pub struct Within {
 }
 
 impl Within {
-    /// The other stream's record may be this much earlier or later.
+    /// Matches records whose timestamps differ by at most `difference`.
     pub const fn of(difference: Duration) -> Within {
         Within::between(difference, difference)
     }
@@ -52,8 +52,8 @@ impl Within {
         Within { grace_ms: millis(grace), ..self }
     }
 
-    /// Makes a left or outer join emit a record without a partner at once, and again with each
-    /// partner that follows. This is the rule of Java's old `JoinWindows.of`.
+    /// Makes a left or outer join emit unmatched records immediately, and again for each later
+    /// match, like Java's deprecated `JoinWindows.of`.
     pub fn eager(self) -> Within {
         Within { eager: true, ..self }
     }
@@ -64,8 +64,8 @@ impl Within {
         Within { until_end: true, ..self.grace(Duration::MAX) }
     }
 
-    /// Once the task has had no records and no lag for this long, lets stream time follow the clock
-    /// until every record without a partner is out.
+    /// After the task has been idle with no lag for `idle`, advances stream time by wall-clock time
+    /// until all unmatched records are emitted.
     pub fn close_after_idle(self, idle: Duration) -> Within {
         Within { idle_ms: Some(millis(idle)), ..self }
     }
@@ -84,7 +84,7 @@ struct Side<K, V> {
     /// How much later a matching record may be.
     ahead_ms: i64,
     sequence: Register,
-    /// No unmatched record of this side is older.
+    /// A lower bound on the timestamps of this side's unmatched records.
     oldest: Register,
 }
 
@@ -116,7 +116,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         let time = cx.state.raise(self.time, timestamp);
         let emit = |cx: &mut Cx, partner: Option<&B>| join(&value, partner).map_or(Ok(()), |result| self.out.emit(cx, key.clone(), result));
         let (bytes, stored) = (this.rows.key_bytes(&key)?, this.rows.stored(timestamp, Some(&value))?);
-        // Java looks for records that are due only if this one has a key and a value.
+        // Java emits expired unmatched records only if this record's key and value are non-null.
         if !cx.settings.compat {
             self.release(cx)?;
         }
@@ -128,7 +128,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     self.release_as_java(cx, this.ahead_ms)?;
                 }
                 let last = timestamp.saturating_add(this.ahead_ms);
-                // A registry may give the same key another schema id in the other side's changelog.
+                // Re-serialize the key: the other side's changelog may use a different schema id.
                 let theirs = &other.rows.key_bytes(&key)?.unwrap_or_default();
                 let span = stores::timed_rows(cx, other.rows.store, theirs, timestamp - other.ahead_ms, last);
                 let (mut partners, mut matched) = (Cursor::new(other.rows.store, span, false), false);
@@ -150,7 +150,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
             }
         }
         let Some(bytes) = bytes else { return Ok(()) };
-        // Java commits no sequence number, so the next one may be in use.
+        // Probe for a free sequence number, because Java does not persist its counter.
         let row = loop {
             let sequence = cx.state.raise(this.sequence, cx.state.register(this.sequence) + 1) & i64::from(i32::MAX);
             let row = TimedKey { key: &bytes[..], time: timestamp, extra: sequence };
@@ -172,7 +172,6 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         Ok(())
     }
 
-    /// Emits the unmatched records of one key, timestamp and side.
     fn emit_unmatched(&self, cx: &mut Cx, key: &[u8], list: &[u8]) -> Flow {
         for value in read_list(list)? {
             let (is_left, bytes, value) = (key[0] == 1, &key[9..], value.get(1..).ok_or_else(malformed)?);
@@ -188,7 +187,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         self.forget(cx, key)
     }
 
-    /// The largest timestamp that is due, for the right and the left side.
+    /// Returns the latest timestamp whose join window has closed, as `[right, left]`.
     fn due(&self, cx: &Cx) -> [i64; 2] {
         [self.right.ahead_ms, self.left.ahead_ms].map(|ahead_ms| cx.state.register(self.time) - ahead_ms - self.grace_ms - 1)
     }
@@ -215,8 +214,8 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
         Ok(())
     }
 
-    /// Java reads on until both sides have a record that is not due, which in a left join is to the
-    /// end. It then waits until the last record that it has read is due.
+    /// Mimics Java, which scans until both sides have an unexpired record (in a left join, to the
+    /// end), and then emits nothing until the last scanned record expires.
     fn release_as_java(&self, cx: &mut Cx, ahead_ms: i64) -> Flow {
         let Some(store) = self.unmatched else { return Ok(()) };
         if cx.state.register(self.java_oldest).wrapping_add(ahead_ms + self.grace_ms) >= cx.state.register(self.time) {
@@ -253,7 +252,7 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
     }
 }
 
-/// The unmatched records of both sides by their timestamps, the right side's first.
+/// Merges both sides' unmatched records in timestamp order, right side first on ties.
 struct Unmatched([(Cursor, Option<(Blob, Blob)>); 2]);
 
 impl Unmatched {
@@ -298,8 +297,8 @@ fn buffer_unmatched(cx: &mut Cx, store: usize, key: &[u8], is_left: bool, value:
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Joins each record with each of the other stream's that has its key and is near it in time.
-    /// The names of the join's stores and repartition topics start with `name`.
+    /// Inner-joins two streams on their keys, within a time window. `name` prefixes the join's
+    /// stores and repartition topics.
     pub fn join_within<W: Data, R: Clone + 'static>(
         &self,
         name: &str,
@@ -322,7 +321,7 @@ impl<K: Data, V: Data> Stream<K, V> {
         self.join_streams(name, other, within, [true, false], Box::new(move |left, right| Some(join(left?, right))))
     }
 
-    /// As [`left_join_within`](Self::left_join_within), for the records of both streams.
+    /// Like [`left_join_within`](Self::left_join_within), but emits both sides' unmatched records.
     pub fn outer_join_within<W: Data, R: Clone + 'static>(
         &self,
         name: &str,

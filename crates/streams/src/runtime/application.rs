@@ -1,4 +1,4 @@
-//! What the threads of one running application share with each other and with its handle.
+//! The state shared by a running application's threads and its handle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -40,7 +40,7 @@ pub(super) enum Mode {
     Grouped,
     /// Runs all tasks without a group, and stores nothing in the cluster.
     Alone,
-    /// As `Alone`, and it stops at the offsets where its inputs ended when it started.
+    /// Like `Alone`, but stops at the end offsets captured at startup.
     UntilEnd,
 }
 
@@ -52,15 +52,15 @@ pub(super) struct ShutdownState {
 
 #[derive(Default)]
 pub(super) struct MemberStatus {
-    /// The active tasks that it was given; `None` while it has no assignment.
+    /// The member's active tasks. `None` while it has no assignment.
     pub(super) assigned: Option<BTreeSet<TaskId>>,
     pub(super) is_running: bool,
     pub(super) tasks: Vec<TaskStatus>,
-    /// The tasks that it lost, kept until it has new ones so that their lag is still reported.
+    /// Lost tasks, kept until the next assignment so that their lag is still reported.
     pub(super) dropped: Vec<TaskStatus>,
     /// Set while the member is in a restart loop.
     pub(super) restarts: Option<Restarts>,
-    /// The state of its tasks that may be queried.
+    /// The queryable state of the member's tasks.
     pub(super) leases: BTreeMap<TaskId, Arc<dyn ByteStore>>,
 }
 
@@ -76,12 +76,12 @@ pub(super) struct Status {
     /// The inputs' latest known end offsets. A task knows only those of its last fetch.
     pub(super) ends: BTreeMap<ottla_client::TopicPartition, i64>,
     pub(super) stalls: Stalls,
-    /// How often a thread has gone back to its last commit.
+    /// The number of times that a thread has restarted from its last commit.
     #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only the metrics show it"))]
     pub(super) restarts: u64,
     #[cfg_attr(not(feature = "metrics"), allow(dead_code, reason = "only the metrics show it"))]
     pub(super) committed_at_ms: Option<i64>,
-    /// The topic of a global table has lost records that are in the local state.
+    /// Whether a global table's topic was truncated, losing records that the local state has.
     pub(super) is_global_truncated: bool,
 }
 
@@ -113,7 +113,7 @@ pub(super) struct Application {
     pub(super) settings: Arc<Settings>,
     pub(super) config: Config,
     pub(super) offset_resets: BTreeMap<String, OffsetReset>,
-    /// With unresolved patterns, which `patterns::group_topology` expands.
+    /// The topology to send to the group, before `patterns::group_topology` expands patterns.
     pub(super) group_topology: Topology,
     pub(super) patterns: Patterns,
     pub(super) cluster: Cluster,
@@ -125,11 +125,11 @@ pub(super) struct Application {
     pub(super) global: Option<Arc<TaskState>>,
     pub(super) awaits_global: AtomicBool,
     pub(super) is_paused: AtomicBool,
-    /// The state of tasks that were closed a moment ago, since they often come back at once.
+    /// The state of recently closed tasks, kept open because they are often reassigned here.
     pub(super) parked: Mutex<BTreeMap<TaskId, (Arc<TaskState>, Instant)>>,
     pub(super) changing_topology: tokio::sync::Mutex<()>,
-    /// The `retention.ms` of each changelog that deletes records by their age, by the index of its
-    /// store. It is known once the internal topics have been checked.
+    /// The `retention.ms` of each changelog with time-based retention, by store index. Set once the
+    /// internal topics have been checked.
     pub(super) retentions: tokio::sync::OnceCell<BTreeMap<usize, i64>>,
     /// One wake-up signal per member.
     pub(super) wakes: Vec<Arc<Notify>>,
@@ -158,7 +158,6 @@ impl Application {
         })
     }
 
-    /// Returns one offset of each partition.
     pub(super) async fn list_offsets(
         &self,
         partitions: impl IntoIterator<Item = (ottla_client::TopicPartition, OffsetSpec)>,
@@ -239,18 +238,18 @@ impl Application {
         self.wakes.iter().for_each(|wake| wake.notify_one());
     }
 
-    /// Returns whether tasks other than those of global tables may take records.
+    /// Returns whether non-global tasks may process records.
     pub(super) fn may_process(&self) -> bool {
         !self.awaits_global.load(Ordering::SeqCst) && !self.is_paused.load(Ordering::SeqCst)
     }
 
-    /// Makes the members commit and end.
+    /// Signals the members to commit and shut down.
     pub(super) fn stop(&self) {
         self.ending.send_modify(|ending| ending.is_stopping = true);
         self.wake_members();
     }
 
-    /// Makes the members end without a commit. The first error is the application's.
+    /// Aborts the members without committing. Only the first error is kept.
     pub(super) fn fail(&self, error: StreamsError) {
         self.ending.send_modify(|ending| {
             ending.error.get_or_insert_with(|| {

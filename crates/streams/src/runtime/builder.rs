@@ -69,7 +69,7 @@ pub fn hosted(streams: Streams, host: Arc<dyn Host>) -> Streams {
 }
 
 impl Streams {
-    /// `id` names the group, and begins the names of the internal topics.
+    /// Creates an application. `id` is the group id and the prefix of internal topic names.
     pub fn new(id: impl Into<String>, topology: impl FnOnce(&Topology)) -> Streams {
         let id = id.into();
         let plan = Topology::build(&id, topology);
@@ -98,7 +98,7 @@ impl Streams {
         self
     }
 
-    /// Sets all properties of a file.
+    /// Loads properties from a file.
     pub fn properties(mut self, file: impl AsRef<Path>) -> Streams {
         let file = file.as_ref();
         let bytes = std::fs::read(file).map_err(|error| error.to_string());
@@ -118,7 +118,7 @@ impl Streams {
         self
     }
 
-    /// Replaces `auto.offset.reset` for one input topic.
+    /// Overrides `auto.offset.reset` for one input topic.
     pub fn offset_reset(mut self, topic: impl Into<String>, reset: OffsetReset) -> Streams {
         self.offset_resets.insert(topic.into(), reset);
         self
@@ -145,8 +145,7 @@ impl Streams {
         self
     }
 
-    /// As [`without_group`](Self::without_group), and stops when it has processed what the inputs held
-    /// at its start.
+    /// Like [`without_group`](Self::without_group), but stops at the inputs' initial end offsets.
     pub fn until_end(mut self) -> Streams {
         self.mode = Mode::UntilEnd;
         self
@@ -154,7 +153,7 @@ impl Streams {
 
     /// Runs until Ctrl-C, SIGTERM or a failure. A second signal ends it without a last commit.
     ///
-    /// If the program has no subscriber of `tracing`, this logs to stderr as `RUST_LOG` says.
+    /// If no `tracing` subscriber is installed, logs to stderr, filtered by `RUST_LOG`.
     pub async fn run(self) -> Result<(), StreamsError> {
         let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("warn,ottla_streams=info"));
         let log = tracing_subscriber::fmt().with_env_filter(filter).with_target(false).with_ansi(std::io::stderr().is_terminal());
@@ -187,7 +186,7 @@ impl Streams {
         self.start_boxed().await
     }
 
-    /// Without the box, each program that starts an application would compile the whole runtime.
+    /// Returns a boxed future, so that the runtime is not recompiled in every calling crate.
     #[inline(never)]
     fn start_boxed(self) -> Pin<Box<dyn Future<Output = Result<RunningStreams, StreamsError>> + Send>> {
         Box::pin(self.launch())
@@ -292,14 +291,14 @@ impl Streams {
         Ok(RunningStreams(app))
     }
 
-    /// Deletes this application's state on this machine, except that of processes which run. The next
-    /// start restores it from the changelogs.
+    /// Deletes the application's local state, except directories in use by running processes. The
+    /// next start restores it from the changelogs.
     pub fn clean_up(&self) -> Result<(), StreamsError> {
         let root = config::state_dir(&self.merged_properties()?)?;
         Directory::remove_all(&root, &self.id).map_err(|error| state_dir_error(&root, &error))
     }
 
-    /// Returns the properties with those of the pool.
+    /// Merges the application's properties over the pool's defaults.
     fn merged_properties(&self) -> Result<Properties, StreamsError> {
         topic_name::validate(&self.id)
             .map_err(|cause| StreamsError::Config(format!("the application id must be valid in a topic name: {cause}")))?;
@@ -319,7 +318,7 @@ fn state_dir_error(root: &Path, error: &std::io::Error) -> StreamsError {
     StreamsError::State(format!("cannot keep state in {}: {error}; set state.dir to another directory", root.display()))
 }
 
-/// Gives the group these configs, and waits a moment until the brokers use them.
+/// Sets group configs, and briefly waits for them to take effect on the brokers.
 async fn configure_group(admin: &Admin, group: &str, configs: &Properties) -> Result<(), StreamsError> {
     let resource = ConfigResource::new(ConfigResourceType::Group, group);
     let keys: Vec<String> = configs.keys().cloned().collect();

@@ -46,12 +46,12 @@ const MAX_OWNERSHIP_CHECKS: usize = 3;
 pub(super) struct ThreadTasks {
     pub(super) app: Arc<Application>,
     pub(super) link: Option<Arc<MemberLink>>,
-    /// The number of the thread, from 1.
+    /// The 1-based thread number.
     pub(super) thread: usize,
     pub(super) wake: Arc<Notify>,
     pub(super) all: BTreeMap<TaskId, OpenTask>,
     pub(super) writer: Option<Writer>,
-    /// The next offset in the queues that stand for repartition topics without a group.
+    /// The next offset for the in-memory queues that replace repartition topics when groupless.
     pub(super) local_offset: i64,
 }
 
@@ -94,7 +94,7 @@ impl ThreadTasks {
             while let Some(&(from, ..)) = queues.iter().find(|(from, to, _)| before.contains(to) && !before.contains(from)) {
                 before.insert(from);
             }
-            // In a cycle, as in a foreign-key join, the tasks would deadlock.
+            // Skip cycles, such as foreign-key joins, where the tasks would deadlock.
             if before.contains(&reader) {
                 continue;
             }
@@ -148,7 +148,7 @@ impl ThreadTasks {
         Ok(())
     }
 
-    /// Finishes the records that a task has taken, and sends what is in its cache.
+    /// Completes a task's in-flight records, and flushes its cache.
     async fn flush(&mut self, id: TaskId) -> Result<(), StreamsError> {
         while let Some(work) = self.all.get_mut(&id)
             && !work.task.flush(self.app.clock.now_ms())?
@@ -170,7 +170,7 @@ impl ThreadTasks {
             committed.extend(work.inputs.iter().map(|input| (input.partition.clone(), input.committed.clone())));
         }
         let (Some(writer), Some(link), false) = (&mut self.writer, &self.link, stores.is_empty()) else { return Ok(()) };
-        // A restart must not take the times from a changelog that is ahead of these offsets.
+        // Store stream times, or a restart would derive them from a changelog that is ahead.
         for offset in committed.values_mut().filter(|offset| offset_metadata::decode(&offset.metadata).is_none()) {
             offset.metadata = offset_metadata::init_stream_times(&offset.metadata);
         }
@@ -194,7 +194,7 @@ impl ThreadTasks {
         Ok(())
     }
 
-    /// Commits all tasks that have done anything.
+    /// Commits all tasks with uncommitted work.
     pub(super) async fn commit(&mut self) -> Result<(), StreamsError> {
         let ids: Vec<TaskId> = self.all.values().filter(|work| work.needs_commit()).map(|work| work.id).collect();
         if ids.is_empty() {
@@ -208,7 +208,7 @@ impl ThreadTasks {
         }
         let (mut offsets, metadata) = (Offsets::new(), self.app.cluster.metadata());
         for work in ids.iter().filter_map(|id| self.all.get(id)) {
-            // Offsets and checkpoints name their topics, which must still be the same.
+            // Offsets and checkpoints refer to topics by name, so check that none was recreated.
             let used =
                 work.inputs.iter().map(|it| (&it.partition, it.topic_id)).chain(work.logs.iter().map(|it| (&it.partition, it.topic_id)));
             for (partition, topic_id) in used {
@@ -236,7 +236,7 @@ impl ThreadTasks {
             let sources = work.logs.iter().filter(|log| log.is_source).filter_map(|log| Some((log, offsets.get(&log.partition)?)));
             let mut checkpoints: Vec<_> = sources.map(|(log, next)| log.checkpoint(next.offset, next.leader_epoch, now_ms)).collect();
             for (store, delivery) in std::mem::take(&mut work.logged) {
-                // Without an offset the old checkpoint stays, and a restore only repeats some records.
+                // If no offset is returned, keep the old checkpoint; a restore just replays more.
                 let offset = delivery.wait().await.map_err(|error| client_error("cannot write to a changelog", &error))?.offset;
                 let log = work.logs.iter().find(|log| log.stores.contains(&store));
                 checkpoints.extend(log.zip(offset).map(|(log, offset)| log.checkpoint(offset + 1, None, now_ms)));

@@ -49,7 +49,7 @@ const KNOWN_KEYS: &[&str] = &[
     "windowstore.changelog.additional.retention.ms",
 ];
 
-/// Properties that have only one value here.
+/// Properties for which only one value is supported.
 const FIXED_PROPERTIES: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "false"),
     ("enable.auto.commit", "false"),
@@ -86,7 +86,7 @@ const UNSUPPORTED: &[(&str, &[&str])] = &[
 
 const CLIENT_PREFIXES: [&str; 6] = ["main.consumer.", "restore.consumer.", "global.consumer.", "consumer.", "producer.", "admin."];
 
-/// Where an input starts that has no committed offset, or one that is out of range.
+/// Where to start reading when the committed offset is missing or out of range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias = "AutoOffsetReset")]
@@ -97,7 +97,7 @@ pub enum OffsetReset {
     Latest,
     /// Do not reset: the application stops.
     None,
-    /// At the first record that is at most this old.
+    /// Start at the first record that is no older than this duration.
     ByDuration(Duration),
 }
 
@@ -115,7 +115,7 @@ pub(super) struct Config {
     pub(super) offset_reset: OffsetReset,
     pub(super) replication_factor: i16,
     pub(super) additional_retention_ms: i64,
-    /// How long a compacted changelog keeps a deletion.
+    /// How long a compacted changelog retains tombstones.
     pub(super) delete_retention: Duration,
     pub(super) topic_configs: Properties,
     pub(super) group_configs: Properties,
@@ -131,8 +131,8 @@ pub(super) struct Config {
 pub(super) struct ClientConfigs(Mutex<Vec<(Properties, Weak<ClientConfig>)>>);
 
 impl ClientConfigs {
-    /// Returns the config of one client: `defaults`, then the properties without a prefix, then those
-    /// with each of `prefixes`, then `fixed`.
+    /// Builds a client config. In increasing precedence: `defaults`, unprefixed properties,
+    /// properties with each of `prefixes`, and `fixed`.
     pub(super) fn build(
         &self,
         kind: ClientKind,
@@ -142,7 +142,7 @@ impl ClientConfigs {
         fixed: &[(&str, &str)],
     ) -> Result<Arc<ClientConfig>, StreamsError> {
         let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
-        // A coordinator that is busy or starting is ready again much sooner than the clients' 100 ms.
+        // A busy or loading coordinator recovers much faster than the default 100 ms backoff.
         let mut all: Properties = [("retry.backoff.ms", "20")].iter().chain(defaults).copied().map(owned).collect();
         for prefix in [""].iter().chain(prefixes) {
             let own = given.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value.as_str())));
@@ -181,7 +181,7 @@ fn parse_number<T: FromStr>(given: &Properties, key: &str, default: T, is_valid:
 }
 
 fn millis(given: &Properties, key: &str, default: u64) -> Result<Duration, StreamsError> {
-    // A longer time could not be added to an instant.
+    // Clamp the duration, so that adding it to an `Instant` cannot overflow.
     Ok(Duration::from_millis(parse_number(given, key, default, |_| true, "0 or more milliseconds")?).min(DAY * 36_500))
 }
 
@@ -213,7 +213,7 @@ pub(super) fn state_dir(given: &Properties) -> Result<PathBuf, StreamsError> {
     }
 }
 
-/// Refuses the keys that would have no effect, and gives `settings` those of the tasks.
+/// Rejects unsupported keys, and applies task-level properties to `settings`.
 pub(super) fn check_names(given: &Properties, settings: &mut Settings) -> Result<(), StreamsError> {
     for (key, value) in given {
         let is_free = ["topic.", "client.tag.", "group.streams."].iter().any(|prefix| key.starts_with(prefix));
@@ -281,7 +281,7 @@ impl Config {
             |prefix, fixed: &[(&str, &str)]| clients.build(ClientKind::Consumer, given, &["consumer.", prefix], &defaults, fixed);
         // The runtime resolves all offsets itself, so readers must never reset them.
         let no_reset = ("auto.offset.reset", "none");
-        // A reader must not bring back a deleted topic, least of all a changelog without its configs.
+        // Never auto-create a deleted topic: a changelog would come back without its configs.
         let no_creation = ("allow.auto.create.topics", "false");
         let (input, global) =
             (consumer("main.consumer.", &[no_reset, no_creation])?, consumer("global.consumer.", &[no_reset, no_creation])?);

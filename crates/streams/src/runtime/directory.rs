@@ -1,8 +1,8 @@
-//! The state directory of one process: its lock, its identity in the group, and a file for each task.
+//! A process's state directory, which holds its lock, its process id and one file per task.
 //!
-//! A process takes the first folder `STATE_DIR/APPLICATION/ottla-N` that no other one has locked.
-//! The process id stays with the folder, and the member ids and transactional ids derive from it.
-//! So the successor of a killed process is the same member, and has its tasks at once.
+//! A process locks the first free `STATE_DIR/APPLICATION/ottla-N`. The directory stores the process
+//! id, from which member ids and transactional ids are derived. So a process restarted after a
+//! crash rejoins as the same member, and gets its tasks back immediately.
 //!
 //! Invariant: two running processes never have the same id. A folder that was copied, or is used on
 //! another host, gets a new one.
@@ -38,7 +38,6 @@ pub(super) struct TaskFileLock {
     name: String,
 }
 
-/// Returns the default of `state.dir`.
 pub(super) fn default_root() -> PathBuf {
     std::env::temp_dir().join(format!("ottla-streams-{}", rustix::process::geteuid().as_raw()))
 }
@@ -68,12 +67,11 @@ impl Directory {
         }
     }
 
-    /// Lets another application take the folder. All its files must be closed.
+    /// Releases the directory lock. All state files must be closed first.
     pub(super) fn unlock(&self) {
         drop(self.lock.unlock());
     }
 
-    /// The path of the local backup of the committed offsets.
     pub(super) fn offsets_path(&self) -> PathBuf {
         self.path.join("offsets.json")
     }
@@ -82,13 +80,13 @@ impl Directory {
         self.released.lock()
     }
 
-    /// Returns `None` while another thread still has the task.
+    /// Locks a task's file. Returns `None` if another thread still holds it.
     pub(super) fn claim(self: &Arc<Directory>, name: &str) -> Option<TaskFileLock> {
         let is_taken = self.released().insert(name.to_owned(), None) == Some(None);
         (!is_taken).then(|| TaskFileLock { directory: Arc::clone(self), name: name.to_owned() })
     }
 
-    /// Deletes the files of tasks that this process has not had for `delay`.
+    /// Deletes the state files of tasks that have been unassigned for at least `delay`.
     pub(super) fn remove_unused(&self, delay: Duration) {
         let released = self.released();
         for path in fs::read_dir(&self.path).into_iter().flatten().flatten().map(|entry| entry.path()) {
@@ -103,7 +101,7 @@ impl Directory {
         }
     }
 
-    /// Deletes the folders of an application that no process has locked.
+    /// Deletes an application's unlocked state directories.
     pub(super) fn remove_all(root: &Path, application_id: &str) -> io::Result<()> {
         let folder = root.join(application_id);
         let entries = match fs::read_dir(&folder) {
@@ -117,7 +115,7 @@ impl Directory {
                 fs::remove_dir_all(entry.path())?;
             }
         }
-        // The folder stays if anything is left in it.
+        // Fails harmlessly if the directory is not empty.
         drop(fs::remove_dir(folder));
         Ok(())
     }

@@ -7,7 +7,7 @@ use ottla_wire::common::escape::line;
 
 use crate::error::StreamsError;
 
-/// Returns a client's error as `Unavailable`, which a member survives, or as `Cluster`.
+/// Classifies a client error as `Unavailable` (recoverable) or `Cluster` (fatal).
 pub(super) fn client_error(what: impl Display, error: &ClientError) -> StreamsError {
     let message = format!("{what}: {}", line(&error.to_string()));
     if is_transient(error) { StreamsError::Unavailable(message) } else { StreamsError::Cluster(message) }

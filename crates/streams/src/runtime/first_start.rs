@@ -1,9 +1,9 @@
 //! Tracks partitions added after the application's first start, which `latest` reads in full.
 //!
-//! A partition without an offset may also belong to a thread that is only slower to start. So with
-//! `latest`, each offset carries the number of partitions that its topic had at the first start.
+//! A missing offset alone does not prove that a partition is new: its thread may just be slow to
+//! start. So with `latest`, offset metadata records the topic's initial partition count.
 //!
-//! Differs: Java applies `latest` to every partition without an offset.
+//! Java instead applies `latest` to every partition without an offset.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use ottla_wire::common::uuid::Uuid;
 use super::offset_file::OffsetFile;
 use crate::offset_metadata;
 
-/// The id of each topic, and how many of its partitions were there at the first start.
+/// Each topic's id and partition count at the application's first start.
 #[derive(Default)]
 pub(super) struct InitialPartitionCounts(BTreeMap<String, (Uuid, usize)>);
 
@@ -68,7 +68,7 @@ pub(super) fn with_partitions(metadata: &str, topic_id: Uuid, partitions: usize)
     offset_metadata::add_entry(metadata, &metadata_key(topic_id), partitions as i64)
 }
 
-/// The name depends on the topic, because Java copies each number to all inputs of its task.
+/// The key is per topic, because Java copies metadata entries to all inputs of a task.
 fn metadata_key(topic_id: Uuid) -> String {
     format!("@{:08x}", murmur2(&topic_id.0))
 }

@@ -1,7 +1,7 @@
 //! Converts a topology for the StreamsGroupHeartbeat request.
 //!
-//! The coordinator compares it field by field with that of the other members, so for a group that
-//! is shared with Java's Streams every list is in Java's order.
+//! The coordinator compares members' topologies field by field, so all lists use Java's order. This
+//! lets Java and Rust instances share a group.
 //!
 //! Source: `StreamThread.initBrokerTopology`, `StreamsGroupHeartbeatRequestManager`.
 
@@ -68,7 +68,7 @@ fn apply_user_overrides(own: Vec<(&'static str, String)>, config: &Config) -> Pr
 
 pub(super) fn changelog_configs(store: &StoreDescription, config: &Config) -> Properties {
     let mut configs = apply_user_overrides(store.configs(), config);
-    // A window must stay in its changelog for as long as it is in the store.
+    // The changelog's retention must cover the store's window retention.
     if let Some(key) = store.retention_config() {
         configs.insert(key.to_owned(), store.retention_ms.saturating_add(config.additional_retention_ms).to_string());
     }

@@ -1,4 +1,4 @@
-//! The handle of a running application: its state, its end, and queries of its stores.
+//! The handle to a running application: status, shutdown and interactive queries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,7 +30,7 @@ impl RunningStreams {
         &self.0.id
     }
 
-    /// Returns what the application is doing in this process.
+    /// Returns the application's state in this process.
     pub fn state(&self) -> StreamsState {
         self.0.current_state()
     }
@@ -67,13 +67,13 @@ impl RunningStreams {
         self.ended().await
     }
 
-    /// Makes the tasks take no more records until [`resume`](Self::resume). They keep their place in
-    /// the group, and standbys and global tables stay up to date.
+    /// Pauses processing until [`resume`](Self::resume). Tasks stay assigned, and standbys and
+    /// global tables keep updating.
     pub fn pause(&self) {
         self.0.is_paused.store(true, Ordering::SeqCst);
     }
 
-    /// Lets the tasks take records again after [`pause`](Self::pause).
+    /// Resumes processing after [`pause`](Self::pause).
     pub fn resume(&self) {
         if self.0.is_paused.swap(false, Ordering::SeqCst) {
             self.0.wake_members();
@@ -95,18 +95,18 @@ impl RunningStreams {
         self.0.status().counters
     }
 
-    /// Returns the committed rows of a whole store.
+    /// Opens all partitions of a store for reading committed rows.
     ///
-    /// This fails with [`StreamsError::Unavailable`] while a partition restores or is in another
-    /// process, so a missing row is never a sign of that. With several processes, ask
-    /// [`owner_of`](Self::owner_of), and call [`store_in`](Self::store_in) there.
+    /// Fails with [`StreamsError::Unavailable`] if a partition is restoring or hosted elsewhere,
+    /// rather than returning partial results. With several processes, route the query with
+    /// [`owner_of`](Self::owner_of), and call [`store_in`](Self::store_in) on the owner.
     pub fn store<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>) -> Result<StoreReader<K, V>, StreamsError> {
         let store = store.into();
         let (_, count) = self.partitions(store.name())?;
         self.store_in(store, &Vec::from_iter(0..count as i32))
     }
 
-    /// As [`store`](Self::store), for some partitions.
+    /// Like [`store`](Self::store), for some partitions.
     pub fn store_in<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, partitions: &[i32]) -> Result<StoreReader<K, V>, StreamsError> {
         let store = store.into();
         let name = store.name().to_owned();
@@ -126,14 +126,14 @@ impl RunningStreams {
                 })
             };
             let mut parts = partitions.iter().map(part).collect::<Result<Vec<_>, _>>()?;
-            // The partitions of a global table are one state.
+            // All partitions of a global table share a single store.
             parts.truncate(if self.0.description().subtopologies[subtopology].global { 1 } else { usize::MAX });
             Ok(parts)
         })
     }
 
-    /// Returns where the rows of a key are, if the topic that fills the store is partitioned by it,
-    /// with murmur2 or the [`Partitioner`](crate::Partitioner) that the topology names.
+    /// Returns the process that hosts a key. Assumes that the store's input is partitioned by that
+    /// key, with murmur2 or the topology's [`Partitioner`](crate::Partitioner).
     #[doc(alias = "queryMetadataForKey")]
     pub fn owner_of<K: Data, V: Data>(&self, store: impl Into<Store<K, V>>, key: &K) -> Result<Owner, StreamsError> {
         let store = store.into();
@@ -146,7 +146,7 @@ impl RunningStreams {
         Ok(self.owner(TaskId::new(subtopology, partition_for_key(&bytes.unwrap_or_default(), count))))
     }
 
-    /// Returns where each partition of a store is.
+    /// Returns the owner of each partition of a store.
     pub fn owners(&self, store: &str) -> Result<Vec<Owner>, StreamsError> {
         let (subtopology, count) = self.partitions(store)?;
         Ok((0..count as i32).map(|partition| self.owner(TaskId::new(subtopology, partition))).collect())

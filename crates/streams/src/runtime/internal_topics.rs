@@ -1,7 +1,7 @@
 //! Updates the configs of existing internal topics for the current topology.
 //!
-//! The brokers give a topic its configs only when they create it. So a limit that has grown since
-//! is raised here. None is ever lowered, because that could delete state.
+//! Brokers apply the topology's configs only on topic creation, so limits that have since increased
+//! are raised here. Limits are never lowered, because that could delete state.
 //!
 //! Timestamp limits are lifted here too, since internal topics must accept any timestamp. Putting
 //! them in the group's topology would make it differ from Java's and earlier releases'.
@@ -77,7 +77,7 @@ async fn rule_configs(app: &Application, topic: &str) -> Option<Properties> {
     Some(entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())
 }
 
-/// Waits a moment until a broker shows a change, and returns the configs that it has then.
+/// Briefly polls until a config change is visible on a broker. Returns the latest configs.
 async fn await_configs(app: &Application, topic: &str, has_changed: impl Fn(&Properties) -> bool) -> Option<Properties> {
     for _ in 0..CONFIG_POLLS {
         let configs = rule_configs(app, topic).await?;
@@ -102,7 +102,7 @@ fn set(key: &str, value: &str) -> AlterConfigOp {
     AlterConfigOp { name: key.to_owned(), type_: AlterConfigOpType::Set, value: Some(value.to_owned()) }
 }
 
-/// Changes configs, and returns the topics for which that has failed.
+/// Alters topic configs, and returns the topics that failed.
 async fn alter(app: &Application, changes: &BTreeMap<ConfigResource, Vec<AlterConfigOp>>) -> Vec<ConfigResource> {
     if changes.is_empty() {
         return Vec::new();
@@ -123,7 +123,7 @@ fn parse_limit(text: &str) -> Option<i64> {
     text.parse().ok().map(|limit| if limit == -1 { i64::MAX } else { limit })
 }
 
-/// Returns the configs of those topics that the application may describe.
+/// Describes topic configs, skipping topics that the application is not authorized for.
 async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Result<BTreeMap<String, Properties>, StreamsError> {
     let resources = Vec::from_iter(topics.map(ConfigResource::topic).collect::<std::collections::BTreeSet<_>>());
     let mut found = BTreeMap::new();
@@ -134,7 +134,7 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
     for (ConfigResource { name, .. }, entries) in app.admin.describe_configs(&resources, Some(&keys), false, false).await {
         match entries {
             Ok(entries) => drop(found.insert(name, entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())),
-            // A topic this new was created with the current configs.
+            // A topic not yet in the metadata was just created, so its configs are current.
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => {}
             Err(error) => match client_error(format_args!("cannot check that {name} keeps its records for long enough"), &error) {
                 passing @ StreamsError::Unavailable(_) => return Err(passing),
@@ -157,7 +157,7 @@ async fn raise_config(
     let Some(Err(error)) = app.admin.incremental_alter_configs(&changes, false).await.into_values().next() else {
         tracing::info!(application = app.id, "raised {key} of {topic} from {value} to {wanted}");
         wanted.clone_into(value);
-        // The writer checks its records against what a broker shows.
+        // Wait for propagation, since the writer validates records against the broker's configs.
         await_configs(app, topic, |configs| configs.get(key).is_none_or(|shown| parse_limit(shown) >= parse_limit(wanted))).await;
         return Ok(());
     };

@@ -1,7 +1,7 @@
 //! Rejects a topology change that would strand records in an old repartition topic.
 //!
-//! The inputs' offsets are past those records, so nothing would ever process them. Lag alone does not
-//! tell whether there are any, because markers and aborted records take offsets too.
+//! Their inputs are already committed, so such records would never be processed. Lag alone cannot
+//! detect them, because transaction markers and aborted records also occupy offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::application::Application;
 use super::fault::{client_error, from_consumer_error, unreadable_batch_error};
 use crate::error::StreamsError;
 
-/// A read may have to wait for the timeout of a killed process's transaction.
+/// Long enough for a crashed process's open transaction to time out.
 const READ_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Checks the repartition topics that the application no longer reads: those in `former`, and those
@@ -29,7 +29,7 @@ pub(super) async fn check_no_stranded_records(app: &Application, former: &[&str]
     let names: BTreeSet<&str> = names.filter(|name| app.topics(false).all(|read| read != *name)).collect_set();
     let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
     let mut partitions = partitions_of(app, &names).await?;
-    // The offsets of a topic that was given up long ago expire one by one.
+    // A long-unused topic may have partially expired offsets, so skip partitions without one.
     partitions.retain(|partition, _| committed.contains_key(partition) || former.contains(&partition.topic.as_str()));
     if partitions.is_empty() {
         return Ok(());
@@ -68,7 +68,7 @@ pub(super) async fn await_pending_offsets(app: &Application, topics: &[String]) 
     Ok(())
 }
 
-/// Returns the partitions of those topics that exist, each with the id of its topic.
+/// Returns the partitions and topic ids of the named topics, skipping missing ones.
 async fn partitions_of(app: &Application, names: &[String]) -> Result<BTreeMap<TopicPartition, Uuid>, StreamsError> {
     let mut partitions = BTreeMap::new();
     if names.is_empty() {
@@ -86,8 +86,8 @@ async fn partitions_of(app: &Application, names: &[String]) -> Result<BTreeMap<T
     Ok(partitions)
 }
 
-/// Returns all offsets of the group as they are, or those of some partitions once they are stable.
-/// Until a transaction has ended in the group's log, the records that it took look unprocessed.
+/// Fetches all group offsets, or waits for stable offsets of the `stable` partitions. While a
+/// transactional offset commit is pending, its input records still look unprocessed.
 async fn group_offsets(app: &Application, stable: Option<&[TopicPartition]>) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
     let listed = match app.admin.list_group_offsets(&app.id, stable, stable.is_some()).await {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),
@@ -103,7 +103,7 @@ async fn group_offsets(app: &Application, stable: Option<&[TopicPartition]>) -> 
     Ok(offsets)
 }
 
-/// Returns the offset of the partition's next committed record, unless the reader gets to `end` first.
+/// Returns the offset of the next committed record before `end`, if any.
 async fn first_record(reader: &PartitionReader, partition: &TopicPartition, end: i64) -> Result<Option<i64>, StreamsError> {
     loop {
         let changed = reader.changed();

@@ -1,7 +1,7 @@
-//! Warns of tasks whose offsets are gone from the group, as after `offsets.retention.minutes`.
+//! Warns when committed offsets were lost, for example to `offsets.retention.minutes`.
 //!
-//! The brokers keep no trace of such offsets. Only the process's own copy, the changelogs and the
-//! outputs tell that this is not the first start.
+//! Brokers keep no trace of expired offsets. Only the local offset backup, changelogs and output
+//! topics reveal that the application has run before.
 
 use ottla_client::TopicPartition;
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
@@ -21,7 +21,7 @@ pub(super) fn uses_offset_backup(app: &Application) -> bool {
     app.settings.host.is_some() || app.description().subtopologies.iter().any(|it| !it.global && !it.stores.is_empty())
 }
 
-/// `in_group` has the group's offsets, and `copied` those that were only in the process's file.
+/// `in_group` holds the group's offsets, and `copied` the ones found only in the local backup.
 pub(super) async fn warn(app: &Application, active: Vec<&mut OpenTask>, in_group: &Offsets, copied: &Offsets) {
     let mut uncertain = Vec::new();
     for work in active {
@@ -80,7 +80,7 @@ fn format_list(places: &[String]) -> String {
     }
 }
 
-/// Returns an output that has ever had a record. The writer reports one that cannot be looked up.
+/// Finds an output topic that was ever written to. Lookup errors are left to the writer.
 async fn find_nonempty_output(app: &Application) -> Option<&str> {
     for sink in app.description().sinks.iter().filter(|sink| sink.is_fixed()) {
         let Ok(topic) = app.cluster.topic(&sink.name, AutoCreate::Never).await else { continue };

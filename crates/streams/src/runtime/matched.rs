@@ -23,7 +23,7 @@ pub(super) struct Patterns {
     pub(super) first_topics: OnceLock<BTreeSet<String>>,
     pub(super) is_changing: AtomicBool,
     pub(super) needs_refresh: Notify,
-    /// Since the last change, the group was seen to have other matching topics.
+    /// Whether the group's matched topics have differed from ours since the last change.
     pub(super) has_waited: AtomicBool,
     /// Since the last change, the group rejected the process for a reason unrelated to patterns.
     pub(super) was_refused: AtomicBool,
@@ -38,12 +38,12 @@ impl Patterns {
         self.found().matched.keys().cloned().collect()
     }
 
-    /// Returns whether a topic has begun to match while the process ran.
+    /// Returns whether the topic first matched after startup.
     pub(super) fn is_new(&self, topic: &str) -> bool {
         self.found().matched.contains_key(topic) && self.first_topics.get().is_some_and(|first| !first.contains(topic))
     }
 
-    /// Returns whether the threads must commit and end, so that they can start with other topics.
+    /// Returns whether the threads must commit and restart because the matched topics changed.
     pub(super) fn is_changing(&self) -> bool {
         self.is_changing.load(Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! The loop of one thread: it follows its assignment, restores, processes and commits.
+//! A stream thread's main loop: applies assignments, restores, processes and commits.
 //!
 //! Group members get assigned tasks. Global and groupless members run one for every partition.
 //!
@@ -78,13 +78,13 @@ struct MaintenanceResult {
 
 struct Member {
     app: Arc<Application>,
-    /// Its index among the application's members.
+    /// This member's index within the application.
     number: usize,
     is_global: bool,
     /// The number of operators that have been flushed at the end of input.
     endings: usize,
     works: ThreadTasks,
-    /// The tasks that it has, or is opening.
+    /// The tasks that this member owns or is opening.
     target: Option<Tasks>,
     opening: Option<Job<Result<Vec<OpenTask>, StreamsError>>>,
     maintenance: Option<Job<MaintenanceResult>>,
@@ -99,9 +99,9 @@ struct Member {
     renewed_at: Instant,
     has_renewed: bool,
     has_spare_group: bool,
-    /// Set from a restart until the next success.
+    /// The current streak of restarts. Cleared on success.
     failures: Option<Restarts>,
-    /// What the tasks have counted and committed since the last publication.
+    /// Committed counter increments that are not yet published to the application.
     counters: Counters,
     has_updates: bool,
 }
@@ -165,7 +165,8 @@ impl Member {
                 self.publish();
             }
             match outcome {
-                // The group's next owner of the tasks repeats what was not committed.
+                // Safe to give up while stopping: the tasks' next owner reprocesses uncommitted
+                // work.
                 Err(StreamsError::Unavailable(reason)) if is_stopping => {
                     tracing::warn!(application = self.app.id, "stopping without a final commit: {reason}");
                     return Ok(());
@@ -209,7 +210,8 @@ impl Member {
             let is_backpressured = self.works.is_backpressured(id);
             let Some(work) = self.works.all.get_mut(&id) else { continue };
             if is_backpressured {
-                // The task must not wait for records that will not come: others may wait for it.
+                // Report zero lag, so that the task does not wait for more input and block other
+                // tasks.
                 work.inputs.iter().for_each(|input| work.task.set_lag(input.index, Some(0)));
             } else {
                 work.feed(&self.input, self.app.mode == Mode::UntilEnd && !self.is_global)?;
@@ -234,7 +236,6 @@ impl Member {
         Ok(self.handle_reached_ends(is_busy)? || is_busy)
     }
 
-    /// Returns the next timer deadline.
     fn next_deadline(&self) -> Instant {
         let (now, now_ms) = (Instant::now(), self.app.clock.now_ms());
         let running = self.works.all.values().filter(|work| work.is_running() && (self.is_global || self.app.may_process()));
@@ -277,7 +278,7 @@ impl Member {
         Ok(())
     }
 
-    /// Closes and opens tasks as the group has decided. Returns whether anything has changed.
+    /// Opens and closes tasks to match the group assignment. Returns whether anything changed.
     async fn follow_assignment(&mut self) -> Result<bool, StreamsError> {
         let Some(link) = self.works.link.clone() else {
             if self.target.is_none() {
@@ -308,7 +309,8 @@ impl Member {
         (self.target, self.has_updates) = (None, true);
         if target.is_some() {
             if self.works.writer.is_none() {
-                // This ends the open transaction of a predecessor, for which a restore would wait.
+                // Starting the producer ends a previous run's open transaction, which blocks
+                // restores.
                 let starting = Writer::start(&self.app, self.works.thread, Some(&link));
                 self.works.writer = Some(with_stall_detection(&self.app, self.works.thread, "the start of the producer", starting).await?);
             }
@@ -325,7 +327,7 @@ impl Member {
         Ok(true)
     }
 
-    /// Starts to open the tasks that the member lacks, and divides the memory again.
+    /// Starts opening newly assigned tasks, and redistributes the memory budget.
     fn set_target_tasks(&mut self, target: Tasks) {
         let (app, all) = (&self.app, &self.works.all);
         let has_stores = |id: &&TaskId| app.description().subtopologies.get(id.subtopology).is_some_and(|it| !it.stores.is_empty());
@@ -358,7 +360,7 @@ impl Member {
         Ok(())
     }
 
-    /// Reads changelogs, and starts the tasks that have reached their ends.
+    /// Restores from changelogs, and activates the tasks that have caught up.
     fn restore(&mut self) -> Result<bool, StreamsError> {
         let mut is_busy = false;
         for work in self.works.all.values_mut().filter(|work| !work.is_running()) {
@@ -442,7 +444,7 @@ impl Member {
         Ok(false)
     }
 
-    /// Shows a restore that is slow, or that waits behind an open transaction.
+    /// Logs restores that are slow or blocked by an open transaction.
     fn log_restores(&mut self) {
         if self.restores_logged_at.elapsed() < MAINTENANCE_INTERVAL {
             return;
@@ -493,7 +495,7 @@ impl Member {
         let renewed: Vec<_> = renewed.flat_map(|work| &work.inputs).map(|input| input.partition.clone()).collect();
         let (had_spare_group, is_global) = (self.has_spare_group, self.is_global);
         let copies_group = self.number == 0 && lost_offsets::uses_offset_backup(&app);
-        // What fails here is tried again next time.
+        // Failures are retried in the next maintenance run.
         let maintenance = async move {
             if !consumed.is_empty()
                 && let Some((partition, Err(error))) = app.admin.delete_records(&consumed).await.into_iter().find(|(_, it)| it.is_err())
@@ -505,7 +507,8 @@ impl Member {
             let has_spare_group = had_spare_group && !topology_change::delete_backup_group(&app).await.unwrap_or(false);
             let Some(link) = link else { return MaintenanceResult { committed: Offsets::new(), has_spare_group, must_renew: false } };
             let committed = offsets::committed(&app, &link, &followed).await.unwrap_or_default();
-            // A failed commit would drop the tasks, which answer queries even without brokers.
+            // Check connectivity first: a failed commit would drop tasks that can still serve
+            // queries.
             let must_renew = !renewed.is_empty() && offsets::committed(&app, &link, &renewed).await.is_ok();
             if copies_group && let Ok(of_group) = offsets::fetch_all(&app).await {
                 app.offset_file.record_group_offsets(&of_group);

@@ -3,12 +3,12 @@
 //! Heartbeats run on an I/O thread, so that slow closures cannot stop them. They share a [`MemberLink`]
 //! with the thread that runs the tasks.
 //!
-//! Invariants: a task is reported gone only after the member has committed and closed it. A member
-//! that has lost its tasks joins again only after it has dropped them all, and until then it commits
-//! with its old epoch, which the coordinator refuses.
+//! Invariants: a task is reported as revoked only after it is committed and closed. A member that
+//! lost its tasks rejoins only after dropping them all. Until then it commits with its old epoch,
+//! which the coordinator rejects.
 //!
-//! Differs: after a heartbeat has failed, the member checks its assignment. Kafka's coordinator
-//! sends each one only once, so Java's member never learns of the tasks in a lost response.
+//! Unlike Java, the member verifies its assignment after a failed heartbeat. Kafka's coordinator
+//! sends each assignment only once, so a lost response would otherwise go unnoticed.
 //!
 //! Source: `StreamsGroupHeartbeatRequestManager`, `StreamsMembershipManager`; KIP-1071.
 
@@ -39,10 +39,10 @@ const MISSING_INTERNAL_TOPICS: i8 = 3;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
 
-/// The shortest pause between the heartbeats of a member that waits for tasks.
+/// The minimum heartbeat interval while waiting for an assignment.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a member waits for a group of another kind to become empty. The session of a killed
-/// member lasts 45 s by default.
+/// How long to wait for a non-streams group with the same id to become empty. Exceeds the default
+/// session timeout of 45 s.
 const OTHER_GROUP_TIMEOUT: Duration = Duration::from_secs(60);
 const NOT_SUPPORTED: &str = "the brokers do not serve streams groups, which need ottla, or Kafka 4.2 or later with streams.version=1";
 
@@ -59,17 +59,17 @@ pub(super) struct MemberLink {
     state: Mutex<LinkState>,
     pub(super) wake_member: Arc<Notify>,
     wake_heartbeats: Notify,
-    /// The member may have missed an assignment.
+    /// Signaled when the member may have missed an assignment.
     must_check: Notify,
 }
 
 pub(super) struct LinkState {
-    /// The last epoch that the coordinator has given. It stays when the member drops out.
+    /// The latest member epoch from the coordinator. Retained after the member is fenced.
     epoch: i32,
     /// The target assignment; `None` until the group has one.
     pub(super) target: Option<Tasks>,
     owned: Tasks,
-    /// Why the member has to drop its tasks. Nothing is sent until it has done so.
+    /// Why the member lost its tasks. Heartbeats pause until it has dropped them.
     pub(super) lost: Option<String>,
     must_rejoin: bool,
     /// When the member last polled this state.
@@ -86,7 +86,7 @@ impl MemberLink {
         self.state.lock()
     }
 
-    /// Returns the identity for commits.
+    /// Returns the group metadata for offset commits.
     pub(super) fn member(&self) -> ConsumerGroupMetadata {
         let generation_id = self.state().epoch;
         ConsumerGroupMetadata { generation_id, member_id: self.member_id.clone(), ..ConsumerGroupMetadata::new(&self.group_id) }
@@ -110,24 +110,24 @@ impl MemberLink {
 struct Membership {
     app: Arc<Application>,
     link: Arc<MemberLink>,
-    /// 0 while joining.
+    /// The member epoch, which is 0 while joining.
     epoch: i32,
     /// The tasks in the last heartbeat; `None` if the coordinator may not know them.
     reported: Option<Tasks>,
-    /// The last heartbeat has failed. The coordinator may have acted on it all the same.
+    /// Whether the last heartbeat failed. The coordinator may still have processed it.
     has_failed: bool,
     endpoints_epoch: i32,
-    /// Since when the member has been waiting for an assignment.
+    /// When the member started waiting for an assignment.
     waits_since: Option<Instant>,
     /// The code of the problem that blocks the group, and when it began.
     problem: Option<(i16, Instant)>,
-    /// The last warning, which is not repeated.
+    /// The last warning logged, used to suppress duplicates.
     warned: String,
-    /// Tells the owner of the heartbeats that the group has another topology.
+    /// Set when the group's topology differs from this member's.
     has_other_topology: Arc<AtomicBool>,
 }
 
-/// Keeps the member in its group until `leave` ends. Then it leaves.
+/// Sends heartbeats until `leave` completes, then leaves the group.
 pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: impl Future) {
     let has_other_topology = Arc::<AtomicBool>::default();
     let membership = Membership {
@@ -217,8 +217,8 @@ impl HeartbeatProtocol for Membership {
     }
 
     fn heartbeat(&mut self, owned: Tasks) -> StreamsGroupHeartbeatRequest {
-        // Every heartbeat names the tasks. Without them the coordinator fences a member that has
-        // missed the response with its new epoch.
+        // Always include the owned tasks. Otherwise the coordinator fences a member that missed the
+        // response with its new epoch.
         let mut request = StreamsGroupHeartbeatRequest {
             active_tasks: Some(task_ids(&owned.active)),
             standby_tasks: Some(task_ids(&owned.standby)),
@@ -284,7 +284,7 @@ impl HeartbeatProtocol for Membership {
         }
         let waits = is_pending || state.target.as_ref().is_none_or(|target| target.active.is_empty());
         self.waits_since = waits.then(|| self.waits_since.unwrap_or_else(Instant::now));
-        // The pause grows with the wait, since a member may stay without tasks for good.
+        // Back off as the wait grows, since the member may never be assigned tasks.
         let pause = self.waits_since.map_or(interval, |since| interval.min(since.elapsed() / 20));
         HeartbeatOutcome::Fine(pause.max(MIN_HEARTBEAT_INTERVAL))
     }
@@ -337,7 +337,8 @@ impl Membership {
             group_id: self.app.id.clone(),
             member_id: self.link.member_id.clone(),
             member_epoch,
-            // A new coordinator counts from 0 again, so the same number may mean other endpoints.
+            // Reset after a failure: a new coordinator restarts this epoch at 0, making it
+            // ambiguous.
             endpoint_information_epoch: if self.has_failed { -1 } else { self.endpoints_epoch },
             ..Default::default()
         }
@@ -345,7 +346,7 @@ impl Membership {
 
     fn handle_error(&mut self, code: ErrorCode, message: Option<String>) -> HeartbeatOutcome {
         match code {
-            // The group was deleted after it had expelled this member.
+            // The member was removed from the group, which was then deleted.
             ErrorCode::GroupIdNotFound if self.epoch > 0 => HeartbeatOutcome::Fenced,
             ErrorCode::GroupIdNotFound => {
                 let cause = "it is a group of consumers, or of Java's Streams with group.protocol=classic";
@@ -360,7 +361,7 @@ impl Membership {
         }
     }
 
-    /// Ends the application for a problem that does not go away by itself.
+    /// Handles the heartbeat's status codes, failing the application on unrecoverable ones.
     fn handle_status(&mut self, response: &StreamsGroupHeartbeatResponse, interval: Duration) {
         let Some(status) =
             response.status.iter().flatten().filter(|it| it.status_code != ASSIGNMENT_DELAYED).max_by_key(|it| it.status_code)
@@ -392,7 +393,7 @@ impl Membership {
         }
     }
 
-    /// Notes a problem, and returns whether it has been there for `time`.
+    /// Records an error code, and returns whether it has persisted for at least `time`.
     fn has_problem_persisted(&mut self, code: i16, time: Duration) -> bool {
         let since = self.problem.filter(|(known, _)| *known == code).map_or_else(Instant::now, |(_, since)| since);
         self.problem = Some((code, since));
@@ -408,7 +409,7 @@ impl Membership {
     }
 }
 
-/// Returns the tasks for the partitions of each sub-topology.
+/// Converts (sub-topology id, partitions) pairs to task ids.
 fn task_set<'a>(partitions: impl Iterator<Item = (&'a String, &'a Vec<i32>)>) -> BTreeSet<TaskId> {
     let known = partitions.filter_map(|(subtopology, partitions)| Some((subtopology.parse::<usize>().ok()?, partitions)));
     known.flat_map(|(subtopology, partitions)| partitions.iter().map(move |it| TaskId::new(subtopology, *it))).collect()

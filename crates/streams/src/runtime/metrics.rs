@@ -14,7 +14,7 @@ use super::status::{StreamsState, TaskRole, TaskStatus};
 use crate::error::StreamsError;
 use crate::settings::dropped_by_reason;
 
-/// The states that an application with an open port can have.
+/// The states that can be reported while the metrics endpoint is up.
 const STATES: [(&str, StreamsState); 4] = [
     ("rebalancing", StreamsState::Rebalancing),
     ("restoring", StreamsState::Restoring),
@@ -30,7 +30,7 @@ pub(super) struct MetricsPort {
 }
 
 impl MetricsPort {
-    /// Opens the port on the pool's threads for I/O.
+    /// Binds the metrics port on the pool's I/O runtime.
     pub(super) async fn bind(pool: &Pool, address: String) -> Result<MetricsPort, StreamsError> {
         let parts = split_host_port(address.trim(), BracketMode::Paired).filter(|(host, _)| !host.is_empty());
         let Some((host, port)) = parts.and_then(|(host, port)| Some((host.to_owned(), port.parse::<u16>().ok()?))) else {
@@ -41,7 +41,6 @@ impl MetricsPort {
         Ok(MetricsPort { host, socket: bound.map_err(unusable)? })
     }
 
-    /// Serves requests until the future is dropped.
     pub(super) async fn serve(self, app: Arc<Application>) {
         if let Ok(address) = self.socket.local_addr() {
             tracing::info!(application = app.id, "serving metrics at http://{address}/metrics");
@@ -81,7 +80,7 @@ impl MonitoredServer for Application {
         Box::pin(async move { exposition(self, format) })
     }
 
-    /// A restart would not end a stall, whose cause is nearly always in the cluster.
+    /// Stalls do not count as unhealthy: they are usually cluster issues that a restart cannot fix.
     fn unhealthy(&self) -> Option<&'static str> {
         self.ending.borrow().error.is_some().then_some("the application has failed")
     }

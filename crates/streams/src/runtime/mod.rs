@@ -2,23 +2,22 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `builder`, `config`, `handle`, `status` | what a program sets, and what it can ask |
-//! | `pool`, `application` | what applications share, and what the threads of one share |
-//! | `supervisor` | the start and the end of the threads |
-//! | `member`, `commit` | a thread's loop over its tasks, and how it commits them |
+//! | `builder`, `config`, `handle`, `status` | the public configuration and status API |
+//! | `pool`, `application` | state shared between applications, and between threads |
+//! | `supervisor` | thread startup and shutdown |
+//! | `member`, `commit` | a thread's main loop and commits |
 //! | `membership`, `group_topology`, `topology_change`, `offsets` | the streams group |
-//! | `patterns`, `matched` | the topics that match a pattern, as they come and go |
-//! | `internal_topics`, `leftovers` | the internal topics that an earlier version has left |
-//! | `opening`, `restore`, `work`, `writer` | a task's start, its restore, its input and its output |
-//! | `first_start`, `offset_file`, `lost_offsets` | where a task begins if the group has no offset |
+//! | `patterns`, `matched` | pattern subscriptions |
+//! | `internal_topics`, `leftovers` | internal topics from earlier topology versions |
+//! | `opening`, `restore`, `work`, `writer` | task initialization, restoration, input and output |
+//! | `first_start`, `offset_file`, `lost_offsets` | starting without committed offsets |
 //! | `topic_rules` | client-side record validation |
-//! | `watch`, `stalls`, `metrics` | why there is no progress, and what operators see |
+//! | `watch`, `stalls`, `metrics` | stall detection and monitoring |
 //! | `state`, `state_file`, `sorter`, `directory` | committed state, in memory and on disk |
 //!
-//! Invariant: the state of a task holds only what is committed, with the changelog offsets up to
-//! which it is complete. So every failure is handled the same way: drop the tasks with their
-//! uncommitted work, join again, and go on from the committed offsets and the tails of the
-//! changelogs.
+//! Invariant: task state contains only committed data, checkpointed by changelog offset. So all
+//! failures are handled alike: drop the tasks and their uncommitted work, rejoin, restore the
+//! changelog tails, and resume from the committed offsets.
 
 mod application;
 mod builder;

@@ -1,7 +1,7 @@
 //! A local backup of the committed offsets, in case the group loses them.
 //!
-//! Invariant: only committed offsets get here. So a task that starts at one misses no record. It
-//! repeats those that another process has taken since, or this one just before it was killed.
+//! Invariant: only committed offsets are saved, so resuming from the backup never skips records. It
+//! may reprocess records handled since the last save, by this or another process.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,13 +15,13 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Default, Serialize, Deserialize)]
 struct Contents {
-    /// The id of the cluster, and the origin that a host gives.
+    /// The cluster id plus the host's origin id, which identify whose offsets these are.
     owner: Option<String>,
-    /// The inputs and the changelogs, by their names.
+    /// The input and changelog topics, by name.
     topics: BTreeMap<String, Topic>,
     #[serde(skip)]
     has_changed: bool,
-    /// The last commit in each partition since the process began, with the id of its topic.
+    /// The topic id and latest offset that this process committed, per partition.
     #[serde(skip)]
     recent: BTreeMap<TopicPartition, (Uuid, OffsetAndMetadata)>,
 }
@@ -37,7 +37,7 @@ impl Contents {
 #[derive(Serialize, Deserialize)]
 struct Topic {
     id: String,
-    /// The offset, its leader epoch and its metadata, by the partition.
+    /// (offset, leader epoch, metadata) by partition.
     offsets: BTreeMap<i32, (i64, Option<i32>, String)>,
 }
 
@@ -112,7 +112,7 @@ impl OffsetFile {
         }
     }
 
-    /// Writes the file if an offset has changed. The application can do without it.
+    /// Writes the file if any offset changed. Failures are not fatal.
     pub(super) fn save(&self) {
         let mut contents = self.contents.lock();
         if std::mem::take(&mut contents.has_changed)

@@ -1,4 +1,4 @@
-//! Reads and commits the group's offsets as a member, and compares them with the leaders' logs.
+//! Fetches and commits group offsets, and validates them against the partition leaders' logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use super::membership::MemberLink;
 use super::topology_change::Offsets;
 use crate::error::StreamsError;
 
-/// The version of OffsetCommit that has member epochs and names topics.
+/// The OffsetCommit version that supports member epochs and still uses topic names.
 const COMMIT_VERSION: i16 = 9;
 
 /// Retries a request to `topic`'s leader, or else the coordinator, until it times out.
@@ -39,7 +39,7 @@ async fn with_retries<T, F: Future<Output = Result<T, ClientError>>>(
     }
 }
 
-/// Returns the committed offsets, once no open transaction can change them.
+/// Fetches stable committed offsets, waiting for pending transactions.
 pub(super) async fn committed(app: &Application, link: &MemberLink, partitions: &[TopicPartition]) -> Result<Offsets, StreamsError> {
     if partitions.is_empty() {
         return Ok(Offsets::new());
@@ -73,7 +73,7 @@ pub(super) async fn commit(app: &Application, link: &MemberLink, offsets: &Offse
         let response = app.cluster.connection(coordinator, Use::General).await?.send_at(&request, COMMIT_VERSION).await?;
         response.topics.iter().flat_map(|topic| &topic.partitions).try_for_each(|partition| {
             match ErrorCode::from_code(partition.error_code) {
-                // The response to the next heartbeat has the new epoch, or tells that the member is out.
+                // The next heartbeat response will either bring the new epoch or fence the member.
                 code @ ErrorCode::StaleMemberEpoch if link.state().lost.is_none() => {
                     Err(ApiError::new(ErrorCode::CoordinatorLoadInProgress, Some(code.message().to_owned())).into())
                 }
@@ -118,8 +118,8 @@ fn leader_in(response: &MetadataResponse, topic_id: Uuid, partition: i32) -> Opt
     topic.partitions.iter().find(|it| it.partition_index == partition).map(|it| (it.leader_id, it.leader_epoch))
 }
 
-/// Returns where the leader epoch of each offset ends in the log, if the leader knows that epoch. An
-/// end before the offset means that the log has lost records which were processed (KIP-320).
+/// Returns the end offset of each offset's leader epoch, if the leader knows it. An end below the
+/// committed offset means that processed records were truncated (KIP-320).
 pub(super) async fn epoch_ends(app: &Application, offsets: &Offsets) -> Result<BTreeMap<TopicPartition, i64>, StreamsError> {
     let mut questions = Vec::new();
     for (partition, offset) in offsets {

@@ -2,8 +2,8 @@
 //!
 //! This runs in the background, because it may wait for an open transaction.
 //!
-//! Invariant: the committed offsets are read before the ends of the changelogs. Once the offsets are
-//! stable, every record of the transaction that committed them is before those ends.
+//! Invariant: committed offsets are fetched before changelog end offsets. Once the offsets are
+//! stable, the end offsets therefore cover the whole transaction that committed them.
 //!
 //! Source: `StreamTask.completeRestoration`, `StreamThread.resetOffsets`.
 
@@ -36,7 +36,7 @@ use crate::task::Task;
 type Metadata = BTreeMap<String, Arc<TopicMetadata>>;
 type ListedOffsets = BTreeMap<TopicPartition, i64>;
 
-/// Returns the metadata of the topics that tasks read, and notes their numbers of partitions.
+/// Fetches metadata for the tasks' topics, and records their partition counts.
 pub(super) async fn fetch_topic_metadata(app: &Application, global: bool, must_be_fresh: bool) -> Result<Metadata, StreamsError> {
     let mut names: Vec<String> = app.topics(global).collect_set().into_iter().map(str::to_owned).collect();
     names.extend(if global { Vec::new() } else { app.patterns.topics() });
@@ -86,7 +86,7 @@ pub(super) fn all_tasks(app: &Application, global: bool) -> Result<Tasks, Stream
     Ok(tasks)
 }
 
-/// The tasks that a member opens at once.
+/// Opens a batch of tasks for one member.
 pub(super) struct TaskOpener {
     pub(super) app: Arc<Application>,
     pub(super) link: Option<Arc<MemberLink>>,
@@ -94,12 +94,12 @@ pub(super) struct TaskOpener {
     pub(super) tasks: Tasks,
     /// Each task's share of `statestore.memory.max.bytes`.
     pub(super) memory_bytes: usize,
-    /// The partitions are new, and so are all their records.
+    /// Whether the partitions were just added, so that all their records count as new.
     pub(super) are_new: bool,
 }
 
 impl TaskOpener {
-    /// Returns the tasks, which have not begun to read.
+    /// Opens the tasks, without starting to fetch.
     pub(super) async fn open(self) -> Result<Vec<OpenTask>, StreamsError> {
         let app = &self.app;
         let topics = fetch_topic_metadata(app, self.is_global, self.link.is_some()).await?;
@@ -114,7 +114,7 @@ impl TaskOpener {
                 works.push(self.work(*id, role, &topics).await?);
             }
         }
-        // A standby needs the offsets of inputs that are changelogs, and without transactions their times.
+        // Standbys need offsets only for source changelogs or, without EOS, for stream times.
         for work in works.iter_mut().filter(|work| work.role == TaskRole::Standby && app.config.exactly_once) {
             work.inputs.retain(|input| work.logs.iter().any(|log| log.partition == input.partition));
         }
@@ -162,7 +162,8 @@ impl TaskOpener {
                         work.must_commit = true;
                     }
                     Some(_) => {}
-                    // With an epoch that no leader has had, a reader would wait for that leader.
+                    // Clear an unknown leader epoch, or the reader would wait for a leader with
+                    // that epoch.
                     None => start.leader_epoch = None,
                 }
                 if known.is_none() || !(first..=end).contains(&start.offset) {
@@ -202,7 +203,7 @@ impl TaskOpener {
         Ok(works)
     }
 
-    /// Drops the copied offsets of topics that are gone, and learns which were created again.
+    /// Removes backed-up offsets of deleted topics, and detects recreated topics.
     fn prune_offset_file(&self, topics: &Metadata) {
         let app = &self.app;
         let ids = topics.iter().map(|(name, topic)| (name.as_str(), topic.id)).collect();
@@ -230,7 +231,7 @@ impl TaskOpener {
         }
     }
 
-    /// Returns the offsets from the group, the local file or the host, and those only in the file.
+    /// Returns the offsets from all sources (group, backup, host), and the backup-only subset.
     fn stored_offsets(&self, works: &[OpenTask], in_group: &Offsets) -> (Offsets, Offsets) {
         let (mut stored, mut copied) = (Offsets::new(), Offsets::new());
         for work in works {
@@ -266,7 +267,7 @@ impl TaskOpener {
         let mut task = Task::new(Arc::clone(&app.plan), id.subtopology, id.partition, Arc::clone(&app.settings), state.clone(), global);
         let mut inputs = Vec::new();
         for (index, input) in patterns::inputs(app, id.subtopology, &mut task) {
-            // A topic of a merge may have fewer partitions than the others.
+            // A merged topic may lack this partition, so don't wait for it.
             task.set_lag(index, Some(0));
             if let Some(topic) = topics.get(&input.name).filter(|topic| topic.partition(id.partition).is_some()) {
                 task.set_partitions(index, topic.partitions.len());
@@ -286,7 +287,7 @@ impl TaskOpener {
         Ok(OpenTask { id, role, task, state, inputs, logs, must_commit: false, logged: Vec::new(), unlogged: BTreeMap::new(), slice: 1 })
     }
 
-    /// Returns the parked state of a task, or opens its file. Another thread may still have it.
+    /// Reuses a task's parked state, or opens its file once no other thread holds it.
     async fn state(&self, id: TaskId) -> Result<Arc<TaskState>, StreamsError> {
         let app = &self.app;
         loop {
@@ -316,8 +317,7 @@ impl TaskOpener {
         }
     }
 
-    /// Warns that an input has lost its records from `kept` to `committed`, or fails if it must
-    /// not be reset.
+    /// Warns that offsets `kept..committed` were truncated, or fails if resets are disabled.
     fn report_truncation(
         &self,
         id: TaskId,
@@ -335,7 +335,7 @@ impl TaskOpener {
         Ok(())
     }
 
-    /// Returns where an input starts that has no committed offset, or one out of range.
+    /// Applies the reset policy to an input whose offset is missing or out of range.
     async fn reset(
         &self,
         id: TaskId,
@@ -374,7 +374,7 @@ impl TaskOpener {
         Ok(offset)
     }
 
-    /// Resumes the changelogs of tasks with one state from its checkpoints, or clears that state.
+    /// Resumes restoring the tasks' shared state from its checkpoints, or wipes it if invalid.
     fn use_checkpoints(&self, works: &mut [OpenTask], epoch_ends: &ListedOffsets) -> Result<(), StreamsError> {
         let (app, now_ms) = (&self.app, self.app.clock.now_ms());
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };

@@ -1,10 +1,10 @@
-//! Follows the topics that match the patterns of a topology.
+//! Tracks the topics that match a topology's pattern subscriptions.
 //!
-//! The coordinator of a streams group refuses patterns, so the members name the topics that match.
-//! When those change, the threads commit and leave, and then join as they would with a new version
-//! of the topology. `topology_change` replaces the group as soon as all processes have left it.
+//! The streams group coordinator rejects patterns, so members send the matching topic names. When
+//! the matches change, the threads commit, leave, and rejoin as for a new topology version.
+//! `topology_change` replaces the group once all processes have left it.
 //!
-//! Invariant: the topics of an application with a group change only while none of its threads runs.
+//! Invariant: in group mode, the matched topics change only while all threads are stopped.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -29,7 +29,7 @@ const REFRESH_BACKOFF: Duration = Duration::from_millis(200);
 /// How long a missing source topic is tolerated, so that the application can drop it.
 pub(super) const MISSING_TOPIC_GRACE: Duration = Duration::from_secs(20);
 
-/// Finds the topics to start with. A group needs one for each sub-topology, so this may wait.
+/// Resolves the initial matches. In group mode, waits until every sub-topology has a topic.
 pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
     let (description, mut warned) = (app.description(), BTreeSet::new());
     loop {
@@ -55,7 +55,7 @@ pub(super) async fn start(app: &Application) -> Result<(), StreamsError> {
     }
 }
 
-/// Returns when the threads must start again. Without a group they take new topics as they run.
+/// Waits until changed matches require a restart. Groupless threads add topics on the fly.
 pub(super) async fn await_change(app: &Application) -> Result<(), StreamsError> {
     if app.mode == Mode::UntilEnd {
         return std::future::pending().await;
@@ -81,7 +81,7 @@ async fn pause(app: &Application) {
     drop(timeout(interval.saturating_sub(REFRESH_BACKOFF), app.patterns.needs_refresh.notified()).await);
 }
 
-/// Lists the topics, and tries again while the brokers cannot be reached.
+/// Lists the matching topics, retrying while the brokers are unreachable.
 async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> {
     let response = loop {
         match app.cluster.refresh(Topics::All, AutoCreate::Never).await.map_err(|error| client_error("cannot list the topics", &error)) {
@@ -107,8 +107,8 @@ async fn list_matches(app: &Application) -> Result<MatchSnapshot, StreamsError> 
 
 /// Returns the group's topology, with each pattern expanded to its matching topics.
 ///
-/// It fixes the size of each repartition topic. Otherwise the brokers would want it as wide as the
-/// widest input, and stop the application when a wider topic appears.
+/// Repartition topics get a fixed partition count. Otherwise brokers would derive it from the
+/// largest input, and fail the application when a topic with more partitions appears.
 pub(super) fn group_topology(app: &Application) -> Topology {
     let (description, found, mut topology) = (app.description(), app.patterns.found(), app.group_topology.clone());
     if description.patterns().next().is_none() {
@@ -159,7 +159,7 @@ pub(super) async fn back_off_if_matches_differ(app: &Application, theirs: BTreeS
     app.patterns.request_refresh();
     let ours: BTreeSet<String> = group_topology(app).subtopologies.into_iter().flat_map(|part| part.source_topics).collect_set();
     if ours == theirs || !ours.symmetric_difference(&theirs).all(|topic| app.description().is_matched(topic)) {
-        // The others may have replaced the group since it refused this member.
+        // Retry once: other members may have replaced the group since the rejection.
         return !app.patterns.was_refused.swap(true, Ordering::SeqCst);
     }
     if !app.patterns.has_waited.swap(true, Ordering::SeqCst) {

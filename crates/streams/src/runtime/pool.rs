@@ -1,6 +1,6 @@
 //! The threads and connections that applications share.
 //!
-//! Tasks run on one set of threads and all I/O on another, so a slow closure stops no heartbeat.
+//! Tasks and I/O run on separate threads, so a slow closure cannot block heartbeats.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use crate::settings::Settings;
 
 /// Threads and connections for many applications in one process; see [`Streams::pool`](crate::Streams::pool).
 ///
-/// They share metadata and the connections to coordinators. Each has its own connections for
-/// fetching and for producing, because a broker answers the requests of one connection in turn.
-/// Clones are the same pool, whose threads end with the last clone and the last application.
+/// Applications share metadata and coordinator connections. Each has its own fetch and produce
+/// connections, because brokers process a connection's requests serially. Clones share the pool,
+/// which shuts down once all clones and applications are gone.
 #[derive(Clone)]
 pub struct StreamsPool(pub(super) Arc<Pool>);
 
@@ -55,8 +55,8 @@ impl Drop for Threads {
 }
 
 impl StreamsPool {
-    /// Connects to the cluster, and starts `threads` threads for tasks. The properties say how to
-    /// connect, and are the defaults of each application in the pool.
+    /// Connects to the cluster and starts `threads` task threads. The properties configure the
+    /// connection, and serve as defaults for each application in the pool.
     pub async fn connect<K: Into<String>, V: Into<String>>(
         properties: impl IntoIterator<Item = (K, V)>,
         threads: usize,
@@ -76,7 +76,7 @@ impl Pool {
         config::check_names(&properties, &mut Settings::default())?;
         let (admin, name) = (clients.build(ClientKind::Admin, &properties, &["admin."], &[], &[])?, name.to_owned());
         let threads = threads.max(1);
-        // Closures may recurse as deeply as on a program's main thread.
+        // Give user closures the same stack size as a main thread.
         let work = Threads::start(Builder::new_multi_thread().thread_stack_size(8 << 20), "streams-tasks", threads)?;
         let io = Threads::start(Builder::new_multi_thread().enable_all(), "streams-io", threads.div_ceil(2))?;
         let connected = io.handle.spawn(async move { Cluster::connect(&admin, &name).await }).await;

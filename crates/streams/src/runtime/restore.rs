@@ -1,8 +1,8 @@
-//! Brings the state of a task up to the end of its changelogs.
+//! Restores a task's state from its changelogs.
 //!
-//! A changelog is read from its checkpoint until the position reaches the high watermark, not the
-//! last stable offset, so an open transaction of the previous owner is waited for. A source topic
-//! that serves as changelog is read only up to the offset where processing goes on.
+//! A changelog is read from its checkpoint up to the high watermark, not the last stable offset, in
+//! order to wait for the previous owner's open transaction. A source topic used as a changelog is
+//! read only up to the offset where processing resumes.
 //!
 //! Source: `StoreChangelogReader`, `ProcessorStateManager`.
 
@@ -25,9 +25,8 @@ use crate::task::Task;
 /// The maximum sorted runs per merge. An interrupted restore resumes from its last merge.
 const MAX_RUNS: usize = 128;
 
-/// A changelog partition from which a task's state is restored.
 pub(super) struct ChangelogPartition {
-    /// The name of its checkpoint.
+    /// The key under which this changelog's checkpoint is stored.
     pub(super) name: String,
     pub(super) partition: TopicPartition,
     pub(super) topic_id: Uuid,
@@ -41,11 +40,11 @@ pub(super) struct ChangelogPartition {
     pub(super) end: i64,
     /// `Some` if the records can be bulk-loaded without reading the store.
     sorter: Option<Sorter>,
-    /// What was fetched beyond the end of a source topic.
+    /// Records fetched past the restore limit of a source topic.
     ahead: Option<(ConsumerRecord, Box<Batches>)>,
 }
 
-/// Returns the logs of a task, without their offsets.
+/// Lists a task's changelog partitions, with offsets not yet set.
 pub(super) fn task_changelogs(description: &Description, id: TaskId, is_standby: bool) -> Vec<ChangelogPartition> {
     let subtopology = &description.subtopologies[id.subtopology];
     let mut logs: Vec<ChangelogPartition> = Vec::new();
@@ -59,7 +58,7 @@ pub(super) fn task_changelogs(description: &Description, id: TaskId, is_standby:
         };
         let at = logs.iter().position(|log| log.partition.topic == *topic).unwrap_or_else(|| {
             let partition = TopicPartition::new(topic, id.partition);
-            // A standby must delete the rows that expire. An active task does so with its next record.
+            // Standbys must expire rows while restoring. Active tasks do so on their next record.
             let is_plain = described.kind == StoreKind::KeyValue || described.kind.expires() && !is_standby;
             let sorter = (!is_source && is_plain).then(Sorter::default);
             let name = partition.to_string();
@@ -78,7 +77,7 @@ pub(super) fn task_changelogs(description: &Description, id: TaskId, is_standby:
             logs.len() - 1
         });
         logs[at].stores.push(store);
-        // With a longer retention, the store needs rows again that have expired in its file.
+        // Include the retention: raising it requires restoring rows that expired locally.
         logs[at].name += &format!(" {} {:?} {}", described.name, described.kind, described.retention_ms);
     }
     logs
@@ -89,8 +88,8 @@ impl ChangelogPartition {
         (self.name.clone(), Checkpoint { topic_id: self.topic_id, offset, at_ms: now_ms, leader_epoch })
     }
 
-    /// Returns why state with this checkpoint cannot be brought up to date. The log starts at
-    /// `position`, and the checkpoint's leader epoch ends at `epoch_end` if the log has had it.
+    /// Returns why restoration cannot resume from this checkpoint. `position` must be the log start
+    /// offset, and `epoch_end` is the end offset of the checkpoint's leader epoch, if known.
     pub(super) fn checkpoint_problem(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
         // A transaction's checkpoint points at its commit marker, which need not be restored.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
@@ -108,8 +107,8 @@ impl ChangelogPartition {
         }
     }
 
-    /// Applies one response. Returns false if there is none. With `follows` the end moves with the
-    /// changelog. `memory_bytes` is what may be held outside the state.
+    /// Applies one fetch response, or returns false if none is ready. With `follows`, keeps tailing
+    /// the changelog. `memory_bytes` limits the buffering outside the store.
     pub(super) fn read(
         &mut self,
         reader: &PartitionReader,
@@ -165,7 +164,7 @@ impl ChangelogPartition {
             self.leader_epoch = batches.position().1.or(self.leader_epoch);
             let Some(record) = next else {
                 self.position = if self.is_source { batches.position().0.min(self.end) } else { batches.position().0 };
-                // The rest of the response had only markers, which the end may pass later.
+                // Only transaction markers remain in the response, possibly beyond the current end.
                 if self.position < batches.position().0 {
                     reader.add(&self.partition, self.topic_id, self.position, self.leader_epoch);
                 }
@@ -186,7 +185,7 @@ impl ChangelogPartition {
         Ok(true)
     }
 
-    /// Frees what was fetched.
+    /// Stops fetching, and frees the buffered records.
     pub(super) fn stop_reading(&mut self, reader: &PartitionReader) {
         reader.remove(&self.partition);
         self.ahead = None;

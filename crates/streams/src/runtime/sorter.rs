@@ -1,8 +1,7 @@
-//! Sorts the writes of a restore, however many there are, so that they reach the file in one pass.
+//! An external merge sort that lets a restore write the state file in a single pass.
 //!
-//! A changelog has its keys in no order. Written as they come, each would cost a page of a large
-//! B-tree. So they are collected in memory, sorted runs go to a temporary file when memory is full,
-//! and the runs are merged at the end. The last write of a key wins.
+//! Changelog keys are unordered, so inserting them directly would touch one B-tree page each.
+//! Instead, sorted runs are spilled to a temporary file and merged. The last write of a key wins.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -14,17 +13,17 @@ use std::path::Path;
 
 /// The value length that marks a tombstone.
 const TOMBSTONE_LEN: u32 = u32::MAX;
-/// The lengths of key and value, which come before their bytes.
+/// The size of an entry's header, which holds the key and value lengths.
 const HEADER_BYTES: usize = 8;
 const BUFFER_BYTES: usize = 32 << 10;
 
-/// A function that gets each key with its value, or with `None` if it is deleted.
+/// A callback for each key and value. `None` is a tombstone.
 pub(super) type EntryVisitor<'a> = dyn FnMut(&[u8], Option<&[u8]>) -> io::Result<()> + 'a;
 
 #[derive(Default)]
 pub(super) struct Sorter {
     entries: Vec<u8>,
-    /// The first bytes of each key, which decide most comparisons, and where its entry starts.
+    /// Each entry's 16-byte key prefix, for fast comparisons, and its buffer position.
     index: Vec<([u64; 2], usize)>,
     file: Option<File>,
     /// Where each run ends in the file, the oldest first.
@@ -66,11 +65,11 @@ impl Sorter {
         self.runs.len()
     }
 
-    /// Passes on the writes in memory in the order of their keys, and forgets them.
+    /// Drains the buffered writes to `visit`, in key order.
     fn drain_memory(&mut self, visit: &mut EntryVisitor<'_>) -> io::Result<()> {
         let Sorter { entries, index, .. } = self;
         let key = |at: usize| entry(&entries[at..]).0;
-        // A comparison of numbers alone lets the sort work without branches.
+        // Sort on the integer prefix alone, which allows a branchless sort.
         index.sort_unstable_by_key(|([high, low], _)| u128::from(*high) << 64 | u128::from(*low));
         for alike in index.chunk_by_mut(|a, b| a.0 == b.0) {
             if alike[1..].iter().any(|(_, at)| key(*at) != key(alike[0].1)) {
@@ -109,7 +108,7 @@ impl Sorter {
         Ok(())
     }
 
-    /// Passes on the last write of each key, in the order of the keys.
+    /// Merges all runs, visiting each key's latest write in key order.
     pub(super) fn finish(mut self, path: &Path, visit: &mut EntryVisitor<'_>) -> io::Result<()> {
         if self.runs.is_empty() {
             return self.drain_memory(visit);
@@ -119,7 +118,7 @@ impl Sorter {
         let Some(file) = &self.file else { return Ok(()) };
         let bounds = [0].into_iter().chain(self.runs.iter().copied()).zip(&self.runs);
         let mut runs: Vec<SortedRun<'_>> = bounds.map(|(at, end)| SortedRun::new(Section { file, at, end: *end })).collect();
-        // Of equal keys, that of the newest run is on top.
+        // For equal keys, the newest run's entry is popped first.
         let mut heads = BinaryHeap::new();
         for (number, run) in runs.iter_mut().enumerate() {
             heads.extend(run.advance(Vec::new())?.map(|key| (Reverse(key), number)));
@@ -166,7 +165,7 @@ impl SortedRun<'_> {
         SortedRun { reader: BufReader::with_capacity(BUFFER_BYTES, section), value: Vec::new(), has_value: false }
     }
 
-    /// Reads the next entry, and returns its key in the memory of `key`.
+    /// Reads the next entry and returns its key, reusing the `key` buffer.
     fn advance(&mut self, mut key: Vec<u8>) -> io::Result<Option<Vec<u8>>> {
         if self.reader.fill_buf()?.is_empty() {
             return Ok(None);
@@ -201,7 +200,7 @@ mod tests {
             let path = folder.path().join("runs");
             let (mut sorter, mut model) = (Sorter::default(), BTreeMap::new());
             for (zeros, end, value, chance) in writes {
-                // Zeros look like the padding of a short key.
+                // Test zero bytes, which could be confused with a short key's padding.
                 let key = [vec![0; zeros / 5 * 5], end].concat();
                 sorter.push(&key, value.as_deref());
                 model.insert(key, value);

@@ -6,26 +6,24 @@ use std::time::Duration;
 use ottla_wire::common::uuid::Uuid;
 use tokio::time::Instant;
 
-/// A write, a commit or a series of restarts that takes longer is a stall.
+/// A write, commit or restart loop that lasts longer than this counts as a stall.
 pub(super) const WRITE_STALL_TIME: Duration = Duration::from_secs(5);
 /// A lagging task without progress, or a thread without an assignment, stalls after this time.
 pub(super) const TASK_STALL_TIME: Duration = Duration::from_secs(30);
 
-/// A thread's consecutive restarts.
 #[derive(Clone)]
 pub(super) struct Restarts {
     pub(super) count: u32,
     pub(super) since: Instant,
     pub(super) last_at: Instant,
-    /// The reason for the latest restart.
     pub(super) reason: String,
 }
 
 #[derive(Default)]
 pub(super) struct Stalls {
-    /// The topics that each thread writes, with their ids once it has found them.
+    /// Each thread's output topics, with their topic ids once resolved.
     pub(super) outputs: BTreeMap<usize, BTreeMap<String, Option<Uuid>>>,
-    /// What each thread has been waiting for too long.
+    /// The stall reason of each blocked thread.
     pub(super) of_threads: BTreeMap<usize, String>,
     pub(super) of_inputs: Option<String>,
     /// The last heartbeat warning, until the group recovers.
@@ -43,7 +41,7 @@ impl Stalls {
 
     /// Returns the most informative reason for the stall.
     pub(super) fn cause<'a>(&self, mut restarts: impl Iterator<Item = &'a Restarts>) -> Option<String> {
-        // A thread that has stopped failing may need a long restore before its next commit.
+        // Ignore old failures: a recovered thread may be in a long restore before it commits.
         let keeps_failing =
             restarts.find(|it| it.count > 1 && it.since.elapsed() >= WRITE_STALL_TIME && it.last_at.elapsed() < TASK_STALL_TIME);
         let restarting = || keeps_failing.map(|restarts| format!("a thread keeps starting over: {}", restarts.reason));

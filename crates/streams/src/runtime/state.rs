@@ -1,4 +1,4 @@
-//! The committed state of one task: recent writes in memory, over a file that is made when needed.
+//! A task's committed state: recent writes in memory, backed by a lazily created file.
 //!
 //! Only the task's thread writes. Queries read from any thread, and wait only while writes are added
 //! to memory, never for the disk.
@@ -20,9 +20,9 @@ use crate::byte_store::{Blob, ByteStore, StoreWrites, ScanVisitor, bounds};
 use crate::description::Description;
 use crate::error::StreamsError;
 
-/// A crash costs at most the restore of what was written in this time.
+/// The sync interval, which bounds how much must be restored after a crash.
 pub(super) const SYNC_INTERVAL: Duration = Duration::from_secs(30);
-/// State below both limits is restored so quickly that it gets no file.
+/// State below both limits stays in memory only, because restoring it is fast.
 const MEMORY_ONLY_MAX_BYTES: usize = 1 << 20;
 const MEMORY_ONLY_MAX_WRITES: usize = 20_000;
 /// The per-entry memory overhead.
@@ -43,25 +43,25 @@ struct Disk {
     /// The number of writes since the last sync.
     unsynced: usize,
     synced_at: Instant,
-    /// Even small state gets a file.
+    /// Whether to persist the state even if it is small.
     needs_file: bool,
 }
 
 pub(super) struct TaskState {
     description: Arc<Description>,
-    /// By the index of the store.
+    /// The rows of each store, by store index.
     rows: RwLock<Vec<Rows>>,
     disk: Mutex<Disk>,
     /// Incremented whenever the task stops being active here, which invalidates leases.
     terms: AtomicU64,
-    /// False if no later process can use the file.
+    /// Whether the file is kept for reuse after a restart.
     is_kept: bool,
     path: PathBuf,
     _claim: TaskFileLock,
 }
 
 impl TaskState {
-    /// Opens the task's file, if there is one that can be read.
+    /// Opens the task's state, loading its file if present and readable.
     pub(super) fn open(description: Arc<Description>, claim: TaskFileLock, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
         let disk = Disk {
             file: None,
@@ -109,7 +109,6 @@ impl TaskState {
         outcome.map_err(|cause| StreamsError::State(format!("the state in {} cannot be used: {cause}", self.path.display())))
     }
 
-    /// Deletes all rows and checkpoints.
     pub(super) fn clear(&self) -> Result<(), StreamsError> {
         let mut disk = self.disk();
         self.rows.write().fill_with(Rows::default);
@@ -119,7 +118,7 @@ impl TaskState {
         self.catch_corruption(|| if self.path.is_file() { Ok(std::fs::remove_file(&self.path)?) } else { Ok(()) })
     }
 
-    /// Writes the state and closes its file, although others still hold the state.
+    /// Flushes and closes the file, even if other references to the state remain.
     pub(super) fn close(&self) -> Result<(), StreamsError> {
         self.revoke_leases();
         let synced = self.sync(Duration::ZERO);
@@ -138,12 +137,12 @@ impl TaskState {
         self.disk().memory_bytes
     }
 
-    /// Changes the share. The cache of an open file keeps its size.
+    /// Sets the task's memory budget. An open file's cache is not resized.
     pub(super) fn set_memory_bytes(&self, bytes: usize) {
         self.disk().memory_bytes = bytes;
     }
 
-    /// Adds committed writes, and the checkpoints that they lead to.
+    /// Applies committed writes together with their new checkpoints.
     pub(super) fn apply(
         &self,
         all: Vec<StoreWrites>,
@@ -171,7 +170,7 @@ impl TaskState {
         if disk.recent_bytes > disk.memory_bytes / 2 { self.write_out(&mut disk, None, false) } else { Ok(()) }
     }
 
-    /// As [`TaskState::apply`], for any number of writes to one store.
+    /// Like [`TaskState::apply`], but bulk-loads one store from a sorter.
     pub(super) fn load(&self, store: usize, sorter: Sorter, checkpoint: (String, Checkpoint)) -> Result<(), StreamsError> {
         if sorter.runs() == 0 && sorter.memory_bytes() < MEMORY_ONLY_MAX_BYTES {
             let mut writes = Vec::new();
@@ -188,7 +187,7 @@ impl TaskState {
         self.write_out(&mut disk, Some((store, sorter)), false)
     }
 
-    /// Frees the memory of a sorter.
+    /// Spills a sorter's buffer to disk.
     pub(super) fn spill(&self, sorter: &mut Sorter) -> Result<(), StreamsError> {
         self.catch_corruption(|| Ok(sorter.spill(&self.runs_path())?))
     }
@@ -197,12 +196,12 @@ impl TaskState {
         self.path.with_extension("sorting")
     }
 
-    /// Gives the state a file however small it is, because its changelog may lose rows.
+    /// Persists the state regardless of size, for changelogs that may lose rows.
     pub(super) fn force_persistence(&self) {
         self.disk().needs_file = true;
     }
 
-    /// Makes the state survive a crash, unless it is small or was synced within `interval`.
+    /// Syncs the state to disk, unless it is small or was synced within `interval`.
     pub(super) fn sync(&self, interval: Duration) -> Result<(), StreamsError> {
         let mut disk = self.disk();
         let is_small = !disk.needs_file && disk.file.is_none() && disk.recent_bytes < MEMORY_ONLY_MAX_BYTES && disk.unsynced < MEMORY_ONLY_MAX_WRITES;
@@ -212,7 +211,7 @@ impl TaskState {
         self.write_out(&mut disk, None, true)
     }
 
-    /// Moves the recent writes to the file, and after them those of a sorter.
+    /// Flushes the recent writes to the file, followed by the `sorted` writes, if any.
     fn write_out(&self, disk: &mut Disk, sorted: Option<(usize, Sorter)>, must_sync: bool) -> Result<(), StreamsError> {
         // A new file is synced at once, or after a crash it would look damaged.
         let syncs = self.is_kept && disk.file.is_none() || must_sync || disk.synced_at.elapsed() >= SYNC_INTERVAL;
@@ -246,7 +245,7 @@ impl TaskState {
         Ok(())
     }
 
-    /// Replaces all rows by those of the file.
+    /// Reloads all stores from the file.
     fn read_from(&self, file: &StateFile) -> FileResult<()> {
         let fresh = self.description.stores.iter().map(|store| Ok(Rows { recent: BTreeMap::new(), table: file.rows(&store.name)? }));
         let fresh = fresh.collect::<FileResult<_>>()?;
@@ -299,7 +298,7 @@ impl ByteStore for TaskState {
     }
 }
 
-/// The state of a task for as long as the task stays active in this process.
+/// Read access to a task's state, valid while the task is active in this process.
 struct Lease {
     state: std::sync::Weak<TaskState>,
     term: u64,
@@ -307,7 +306,7 @@ struct Lease {
 
 impl Lease {
     fn read<T>(&self, read: impl FnOnce(&TaskState) -> Result<T, StreamsError>) -> Result<T, StreamsError> {
-        // The term is checked last, because the rows may be cleared as soon as it has ended.
+        // Validate the lease after reading, because revocation may clear rows mid-read.
         let outcome = self.state.upgrade().map(|state| (read(&state), state.terms.load(Ordering::SeqCst)));
         match outcome {
             Some((outcome, term)) if term == self.term => outcome,

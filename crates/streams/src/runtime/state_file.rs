@@ -1,4 +1,4 @@
-//! The file of one task: a table of redb for each store, and the checkpoints of its changelogs.
+//! A task's redb state file: one table per store, plus the changelog checkpoints.
 //!
 //! Invariant: rows and checkpoints change atomically, so the file is consistent after a crash.
 
@@ -21,7 +21,7 @@ pub(super) type FileResult<T> = Result<T, redb::Error>;
 /// The name includes the format version. Files of other versions are not used.
 const CHECKPOINTS: TableDefinition<'_, Bytes, Bytes> = TableDefinition::new("checkpoints 1");
 
-/// How much of a changelog the state contains.
+/// The changelog position up to which the state is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     pub(super) topic_id: Uuid,
@@ -41,7 +41,7 @@ pub(super) struct StateFile(Database);
 pub(super) struct FileTransaction(WriteTransaction);
 
 impl StateFile {
-    /// Opens a file after checking all its pages, because redb trusts what it reads later.
+    /// Opens a file and verifies all pages, because redb does not validate later reads.
     pub(super) fn open(path: &Path, cache_bytes: usize) -> FileResult<(StateFile, Checkpoints)> {
         let database = Database::builder().set_cache_size(cache_bytes).set_check_integrity_on_open(true).open(path)?;
         let mut checkpoints = Checkpoints::new();
@@ -57,7 +57,7 @@ impl StateFile {
         Ok(StateFile(Database::builder().set_cache_size(cache_bytes).create(path)?))
     }
 
-    /// Returns a store's rows as they are now; `None` if it was never written.
+    /// Returns a snapshot of a store's table, or `None` if it was never written.
     pub(super) fn rows(&self, store: &str) -> FileResult<Option<Table>> {
         match self.0.begin_read()?.open_table(TableDefinition::new(&table_name(store))) {
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
@@ -71,11 +71,11 @@ impl StateFile {
 }
 
 impl FileTransaction {
-    /// Writes what `sorted` passes to its argument, in ascending order of the keys.
+    /// Writes the entries that `sorted` yields, which must be in ascending key order.
     pub(super) fn write(&self, store: &str, sorted: impl FnOnce(&mut EntryVisitor<'_>) -> io::Result<()>) -> FileResult<()> {
         let mut table = self.0.open_table(TableDefinition::<Bytes, Bytes>::new(&table_name(store)))?;
         if table.is_empty()? {
-            // A cursor fills whole pages, without a search for each key.
+            // Appending with a cursor fills pages completely and avoids a lookup per key.
             let mut cursor = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
             sorted(&mut |key, value| value.map_or(Ok(()), |value| cursor.insert_before(key, value).map_err(io::Error::other)))?;
             return Ok(cursor.close()?);

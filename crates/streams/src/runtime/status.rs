@@ -2,29 +2,29 @@
 
 use std::fmt;
 
-/// What an application is doing.
+/// The lifecycle state of an application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamsState {
-    /// A thread waits for the group to give it tasks.
+    /// A thread is waiting for its task assignment.
     Rebalancing,
     /// A task or a global table has yet to catch up with its changelog.
     Restoring,
     /// All tasks of this process, if any, are running.
     Running,
-    /// It has ended without an error.
+    /// The application shut down cleanly.
     Stopped,
-    /// It has ended with an error.
+    /// The application stopped with an error.
     Failed,
-    /// It should work but makes no progress, and keeps trying. The log has the cause.
+    /// The application is making no progress, but keeps retrying. The cause is logged.
     Stalled,
 }
 
-/// One partition number of one sub-topology. It is shown as `0_3`.
+/// Identifies a task by sub-topology and partition. Displayed like `0_3`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[non_exhaustive]
 pub struct TaskId {
-    /// The number that [`Topology::describe`](crate::Topology::describe) shows.
+    /// The sub-topology id, as shown by [`Topology::describe`](crate::Topology::describe).
     pub subtopology: usize,
     /// The partition that the task reads in each input.
     pub partition: i32,
@@ -42,7 +42,7 @@ impl fmt::Display for TaskId {
     }
 }
 
-/// What a process does with a task.
+/// A task's role in this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TaskRole {
@@ -52,7 +52,7 @@ pub enum TaskRole {
     Restoring,
     /// The task follows the changelogs, so that it can take over quickly.
     Standby,
-    /// It fills a global table.
+    /// The task populates a global table.
     Global,
 }
 
@@ -64,7 +64,7 @@ pub struct TaskStatus {
     pub id: TaskId,
     /// The task's role in this process.
     pub role: TaskRole,
-    /// What the task reads: its changelogs while it restores or stands by, and else its inputs.
+    /// Progress per changelog for restoring and standby tasks, otherwise per input topic.
     pub inputs: Vec<InputStatus>,
     /// The largest timestamp that the task has seen.
     pub stream_time: Option<i64>,
@@ -76,7 +76,7 @@ pub struct TaskStatus {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InputStatus {
-    /// The topic. The partition is the task's.
+    /// The topic name. The partition number is the task's.
     pub topic: String,
     /// The offset up to which the task has committed or restored.
     pub offset: i64,
@@ -96,7 +96,7 @@ impl TaskStatus {
 #[non_exhaustive]
 #[doc(alias = "HostInfo")]
 pub struct Endpoint {
-    /// A name or an address, without brackets.
+    /// A host name or IP address, without IPv6 brackets.
     pub host: String,
     /// The port at which the program itself serves queries.
     pub port: u16,
@@ -109,7 +109,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// Where one partition of a store is.
+/// The processes that host one partition of a store.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[doc(alias = "KeyQueryMetadata")]
@@ -118,8 +118,8 @@ pub struct Owner {
     pub partition: i32,
     /// Whether this process has the active task, which may still be restoring.
     pub is_local: bool,
-    /// `None` while the task moves, or if its process has no `application.server`.
+    /// The active host. `None` during reassignment, or if it has no `application.server`.
     pub active: Option<Endpoint>,
-    /// The processes that follow its changelog.
+    /// The processes that host a standby replica.
     pub standbys: Vec<Endpoint>,
 }

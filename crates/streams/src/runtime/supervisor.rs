@@ -56,7 +56,6 @@ async fn run_workers(app: &Arc<Application>, workers: usize) {
     }
 }
 
-/// Runs the given members until they finish.
 async fn run_members(app: &Arc<Application>, numbers: Range<usize>, are_global: bool) {
     let members = numbers.map(|number| {
         let own = Arc::clone(app);

@@ -31,7 +31,7 @@ pub(super) struct TopicRules {
 }
 
 impl TopicRules {
-    /// A config that is missing sets no rule.
+    /// Builds the rules from topic configs. Missing configs impose no restriction.
     pub(super) fn from_configs(configs: &Properties) -> TopicRules {
         let has_own_clock = configs.get(TIMESTAMP_TYPE).is_some_and(|kind| kind == "LogAppendTime");
         let time_limit = |key: &str| configs.get(key).and_then(|ms| ms.parse().ok()).filter(|_| !has_own_clock).unwrap_or(i64::MAX);
@@ -47,7 +47,7 @@ impl TopicRules {
         self.max_ahead_ms < i64::MAX || self.max_behind_ms < i64::MAX
     }
 
-    /// Returns why the topic would refuse a record. Only a broker can judge a compressed size.
+    /// Returns why the topic would reject a record. Compressed sizes are left to the broker.
     pub(super) fn check(&self, record: &ProducerRecord<'_>, now_ms: i64, is_compressed: bool) -> Option<Rejection> {
         let timestamp = record.timestamp.unwrap_or(now_ms);
         let too_far = |side: &str, key: &str, limit_ms: i64| {
@@ -75,7 +75,7 @@ pub(super) enum Violation {
     Size,
     Time,
     Key,
-    /// Whatever else a broker finds, such as a value that does not fit the topic's schema.
+    /// Any other broker-side rejection, such as a schema validation failure.
     Content,
 }
 

@@ -1,12 +1,11 @@
 //! Replaces the streams group when the topology's topics have changed.
 //!
-//! A streams group refuses another topology even when it is empty, so it has to be deleted, and its
-//! offsets with it. They are first copied to a spare group.
+//! A streams group rejects a different topology even when empty, so it must be deleted, which also
+//! deletes its offsets. The offsets are therefore first copied to a backup group.
 //!
-//! Invariant: at every moment each offset is in the group or in the spare one. A task looks in the
-//! spare group for an offset that its own lacks, and the spare group is deleted only when a member
-//! finds all its offsets in the group. So the process may be killed at any step, and several may
-//! make the change at once.
+//! Invariant: every offset is always in the main group or the backup group. Tasks fall back to the
+//! backup, which is deleted only once the main group has all its offsets. So a crash at any step is
+//! safe, and several processes may make the change concurrently.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +37,7 @@ async fn commit(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), Cli
         return Ok(());
     }
     let results = admin.alter_group_offsets(group, offsets).await.into_values();
-    // The offset of a topic that was deleted meanwhile is not needed.
+    // Ignore offsets of topics that were deleted in the meantime.
     results.filter(|result| !result.as_ref().is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition))).collect()
 }
 
@@ -59,7 +58,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     let described = match admin.describe_streams_groups(std::slice::from_ref(group)).await.remove(group) {
         Some(Ok(described)) => described,
         Some(Err(error)) if !error.is(ErrorCode::GroupIdNotFound) => return Err(failed(error)),
-        // Another thread or process was faster.
+        // Another thread or process has already replaced the group.
         _ => return Ok(()),
     };
     let (own, others): (Vec<_>, Vec<_>) = described.members.iter().partition(|it| it.process_id == app.directory.process_id.to_string());
@@ -85,7 +84,7 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     leftovers::check_no_stranded_records(app, &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())))
         .await?;
     for member in own {
-        // The directory is locked, so this member belongs to a predecessor that was killed.
+        // We hold the state directory lock, so this member is left over from a crashed run.
         let member_id = member.member_id.clone();
         let farewell = StreamsGroupHeartbeatRequest { group_id: group.clone(), member_id, member_epoch: -1, ..Default::default() };
         app.cluster.send_to(described.coordinator.id, &farewell).await.map_err(failed)?;
@@ -96,24 +95,24 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
         Err(error) if error.is(ErrorCode::NonEmptyGroup) => return Ok(()),
         outcome => outcome.map_err(failed)?,
     }
-    // This fails if a member has joined meanwhile. Its tasks then use the spare group.
+    // Fails if a member has joined meanwhile. Its tasks then use the backup group.
     if let Err(error) = commit(admin, group, &offsets_of(admin, &spare).await.map_err(failed)?).await {
         tracing::debug!(%error, "keeping the offsets in the backup group for now");
     }
     Ok(())
 }
 
-/// Returns the offsets that an unfinished change has left in the spare group.
+/// Returns the offsets left in the backup group by an unfinished topology change.
 pub(super) async fn backup_offsets(app: &Application) -> Result<Offsets, ClientError> {
     match offsets_of(&app.admin, &backup_group_id(app)).await {
-        // Without permission on the spare group, no change can have begun.
+        // Without access to the backup group, no topology change can have started.
         Err(error) if error.is(ErrorCode::GroupAuthorizationFailed) || error.is(ErrorCode::GroupIdNotFound) => Ok(Offsets::new()),
         offsets => offsets,
     }
 }
 
-/// Deletes the spare group if it is no longer needed. Returns whether it is gone. Only a member may
-/// call this, because a group with a member cannot be deleted again.
+/// Deletes the backup group if it is no longer needed, and returns whether it is gone. The caller
+/// must be a member, which prevents the main group from being deleted concurrently.
 pub(super) async fn delete_backup_group(app: &Application) -> Result<bool, ClientError> {
     let spare = backup_offsets(app).await?;
     if spare.is_empty() {

@@ -1,4 +1,4 @@
-//! Notices that an application makes no progress, and finds out why.
+//! Detects and diagnoses stalls.
 //!
 //! Clients retry silently for minutes, so each wait has a watchdog, and end offsets are polled.
 
@@ -22,12 +22,12 @@ use crate::error::StreamsError;
 /// The interval and timeout for diagnosing a blocked write.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often the brokers are asked for the ends of the inputs, and how long they may take.
+/// The polling interval and timeout for the inputs' end offsets.
 const END_OFFSETS_INTERVAL: Duration = Duration::from_secs(5);
 const END_OFFSETS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs a thread's write or commit, and reports it as a stall if it takes long. Fails if a topic
-/// was deleted under it, for which the producer would wait until `delivery.timeout.ms`.
+/// Runs a write or commit, reporting a stall if it is slow. Fails fast if an output topic is
+/// deleted, instead of letting the producer wait for `delivery.timeout.ms`.
 pub(super) async fn with_stall_detection<T>(
     app: &Application,
     thread: usize,
@@ -49,7 +49,7 @@ pub(super) async fn with_stall_detection<T>(
     outcome
 }
 
-/// Returns only when a topic was deleted. `reported` is the last cause that it has logged.
+/// Diagnoses a slow write; returns only on topic deletion. `reported` is the last logged cause.
 async fn watch_write(app: &Application, thread: usize, what: &str, reported: &mut Option<String>) -> StreamsError {
     let began = Instant::now();
     loop {
@@ -94,7 +94,7 @@ async fn diagnose_outputs(app: &Application, thread: usize) -> Result<String, St
     }))
 }
 
-/// Returns what may keep a topic from taking records.
+/// Returns a likely reason why the topic is not accepting writes.
 fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
     match ErrorCode::from_code(topic.error_code) {
         ErrorCode::None => {}
@@ -109,7 +109,7 @@ fn topic_problem(name: &str, topic: &MetadataResponseTopic) -> Option<String> {
     Some(format!("{name}-{} has only {in_sync} of its {replicas} replicas in sync", partition.partition_index))
 }
 
-/// Keeps the ends of the inputs up to date, and reports tasks that get no nearer to them.
+/// Polls the inputs' end offsets, and reports lagging tasks that make no progress.
 pub(super) async fn watch_inputs(app: Arc<Application>) {
     if app.mode == Mode::UntilEnd {
         return;
@@ -146,17 +146,16 @@ pub(super) async fn watch_inputs(app: Arc<Application>) {
     }
 }
 
-/// Returns whether a task that has a lag is expected to reduce it.
+/// Returns whether a lagging task is currently expected to make progress.
 fn should_advance(app: &Application, task: &TaskStatus) -> bool {
     match task.role {
         TaskRole::Restoring | TaskRole::Global => true,
         TaskRole::Standby => false,
-        // Without a group, a task also waits for those that read its queues in memory.
+        // Groupless tasks are exempt, since in-memory queues may apply backpressure.
         TaskRole::Active => app.mode == Mode::Grouped && app.may_process(),
     }
 }
 
-/// Fetches the end offsets of the inputs of all processing tasks.
 async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
     let admin = Admin::new(app.cluster.until(Instant::now() + END_OFFSETS_TIMEOUT));
     let (tasks, mut ends) = (app.status().tasks(true), BTreeMap::new());
@@ -184,7 +183,7 @@ async fn refresh_end_offsets(app: &Application) -> Result<(), StreamsError> {
     outcome
 }
 
-/// A timeout is left out, since it would name the admin client's limit and not [`END_OFFSETS_TIMEOUT`].
+/// Omits timeout details, which cite the admin client's timeout, not [`END_OFFSETS_TIMEOUT`].
 fn end_offset_error(partition: &TopicPartition, error: ClientError) -> StreamsError {
     let what = format!("no broker returned the end offset of {partition}");
     match error {
@@ -194,7 +193,7 @@ fn end_offset_error(partition: &TopicPartition, error: ClientError) -> StreamsEr
     }
 }
 
-/// The tasks that have a lag: the sum of each one's offsets, and since when it has been the same.
+/// For each lagging task, the sum of its offsets and when that sum last changed.
 #[derive(Default)]
 struct StallTracker(BTreeMap<TaskId, (i64, Instant)>);
 

@@ -1,4 +1,4 @@
-//! A task with its state and its partitions: it is restored first, and then fed with records.
+//! An open task with its state and partitions, from restoration through processing.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -29,25 +29,25 @@ const SLICE_TIME: Duration = Duration::from_millis(10);
 
 /// A partition that a task reads from the cluster.
 pub(super) struct Input {
-    /// Its index among the inputs of the sub-topology.
+    /// The index into the sub-topology's inputs.
     pub(super) index: usize,
     pub(super) partition: TopicPartition,
     pub(super) topic_id: Uuid,
-    /// Where the task starts, and later its last commit.
+    /// The last committed offset, or initially the starting offset.
     pub(super) committed: OffsetAndMetadata,
     /// Whether `committed` is stored in the group.
     pub(super) is_committed: bool,
     /// With `latest`, how many partitions the topic had at the application's first start.
     pub(super) first_partitions: Option<usize>,
-    /// The end when the task was opened, and at the last fetch.
+    /// The end offsets when the task was opened, and as of the last fetch.
     pub(super) first_end: i64,
     end: i64,
-    /// The offset before which records were deleted, if it is a repartition topic.
+    /// For a repartition topic, the offset up to which records have been purged.
     pub(super) purged: i64,
     batches: Option<Box<Batches>>,
     /// The offset after the last record passed to the task.
     position: i64,
-    /// The leader epoch of the last batch that the task has got. It is committed with the offset.
+    /// The leader epoch of the last consumed batch, committed along with the offset.
     pub(super) leader_epoch: Option<i32>,
 }
 
@@ -70,7 +70,7 @@ impl Input {
         }
     }
 
-    /// Fills the task's queue, with records before `stop`. Returns whether it has taken a response.
+    /// Queues fetched records below offset `stop`. Returns whether it consumed a fetch response.
     fn feed(&mut self, task: &mut Task, reader: &PartitionReader, stop: i64) -> Result<bool, StreamsError> {
         let mut has_taken = false;
         while self.position < stop && task.queued(self.index) < MAX_SLICE_RECORDS && task.queued_bytes(self.index) < QUEUE_BYTES {
@@ -128,9 +128,9 @@ pub(super) struct OpenTask {
     pub(super) must_commit: bool,
     /// The last record for each store's changelog since the last commit.
     pub(super) logged: Vec<(usize, Delivery)>,
-    /// Without transactions, the records for each store's changelog wait here for the commit.
+    /// Changelog records deferred until the commit, per store. Used only without transactions.
     pub(super) unlogged: BTreeMap<usize, Outputs>,
-    /// How many records the task takes at once. It starts small, in case a closure is slow.
+    /// The number of records processed per slice. Starts small, in case a closure is slow.
     pub(super) slice: usize,
 }
 
@@ -143,24 +143,23 @@ impl OpenTask {
         self.is_running() && (self.must_commit || self.task.needs_commit())
     }
 
-    /// Returns about how much memory a commit would free.
+    /// Estimates the memory that a commit would free.
     pub(super) fn held_bytes(&self) -> usize {
         self.task.written_bytes() + self.unlogged.values().map(Outputs::size_bytes).sum::<usize>()
     }
 
-    /// Returns whether the task has committed all that its inputs had when it was opened.
+    /// Returns whether the task has committed up to the end offsets captured when it opened.
     pub(super) fn has_reached_initial_ends(&self) -> bool {
         self.inputs.iter().all(|input| input.committed.offset >= input.first_end)
     }
 
-    /// Records the committed offsets in the local offset file.
     pub(super) fn back_up_offsets(&self, file: &OffsetFile) {
         for input in self.inputs.iter().filter(|input| input.is_committed) {
             file.note(&input.partition, input.topic_id, &input.committed);
         }
     }
 
-    /// Applies one response of each changelog. Returns whether there was any.
+    /// Applies one fetch response per changelog. Returns whether any was available.
     pub(super) fn restore(&mut self, reader: &PartitionReader, now_ms: i64) -> Result<bool, StreamsError> {
         let memory_bytes = self.state.memory_bytes() / 2 / self.logs.len().max(1);
         let mut has_read = false;
@@ -174,7 +173,6 @@ impl OpenTask {
         self.logs.iter().all(|log| log.position >= log.end)
     }
 
-    /// Starts to read an input.
     pub(super) fn read(&mut self, input: Input, reader: &PartitionReader) {
         let OffsetAndMetadata { offset, leader_epoch, metadata } = &input.committed;
         self.task.resume(input.index, *offset, metadata);
@@ -183,7 +181,7 @@ impl OpenTask {
         self.inputs.push(input);
     }
 
-    /// Gives the task what has been fetched; with `until_end` only what was there at its start.
+    /// Queues fetched records for the task. With `until_end`, stops at the initial end offsets.
     pub(super) fn feed(&mut self, reader: &PartitionReader, until_end: bool) -> Result<(), StreamsError> {
         loop {
             let mut has_taken = false;
@@ -191,14 +189,14 @@ impl OpenTask {
                 let stop = if until_end { input.first_end } else { i64::MAX };
                 has_taken |= input.feed(&mut self.task, reader, stop)?;
             }
-            // The same fetch may have brought records for an input that seemed to have none.
+            // Loop again: the same fetch may have delivered records for an input already checked.
             if !has_taken || self.inputs.len() == 1 {
                 return Ok(());
             }
         }
     }
 
-    /// Lets the task take a slice of records. Returns whether it did anything.
+    /// Processes one slice of records. Returns whether any work was done.
     pub(super) fn process(&mut self, now_ms: i64) -> Result<bool, StreamsError> {
         let began = Instant::now();
         let steps = self.task.process(now_ms, self.slice)?;

@@ -2,9 +2,9 @@
 //!
 //! Records stay in a `journal` until they are committed, for `recovery` from a rejection.
 //!
-//! Invariant: after any error the writer is closed. Its successor has the same transactional id, so
-//! its start settles a transaction whose outcome is unknown.
-//! Invariant: only a result is ever skipped, and never a changelog's record or a dead letter.
+//! Invariant: any error closes the writer. Its replacement reuses the transactional id, so
+//! initializing it resolves any in-doubt transaction.
+//! Invariant: only regular outputs may be skipped, never changelog or dead-letter records.
 //!
 //! Source: `StreamsProducer`, `RecordCollectorImpl`.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
@@ -38,9 +38,9 @@ use crate::description::{Changelog, StoreKind};
 use crate::error::StreamsError;
 use crate::record::{Destination, Origin, Output, Outputs};
 
-/// How long a writer that is closed may take to abort its transaction.
+/// The timeout for aborting the open transaction on close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The end and the start that follow a session's key in its changelog.
+/// The size of the end and start timestamps appended to a session's changelog key.
 const SESSION_SUFFIX_BYTES: usize = 16;
 /// The journal size that forces a commit or flush, so that it can be emptied.
 const JOURNAL_BYTES: usize = 16 << 20;
@@ -104,12 +104,12 @@ pub(super) struct Writer {
     failures: Arc<Mutex<Failures>>,
     /// The tasks whose production handler ran after a send, and may have added dead-letter records.
     asked: BTreeSet<TaskId>,
-    /// Without transactions, a result was written since the last commit of offsets.
+    /// Whether non-transactional output was written since the last offset commit.
     has_uncommitted_results: bool,
 }
 
 impl Writer {
-    /// Only a member of the group has transactions, since each is committed with its offsets.
+    /// Creates the producer. Transactions commit group offsets, so they require membership.
     pub(super) async fn start(app: &Arc<Application>, thread: usize, link: Option<&MemberLink>) -> Result<Writer, StreamsError> {
         let is_transactional = app.config.exactly_once && link.is_some();
         let transactional_id = is_transactional.then(|| format!("{}-{}-{thread}", app.id, app.directory.process_id));
@@ -159,8 +159,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Hands a task's outputs to the producer, except those for which `is_local` is true. Without
-    /// transactions, the records for changelogs wait for [`Writer::log`].
+    /// Sends a task's outputs to the producer, except where `is_local` is true. Without
+    /// transactions, changelog records are deferred until [`Writer::log`].
     pub(super) async fn send(
         &mut self,
         tasks: &mut Tasks,
@@ -169,7 +169,7 @@ impl Writer {
     ) -> Result<(), StreamsError> {
         let has_transactions = self.transactional_id.is_some();
         let waits = |destination| !has_transactions && matches!(destination, Destination::Changelog(_));
-        // A record that is refused may add a dead letter.
+        // Loop, because a rejected record may add a dead-letter record.
         while let Some(work) = tasks.get_mut(&id)
             && work.task.outputs().len() > 0
         {
@@ -185,7 +185,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Hands the producer the records that wait for one store's changelog.
+    /// Sends one store's deferred changelog records.
     pub(super) async fn log(&mut self, tasks: &mut Tasks, id: TaskId, store: usize) -> Result<(), StreamsError> {
         let Some(unlogged) = tasks.get_mut(&id).and_then(|work| work.unlogged.remove(&store)) else { return Ok(()) };
         if self.app.description().stores[store].kind != StoreKind::Sessions {
@@ -234,10 +234,10 @@ impl Writer {
         outputs: &Outputs,
         goes: &(dyn Fn(Destination) -> bool + Sync),
     ) -> Result<Vec<Entry>, StreamsError> {
-        // The index and the number of partitions of each destination's topic.
+        // Caches each destination's topic index and partition count.
         let mut known: Vec<(_, (usize, usize))> = Vec::new();
         let (mut entries, mut renewed) = (Vec::with_capacity(outputs.len()), BTreeSet::new());
-        // The client does not remember a missing topic, and would ask a broker for each record.
+        // Cache missing topics, or the client would send a metadata request per record.
         let mut missing = BTreeSet::new();
         let mut now_ms = self.app.clock.now_ms();
         for (index, output) in outputs.iter().enumerate().filter(|(_, output)| goes(output.destination)) {
@@ -267,7 +267,7 @@ impl Writer {
                 && let Some(refusal) = self.precheck(&entry, &output, now_ms)
             {
                 if renewed.insert(target) {
-                    // The limit may have been raised since.
+                    // Reload the topic's configs, in case the limit has been raised.
                     self.topics[target].read_rules(&self.app).await;
                     now_ms = self.app.clock.now_ms();
                 } else {
@@ -291,7 +291,6 @@ impl Writer {
         }
     }
 
-    /// Gives the producer the unsent records in this range of the journal.
     async fn send_unsent(&mut self, tasks: &mut Tasks, range: Range<usize>) -> ProducerResult {
         for at in range {
             let entry = self.journal.entries[at];
@@ -323,7 +322,7 @@ impl Writer {
     /// Returns the index of a destination's topic, and its number of partitions.
     async fn look_up(&mut self, destination: Destination, chosen: Option<&str>) -> Result<(usize, usize), StreamsError> {
         let (app, description) = (&self.app, self.app.description());
-        // As in Java, the brokers may create an output topic, but never an internal one this way.
+        // Like in Java, output topics may be auto-created, but internal topics may not.
         let (name, is_internal) = match destination {
             Destination::Sink(sink) => (chosen.unwrap_or(&description.sinks[sink].name), description.sinks[sink].internal),
             Destination::DeadLetters => (app.settings.dead_letter_topic.as_deref().unwrap_or_default(), false),
@@ -407,14 +406,13 @@ impl Writer {
         self.journal.clear(tasks.values().any(|work| work.is_running() && work.task.is_behind()));
     }
 
-    /// Notes that the input offsets of all sent results are committed.
     pub(super) fn mark_results_committed(&mut self) {
         self.has_uncommitted_results = false;
     }
 
-    /// Returns the error of a failed delivery if there is one, or else that of the call.
+    /// Returns the root cause: a delivery failure if any, otherwise the error in `attempt`.
     async fn explain(&self, attempt: ProducerResult) -> StreamsError {
-        // The listener may hear of a failure a moment after the transaction does.
+        // Flush briefly: the delivery callback may fire just after the transaction fails.
         drop(tokio::time::timeout(Duration::from_millis(100), self.producer.flush()).await);
         let undelivered = self.failures().first().cloned();
         match (undelivered, attempt) {
@@ -426,7 +424,7 @@ impl Writer {
         }
     }
 
-    /// Aborts an open transaction, if that is possible soon.
+    /// Tries to abort any open transaction, with a short timeout.
     pub(super) async fn close(mut self) {
         if self.is_in_transaction {
             drop(tokio::time::timeout(CLOSE_TIMEOUT, self.producer.abort_transaction()).await);
@@ -441,11 +439,11 @@ impl Writer {
     }
 }
 
-/// Puts the sessions of each key before the deletions of those that they have merged. In the order
-/// of their writes, a changelog that ends between the two would have lost the merged records.
+/// Orders each key's merged sessions before the tombstones of the sessions they replace. Otherwise
+/// a crash between the two writes would lose the merged data.
 ///
-/// A broker still accepts the records after a rejected one. So a record near `limit` ends its part,
-/// which must be delivered before the next.
+/// Brokers still accept records that follow a rejected one. So the output is split after any record
+/// near the size `limit`, and each part must be delivered before the next.
 fn order_session_updates(unlogged: &Outputs, limit: usize) -> Vec<Outputs> {
     let mut last = BTreeMap::new();
     for it in unlogged.iter() {

@@ -1,4 +1,4 @@
-//! Seeded histories with a cache, partitions and crashes. `OTTLA_HISTORIES` sets their number.
+//! Randomized tests with caching, partitions and crashes. `OTTLA_HISTORIES` sets the run count.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use ottla_wire::common::random::Random;
 
 use super::*;
 
-/// Whether it goes to `OTHER`, the key, the value and the timestamp.
+/// A test record: (sent to `OTHER`, key, value, timestamp).
 type Input = (bool, String, Option<i64>, i64);
 type Rows = BTreeMap<String, i64>;
 
@@ -42,7 +42,7 @@ fn mix(left: Option<&i64>, right: Option<&i64>) -> i64 {
     left.map_or(0, |left| left + 1) * 1000 + right.map_or(0, |right| right + 1)
 }
 
-/// Writes a table, and the sum of its rows, which is wrong as soon as one old value is.
+/// Outputs a table and the sum of its rows, which exposes any incorrect old value.
 fn publish<K: ottla_streams::Data>(name: &str, table: &Table<K, i64>, key: fn(&K) -> String) {
     table.changes().key_by_with_key(move |old, _| key(&old)).to(Topic::named(name));
     let sum = table.group_by(|_| "sum".to_owned()).fold(format!("{name}-sum"), 0, |sum, value| *sum += value, |sum, value| *sum -= value);
@@ -83,7 +83,7 @@ fn build_full_topology(app: &Topology, grace: std::time::Duration) {
     stream.outer_join_within("within", &app.stream(OTHER), within, mix).to(topic_named("within"));
 }
 
-/// What each table must be in the end, if no record is late.
+/// Computes each table's expected final contents, assuming no late records.
 fn expected_tables(inputs: &[Input]) -> BTreeMap<String, Rows> {
     let table = |is_other| -> Rows {
         let last: BTreeMap<_, _> = inputs.iter().filter(|input| input.0 == is_other).map(|input| (input.1.clone(), input.2)).collect();
@@ -172,7 +172,7 @@ fn final_tables_match_batch_computation() {
         for pair in expected_join_pairs(&inputs) {
             pairs.remove(pairs.iter().position(|found| *found == pair).unwrap_or_else(|| panic!("{pair:?} is missing with seed {seed}")));
         }
-        // As in Java, a record that comes after its window has passed is emitted alone at once.
+        // Like in Java, a record whose window has passed is emitted immediately as unmatched.
         let came_late = |at: usize| inputs[..at].iter().any(|earlier| earlier.3 > inputs[at].3 + 3);
         for (key, value, time) in pairs {
             let is_it = |at: usize| (&inputs[at].1, inputs[at].3) == (&key, time) && came_late(at);

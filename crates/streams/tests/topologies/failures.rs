@@ -1,4 +1,4 @@
-//! Records that fail, and topologies that are refused.
+//! Tests of record failures and invalid topologies.
 
 use ottla_streams::{RawRecord, Unavailable};
 
@@ -40,7 +40,7 @@ fn an_error_or_a_panic_undoes_the_whole_record() {
             input.try_map(|value| if value == 2 { Err("two") } else { Ok(100 / value) }).to(OUT);
         };
         let mut test = driver_skipping_errors(topology, Stage::Processing).property("statestore.cache.max.bytes", cache).commit_every(100);
-        // Had the failed records moved the windows' time, the last one would be late.
+        // The last record would be late if failed records had advanced stream time.
         [("k", 1, 1), ("k", 2, 2), ("new", 0, 500), ("k", 4, 3)]
             .into_iter()
             .for_each(|(key, value, time)| test.send_at(IN, key, value, time));

@@ -2,7 +2,7 @@
 
 use super::*;
 
-/// Checks our result, and the one in Java's mode.
+/// Checks the result in both the default and the Java-compatible mode.
 fn check(topology: impl Fn(&Topology), run: impl Fn(&mut TestDriver) -> String, ours: &str, javas: &str) {
     assert_eq!(run(&mut TestDriver::new(&topology)), ours);
     assert_eq!(run(&mut java_compatible_driver(&topology)), javas);
@@ -102,7 +102,7 @@ fn a_foreign_key_that_moves_to_a_missing_row_deletes_the_result() {
         test.send(OTHER, "1", 100);
         test.send(IN, "k", 10);
         test.commit().unwrap();
-        // The second change comes before the answer to the first.
+        // The second update arrives before the subscription response to the first.
         test.send(IN, "k", 20);
         test.send(IN, "k", 21);
         rows(&mut test, OUT)

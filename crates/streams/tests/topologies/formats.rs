@@ -1,4 +1,4 @@
-//! Ordinary types as keys and values, and ranges of such keys.
+//! Tests of standard Rust types as keys and values, and of key range queries.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt::Debug;
@@ -95,7 +95,7 @@ fn a_range_of_keys_finds_its_rows_in_their_order() {
     check_ranges(&[i8::MIN, -1, 0, i8::MAX], &[i8::MIN, -1, 0, i8::MAX]);
     check_ranges(&[Some(-1), Some(0), Some(1)], &[Some(-1), Some(1)]);
     check_ranges(&[0, 1, u64::MAX], &[1, u64::MAX]);
-    // A query reads more than one page of these.
+    // Use enough keys that a query spans several pages.
     check_ranges(&Vec::from_iter((-300..4).map(|half| f64::from(half) / 2.0)), &[-140.0, -0.5, 1.0]);
     let pairs = [("a", -1), ("a", 1), ("aa", -1), ("b", 0)].map(|(text, number)| (text.to_owned(), number));
     check_ranges(&pairs, &[("a".to_owned(), i32::MIN), ("a".to_owned(), i32::MAX), ("b".to_owned(), 0)]);

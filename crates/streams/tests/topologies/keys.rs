@@ -1,4 +1,4 @@
-//! Records without keys, and processors that keep the keys.
+//! Tests of null keys and key-preserving processors.
 
 use ottla_streams::RawRecord;
 

@@ -1,4 +1,4 @@
-//! What the comparison with Java cannot show: partitions, the cache, the clock, queries and bursts.
+//! Tests of what the Java oracle cannot cover: partitions, caching, clocks, queries and bursts.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -150,7 +150,7 @@ fn map_async_is_concurrent_up_to_its_limit_and_keeps_order() {
         let (running, most, barrier) = (running.clone(), most.clone(), barrier.clone());
         async move {
             most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
-            // No call ends before two others have started.
+            // The barrier requires three calls to be in flight at once.
             barrier.wait().await;
             running.fetch_sub(1, Ordering::SeqCst);
             if value == 4 { Err("four") } else { Ok(12 / (value - 2)) }

@@ -1,4 +1,4 @@
-//! The registry's serializers in a topology, with a stand-in for the registry.
+//! Tests of Schema Registry serializers in a topology, using a mock registry.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use ottla_streams::serdes::{Deserializer, RegistryClient, Schema, Serializer};
 
 use super::*;
 
-/// Gives every schema the id 1, and is unavailable for the id 2.
+/// A mock registry that assigns id 1 to every schema, and simulates an outage for id 2.
 fn answer(connection: std::net::TcpStream) -> std::io::Result<()> {
     let mut request = BufReader::new(&connection);
     let head: Vec<_> = request.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();

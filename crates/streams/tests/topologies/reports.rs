@@ -1,4 +1,4 @@
-//! What users of Kafka Streams and ksqlDB have reported as surprises.
+//! Tests of behavior that Kafka Streams and ksqlDB users have reported as surprising.
 
 use ottla_streams::RawRecord;
 
@@ -20,7 +20,7 @@ fn a_final_result_comes_with_a_later_record_or_after_idle_time() {
     assert_eq!(windows(&mut test), "");
     test.advance_clock(1.hour());
     assert_eq!(windows(&mut test), "k[0,10]=2");
-    // The window stays closed, but the clock has not closed the next one, which had no records.
+    // The window stays closed, but idle time must not have closed the next, empty window.
     test.crash_and_restore();
     send_all(&mut test, "k@3 k@11 j@25");
     assert_eq!((windows(&mut test), test.counters().late), ("k[10,20]=1".into(), 1));

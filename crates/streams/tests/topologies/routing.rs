@@ -1,4 +1,4 @@
-//! Topics that match a pattern or that records choose, and partitioners.
+//! Tests of pattern subscriptions, dynamic routing and custom partitioners.
 
 use ottla_streams::RawRecord;
 

@@ -45,13 +45,13 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     result.map_err(|error| connect::as_java_exception(session, error, "listNodes"))
 }
 
-/// One API: the versions that a broker accepts, and the one that these tools can use.
+/// A broker's supported version range for one API, and the version these tools would use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ApiSupport {
     key: i16,
     name: &'static str,
-    /// `None` if the broker does not accept the request.
+    /// `None` if the broker does not support the API.
     min_version: Option<i16>,
     max_version: Option<i16>,
     /// The latest version that the broker and these tools both know.
@@ -61,8 +61,7 @@ struct ApiSupport {
     known_version: Option<i16>,
 }
 
-/// Returns the name of an API and the versions that these tools know, or with `compat` those that
-/// the tools of Kafka 4.3 know.
+/// Returns an API's name and the versions these tools support, or Kafka 4.3's with `compat`.
 fn lookup_api(key: i16, compat: bool) -> Option<(&'static str, VersionRange)> {
     let api = api_key::Api::from_code(key)?;
     let mut versions = api.all_versions();
@@ -110,7 +109,6 @@ impl ApiSupport {
 }
 
 impl std::fmt::Display for ApiSupport {
-    /// Formats the request as Kafka's tool prints it.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}({}): {}", self.name, self.key, self.versions())?;
         match (self.usable_version, self.unusable_reason()) {
@@ -146,7 +144,7 @@ pub(super) async fn show(session: &mut Session, admin: &Admin) -> anyhow::Result
             }
         }
     }
-    // Health checks run this tool, so a failure of this extra request must not fail it.
+    // Ignore errors from this extra request, because health checks rely on this tool's exit code.
     if !session.compat()
         && !admin.cluster().is_of_controllers()
         && let Ok(registered) = RegisteredBrokers::fetch(admin).await

@@ -1,9 +1,8 @@
-//! `kafka-client-compatibility` tries the calls that clients make to a cluster, and compares what
-//! works with what is expected to work.
+//! `kafka-client-compatibility` runs common client operations against a cluster and checks that the
+//! expected features are supported.
 //!
-//! Beyond Kafka's class, which has no script: a feature is expected to work unless a flag says
-//! otherwise, and the number of brokers is optional. Source:
-//! `org.apache.kafka.tools.ClientCompatibilityTest`.
+//! Unlike in Kafka (which ships no script for it), features are expected to work by default, and
+//! the broker count is optional. Source: `org.apache.kafka.tools.ClientCompatibilityTest`.
 
 use std::io::Write;
 use std::time::Duration;
@@ -31,9 +30,9 @@ use tokio::time::{Instant, sleep};
 pub const TOOL: Tool = Tool { name: "kafka-client-compatibility", parser: Parser::Argparse4j, command, run };
 
 const NEW_TOPIC: &str = "newtopic";
-/// The size of a record that is larger than a fetch.
+/// The size of the test record that exceeds the fetch size limit.
 const LARGE_RECORD_BYTES: usize = 4096;
-/// The time limit for reading both records, counted from the moment before they are sent.
+/// The timeout for consuming both test records, including the time to produce them.
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
@@ -92,7 +91,7 @@ impl CompatibilityTest {
             Some(text) => Err(Usage(format!("--{name} takes true or false, not '{text}'"))),
         };
         if feature("expect-record-too-large-exception", false)? {
-            // Brokers that old do not accept any version of the protocol that this client can use.
+            // Brokers before 0.10.1 share no protocol version with this client.
             return Err(Failure::new("brokers before Kafka 0.10.1 are too old for this client").into());
         }
         let mut config = |kind, settings: &[(&str, &str)]| -> anyhow::Result<ClientConfig> {
@@ -187,7 +186,7 @@ impl CompatibilityTest {
         while self.create_topics && !admin.list_topics().await?.iter().any(|topic| topic.name == NEW_TOPIC) {
             sleep(RETRY_DELAY).await;
         }
-        // The code 1 means any resource type, operation and so on.
+        // In ACL filters, code 1 is ANY.
         let all = DescribeAclsRequest {
             resource_type_filter: 1,
             resource_name_filter: None,
@@ -199,7 +198,7 @@ impl CompatibilityTest {
             ..Default::default()
         };
         let acls = admin.cluster().send_to_any(&all).await.and_then(|response| match ErrorCode::from_code(response.error_code) {
-            // With this error the broker knows the request but has no authorizer.
+            // SECURITY_DISABLED means that the broker supports the API but has no authorizer.
             ErrorCode::None | ErrorCode::SecurityDisabled => Ok(()),
             code => Err(code.into()),
         });

@@ -75,7 +75,6 @@ fn arg_error(session: &Session, kafkas: &str, ours: &str) -> anyhow::Error {
     if session.compat() { Failure::new(kafkas).into() } else { Usage::new(ours).into() }
 }
 
-/// Checks the combination of flags and returns the action.
 fn parse_action(session: &Session, options: &Options) -> anyhow::Result<Action> {
     let actions = [("alter", Action::Alter), ("delete", Action::Delete), ("describe", Action::Describe), ("list", Action::List)];
     let mut given = actions.iter().filter(|(name, _)| options.has(name));
@@ -167,7 +166,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     });
     match result {
         Err(error) if session.compat() && !is_broken_pipe(&error) => {
-            // This replaces Kafka's stack trace.
+            // Print a readable error where Kafka's tool prints a stack trace.
             session.report(&error);
             writeln!(session.out, "Error while executing client metrics command : {}", kafka_message(error))?;
             Ok(Exit::FAILURE)
@@ -191,7 +190,6 @@ fn subscription(name: &str) -> ConfigResource {
     ConfigResource::new(ConfigResourceType::ClientMetrics, name)
 }
 
-/// Returns the names of all subscriptions, sorted.
 async fn list_names(session: &Session, admin: &Admin) -> Result<Vec<String>, ClientError> {
     let listing = admin.list_config_resources(ConfigResourceType::ClientMetrics);
     let mut names: Vec<String> = session.with_progress("Listing", listing).await?.into_iter().map(|resource| resource.name).collect();

@@ -40,7 +40,8 @@ pub const TOOL: Tool = Tool { name: "kafka-cluster", parser: Parser::Argparse4jO
 
 const CONNECTION_FLAGS: [&str; 4] = ["bootstrap-server", "bootstrap-controller", "command-config", args::FORMER_COMMAND_CONFIG];
 
-/// The options of the commands that move replicas. Controllers do not describe topics or disks.
+/// Flags of the commands that move replicas. They cannot bootstrap from controllers, which do not
+/// describe topics or log dirs.
 const RESIZE_FLAGS: [&str; 7] = [CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "throttle", "disable-rack-aware"];
 
 const REBALANCE_FLAGS: [&str; 11] = [
@@ -173,7 +174,6 @@ fn node_id(options: &Options) -> Result<i32, Usage> {
     options.integer("id", "/-i")?.ok_or_else(|| options.mistake("argument --id/-i is required", "--id is missing"))
 }
 
-/// Parses `--id` as a list of broker ids.
 fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
     let mut ids: Vec<i32> = Vec::new();
     for text in options.values("id").into_iter().flat_map(|text| text.split(',')) {
@@ -185,7 +185,6 @@ fn broker_ids(options: &Options) -> Result<Vec<i32>, Usage> {
     Ok(ids)
 }
 
-/// Reads the options of a command that moves replicas.
 fn resize_request(options: &Options, goal: ResizeKind) -> Result<ResizeRequest, Usage> {
     let ids = broker_ids(options)?;
     if ids.is_empty() {
@@ -275,7 +274,6 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
     Ok(Exit::SUCCESS)
 }
 
-/// Prints what `unregister` would do.
 fn preview_unregister(session: &mut Session, id: i32, is_known: bool, broker: Option<&DescribedBroker>, state: &str) -> anyhow::Result<Exit> {
     if broker.is_none() && is_known {
         return Err(Failure::new(format!("broker {id} is not registered")).into());
@@ -287,7 +285,6 @@ fn preview_unregister(session: &mut Session, id: i32, is_known: bool, broker: Op
     Ok(Exit::SUCCESS)
 }
 
-/// A node of the cluster in JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Endpoint<'a> {
@@ -296,7 +293,7 @@ struct Endpoint<'a> {
     host: &'a str,
     port: i32,
     rack: Option<&'a str>,
-    /// Only brokers have a state.
+    /// `None` for controllers.
     #[serde(skip_serializing_if = "Option::is_none")]
     state: Option<&'static str>,
     endpoint_type: &'static str,

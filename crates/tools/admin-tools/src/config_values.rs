@@ -11,7 +11,7 @@ pub fn values(entries: &[ConfigEntry]) -> Configs {
     entries.iter().filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()
 }
 
-/// Returns the configs that are set on the topic itself.
+/// Returns the topic-level config overrides.
 pub fn topic_overrides(entries: &[ConfigEntry]) -> Configs {
     let own = entries.iter().filter(|entry| entry.source == ConfigSource::DynamicTopicConfig);
     own.filter_map(|entry| Some((entry.name.clone(), entry.value.clone()?))).collect_map()

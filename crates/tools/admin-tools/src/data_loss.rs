@@ -1,5 +1,5 @@
 //! Detects changes that make brokers delete records or a service lose state. The console requires
-//! typing a name to confirm them, and the short commands prompt on a terminal.
+//! typing a name to confirm them, and the `ottla` subcommands prompt on a terminal.
 //!
 //! Invariant: scripts and Kafka-style invocations get no prompt, and send no extra requests.
 
@@ -10,8 +10,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::topic_owner::TopicOwner;
 
-/// Returns whether a new value lets the brokers delete records that they keep now. `old` is `None`
-/// if it is not known, and `new` if the value is removed.
+/// Returns whether a config change may delete currently retained records. `old` is `None` if
+/// unknown; `new` is `None` if the config is being removed.
 fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool {
     let limit = |value: Option<&str>| value?.trim().parse::<i64>().ok().map(|limit| if limit < 0 { i64::MAX } else { limit });
     let is_on = |value: Option<&str>| value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
@@ -30,21 +30,20 @@ fn may_delete_records(name: &str, old: Option<&str>, new: Option<&str>) -> bool 
     }
 }
 
-/// Returns the warning about a config's new value as a clause, if it may delete records. `old` is
-/// `None` if it is not known, and `new` if the value is removed.
+/// Returns a warning phrase if a config change may delete records. `old` is `None` if unknown;
+/// `new` is `None` if the config is being removed.
 pub fn data_loss_warning(name: &str, old: Option<&str>, new: Option<&str>) -> Option<String> {
-    // A value below one second probably lacks its unit.
+    // A value below one second suggests that the user forgot the unit.
     let count = new.and_then(|new| new.trim().parse::<u16>().ok()).filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
     let unit = count.map(|count| format!("; {count} is in milliseconds, and {count}d would be in days")).unwrap_or_default();
     may_delete_records(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they currently retain{unit}"))
 }
 
-/// Returns whether this is a short command that can prompt the user.
 pub(crate) fn can_prompt(session: &Session, options: &Options) -> bool {
     options.is_short() && session.terminals.stdin && session.terminals.stderr && !options.has("yes") && !options.has("dry-run")
 }
 
-/// Warns about each internal topic of a service, and returns whether there is one.
+/// Warns about topics that store a service's internal state. Returns whether any were found.
 pub(crate) async fn warn_internal_topics(session: &mut Session, admin: &Admin, topics: &[String]) -> anyhow::Result<bool> {
     let mut has_warned = false;
     for topic in topics {
@@ -66,7 +65,7 @@ pub(crate) async fn confirm(
     let mut uncertain = Vec::new();
     for (resource, entries) in admin.describe_configs(resources, None, false, false).await {
         let (what, mut has_warned) = match (resource.type_, resource.name.as_str()) {
-            // The change itself reports that the topic does not exist.
+            // Skip missing topics: the alter request will report them.
             _ if entries.as_ref().is_err_and(|error| error.is(ErrorCode::UnknownTopicOrPartition)) => continue,
             (ConfigResourceType::Topic, name) => {
                 (format!("topic '{name}'"), warn_internal_topics(session, admin, std::slice::from_ref(&resource.name)).await?)

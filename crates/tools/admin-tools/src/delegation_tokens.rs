@@ -3,7 +3,7 @@
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: `--describe` without
 //! `--owner-principal` shows all tokens that the user may see, as Kafka's help says, while Kafka's
-//! tool asks for the tokens of no owner. `--command-config`, `--max-life-time-period` and
+//! tool sends an empty owner list. `--command-config`, `--max-life-time-period` and
 //! `--renew-time-period` are optional.
 //! Source: `org.apache.kafka.tools.DelegationTokenCommand`.
 
@@ -125,7 +125,6 @@ impl Request {
         })
     }
 
-    /// Returns the first line that Kafka's tool prints.
     fn opening_line(&self, shows_secret: bool) -> String {
         let shown = |hmac| if shows_secret { hmac } else { HIDDEN };
         let list = |principals: &[KafkaPrincipal]| principals.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
@@ -167,8 +166,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         execute(session, admin, &request).await
     });
-    // Kafka's tool prints this line before it connects, so it appears even if the connection fails,
-    // but not if no client could be created.
+    // Kafka's tool prints this line after creating the client, even if the connection then fails.
     if let Err(error) = &result
         && session.compat()
         && !is_announced
@@ -194,7 +192,8 @@ async fn execute(session: &mut Session, admin: &Admin, request: &Request) -> any
             show(session, &[token])?;
         }
         Request::Describe { owners } => {
-            // An empty list asks for the tokens of no owner, as Kafka's tool does.
+            // Compatibility mode sends an empty owner list, like Kafka's tool, rather than null
+            // (all owners).
             let asked = (!owners.is_empty() || session.compat()).then_some(&owners[..]);
             let tokens = admin.describe_delegation_tokens(asked).await?;
             if session.format() == Format::Plain {
@@ -224,7 +223,7 @@ fn decode_hmac(hmac: &str) -> Result<Bytes, Failure> {
 fn print_expiry(session: &mut Session, operation: &str, expiry_ms: i64) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &json!({"expiryTimestamp": expiry_ms}))?,
-        // Kafka's tool prints no line end here.
+        // Kafka's tool prints no trailing newline here.
         Format::Plain => write!(session.out, "Completed {operation} operation. New expiry date : {}", local_minute(expiry_ms))?,
         Format::Table => writeln!(session.out, "The token expires at {}.", local_minute(expiry_ms))?,
     }

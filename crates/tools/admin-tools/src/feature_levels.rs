@@ -1,4 +1,4 @@
-//! Finds the feature levels of a release, and the levels on which other levels depend.
+//! Looks up a release's feature levels and the dependencies between feature levels.
 
 use std::io::Write;
 
@@ -15,7 +15,7 @@ pub(crate) const DEFAULT_RELEASE: MetadataVersion = MetadataVersion(NEW_CLUSTER[
 /// The feature levels that a tool knows. `KAFKA_CLI_COMPAT` limits them to those of Kafka 4.3.
 #[derive(Clone, Copy)]
 pub(crate) struct KnownLevels {
-    /// The last metadata.version that a release supports.
+    /// The latest production-ready metadata.version.
     pub(crate) stable: MetadataVersion,
 }
 
@@ -27,7 +27,7 @@ impl KnownLevels {
         if session.compat() { KnownLevels::OF_KAFKA_4_3 } else { KnownLevels::ALL }
     }
 
-    /// Returns the last metadata.version that has a name.
+    /// Returns the latest known metadata.version, including unstable versions.
     pub(crate) fn unstable(self) -> MetadataVersion {
         MetadataVersion(self.stable.0 + 1)
     }
@@ -36,8 +36,7 @@ impl KnownLevels {
         MetadataVersion(level).name_of_any().filter(|_| level <= self.unstable().0)
     }
 
-    /// Returns the metadata.version of a release. `unstable` also allows the version that no
-    /// release supports yet.
+    /// Returns a release's metadata.version. `unstable` also allows the unreleased version.
     pub(crate) fn release(self, text: &str, unstable: bool) -> Result<MetadataVersion, Failure> {
         let last = if unstable { self.unstable() } else { self.stable };
         MetadataVersion::from_release(text).filter(|level| *level <= last).ok_or_else(|| {
@@ -82,13 +81,13 @@ pub(crate) fn print_version_mapping(session: &mut Session, asked: Option<&str>) 
     Ok(Exit::SUCCESS)
 }
 
-/// How a tool parses `FEATURE=LEVEL`, and its message for a level that a feature does not have.
+/// A tool's `FEATURE=LEVEL` parser, and its error message for an unknown level.
 pub(crate) struct LevelSyntax {
     pub(crate) parse: fn(&str) -> Result<(String, i16), Failure>,
     pub(crate) unknown_level: fn(&str, i16) -> String,
 }
 
-/// One feature level, and the levels of other features that it needs.
+/// A feature level and its dependencies on other features.
 struct LevelDeps {
     name: String,
     level: i16,

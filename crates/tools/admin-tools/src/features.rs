@@ -79,7 +79,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         }
         Ok((command, node))
     };
-    // Kafka's tool prints the hint about its help on the same line.
+    // Kafka's tool prints the `--help` hint on the same line as the error.
     let in_one_line = |error: Usage| options.mistake(format!("Command line error: {error}. Type --help for help."), error.0.clone());
     let (command, node) = check().map_err(in_one_line)?;
     match command {
@@ -108,7 +108,6 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 const LEVEL_SYNTAX: LevelSyntax =
     LevelSyntax { parse: parse_feature_level, unknown_level: |name, level| format!("No feature:{name} with feature level {level}") };
 
-/// Parses `FEATURE=LEVEL`.
 fn parse_feature_level(text: &str) -> Result<(String, i16), Failure> {
     let cannot = |reason: String| Failure::new(format!("Can't parse feature=level string {text}: {reason}"));
     let (name, level) = text.split_once('=').ok_or_else(|| cannot("equals sign not found.".to_owned()))?;
@@ -181,8 +180,7 @@ async fn describe(session: &mut Session, admin: &Admin, node: Option<i32>) -> an
             for it in &features {
                 let level = |level| level_text(known, it.feature, level);
                 let in_use = it.finalized_version_level;
-                // A cluster uses the features of a new release only after their levels are raised,
-                // so a lower level is highlighted.
+                // Highlight features whose finalized level is below the supported maximum.
                 let tone = if in_use < it.supported_max_version { Tone::Warning } else { Tone::Normal };
                 let supported = format!("{} to {}", level(it.supported_min_version), level(it.supported_max_version));
                 let epoch = it.epoch.map_or_else(|| "-".to_owned(), |epoch| epoch.to_string());
@@ -218,7 +216,7 @@ impl Change {
             let version = known.release(text, true)?;
             levels.insert(METADATA_VERSION.to_owned(), version.0);
             let others = FEATURES.iter().map(|feature| (feature.name.to_owned(), known.default_level(feature, version)));
-            // An upgrade to level 0 does not exist.
+            // Skip level 0 (disabled), which is not a valid upgrade target.
             levels.extend(others.filter(|(_, level)| upgrade_type != UpgradeType::Upgrade || *level > 0));
         }
         if let Some(text) = metadata {

@@ -1,4 +1,4 @@
-//! `kafka-get-offsets` prints the first, the last or another offset of partitions.
+//! `kafka-get-offsets` prints partition offsets, such as the earliest or latest.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: the exact name of a topic is not
 //! read as a pattern ([`select`]), `--time` also accepts dates and times, and the call fails if the
@@ -25,7 +25,7 @@ use crate::topic_partitions::{self, Partitions};
 
 pub const TOOL: Tool = Tool { name: "kafka-get-offsets", parser: Parser::Jopt, command, run };
 
-/// The words that `--time` accepts, and the numbers that mean the same.
+/// The `--time` keywords and their numeric equivalents.
 pub const TIME_KEYWORDS: [(&str, i64, OffsetSpec); 6] = [
     ("latest", -1, OffsetSpec::Latest),
     ("earliest", -2, OffsetSpec::Earliest),
@@ -162,7 +162,7 @@ fn parse_filters(options: &Options) -> anyhow::Result<Vec<Filter>> {
     Ok(topics.map(|topic| Filter { topic, partitions: partitions.clone() }).collect())
 }
 
-/// Parses `TOPIC:RANGE`, of which each half may be missing.
+/// Parses `TOPIC:RANGE`. Both parts are optional.
 fn parse_filter(options: &Options, rule: &str) -> Result<Filter, Usage> {
     let (topic, range) = rule.split_once(':').unwrap_or((rule, ""));
     let partitions = topic_partitions::parse_range(range).map(Partitions::from).ok_or_else(|| {

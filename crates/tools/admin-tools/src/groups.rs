@@ -117,7 +117,7 @@ impl From<GroupListing> for Row {
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let filter = Filter::read(session, options)?;
     match list(session, options, &filter) {
-        // Kafka's tool reads the file before it catches exceptions.
+        // File read errors are excluded, because Kafka's tool reads the file outside its try block.
         Err(error) if session.compat() && !is_broken_pipe(&error) && !matches!(error.downcast_ref(), Some(ConnectError::File { .. })) => {
             writeln!(session.out, "Error while executing groups command : {}", kafka_message(&error))?;
             Ok(session.report(&error))
@@ -145,7 +145,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
     let runtime = runtime()?;
     let listed = runtime.block_on(async {
         let admin = connect::connect_with_retry::<Admin>(session, &config).await?;
-        // Brokers before Kafka 3.8 do not know types, so the filter is applied here.
+        // Filter on the client, because brokers before Kafka 3.8 do not support group types.
         session.with_progress("Listing groups", admin.list_groups(&ListGroupsFilter::default())).await
     });
     // Do not wait for pending DNS lookups, so that Ctrl-C exits immediately.
@@ -168,7 +168,7 @@ fn list(session: &mut Session, options: &Options, filter: &Filter) -> anyhow::Re
 }
 
 /// Formats the list as Kafka's tool does. All columns are as wide as the widest cell of any column,
-/// and a row has one more blank than the heading.
+/// and a row has one more space than the heading.
 fn format_plain(rows: &[Row]) -> String {
     let width = max_width(rows.iter().flat_map(|row| [row.group.as_str(), &row.group_type, &row.protocol]), 20);
     let mut lines = pad(&["GROUP", "TYPE", "PROTOCOL"].map(|heading| (heading, width))) + "\n";

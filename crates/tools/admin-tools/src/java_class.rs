@@ -1,8 +1,8 @@
 //! Makes `ps` show the Java class name of the equivalent Kafka server or long-running tool.
 //!
 //! Process monitors search the command line for the class. The stop scripts of Kafka and Confluent
-//! also want the word `java` there, and treat the last word as the config file. So the command line
-//! ends with `--java-class CLASS [FILE]`, which `ottla` drops before it reads its arguments.
+//! also look for the word `java` there, and treat the last word as the config file. So the command
+//! line ends with `--java-class CLASS [FILE]`, which `ottla` drops before it reads its arguments.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
@@ -19,7 +19,7 @@ const CONFLUENT_CLASSES: [(&str, &str); 3] = [
     ("schema-registry-start", "io.confluent.kafka.schemaregistry.rest.SchemaRegistryMain"),
 ];
 
-/// Name suffixes of the tools that run until stopped. The others are too short-lived to re-exec.
+/// Name suffixes of tools that run until stopped. Short-lived tools are not re-executed.
 const LONG_RUNNING_TOOLS: [&str; 6] = ["-consumer", "-producer", "-perf-test", "-e2e-latency", "-replica-verification", "-message-copier"];
 
 fn classes() -> impl Iterator<Item = (&'static str, &'static str)> {

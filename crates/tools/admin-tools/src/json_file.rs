@@ -114,8 +114,8 @@ impl<'a> Node<'a> {
         self.refuse(format!("Expected {kafkas}, received {text}"), format_args!("expected {ours}, not {}", excerpt(&text)))
     }
 
-    /// Returns a field of an object, if the object has it. `known` are all names that the object
-    /// may have. A name that looks like a misspelling of this field is an error.
+    /// Returns an optional object field. Fails if a key that is not in `known` looks like a typo of
+    /// `name`.
     pub(crate) fn get(&self, name: &str, known: &[&str]) -> Result<Option<Node<'a>>, Failure> {
         let fields = self.value.as_object().ok_or_else(|| self.type_error("JSON object", "an object"))?;
         let at = if self.at.is_empty() { name.to_owned() } else { format!("{}.{name}", self.at) };
@@ -135,13 +135,13 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Does the same as [`Node::get`] for a required field.
+    /// Like [`Node::get`], but fails if the field is missing.
     pub(crate) fn field(&self, name: &str, known: &[&str]) -> Result<Node<'a>, Failure> {
         let missing = || self.refuse(format!("No such field exists: `{name}`"), format_args!("'{name}' is missing"));
         self.get(name, known)?.ok_or_else(missing)
     }
 
-    /// Checks the version of the file's format. There is only version 1.
+    /// Checks that the file format version is 1.
     pub(crate) fn version(&self) -> Result<(), Failure> {
         let Some(version) = self.get("version", &["version"])? else { return Ok(()) };
         match version.integer::<i32>("Integer")? {
@@ -155,8 +155,7 @@ impl<'a> Node<'a> {
         self.list_of("JSON array")
     }
 
-    /// Returns the items of a list of numbers or strings, for which Kafka has another error
-    /// message.
+    /// Returns the items of a number or string array, which has its own error in Kafka.
     pub(crate) fn list(&self) -> Result<Vec<Node<'a>>, Failure> {
         self.list_of("`JSON array` value")
     }
@@ -180,8 +179,7 @@ impl<'a> Node<'a> {
         Err(failure.advise("names consist of up to 249 letters, digits, '.', '_' and '-'"))
     }
 
-    /// Returns an integer. `java_type` is its type in Java for the error message, `Integer` or
-    /// `Long`.
+    /// Parses an integer. `java_type` (`Integer` or `Long`) is used in the error message.
     pub(crate) fn integer<T: FromStr>(&self, java_type: &str) -> Result<T, Failure> {
         let number = match self.value {
             Value::Number(number) => number.to_string().parse().ok(),

@@ -1,5 +1,4 @@
-//! `kafka-leader-election` makes the preferred replica the leader of partitions again. If a
-//! partition has no other choice, it can also elect a replica that may lack records.
+//! `kafka-leader-election` triggers preferred or unclean leader elections.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: failures are printed on standard
 //! error. Beyond Kafka: a topic without `--partition` means all its partitions, there is
@@ -29,7 +28,7 @@ use super::json_file::{self, Node};
 
 pub const TOOL: Tool = Tool { name: "kafka-leader-election", parser: Parser::Jopt, command, run };
 
-/// The time limit of the call if the properties set none.
+/// The default API timeout, unless the client properties override it.
 const TIMEOUT_MS: &str = "30000";
 
 const SCOPE_FLAGS: [&str; 3] = ["topic", "all-topic-partitions", "path-to-json-file"];
@@ -63,7 +62,6 @@ fn command() -> Command {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum PartitionScope {
     All,
-    /// All partitions of a topic.
     Topic(String),
     Partitions(BTreeSet<TopicPartition>),
 }
@@ -103,8 +101,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-/// Prints what Kafka's tool prints on standard output when the call fails. Returns the error that
-/// it prints on standard error.
+/// Reproduces Kafka's failure output: prints the stdout part and returns the stderr part.
 fn kafka_error(session: &mut Session, error: anyhow::Error) -> anyhow::Result<anyhow::Error> {
     if connect::is_unresolvable(&error) {
         return Ok(Failure::new(connect::ADMIN_CREATION_ERROR).into());
@@ -282,7 +279,7 @@ async fn elect(
     }
 }
 
-/// Returns those partitions whose first replica is on a broker that is down, each with that broker.
+/// Returns the partitions whose preferred replica is offline, with that broker's id.
 async fn find_offline_preferred(admin: &Admin, partitions: impl Iterator<Item = &TopicPartition>) -> Vec<(TopicPartition, i32)> {
     let down = ottla_cli::brokers::RegisteredBrokers::fetch(admin).await.map(|registered| registered.down()).unwrap_or_default();
     let topics: BTreeSet<String> = partitions.filter(|_| !down.is_empty()).map(|partition| partition.topic.clone()).collect_set();
@@ -305,12 +302,12 @@ fn with_advice(partition: &TopicPartition, error: &ClientError) -> Failure {
     }
 }
 
-/// A partition for an election, with its current leader and the replicas that could replace it.
+/// A partition selected for election, with its current leader and possible new leaders.
 struct Candidate {
     partition: TopicPartition,
     leader: Option<i32>,
     replicas: Vec<i32>,
-    /// What the election would do, or `None` if no election is needed.
+    /// The predicted outcome, or `None` if no election is needed.
     outlook: Option<String>,
 }
 
@@ -331,7 +328,7 @@ pub fn predict_outcome(election_type: ElectionType, info: &TopicPartitionInfo) -
     }
 }
 
-/// Prints which partitions would have an election, without changing anything.
+/// Dry run: prints the partitions that need an election.
 async fn preview(
     session: &mut Session,
     admin: &Admin,

@@ -1,4 +1,4 @@
-//! `kafka-log-dirs` shows how much data the brokers store in each of their directories.
+//! `kafka-log-dirs` shows the disk usage of the brokers' log directories.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: `--describe` is optional, the call
 //! fails if no directory has a requested topic, and if a broker is down or unresponsive, the others
@@ -24,7 +24,6 @@ use serde_json::{Value, json};
 
 pub const TOOL: Tool = Tool { name: "kafka-log-dirs", parser: Parser::Jopt, command, run };
 
-/// The directories of each broker, by path.
 type LogDirsByBroker = BTreeMap<i32, BTreeMap<String, LogDirDescription>>;
 
 fn command() -> Command {
@@ -55,7 +54,6 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     }
 }
 
-/// Returns the parts of a comma-separated list without the empty ones.
 fn split_commas(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.unwrap_or_default().split(',').map(str::trim).filter(|part| !part.is_empty())
 }
@@ -123,7 +121,7 @@ fn has_topic(brokers: &LogDirsByBroker, topic: &str) -> bool {
     brokers.values().flat_map(BTreeMap::values).any(|directory| directory.replicas.keys().any(|partition| partition.topic == topic))
 }
 
-/// Returns the successful results and reports failed brokers, which compatibility mode makes fatal.
+/// Returns the successful results. Failed brokers are reported, or fatal in compatibility mode.
 fn collect_results(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(LogDirsByBroker, Exit)> {
     let mut brokers = LogDirsByBroker::new();
     let mut exit = Exit::SUCCESS;

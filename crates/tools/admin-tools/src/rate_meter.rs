@@ -1,4 +1,4 @@
-//! Measures how fast topics grow, from their end offsets at the last ticks.
+//! Measures produce rates from recent samples of log end offsets.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -7,7 +7,6 @@ use ottla_wire::common::topic_partition::TopicPartition;
 /// The number of samples to average, so that one slow response does not distort the rate.
 const WINDOW_SAMPLES: usize = 5;
 
-/// The offsets of partitions at one moment.
 type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// Measures how fast offsets advance.
@@ -15,7 +14,7 @@ type Offsets = BTreeMap<TopicPartition, i64>;
 pub struct Meter(VecDeque<(u64, Offsets)>);
 
 impl Meter {
-    /// Adds the offsets of one moment. `at_ms` is in milliseconds of the monotonic clock.
+    /// Adds a sample of offsets. `at_ms` is monotonic time.
     pub fn add(&mut self, at_ms: u64, offsets: Offsets) {
         self.0.push_back((at_ms, offsets));
         while self.0.len() > WINDOW_SAMPLES + 1 {
@@ -23,7 +22,7 @@ impl Meter {
         }
     }
 
-    /// Returns the rate in records per second, or `None` until a partition has two offsets.
+    /// Returns the rate in records per second, or `None` until a partition has two samples.
     pub fn per_second(&self) -> Option<f64> {
         let ((start_ms, before), (end_ms, now)) = (self.0.front()?, self.0.back()?);
         let seconds = end_ms.saturating_sub(*start_ms) as f64 / 1000.0;

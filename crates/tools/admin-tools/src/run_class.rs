@@ -1,4 +1,4 @@
-//! `kafka-run-class` runs the tool that has a given class in Kafka.
+//! `kafka-run-class` maps a Kafka Java class name to the equivalent tool and runs it.
 //!
 //! Differs from Kafka's script unless `KAFKA_CLI_COMPAT` is set: it also accepts the names that the
 //! classes had in earlier releases. In both modes it runs no Java, so only the classes of Kafka's
@@ -64,7 +64,7 @@ pub const CLASSES: &[(&str, &str, &[&str])] = &[
     ("kafka-verifiable-share-consumer", "org.apache.kafka.tools.VerifiableShareConsumer", &[]),
 ];
 
-/// Classes that Kafka has removed or that need Java, each with what to use instead.
+/// Classes that were removed from Kafka or need a JVM, with suggested alternatives.
 const REMOVED_CLASSES: &[(&str, &str)] = &[
     ("ConsumerOffsetChecker", "use kafka-consumer-groups --describe"),
     ("JmxTool", "there is no JMX; the broker serves its metrics over HTTP at metrics.listener"),
@@ -82,7 +82,7 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// Runs only if the command line does not begin with a class.
+/// The fallback for a command line that does not start with a class name.
 fn run(_: &mut Session, _: &Options) -> anyhow::Result<Exit> {
     Err(Usage::new("specify a class, such as org.apache.kafka.tools.GetOffsetShell, followed by its options").into())
 }
@@ -96,7 +96,7 @@ pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Opti
         let Some(word) = words.pop_front() else { return Ok(None) };
         match &*word.to_string_lossy() {
             "-daemon" => is_daemon = true,
-            // These two only name Java's log files.
+            // Ignore these two flags, which only configure JVM log files.
             "-loggc" => {}
             "-name" => drop(words.pop_front()),
             option if IGNORED_JVM_FLAGS.iter().any(|start| option.starts_with(start)) => {}
@@ -125,7 +125,6 @@ pub fn resolve(session: &mut Session, words: &[OsString]) -> anyhow::Result<Opti
     Ok(Some((tool, words.into())))
 }
 
-/// Returns the error for a class without a tool.
 fn unknown_class_error(session: &Session, class: &str) -> Failure {
     if session.compat() {
         return Failure::new(format!("Error: Could not find or load main class {class}"));

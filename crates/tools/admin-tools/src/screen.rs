@@ -26,7 +26,7 @@ pub enum Event {
     Pasted(String),
     /// The screen must be redrawn, because it was resized or the process was suspended.
     Redraw,
-    /// The command must end with this code.
+    /// The command must exit with this code.
     Ended(Exit),
 }
 
@@ -45,7 +45,7 @@ static PANIC: Notify = Notify::const_new();
 /// The number of running credential commands, which have exclusive use of the terminal.
 static CREDENTIAL_COMMANDS: AtomicUsize = AtomicUsize::new(0);
 static COMMAND_ENDED: Notify = Notify::const_new();
-/// Locked while a key may be read, which is for [`READ_TIMEOUT`] at a time.
+/// Held while polling for a key press, for at most [`READ_TIMEOUT`] at a time.
 static KEY_READ_LOCK: Mutex<()> = Mutex::new(());
 const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
@@ -99,7 +99,7 @@ impl Screen {
         Ok(screen)
     }
 
-    /// Waits for the next event. The future can be dropped without losing an event.
+    /// Waits for the next event. Cancel-safe.
     pub async fn event(&mut self) -> Event {
         loop {
             tokio::select! {
@@ -123,20 +123,20 @@ impl Screen {
         }
     }
 
-    /// Returns the columns and the rows.
+    /// Returns the terminal size as (columns, rows).
     pub fn size(&self) -> (u16, u16) {
         let size = termios::tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
         size.map_or((80, 24), |size| (size.ws_col, size.ws_row))
     }
 
-    /// Returns whether the screen is shown, which it is not in the background or after a panic.
+    /// Returns whether full-screen mode is active: false in the background or after a panic.
     pub(crate) fn is_shown(&self) -> bool {
         matches!(*state(), State::FullScreen(_))
     }
 
     /// Writes raw terminal escape sequences. The caller must have escaped all text in them.
     pub fn write(&self, codes: &[u8]) -> io::Result<()> {
-        // The lock keeps a panic on another thread from restoring the terminal in between.
+        // Hold the lock so that another thread's panic hook cannot restore the terminal mid-write.
         let state = state();
         match *state {
             State::FullScreen(_) => io::stdout().write_all(codes).and_then(|()| io::stdout().flush()),
@@ -161,7 +161,7 @@ fn enter_full_screen() -> io::Result<()> {
     }
     if let State::FullScreen(Some(original)) = &*state {
         let mut by_key = original.clone();
-        // ISIG stays on, so Ctrl-C and Ctrl-Z still send signals. Ctrl-S would look like a hang.
+        // Keep the Ctrl-C and Ctrl-Z signals. Disable Ctrl-S, which would look like a hang.
         by_key.local_modes.remove(LocalModes::ICANON | LocalModes::ECHO | LocalModes::IEXTEN);
         by_key.input_modes.remove(InputModes::IXON);
         by_key.special_codes[SpecialCodeIndex::VMIN] = 1;
@@ -174,7 +174,7 @@ fn enter_full_screen() -> io::Result<()> {
 fn restore() {
     let mut state = state();
     let State::FullScreen(original) = std::mem::replace(&mut *state, State::Normal) else { return };
-    // The terminal may be gone, and then there is nothing to restore.
+    // Ignore errors: the terminal may already be closed.
     let _ = execute!(io::stdout(), style::ResetColor, event::DisableBracketedPaste);
     let _ = execute!(io::stdout(), terminal::EnableLineWrap, cursor::Show, terminal::LeaveAlternateScreen);
     if let Some(original) = original {
@@ -202,9 +202,8 @@ fn yield_terminal(command: &dyn Fn()) {
     COMMAND_ENDED.notify_one();
 }
 
-/// Stops the process as Ctrl-Z usually does.
 fn suspend_process() {
-    // A session leader's process group, as under `ssh -t`, has no shell to resume it.
+    // Do not suspend a session leader's group (as under `ssh -t`): no shell could resume it.
     if process::getsid(None).is_ok_and(|session| session != process::getpgrp()) {
         restore();
         let _ = process::kill_process(process::getpid(), Number::STOP);
@@ -236,8 +235,7 @@ fn next_input() -> io::Result<Option<event::Event>> {
     event::poll(READ_TIMEOUT)?.then(event::read).transpose()
 }
 
-/// Ends the command when its terminal is closed, even if no SIGHUP arrives. Crossterm would read the
-/// closed terminal without end.
+/// Exits when the terminal closes, even without SIGHUP. Crossterm would otherwise read it forever.
 fn await_hang_up(events: &mpsc::Sender<Event>) {
     let input = io::stdin();
     let mut polled = [PollFd::new(&input, PollFlags::empty())];

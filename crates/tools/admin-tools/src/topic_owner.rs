@@ -10,7 +10,7 @@ use ottla_client::{ClientError, TopicPartition};
 use ottla_wire::internal::connect_records;
 use serde_json::value::RawValue;
 
-/// Connect's topics have at most 25 partitions by default.
+/// The number of partitions to sample. Connect's topics have at most 25 by default.
 pub const SAMPLED_PARTITIONS: usize = 25;
 pub const SAMPLED_RECORDS: usize = 200;
 pub const SAMPLED_BYTES: usize = 64 << 10;
@@ -38,7 +38,7 @@ pub fn is_sql_command_topic(topic: &str) -> bool {
     topic.starts_with("_confluent-ksql-") && topic.ends_with("_command_topic")
 }
 
-/// Returns whether a group with this protocol only elects the leader of a service.
+/// Returns whether groups with this protocol type exist only for a service's leader election.
 pub fn is_service_group(protocol: &str) -> bool {
     matches!(protocol, "connect" | "sr")
 }
@@ -46,7 +46,7 @@ pub fn is_service_group(protocol: &str) -> bool {
 impl TopicOwner {
     /// Returns the owner of an internal topic, detected by name or else by its first records.
     pub async fn detect(admin: &Admin, topic: &str) -> Result<Option<TopicOwner>, ClientError> {
-        // A Connect topic is recognized by name only if the other two exist.
+        // A name identifies a Connect topic only if all three Connect internal topics exist.
         let needs_others = TopicOwner::from_name(topic, &|_| true) != TopicOwner::from_name(topic, &|_| false);
         let others = if needs_others { admin.list_topics().await? } else { Vec::new() };
         Ok(match TopicOwner::from_name(topic, &|name| others.iter().any(|other| other.name == name)) {
@@ -97,7 +97,8 @@ impl TopicOwner {
             _ => {
                 let mirrors = topic.strip_prefix("mm2-").filter(|rest| rest.ends_with(".internal")).and_then(|rest| rest.split('.').next());
                 CONNECT_SUFFIXES.into_iter().find_map(|(keeper, words)| {
-                    // A user's topic may be called "vpn-connect-status", so all three must exist.
+                    // Require all three Connect topics, so that a user's "vpn-connect-status" does
+                    // not match.
                     let is_whole = |stem: &str| CONNECT_SUFFIXES.iter().all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))));
                     let stem = words.iter().find_map(|word| topic.strip_suffix(word));
                     let is_workers = stem.is_some_and(|stem| (stem.contains("connect") || stem.contains("mirrormaker")) && is_whole(stem));
@@ -121,7 +122,7 @@ impl TopicOwner {
         }
     }
 
-    /// Returns what the topic is for, as a clause.
+    /// Returns a phrase describing the topic's purpose.
     pub fn purpose(self) -> &'static str {
         match self {
             TopicOwner::Brokers => "the brokers keep their own state in this topic",
@@ -134,12 +135,12 @@ impl TopicOwner {
         }
     }
 
-    /// Returns the warning to show before the topic is changed, as a clause.
+    /// Returns the warning phrase to show before the topic is changed.
     pub fn warning(self, topic: &str) -> String {
         format!("{}. If the records of '{topic}' are lost or wrong, {}", self.purpose(), self.risk())
     }
 
-    /// Returns what happens when its records are lost or wrong.
+    /// Describes the consequence of losing or corrupting the topic's records.
     fn risk(self) -> &'static str {
         match self {
             TopicOwner::Brokers => "groups lose their offsets, or transactions their outcome",

@@ -1,8 +1,7 @@
 //! Parses partitions as users write them: `orders:0,2`, `0-3`, `5-`.
 //!
-//! A range does not include its last number: `0-3` means 0, 1 and 2. Kafka's `kafka-get-offsets`
-//! has the same rule. Sources: `GetOffsetShell.parseRuleSpec`,
-//! `OffsetsUtils.parseTopicPartitionsToReset`.
+//! The end of a range is exclusive: `0-3` means 0, 1 and 2. Kafka's `kafka-get-offsets` has the
+//! same rule. Sources: `GetOffsetShell.parseRuleSpec`, `OffsetsUtils.parseTopicPartitionsToReset`.
 
 use std::ops::Range;
 
@@ -10,10 +9,9 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-/// More partitions than a topic can have. A range of this length is a typing mistake.
+/// The maximum range length. No topic has this many partitions, so a longer range is a typo.
 const RANGE_LIMIT: usize = 1_000_000;
 
-/// A set of partition numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Partitions(Vec<Range<i32>>);
 
@@ -42,7 +40,7 @@ impl Partitions {
         missing.map(|range| range.start.max(count)).min()
     }
 
-    /// Returns all numbers, or `None` if a range has no end or is too long for a topic.
+    /// Expands the set to a list. Returns `None` if a range is open-ended or too long.
     fn numbers(&self) -> Option<Vec<i32>> {
         let are_few = self.0.iter().map(|range| range.len()).sum::<usize>() < RANGE_LIMIT;
         are_few.then(|| self.0.iter().cloned().flatten().collect())
@@ -82,7 +80,7 @@ pub(crate) fn topic_partitions(options: &Options, argument: &str) -> Result<Vec<
     Ok(numbers.ok_or(ours)?.into_iter().map(|number| TopicPartition::new(topic, number)).collect())
 }
 
-/// Does the same as [`topic_partitions`] for lists without ranges, with Kafka's errors.
+/// Like [`topic_partitions`], but without ranges and with Kafka's error messages.
 fn parse_as_kafka(argument: &str) -> Result<Vec<TopicPartition>, Usage> {
     let parts: Vec<&str> = argument.trim_end_matches(':').split(':').collect();
     let [topic, partitions] = parts[..] else {

@@ -1,7 +1,7 @@
 //! Parses and formats durations and sizes with units, as in `retention.ms=7d`.
 //!
-//! A config's unit follows from the suffix of its name. Plain numbers are left unchanged. So are
-//! unparsable values, which the cluster then rejects.
+//! The unit is inferred from the config name's suffix. Plain numbers and unparsable values are
+//! passed to the cluster unchanged.
 
 use ottla_cli::exit::Failure;
 use ottla_cli::time;
@@ -31,7 +31,7 @@ pub fn resolve(name: &str, value: &str) -> Result<String, Failure> {
     if SIZE_CONFIG_SUFFIXES.iter().any(|end| name.ends_with(end)) { bytes(name, value) } else { as_is() }
 }
 
-/// Returns a size in bytes, or the unchanged value if it has no unit. `name` is for the error.
+/// Converts a size with a unit to bytes; other values are unchanged. `name` is used in errors.
 pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
     let digits = value.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let suffix = value[digits.len()..].to_ascii_lowercase();
@@ -48,8 +48,8 @@ pub(crate) fn bytes(name: &str, value: &str) -> Result<String, Failure> {
     Ok(value.to_owned())
 }
 
-/// Formats a topic config in milliseconds or bytes without rounding it, as in `1d 12h` or `512 MiB`.
-/// Returns `None` if that would not help.
+/// Formats a topic config in milliseconds or bytes without rounding it, as in `1d 12h` or `512
+/// MiB`. Returns `None` if a unit would not improve readability.
 pub(crate) fn format_with_unit(name: &str, value: &str) -> Option<String> {
     let mut rest: i64 = value.parse().ok()?;
     if rest == i64::MAX || (rest == -1 && name.contains("retention.")) {

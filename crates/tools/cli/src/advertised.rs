@@ -3,15 +3,15 @@
 use ottla_client::internal::UnreachableListeners;
 use ottla_wire::common::escape::shell_word;
 
-/// The flag that maps the advertised addresses of a tool's cluster.
+/// The flag that maps advertised broker addresses to reachable addresses.
 pub const FLAG: &str = "connect-to";
 /// The address mapping flag for the target cluster of `ottla copy`.
 pub const TARGET_FLAG: &str = "to-connect-to";
 
-/// Returns the cause and the next step. `flag` is [`FLAG`] or [`TARGET_FLAG`].
+/// Explains the problem and suggests a fix. `flag` is [`FLAG`] or [`TARGET_FLAG`].
 pub fn explain(problem: &UnreachableListeners, flag: &str) -> String {
     let UnreachableListeners { bootstrap, advertised, reason, .. } = problem;
-    // The rest is the resolver's own text, or advice that this message repeats.
+    // Keep only the first part, dropping resolver details and duplicate advice.
     let reason = reason.split(": ").next().unwrap_or_default();
     let workaround = workaround(problem, flag);
     format!(
@@ -23,7 +23,7 @@ pub(crate) fn workaround(problem: &UnreachableListeners, flag: &str) -> String {
     let mapping = |actual: &str| format!("--{flag} {}", shell_word(&format!("{}={actual}", problem.advertised)));
     match problem.brokers {
         1 => format!("add {}", mapping(&problem.bootstrap)),
-        // The metadata does not say which of them is the bootstrap server.
+        // With several brokers, the metadata does not identify the bootstrap server.
         brokers => format!("forward a port to each of the {brokers} brokers and map each one, as in {}", mapping("HOST:PORT")),
     }
 }

@@ -83,14 +83,14 @@ pub fn with_general_args(mut command: Command) -> Command {
     if command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list")) {
         command = command.arg(connection::connect_to());
     }
-    // A tool that takes the address of a broker or a registry also takes the name of a profile.
+    // Every tool that connects to a broker or registry also accepts `--profile`.
     let connects =
         command.get_arguments().any(|arg| matches!(arg.get_id().as_str(), "bootstrap-server" | "broker-list" | "schema-registry"));
     if connects {
         let help = "Use a saved connection. See 'ottla profile' [default: KAFKA_PROFILE, or the current profile]";
         command = command.arg(value("profile", "NAME", help).help_heading("Connection"));
     }
-    // In some of Kafka's tools `--timeout` has a meaning already, or is short for `--timeout-ms`.
+    // Skip tools where `--timeout` already exists or abbreviates `--timeout-ms`.
     if !command.get_arguments().any(|arg| arg.get_long().is_some_and(|long| long.starts_with("timeout"))) {
         command = command.arg(match connects {
             true => {
@@ -123,7 +123,7 @@ pub fn with_general_args(mut command: Command) -> Command {
     ])
 }
 
-/// The id of `--timeout` in the tools that do not have this flag in Kafka.
+/// The clap id of the `--timeout` flag that ottla adds to tools that lack it in Kafka.
 const TIMEOUT_ARG_ID: &str = "wait-limit";
 
 /// Defines `--timeout` for a tool that does not have it in Kafka. The session keeps its value.
@@ -131,7 +131,7 @@ pub fn wait_limit(help: &'static str) -> Arg {
     value(TIMEOUT_ARG_ID, "MS", help).long("timeout")
 }
 
-/// Defines the flags that say which cluster to connect to, and as which user.
+/// Defines the flags for the cluster address and client credentials.
 pub fn connection_args() -> [Arg; 2] {
     [
         value("bootstrap-server", "HOST:PORT,...", "Brokers to connect to")
@@ -146,7 +146,7 @@ pub fn connection_args() -> [Arg; 2] {
     ]
 }
 
-/// Defines the flag for tools that can also ask controllers. It replaces `--bootstrap-server`.
+/// Defines `--bootstrap-controller`, the alternative to `--bootstrap-server`.
 pub fn bootstrap_controller() -> Arg {
     value("bootstrap-controller", "HOST:PORT,...", "Connect to controllers instead of brokers")
         .help_heading("Connection")
@@ -204,7 +204,7 @@ pub struct Options {
     /// The flags before the first non-option argument.
     leading: Vec<String>,
     notices: Vec<String>,
-    /// The names on the command line of those flags whose id is different.
+    /// Maps clap ids to long flag names, where they differ.
     longs: BTreeMap<String, String>,
     in_kafkas_words: bool,
     typed: Vec<String>,
@@ -228,8 +228,8 @@ impl Options {
         Options::from_rewritten(command, rewritten, args, strict)?.check_mappings()
     }
 
-    /// Builds the underlying tool's options from a short command's. `words` are `--name` and
-    /// `--name=value`, and their values are used verbatim.
+    /// Translates an `ottla` subcommand's options into the underlying Kafka tool's. `words` are
+    /// `--name` and `--name=value` arguments, used verbatim.
     pub fn to_tool_options(&self, command: Command, words: Vec<String>) -> Result<Options, Usage> {
         let rewritten = RewrittenArgs { words, notices: self.notices.clone(), ..RewrittenArgs::default() };
         Ok(Options { is_short: true, ..Options::from_rewritten(command, rewritten, &self.typed, false)? })
@@ -305,7 +305,6 @@ impl Options {
         if self.matches.try_contains_id(name).is_ok() { self.values(name) } else { Vec::new() }
     }
 
-    /// Returns the name that a flag has on the command line, given its id.
     pub(crate) fn long_name<'a>(&'a self, id: &'a str) -> &'a str {
         self.longs.get(id).map_or(id, String::as_str)
     }
@@ -340,7 +339,7 @@ impl Options {
         self.value(name)?.map(|value| value.parse().map_err(|_| self.not_a_number(name, value))).transpose()
     }
 
-    /// Returns the error for a value that is not a number that the flag accepts.
+    /// Builds the usage error for an invalid numeric value.
     pub fn not_a_number(&self, name: &str, value: &str) -> Usage {
         let ours = match value.parse::<i128>() {
             Ok(_) => format!("--{name} {value} is out of range"),
@@ -354,7 +353,7 @@ impl Options {
         self.matches.try_get_many::<String>("profile").ok().flatten()?.next_back().map(String::as_str)
     }
 
-    /// Returns the value of the flag that [`wait_limit`] defines.
+    /// Returns the `--timeout` value (see [`wait_limit`]).
     pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
         let Some(text) = self.matches.try_get_many::<String>(TIMEOUT_ARG_ID).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
         let millis: u64 =

@@ -15,7 +15,7 @@ pub struct RegisteredBrokers(BTreeMap<i32, DescribedBroker>);
 
 impl RegisteredBrokers {
     pub async fn fetch(admin: &Admin) -> Result<RegisteredBrokers, ClientError> {
-        // Controllers describe each other, and none of them is ever fenced.
+        // Do not request fenced nodes from controllers, which list only controllers.
         let cluster = admin.describe_cluster(!admin.cluster().is_of_controllers()).await?;
         Ok(RegisteredBrokers(cluster.brokers.into_iter().map(|broker| (broker.id, broker)).collect_map()))
     }
@@ -48,7 +48,7 @@ impl RegisteredBrokers {
         }
     }
 
-    /// Warns that a result about all brokers lacks those that are down.
+    /// Warns that offline brokers are missing from a cluster-wide result.
     pub fn warn_offline(&self, session: &mut Session) {
         for id in self.down() {
             session.warn(down(id).advise("skipping it"));
@@ -61,8 +61,8 @@ pub fn down(id: i32) -> Failure {
     Failure::new(format!("broker {id} is down"))
 }
 
-/// Returns an error if one of these brokers is down or does not exist. Checks nothing in
-/// compatibility mode, and nothing through controllers, which do not list brokers.
+/// Fails if any of these brokers is offline or unknown. Skipped in compatibility mode and when
+/// connected to controllers, which do not list brokers.
 pub async fn require_online(session: &Session, admin: &Admin, ids: impl IntoIterator<Item = i32>) -> anyhow::Result<()> {
     let running = admin.cluster().metadata();
     let missing: Vec<i32> = ids.into_iter().filter(|id| !running.brokers.contains_key(id)).collect();

@@ -7,7 +7,6 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::connect_error::ConnectError;
 
-/// The properties that tell an admin client where to connect first.
 pub(crate) const BOOTSTRAP_PROPERTIES: [&str; 3] = ["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"];
 
 /// Reads a properties file without printing warnings.
@@ -31,7 +30,7 @@ fn read_bytes(path: &str) -> std::io::Result<Vec<u8>> {
 }
 
 pub(crate) fn read_file(path: &str) -> Result<PropertiesFile, ConnectError> {
-    // This reports the same error as Java for a directory, which can be opened but not read.
+    // For a directory, this produces the same error as Java: open succeeds but read fails.
     let bytes = read_bytes(path).map_err(|source| ConnectError::File { path: path.to_owned(), source })?;
     properties::read(&bytes).map_err(|source| ConnectError::Malformed { path: path.to_owned(), source })
 }

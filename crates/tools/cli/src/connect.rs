@@ -41,7 +41,6 @@ pub fn properties_file(session: &mut Session, path: &str) -> Result<BTreeMap<Str
     Ok(file.properties)
 }
 
-/// Returns the brokers' addresses from the environment.
 fn servers_from_env(session: &Session) -> Option<String> {
     session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned)
 }
@@ -56,8 +55,8 @@ pub fn profile(session: &Session) -> anyhow::Result<ProfileChooser> {
     profile::active(session, session.requested_profile())
 }
 
-/// Returns a client's configuration from the environment, the files that the flags `files` name,
-/// and `--bootstrap-server`.
+/// Builds a client config from the environment, `--bootstrap-server`, and the config files given by
+/// the flags in `files`.
 pub fn client_builder(
     session: &mut Session,
     options: &Options,
@@ -76,7 +75,7 @@ pub fn client_builder(
     Ok(builder)
 }
 
-/// Returns whether the configuration says where to connect, even without `--bootstrap-server`.
+/// Returns whether bootstrap servers are configured by any source.
 pub fn has_servers(session: &Session, options: &Options) -> bool {
     if !options.values_if_defined("bootstrap-server").is_empty()
         || options.value_if_defined("bootstrap-controller").is_ok_and(|value| value.is_some())
@@ -89,7 +88,7 @@ pub fn has_servers(session: &Session, options: &Options) -> bool {
     let says_where = |properties: &BTreeMap<String, String>| properties.keys().any(|key| BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
     session.local_broker().is_some()
         || servers_from_env(session).is_some()
-        // An invalid profile counts as an address here; its error is reported when it is used.
+        // Treat an invalid profile as having an address, so that its own error is reported later.
         || profile::ProfileSelection::read(session, session.requested_profile()).map_or(true, |choice| choice.has_address())
         || [options.value("command-config"), options.value_if_defined(FORMER_COMMAND_CONFIG)]
             .into_iter()
@@ -103,7 +102,7 @@ pub fn require_servers(session: &Session, options: &Options) -> Result<(), Usage
     require_servers_or(session, options, "Missing required argument \"[bootstrap-server]\"")
 }
 
-/// Does the same as [`require_servers`] for a tool that has its own message in Kafka.
+/// Like [`require_servers`], but with a tool-specific Kafka error message.
 pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) -> Result<(), Usage> {
     if has_servers(session, options) {
         return Ok(());
@@ -112,8 +111,7 @@ pub fn require_servers_or(session: &Session, options: &Options, kafkas: &str) ->
     Err(options.mistake(kafkas, ours))
 }
 
-/// Returns the error of those Kafka tools that check the addresses first
-/// (`ToolsUtils.validateBootstrapServer`).
+/// Validates bootstrap addresses like Kafka's `ToolsUtils.validateBootstrapServer`.
 pub fn check_addresses(session: &Session, options: &Options, flag: &str) -> Result<(), Usage> {
     let servers = options.value(flag)?.unwrap_or_default();
     match ClientConfig::with_servers(ClientKind::Admin, servers) {
@@ -140,7 +138,7 @@ pub fn admin_config(session: &mut Session, options: &Options, timeout_ms: Option
     Ok(config)
 }
 
-/// Returns the path that `--command-config` names, or that the tool's former flag for it names.
+/// Returns the path given by `--command-config` or its deprecated alias.
 fn command_config<'a>(session: &mut Session, options: &'a Options) -> anyhow::Result<Option<&'a str>> {
     let current = options.value("command-config")?;
     let Some(path) = options.value_if_defined(FORMER_COMMAND_CONFIG)? else { return Ok(current) };
@@ -154,15 +152,14 @@ fn command_config<'a>(session: &mut Session, options: &'a Options) -> anyhow::Re
     Ok(Some(path))
 }
 
-/// Returns an admin client's configuration from the `properties` of a file. The arguments and the
-/// environment say where to connect.
+/// Builds an admin client config from `properties`, plus addresses from flags and the environment.
 pub fn admin_builder(
     session: &Session,
     options: &Options,
     mut properties: BTreeMap<String, String>,
 ) -> anyhow::Result<ClientConfigBuilder> {
     let (servers, controllers) = (options.value("bootstrap-server")?, options.value_if_defined("bootstrap-controller")?);
-    // A flag replaces both properties, because a client can have only one of them.
+    // A flag overrides both `bootstrap.servers` and `bootstrap.controllers`, which are exclusive.
     if servers.is_some() || controllers.is_some() {
         properties.retain(|key, _| !BOOTSTRAP_PROPERTIES.contains(&key.as_str()));
     }
@@ -196,7 +193,7 @@ fn is_unreachable_error(error: &ClientError) -> bool {
     }
 }
 
-/// Returns the error of Kafka's admin client for a call that has found no broker.
+/// Builds the Java admin client's timeout error for a call that reached no broker.
 fn node_assignment_timeout(call: &str) -> ClientError {
     ApiError::new(ErrorCode::RequestTimedOut, Some(format!("Timed out waiting for a node assignment. Call: {call}"))).into()
 }
@@ -213,7 +210,7 @@ pub fn with_admin(
     result.map_err(|error| as_java_exception(session, error, call))
 }
 
-/// Does the same as [`with_admin`] with a complete configuration.
+/// Like [`with_admin`], but takes an already built client config.
 pub fn with_client(
     session: &mut Session,
     config: &ClientConfig,

@@ -11,7 +11,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::exit::Failure;
 
-/// Why no configuration could be built.
+/// An error from building a client configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error("cannot read {path}: {source}")]
@@ -51,7 +51,7 @@ impl ConnectError {
         }
     }
 
-    /// Returns the Java class of an I/O error or of a wrong property.
+    /// Returns the Java exception class for an I/O error or an invalid property.
     pub(crate) fn kafka_class(&self) -> Option<&'static str> {
         self.kafka_exception().or(matches!(self, ConnectError::Config(_)).then_some(CONFIG_EXCEPTION))
     }
@@ -140,7 +140,7 @@ pub fn advice(error: &anyhow::Error) -> Option<&'static str> {
     }
 }
 
-/// Returns whether none of the names could be resolved.
+/// Returns whether DNS resolution failed for every bootstrap address.
 pub(crate) fn has_no_address(failures: &ConnectFailures) -> bool {
     failures.failures.iter().all(|failure| matches!(failure.error, conn::ConnectError::Resolve(_)))
 }

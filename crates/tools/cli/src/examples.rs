@@ -1,12 +1,12 @@
 //! Wraps the examples at the end of the help text, so that they can be pasted into a shell.
 //!
-//! An indented line is a command. It is continued with a backslash, and an option stays on one line
-//! with its value. Without the backslash, a pasted `--delete` would run without its `--dry-run`. The
-//! lines under `Commands:` are names with their descriptions.
+//! Indented lines are commands, and wrap with a trailing backslash so that a pasted `--delete`
+//! cannot lose its `--dry-run`. An option stays on the same line as its value. Lines under
+//! `Commands:` are name and description pairs.
 
 use crate::output::wrap_words;
 
-/// Returns the text in lines of at most `width` columns. Only a longer word exceeds that.
+/// Wraps the text to `width` columns, without splitting words.
 pub fn wrap_examples(text: &str, width: usize) -> String {
     let (mut lines, mut is_in_list) = (Vec::new(), false);
     for line in text.replace("\\\n", "").lines() {
@@ -30,7 +30,7 @@ fn wrap_description(line: &str, width: usize) -> String {
     first + &wrap_words(description, width.saturating_sub(indent)).join(&format!("\n{:indent$}", ""))
 }
 
-/// Indents a command, and continues it with backslashes.
+/// Indents a command and wraps it with backslash continuations.
 pub fn wrap_command(line: &str, width: usize) -> String {
     let mut lines = vec![" ".to_owned()];
     let parts = split_at_breaks(line, width.saturating_sub("       \\".len()));
@@ -44,8 +44,8 @@ pub fn wrap_command(line: &str, width: usize) -> String {
     lines.join(" \\\n")
 }
 
-/// Splits a command at the places where a line may end: before an option, or between words that
-/// together are longer than `longest`. Text in quotes stays whole.
+/// Splits a command at its allowed line breaks: before each option, and between words where a piece
+/// would exceed `longest`. Quoted text is never split.
 fn split_at_breaks(line: &str, longest: usize) -> Vec<String> {
     let mut quote = None;
     let words = line.split(|character: char| {

@@ -19,7 +19,7 @@ pub struct Exit(pub u8);
 impl Exit {
     /// The tool succeeded completely.
     pub const SUCCESS: Exit = Exit(0);
-    /// Something failed, even if it was only one item of many.
+    /// At least one operation failed.
     pub const FAILURE: Exit = Exit(1);
     /// The user pressed Ctrl-C. The code is 128 plus the signal's number.
     pub const INTERRUPTED: Exit = Exit(130);
@@ -53,9 +53,9 @@ impl std::error::Error for Usage {}
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub message: String,
-    /// What the user can do next, in one clause.
+    /// A short suggestion for how to fix the problem.
     pub advice: Option<String>,
-    /// What Kafka's tool throws here, as Java prints it: the class, and after a colon its message.
+    /// The equivalent Java exception in Kafka's tool, as `class: message`.
     pub exception: Option<String>,
 }
 

@@ -23,9 +23,8 @@ impl Format {
     }
 }
 
-/// Returns whether to print colours. `--color` takes precedence over everything; then follow
-/// NO_COLOR (if not empty), CLICOLOR_FORCE, CLICOLOR=0, TERM=dumb, and whether standard output is a
-/// terminal.
+/// Decides whether to use color. Precedence: `--color`, non-empty NO_COLOR, CLICOLOR_FORCE,
+/// CLICOLOR=0, TERM=dumb, then whether stdout is a terminal.
 pub(crate) fn wants_color(asked: Option<&str>, terminal: bool, environment: &BTreeMap<String, String>) -> bool {
     let variable = |name: &str| environment.get(name).map(String::as_str).filter(|value| !value.is_empty());
     match asked {

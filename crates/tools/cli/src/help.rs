@@ -17,7 +17,7 @@ pub use page::Page;
 
 /// The release of Apache Kafka whose flags and messages these tools copy.
 pub const KAFKA_VERSION: &str = "4.3.0";
-/// The commit from which that release of Kafka was built.
+/// The git commit of the emulated Kafka release.
 pub const KAFKA_COMMIT: &str = "a9ce3221537b8653";
 
 /// Returns whether the arguments request the short help (`-h`) rather than the full one.
@@ -66,7 +66,7 @@ pub fn version(session: &mut Session) -> anyhow::Result<Exit> {
     version_with_commit(session, "")
 }
 
-/// Like [`version`], plus the commit if any. It comes last, because scripts parse what precedes it.
+/// Like [`version`], but appends the commit, if any, at the end so as not to break scripts.
 pub fn version_with_commit(session: &mut Session, commit: &str) -> anyhow::Result<Exit> {
     if session.compat() {
         writeln!(session.out, "{KAFKA_VERSION}")?;
@@ -77,8 +77,8 @@ pub fn version_with_commit(session: &mut Session, commit: &str) -> anyhow::Resul
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the operands of a command whose only option is `--help`, and checks their number.
-/// Returns `None` after it has printed the help.
+/// Parses the positional arguments of a command whose only option is `--help`, and checks their
+/// count. Returns `None` if help was printed.
 pub fn parse_operands<'a>(session: &mut Session, command: Command, words: &'a [OsString]) -> anyhow::Result<Option<&'a [OsString]>> {
     if words.iter().any(|word| ["-h", "--help", "-help"].iter().any(|help| word == help)) {
         help(session, command, words)?;

@@ -1,5 +1,5 @@
-//! Failed calls, together with the messages that Kafka's tools print for them. A message depends on
-//! how many Java exceptions wrap the error.
+//! Reproduces the Java exception messages that Kafka's tools print for failed calls. The text
+//! depends on how many exceptions wrap the error.
 
 use ottla_client::ClientError;
 use ottla_client::admin::Results;
@@ -11,7 +11,6 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use crate::connect_error::{CONFIG_EXCEPTION, ConnectError, ADMIN_CREATION_ERROR, has_no_address, is_unresolvable};
 use crate::exit::{Failure, one_line};
 
-/// The package of most of Kafka's exceptions.
 const ERRORS_PACKAGE: &str = "org.apache.kafka.common.errors";
 /// Separates an exception from its cause, which Java prints further down in the trace.
 pub(crate) const CAUSED_BY: &str = "; Caused by: ";
@@ -81,7 +80,7 @@ pub fn from_error(error: &anyhow::Error) -> Option<String> {
             .or_else(|| from_consumer_error(cause.downcast_ref()?))
             .or_else(|| cause.downcast_ref::<ConnectError>()?.kafka_class().map(str::to_owned))
     });
-    // A summary of several failures has only their messages, not their types.
+    // Fall back to matching the text, because aggregated failures lose their error types.
     typed.or_else(|| {
         let text = one_line(error);
         let is_quoted = |code: &&ErrorCode| !code.message().is_empty() && text.contains(code.message().trim_end_matches('.'));
@@ -89,7 +88,7 @@ pub fn from_error(error: &anyhow::Error) -> Option<String> {
     })
 }
 
-/// As [`from_error`], for the error of a client.
+/// Like [`from_error`], but for a `ClientError`.
 pub fn from_client_error(error: &ClientError) -> Option<String> {
     match error {
         ClientError::Api(_) => Some(exception(error)),
@@ -120,9 +119,9 @@ fn from_consumer_error(error: &ConsumerError) -> Option<String> {
     Some(format!("org.apache.kafka.clients.consumer.{name}"))
 }
 
-/// Returns the class of the exception for a code.
+/// Returns the Java exception class for an error code.
 pub fn class_name(code: ErrorCode) -> String {
-    // Java has this one in another package.
+    // `InvalidRecordException` is not in Kafka's `errors` package.
     let package = if code == ErrorCode::InvalidRecord { "org.apache.kafka.common" } else { ERRORS_PACKAGE };
     format!("{package}.{}", code.exception())
 }

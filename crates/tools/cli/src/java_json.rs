@@ -1,5 +1,4 @@
-//! Formats JSON as Kafka's tools do: on one line without blanks, and with numbers as Java writes
-//! them. Source: Jackson's `JsonNode.toString`.
+//! Formats JSON like Jackson's `JsonNode.toString`: compact, with Java's number formatting.
 
 use ottla_java::json::Json;
 use serde_json::Value;

@@ -7,13 +7,13 @@ use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visit
 
 use crate::exit::{Failure, excerpt};
 
-/// Returns an error if an object in valid JSON has a field twice. Parsers keep only the last one.
+/// Rejects JSON with duplicate object keys, which parsers would silently overwrite.
 pub fn reject_duplicate_keys(text: &str, ignores_case: bool) -> Result<(), Failure> {
     let checked = UniqueKeys { ignores_case }.deserialize(&mut serde_json::Deserializer::from_str(text));
     checked.map_err(|error| Failure::new(error.to_string()).advise("remove the duplicate key"))
 }
 
-/// Visits a value and everything in it, and fails at the first repeated field.
+/// A recursive serde visitor that fails on the first duplicate key.
 #[derive(Clone, Copy)]
 struct UniqueKeys {
     ignores_case: bool,

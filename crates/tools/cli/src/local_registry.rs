@@ -1,7 +1,7 @@
 //! Finds the local schema registry, with which `ottla` subcommands decode a local broker's records.
 //!
-//! Invariant: the registry is used only if it says that it belongs to that broker's cluster,
-//! because the ids in the records would mean other schemas in another registry.
+//! Invariant: the registry is used only if it reports the broker's cluster id, because schema ids
+//! are not portable between registries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::{local_broker, schema_registry};
 /// The default URL of `ottla serve --with schema-registry`.
 pub const URL: &str = "http://localhost:8081";
 
-/// Short, because another program on this port must not delay a command that needs no registry.
+/// Kept short so that an unrelated program on the registry's port cannot stall commands.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the registry on this machine, if the call names neither a cluster nor a registry.
+/// Returns the local registry, if neither a cluster nor a registry was configured.
 pub async fn find(session: &mut Session, options: &Options) -> Option<Registry> {
     if !schema_registry::is_unconfigured(session, options) || !tokio::time::timeout(PROBE_TIMEOUT, belongs_to_local_broker()).await.ok()?? {
         return None;

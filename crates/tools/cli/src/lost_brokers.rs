@@ -15,7 +15,7 @@ use super::advertised;
 use super::session::Session;
 use super::terminal::printable;
 
-/// A shorter outage, such as a broker's quick restart, is not reported.
+/// Outages shorter than this, such as a quick broker restart, are not reported.
 const MIN_OUTAGE_TIME: Duration = Duration::from_secs(1);
 
 /// A client's notices about lost and recovered brokers, for a tool that prints them itself.
@@ -24,7 +24,7 @@ pub struct OutageNotices {
     reported: LostBrokers,
     waiting: VecDeque<String>,
     reachability: Arc<Reachability>,
-    /// The flag that maps this cluster's addresses.
+    /// The address mapping flag to suggest for this cluster.
     flag: &'static str,
 }
 
@@ -39,7 +39,7 @@ impl OutageNotices {
         }
     }
 
-    /// Waits for the next notice. The future can be dropped without losing a notice.
+    /// Waits for the next notice. Cancel-safe.
     pub async fn next(&mut self) -> String {
         loop {
             if let Some(notice) = self.waiting.pop_front() {
@@ -47,7 +47,7 @@ impl OutageNotices {
             }
             while *self.lost.borrow_and_update() == self.reported {
                 if self.lost.changed().await.is_err() {
-                    // The client is gone, so nothing will change any more.
+                    // The client was dropped, so there will be no more notices.
                     std::future::pending::<()>().await;
                 }
             }
@@ -62,7 +62,7 @@ impl OutageNotices {
     }
 }
 
-/// Prints notices until it is dropped.
+/// Stops the task that prints outage notices when dropped.
 #[must_use = "dropping the guard stops the notices"]
 pub struct NoticeGuard(Option<AbortHandle>);
 
@@ -92,12 +92,12 @@ impl Session {
         }
         let mut notices = notices_of(cluster);
         let program = self.program().to_owned();
-        // This clears the current line. A progress bar on it is drawn again below the notice.
+        // Clear the current line. Any progress bar is redrawn below the notice.
         let start = if self.terminals.stderr { "\r\x1b[K" } else { "" };
         let printing = tokio::spawn(async move {
             loop {
                 let notice = printable(&notices.next().await);
-                // Standard error may be closed, which must not stop the work.
+                // Ignore write errors: stderr may be closed.
                 let _ = writeln!(io::stderr(), "{start}{program}: {notice}");
             }
         });
@@ -105,7 +105,7 @@ impl Session {
     }
 }
 
-/// Returns a notice for each change since the last notices.
+/// Returns a notice for each broker lost or recovered since `reported`.
 fn notices(reported: &LostBrokers, now: &LostBrokers, was_reached: impl Fn(&str) -> bool) -> Vec<String> {
     let lost = now.iter().filter(|(server, _)| !reported.contains_key(*server));
     let back = reported.keys().filter(|server| !now.contains_key(*server));

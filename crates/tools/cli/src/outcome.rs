@@ -1,4 +1,4 @@
-//! The result of a call that changes several items one after the other.
+//! Collects per-item results for commands that change several items.
 
 use std::io::{self, Write};
 
@@ -9,8 +9,8 @@ use super::java_exception;
 use super::output::{Format, print_json};
 use super::session::Session;
 
-/// Collects the result for each item. If there is only one item, its error ends the call. If there
-/// are several, each error is reported with the item's name.
+/// Per-item results. With a single item, its error fails the command. With several, each error is
+/// reported with the item's name.
 pub struct Outcome {
     several: bool,
     exit: Exit,
@@ -35,7 +35,7 @@ impl Outcome {
 
     pub fn failed(&mut self, session: &mut Session, name: &str, error: impl Into<anyhow::Error>) -> anyhow::Result<()> {
         let error = error.into();
-        // Kafka's tool ends at the first error.
+        // Kafka's tool stops at the first error.
         if !self.several || session.compat() {
             return Err(error);
         }

@@ -1,8 +1,8 @@
 //! Prints a result as Kafka's plain text, as a table, or as JSON.
 //!
-//! Invariant: without a terminal and without `--output`, every byte is the same as in Kafka's tool,
-//! because scripts cut columns. Tables and colours are for people: they appear on a terminal or on
-//! request, and their form may change. The form of JSON does not change.
+//! Invariant: piped output without `--output` is byte-identical to Kafka's, because scripts parse
+//! it. Tables and colors appear only on a terminal or on request, and may change. The JSON format
+//! is stable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -27,14 +27,13 @@ pub enum Tone {
     Good,
     Warning,
     Bad,
-    /// For cells of little interest, such as a default or the label of a total.
+    /// De-emphasized text, such as a default value or the label of a total.
     Quiet,
     /// For headings.
     Strong,
 }
 
-/// Returns `text` with the terminal's codes for its tone. The codes select the normal colours of
-/// the terminal's palette, because the bright ones cannot be read on a white background.
+/// Wraps `text` in ANSI color codes. Avoids bright colors, which are unreadable on white.
 pub fn paint(text: &str, tone: Tone, color: bool) -> String {
     let code = match tone {
         _ if !color || text.is_empty() => return text.to_owned(),
@@ -83,10 +82,9 @@ impl TableCell {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Elide {
     End,
-    /// For names, because both their beginnings and their ends are needed to distinguish them. They
-    /// say what a row is about, so other columns shrink first.
+    /// Elides the middle of names, which may differ at either end. These columns shrink last.
     Middle,
-    /// For generated ids, which share a prefix within a group and end with random characters.
+    /// Elides the start. Used for generated ids, which share a prefix and have a random suffix.
     Front,
 }
 
@@ -144,17 +142,16 @@ pub struct Table {
     notes: BTreeMap<usize, String>,
 }
 
-/// The number of blanks between two columns.
+/// The number of spaces between columns.
 pub const COLUMN_GAP: usize = 2;
 /// The width at which truncated cells usually stay distinct. Below it, optional columns are
 /// dropped.
 const READABLE_WIDTH: usize = 20;
-/// A text column does not become narrower than this while another one is wider.
+/// Text columns shrink below this width only when no wider text column remains.
 const MIN_WIDTH: usize = 8;
 
 const NOTE_INDENT: &str = "    ";
 
-/// The columns to draw, their widths and their headings.
 struct Layout {
     columns: Vec<(usize, usize)>,
     short_headings: bool,
@@ -225,7 +222,7 @@ impl Table {
         Layout { columns, short_headings: short }
     }
 
-    /// Returns whether a column wraps, which it does if truncation would make two cells identical.
+    /// Returns whether a column must wrap because truncation would make two cells identical.
     fn wraps(&self, at: usize, width: usize) -> bool {
         let texts: BTreeSet<&str> = self.rows.iter().map(|row| row[at].text.as_str()).filter(|text| text.width() > width).collect_set();
         self.columns[at].whole || texts.iter().map(|text| cut(text, width, self.columns[at].cut)).collect_set().len() < texts.len()
@@ -256,7 +253,7 @@ impl Table {
                 let lines = if !wraps || text.width() <= width {
                     vec![cut(text, width, self.columns[at].cut)]
                 } else if cells.is_empty() {
-                    // A long name in the first column reads better above the rest of its row.
+                    // Print a long first-column name on its own line, above the rest of the row.
                     across.entry(last_line).or_default().extend(split_by_width(text, limit).iter().map(|piece| paint(piece, *tone, color)));
                     Vec::new()
                 } else {
@@ -385,7 +382,7 @@ pub fn format_tab_table(headings: &[&str], rows: &[Vec<String>]) -> String {
     text
 }
 
-/// The text in a column without a value.
+/// The placeholder for a missing value.
 pub const MISSING: &str = "-";
 
 /// Returns the value as text, or a dash if there is none.
@@ -393,7 +390,7 @@ pub fn or_dash<T: ToString>(value: &Option<T>) -> String {
     value.as_ref().map_or_else(|| MISSING.to_owned(), ToString::to_string)
 }
 
-/// Returns the width of the widest text, but at least `least`.
+/// Returns the width of the widest string, with a minimum of `least`.
 pub fn max_width<'a>(texts: impl IntoIterator<Item = &'a str>, least: usize) -> usize {
     texts.into_iter().map(|text| text.chars().count()).max().unwrap_or(0).max(least)
 }

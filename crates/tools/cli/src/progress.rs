@@ -1,6 +1,6 @@
-//! Shows a spinner while work takes long.
+//! Shows a spinner during slow operations.
 //!
-//! The futures here are boxed, so that this code is compiled once and not for each call of a tool.
+//! The futures are boxed to avoid monomorphizing this code for every caller.
 
 use std::future::{Future, pending};
 use std::pin::Pin;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use indicatif::ProgressBar;
 
-/// A spinner appears only after this time, because it would only flicker during shorter work.
+/// The delay before a spinner appears, to avoid flicker for fast operations.
 const SPINNER_DELAY: Duration = Duration::from_millis(400);
 
 pub(crate) type BoxedFuture<'a, T> = Pin<Box<dyn Future<Output = T> + 'a>>;
@@ -50,7 +50,7 @@ pub(crate) fn spinner(message: Option<String>) -> BoxedFuture<'static, ()> {
     })
 }
 
-/// Clears its line when it is dropped.
+/// A spinner that clears its line when dropped.
 struct Spinner(ProgressBar);
 
 impl Drop for Spinner {

@@ -25,7 +25,7 @@ type Properties = BTreeMap<String, String>;
 
 const URL_ENV_VAR: &str = "KAFKA_SCHEMA_REGISTRY_URL";
 
-/// The names of [`args`].
+/// The names of the flags that [`args`] defines.
 pub const FLAGS: [&str; 4] = ["schema-registry", "schema-registry-user", "schema-registry-password-file", "schema-registry-ca"];
 
 /// Defines the schema registry's URL and authentication flags.
@@ -43,11 +43,11 @@ pub fn args() -> [Arg; 4] {
     .map(|arg| arg.help_heading("Connection"))
 }
 
-/// Returns the registry of this call, or `None` if nothing names one. It does not connect yet.
+/// Returns the configured schema registry, if any, without connecting to it.
 ///
-/// It reads [`args`], `--command-config` and `--command-property` and their former names, as far as
-/// the tool has them. `own` are further properties, such as a formatter's, which take precedence
-/// over those. Changes through the registry are subject to profile guards.
+/// Reads whichever of [`args`], `--command-config`, `--command-property` and their deprecated
+/// aliases the tool defines. Properties in `own`, such as a formatter's, take precedence. Registry
+/// changes are subject to profile guards.
 pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Option<Registry>> {
     let mut layers = client_properties(options)?;
     layers.extend([own.clone(), flag_properties(options)?]);
@@ -73,7 +73,7 @@ pub fn find(session: &mut Session, options: &Options, own: &Properties) -> anyho
     Ok(Some(Registry::new(config, Some(choice.registry_guard(&urls(&properties))))))
 }
 
-/// Does the same as [`find`] for a tool that cannot work without a registry.
+/// Like [`find`], but fails if no registry is configured.
 pub fn require(session: &mut Session, options: &Options, own: &Properties) -> anyhow::Result<Registry> {
     let missing = || Usage(format!("--schema-registry URL must be specified (or the {URL} property, a profile, or {URL_ENV_VAR})"));
     Ok(find(session, options, own)?.ok_or_else(missing)?)
@@ -91,7 +91,6 @@ pub(crate) fn is_unconfigured(session: &Session, options: &Options) -> bool {
         && ProfileSelection::read(session, None).is_ok_and(|choice| !choice.has_address())
 }
 
-/// Converts the schema registry flags to properties.
 pub fn flag_properties(options: &Options) -> anyhow::Result<Properties> {
     let [url, user, password, authority] = FLAGS.map(|flag| options.value_if_defined(flag));
     let mut properties = Properties::new();
@@ -183,7 +182,7 @@ fn has_credentials(properties: &Properties) -> bool {
     properties.keys().any(|key| serdes::is_credential(key)) || urls(properties).iter().any(|url| url.user_info.is_some())
 }
 
-/// Returns no URLs if they are invalid, which [`RegistryConfig::new`] reports.
+/// Parses the registry URLs. Returns none if invalid; [`RegistryConfig::new`] reports the error.
 fn urls(properties: &Properties) -> Vec<RegistryUrl> {
     properties.get(URL).and_then(|urls| RegistryUrl::parse_list(urls).ok()).unwrap_or_default()
 }
@@ -223,7 +222,7 @@ fn choose(
             is_missed.then(|| format!("not sending the credentials of profile '{name}' to a different schema registry")),
         )));
     }
-    // The given URL replaces the profile's, which may contain the credentials.
+    // Keep the credentials embedded in the profile's URL when an explicit URL replaces it.
     if let Some(user_info) = own.iter().find_map(|url| url.user_info.as_ref()).filter(|_| given.contains_key(URL)) {
         overlay(&mut properties, Properties::from([(USER_INFO.to_owned(), user_info.expose().to_owned())]));
     }
@@ -285,7 +284,7 @@ mod tests {
         assert_eq!(chosen_values("schema.registry.url=", Some("http://other"), PROFILE, ChosenBy::Use), "");
     }
 
-    /// Returns the registry of a call while the read-only profile `prod` is in use.
+    /// Resolves the registry for a command line, with the read-only profile `prod` active.
     fn find_with_prod_profile(line: &str) -> Option<Registry> {
         let home = tempfile::tempdir().unwrap();
         let prod = r#"{"properties": {"bootstrap.servers": "127.0.0.1:2", "schema.registry.url": "http://127.0.0.1:1"}, "readOnly": true}"#;

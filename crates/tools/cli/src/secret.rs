@@ -1,4 +1,4 @@
-//! Reads passwords from a file, or from the terminal without showing them.
+//! Reads passwords from a file, or from the terminal with echo disabled.
 
 use std::io::{self, BufRead, Write};
 
@@ -40,7 +40,7 @@ struct EchoGuard(Termios);
 
 impl Drop for EchoGuard {
     fn drop(&mut self) {
-        // If this fails, there is no terminal any more.
+        // Ignore errors: the terminal may already be closed.
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }

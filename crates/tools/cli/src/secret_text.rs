@@ -2,10 +2,10 @@
 
 use ottla_client::security::internal::{is_command, split_command};
 
-/// The text in place of a secret.
+/// The placeholder for a redacted secret.
 pub const HIDDEN: &str = "[hidden]";
 
-/// Returns whether the value of this setting must not be shown. A misspelt password counts too.
+/// Returns whether a setting's name indicates a secret, including misspellings of "password".
 pub fn is_secret(name: &str) -> bool {
     const SECRET_KEYWORDS: [&str; 11] =
         ["passw", "pasw", "passphrase", "secret", "jaas", "keystore.key", "key.pem", "oauthbearer.config", "token", "hmac", "user.info"];
@@ -14,7 +14,7 @@ pub fn is_secret(name: &str) -> bool {
     SECRET_KEYWORDS.iter().any(|part| name.contains(part)) && !SAFE_SUFFIXES.iter().any(|end| name.ends_with(end))
 }
 
-/// Returns the name of each secret in the text, and all that follows its `=`.
+/// Returns each secret's name, paired with all the text after its `=`.
 pub fn secrets(text: &str) -> impl Iterator<Item = (&str, &str)> {
     text.match_indices('=').filter_map(|(at, _)| {
         let name = text[..at].trim_end().rsplit(['=', ',', '[', ' ']).next()?;
@@ -37,7 +37,7 @@ pub fn url_credentials(text: &str) -> impl Iterator<Item = &str> {
 
 /// Returns a property's value with secrets redacted.
 pub fn redacted_value(name: &str, value: &str) -> String {
-    // Users need to see which program a profile runs. Its arguments may be secrets.
+    // Show a credential command's program name, but redact its arguments.
     if let Some(words) = split_command(value).ok().filter(|_| is_command(name)) {
         // Quotes around a whole command make the arguments part of the first word.
         let program = words[0].split_whitespace().next().unwrap_or_default();
@@ -66,7 +66,7 @@ pub const FLAGS: [&str; 11] = [
 
 /// Returns a warning if the value of one of [`FLAGS`] contains a secret.
 pub fn warning(flag: &str, value: &str) -> Option<String> {
-    // A JAAS config or a command is harmless if it only refers to its password.
+    // Warn about a JAAS config or command only if it contains a literal password.
     let is_spelt_out =
         |(name, rest): (&str, &str)| !name.contains("jaas") && !is_command(name) && !rest.trim_start_matches(['"', '\'']).starts_with("${");
     let way_out = match flag {

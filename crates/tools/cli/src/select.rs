@@ -2,9 +2,9 @@
 //!
 //! In Kafka the argument is always a regular expression, so `--delete --topic a.b` also deletes
 //! `axb`. Here, if a topic has exactly this name, only that topic is selected; otherwise the text
-//! is a pattern. For a change, a text that could be the name of a topic is never a pattern
-//! ([`select_for_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source: `TopicFilter.IncludeList`,
-//! `Topic.isInternal`.
+//! is a pattern. Mutating commands never treat a valid topic name as a pattern
+//! ([`select_for_change`]). `KAFKA_CLI_COMPAT` restores Kafka's rule. Source:
+//! `TopicFilter.IncludeList`, `Topic.isInternal`.
 
 use ottla_client::Admin;
 use ottla_wire::common::pattern::Pattern;
@@ -14,7 +14,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::exit::Failure;
 
-/// The properties of a topic that matter for the selection.
+/// A topic that `--topic` may select.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub name: String,
@@ -23,7 +23,7 @@ pub struct Candidate {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
-    /// Sorted and without duplicates.
+    /// The selected topic names, sorted and deduplicated.
     pub names: Vec<String>,
     /// The arguments that matched no topic.
     pub missing: Vec<String>,
@@ -115,8 +115,8 @@ fn pattern_text(argument: &str) -> String {
     text.trim_matches(['"', '\'']).to_owned()
 }
 
-/// Returns the error for a topic that is not among `all`. It asks the broker by name, because ACLs
-/// hide topics from lists.
+/// Builds the error for a topic missing from `all`. Describes it by name first, because listings
+/// omit unauthorized topics.
 pub async fn unlisted_topic_error(admin: &Admin, name: &str, all: &[Candidate], kafkas_words: bool) -> Failure {
     if !kafkas_words && is_hidden(admin, name).await {
         return Failure::new(format!("not authorized to access topic '{name}'"));
@@ -177,7 +177,7 @@ mod tests {
     fn a_pattern_selects_what_it_does_in_java() {
         for line in include_str!("../../../../tests/golden/regex/cases.jsonl").lines() {
             let (regex, name, matches, ..): (String, String, bool, String, String, String) = serde_json::from_str(line).unwrap();
-            // Kafka rewrites commas and blanks before it compiles a pattern.
+            // Kafka rewrites commas and spaces before it compiles a pattern.
             if pattern_text(&regex) == regex {
                 let selection = select(&[Candidate { name, internal: false }], &[regex], false, false).unwrap();
                 assert_eq!(selection.names.len(), usize::from(matches), "{line}");

@@ -49,14 +49,13 @@ pub struct Session {
     /// Standard output. It is `Send`, so that a writer thread can take it.
     pub out: Box<dyn Write + Send>,
     pub err: Box<dyn Write>,
-    /// The streams that a tool treats as terminals. In script mode the output streams are not.
+    /// Which streams are treated as terminals. Script mode treats stdout and stderr as pipes.
     pub terminals: Terminals,
     real_terminals: Terminals,
     is_script: bool,
-    /// Whether changes that otherwise need a confirmation go ahead without one.
     skips_confirmations: bool,
     environment: BTreeMap<String, String>,
-    /// The name under which the user called the tool: `kafka-topics`, or `ottla topics`.
+    /// The program name as invoked: `kafka-topics` or `ottla topics`.
     program: String,
     /// The exit code for usage errors: 1 for `kafka-*`, as in Kafka, and 2 for `ottla <noun>`.
     pub usage_exit: Exit,
@@ -65,23 +64,23 @@ pub struct Session {
     color: bool,
     quiet: bool,
     yes: bool,
-    /// The longest wait for the cluster, if `--timeout` sets it.
+    /// The `--timeout` value, if given.
     wait_limit: Option<Duration>,
     requested_profile: Option<String>,
     /// The mappings of `--connect-to`, separated by commas.
     pub(crate) connect_to: Option<String>,
     /// The mappings of `--to-connect-to`.
     pub(crate) target_connect_to: Option<String>,
-    /// The clients of this call, the newest first, each with the flag that maps its addresses.
+    /// Each client's reachability state and address mapping flag, newest first.
     clients: RefCell<Vec<(Arc<Reachability>, &'static str)>>,
-    /// The user's name for the current cluster.
+    /// The cluster name to show in prompts.
     cluster: Option<String>,
     consent: Arc<Consent>,
     /// `None` in Kafka's tools, which have no default address.
     local_broker: Option<Arc<LocalBroker>>,
     /// Secret parts of the command line with their redacted forms, longest first.
     secrets: Vec<(String, String)>,
-    /// Phrases in messages, each with the text that replaces it.
+    /// Phrase replacements applied to messages, as (old, new) pairs.
     wording: &'static [(&'static str, &'static str)],
     /// Whether the advice about a missing permission was already printed.
     has_advised: bool,
@@ -90,7 +89,7 @@ pub struct Session {
 impl Session {
     /// Creates a session with the streams and the environment of this process.
     ///
-    /// It is not generic, so that the streams are compiled here and optimized for speed.
+    /// Deliberately not generic, so that the stream code is compiled in this speed-optimized crate.
     pub fn from_process(program: String, usage_exit: Exit) -> Session {
         let terminals =
             Terminals { stdin: io::stdin().is_terminal(), stdout: io::stdout().is_terminal(), stderr: io::stderr().is_terminal() };
@@ -154,8 +153,8 @@ impl Session {
     /// exec -it` gives a terminal to a tool whose output a script reads. Without a terminal this
     /// changes nothing. Profile guards still apply, and still prompt.
     ///
-    /// A change that needs a confirmation fails without `--yes`, unless `kafka_never_asks` says that
-    /// Kafka's tool makes the same change without one. Call this before [`Session::choose`].
+    /// Changes that need confirmation fail without `--yes`, unless `kafka_never_asks` is set
+    /// because Kafka's tool does not prompt for them. Call this before [`Session::choose`].
     pub fn enter_script_mode(&mut self, kafka_never_asks: bool) {
         self.is_script = true;
         self.skips_confirmations = kafka_never_asks && self.can_prompt();
@@ -168,7 +167,7 @@ impl Session {
         self.is_script && self.real_terminals.stdout && self.real_terminals.stderr
     }
 
-    /// Returns whether a notice that Kafka's tool also prints must have exactly Kafka's text.
+    /// Returns whether notices must match Kafka's wording exactly.
     pub fn prints_kafkas_notices(&self) -> bool {
         self.compat || (self.is_script_on_terminal() && !self.quiet)
     }
@@ -179,7 +178,7 @@ impl Session {
         self.real_terminals.stdin && self.real_terminals.stdout
     }
 
-    /// Returns whether a user could see and answer a prompt, also in script mode.
+    /// Returns whether an interactive prompt is possible, regardless of script mode.
     pub(crate) fn can_prompt(&self) -> bool {
         self.real_terminals.stdin && self.real_terminals.stderr
     }
@@ -198,7 +197,7 @@ impl Session {
         self.local_broker.as_ref()
     }
 
-    /// Returns whether the error says that no cluster was named, and no broker runs on this machine.
+    /// Returns whether the error is a failed connection to the localhost fallback.
     pub(crate) fn lacks_local_broker(&self, error: &ClientError) -> bool {
         self.local_broker.as_ref().is_some_and(|local| local.is_absent(error))
     }
@@ -226,7 +225,7 @@ impl Session {
         }
     }
 
-    /// Limits the wait for the first connection, and each call after it.
+    /// Sets the timeout for the initial connection and each later API call.
     pub fn set_wait_limit(&mut self, limit: Option<Duration>) {
         self.wait_limit = limit;
     }
@@ -235,7 +234,7 @@ impl Session {
         self.wait_limit
     }
 
-    /// Returns the profile that the command line names.
+    /// Returns the `--profile` value.
     pub(crate) fn requested_profile(&self) -> Option<&str> {
         self.requested_profile.as_deref()
     }
@@ -245,7 +244,7 @@ impl Session {
         self.cluster = name.map(str::to_owned);
     }
 
-    /// Returns whether the user has agreed to changes, which some profiles require.
+    /// Returns the confirmation state for profiles that require confirming changes.
     pub(crate) fn consent(&self) -> &Arc<Consent> {
         &self.consent
     }
@@ -315,7 +314,7 @@ impl Session {
         rustix::termios::tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|&columns| columns > 0)
     }
 
-    /// Keeps the secrets in these arguments out of all warnings and errors.
+    /// Registers the secrets in these arguments for redaction in warnings and errors.
     pub fn redact_secrets_in(&mut self, words: &[String]) {
         let named = words.iter().flat_map(|word| secret_text::secrets(word)).map(|(name, rest)| format!("{name}={rest}"));
         self.secrets = named.map(|secret| (secret.clone(), secret_text::redact(&secret))).collect();
@@ -337,7 +336,7 @@ impl Session {
         if self.real_terminals.stdout { printable(name) } else { name.to_owned() }
     }
 
-    /// Lists the items that a prompt is about on standard error, under a heading.
+    /// Prints a heading and the affected items to stderr before a prompt.
     pub fn announce(&mut self, heading: &str, names: impl IntoIterator<Item = impl AsRef<str>>) -> io::Result<()> {
         if self.skips_confirmations && self.is_script_on_terminal() {
             return Ok(());
@@ -402,18 +401,18 @@ impl Session {
 
     pub fn warn(&mut self, message: impl std::fmt::Display) {
         let message = self.to_user_error(message.to_string());
-        // Standard error may be closed, which must not stop the work.
+        // Ignore write errors: stderr may be closed.
         let _ = writeln!(self.err, "{}: {message}", self.program);
     }
 
-    /// Prints a warning that Kafka's tool does not have, unless a script would read it as a result.
+    /// Prints an ottla-only warning, unless a script could mistake it for output.
     pub fn warn_unless_scripted(&mut self, message: impl std::fmt::Display) {
         if !self.is_script_on_terminal() {
             self.warn(message);
         }
     }
 
-    /// Lets a later error say that this client could not reach the advertised addresses.
+    /// Registers a client so that later errors can diagnose unreachable advertised addresses.
     pub(crate) fn track_reachability(&self, cluster: &Cluster, flag: &'static str) {
         let (mut clients, client) = (self.clients.borrow_mut(), reachability(cluster));
         clients.retain(|(other, _)| !Arc::ptr_eq(other, &client));
@@ -435,7 +434,7 @@ impl Session {
         let lacks_broker = error.chain().filter_map(|cause| cause.downcast_ref()).any(|cause| self.lacks_local_broker(cause));
         let advice = if lacks_broker { Some(local_broker::ADVICE) } else { connect_error::advice(error) };
         match self.unreported_diagnosis() {
-            // The error about another cluster at that address has the cause already.
+            // The wrong-cluster error already explains the cause, so do not repeat it.
             Some((problem, flag)) if line.contains("set advertised.listeners") => {
                 line = format!("{line}, or {}", advertised::workaround(&problem, flag))
             }
@@ -457,9 +456,9 @@ impl Session {
         if usage { self.usage_exit } else { Exit::FAILURE }
     }
 
-    /// Ends a call: flushes its output, prints its error as one line, and returns its exit code.
+    /// Finishes a command: flushes output, prints any error, and returns the exit code.
     pub fn conclude(&mut self, result: anyhow::Result<Exit>) -> Exit {
-        // Text that was printed before an error must appear before it.
+        // Flush stdout first, so that earlier output appears before the error.
         let flushed = self.out.flush();
         match result.and_then(|exit| Ok(flushed.map(|()| exit)?)) {
             Ok(exit) => {
@@ -473,8 +472,8 @@ impl Session {
         }
     }
 
-    /// Prompts before a destructive change. Without a terminal, fails unless `--yes` is given if
-    /// the confirmation is `needed`; otherwise proceeds, as scripts for Kafka's tools expect.
+    /// Prompts before a destructive change. Without a terminal, it proceeds as Kafka's tools do,
+    /// unless `needed` is set, in which case `--yes` is required.
     pub fn confirm(&mut self, question: &str, needed: bool) -> anyhow::Result<bool> {
         if self.yes || self.compat || self.skips_confirmations {
             return Ok(true);
@@ -507,13 +506,13 @@ impl Session {
     fn spinner_then_notice<'a>(&'a mut self, message: &str, notice: &'a str) -> BoxedFuture<'a, ()> {
         let spinner = self.spinner(message);
         Box::pin(async move {
-            // The spinner never ends by itself.
+            // The spinner never completes, so this runs it until the timeout.
             let _ = tokio::time::timeout(NOTICE_DELAY, spinner).await;
             self.warn_unless_scripted(notice);
         })
     }
 
-    /// Prints a notice about something deprecated. Kafka's tools print it on standard output.
+    /// Prints a deprecation notice. Kafka's tools print these to standard output.
     pub fn deprecated(&mut self, notice: &str) -> io::Result<()> {
         if self.prints_kafkas_notices() {
             writeln!(self.out, "{notice}")?;
@@ -534,7 +533,7 @@ impl Session {
     }
 }
 
-/// Creates the asynchronous runtime of one call. A tool needs only one thread.
+/// Creates the single-threaded async runtime for a command.
 pub fn runtime() -> anyhow::Result<Runtime> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the runtime")?;
     Ok(Runtime(runtime))

@@ -1,7 +1,7 @@
-//! The signals that end a tool which runs until it is stopped.
+//! Shutdown signal handling for long-running tools.
 //!
-//! Invariant: a signal cancels a wait for work, but not work that has begun. A tool selects between
-//! [`Signals::next`] and the wait, and gives the work to [`Signals::run_deferring_signal`].
+//! Invariant: a signal interrupts idle waiting, but not work in progress. Tools select on
+//! [`Signals::next`] while waiting, and run work with [`Signals::run_deferring_signal`].
 
 use std::io::{self, Write};
 use std::pin::pin;
@@ -20,10 +20,10 @@ pub const EXIT_SIGHUP: Exit = Exit(129);
 
 /// How long a tool may run without yielding after a signal before it counts as stuck.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
-/// The number of checks during the grace period. Suspending the process costs only one.
+/// The number of watchdog checks in the grace period. Time spent suspended counts as one check.
 const STUCK_CHECKS: u32 = 50;
 
-/// Listens for Ctrl-C and similar signals. Before it is created, they end the process as usual.
+/// Handles Ctrl-C and other shutdown signals. Until it is created, default handling applies.
 pub struct Signals {
     interrupt: Signal,
     terminate: Signal,
@@ -75,11 +75,11 @@ impl Signals {
     }
 }
 
-/// Runs a tool that encodes or decodes records, and exits the process if it does not yield for
-/// `GRACE_PERIOD` after a signal, since it can handle signals only when it yields. A clean shutdown waits
-/// for brokers, so it may take longer.
+/// Runs `work` under a watchdog that exits the process if `work` does not yield for `GRACE_PERIOD`
+/// after a signal, for example while decoding a record. A clean shutdown that waits for brokers
+/// does yield, so it may take longer.
 ///
-/// The runtime must have a thread of its own, and the work must listen for signals from its start.
+/// Requires a runtime with a worker thread. `work` must register its signal handlers immediately.
 pub async fn exit_if_stuck<T>(program: String, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
     let turns = Arc::new(PollCounter::default());
     let watching = async {
@@ -99,7 +99,7 @@ async fn watch(program: String, mut signals: Signals, turns: Arc<PollCounter>) {
     let exit = signals.next().await;
     turns.wait_until_stuck(GRACE_PERIOD / STUCK_CHECKS).await;
     let notice = format!("{program}: still busy {} s after the signal; exiting without committing or flushing", GRACE_PERIOD.as_secs());
-    // Standard error may be what the work is stuck on.
+    // Print from another thread, because stderr itself may be blocked.
     let printing = tokio::task::spawn_blocking(move || writeln!(io::stderr(), "{notice}"));
     let _ = tokio::time::timeout(Duration::from_secs(1), printing).await;
     std::process::exit(exit.0.into());
@@ -150,7 +150,7 @@ mod tests {
         turns.count(async { stuck.recv_timeout(Duration::from_secs(600)) }).await.unwrap();
     }
 
-    /// Both run on one thread, so each check falls between two polls, however slow the machine is.
+    /// The watchdog and the future share a thread, so checks always fall between polls.
     #[tokio::test]
     async fn future_that_yields_is_not_stuck() {
         let turns = PollCounter::default();

@@ -1,9 +1,9 @@
 //! Escapes terminal output, so that names, values and records cannot inject control sequences.
 //!
-//! Invariant: a session writes to a terminal only through a `EscapingWriter` stream, which escapes every
+//! Invariant: a session writes to a terminal only through an `EscapingWriter`, which escapes every
 //! control character except line feeds and tabs. The tools' own colors and cursor movements pass
-//! because [`mark_trusted`] wraps them in a marker. The marker is random and never leaves the process, so no
-//! name can contain it.
+//! because [`mark_trusted`] wraps them in a marker. The marker is random and never leaves the
+//! process, so no name can contain it.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io::{self, Write};
@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use memchr::memmem;
 use ottla_wire::common::escape;
 
-/// The marker around trusted escape sequences. Set only if a `EscapingWriter` stdout will strip it.
+/// The marker around trusted escape sequences. Set only if stdout is an `EscapingWriter`.
 static TRUST_MARKER: OnceLock<String> = OnceLock::new();
 
 /// Marks escape sequences for standard output as trusted, so that they are not escaped. The text
@@ -33,12 +33,12 @@ pub fn ends_line(bytes: &[u8]) -> bool {
     TRUST_MARKER.get().and_then(|mark| bytes.strip_suffix(mark.as_bytes())).unwrap_or(bytes).ends_with(b"\n")
 }
 
-/// Escapes all control characters, including newlines and tabs. A group id may contain any.
+/// Escapes all control characters, including newlines and tabs, which can occur in group ids.
 pub fn printable(text: &str) -> String {
     escape::escaped(text, &[]).into_owned()
 }
 
-/// A stream that shows control characters, and bytes that are not UTF-8, as escapes.
+/// A writer that escapes control characters and invalid UTF-8.
 pub(crate) struct EscapingWriter<W>(W);
 
 impl<W: Write> EscapingWriter<W> {

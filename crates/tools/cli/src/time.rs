@@ -1,4 +1,4 @@
-//! Parses and formats times and durations, both as people write them and as Kafka does.
+//! Parses and formats times and durations, in Kafka's formats and in human-friendly formats.
 //!
 //! Kafka's own forms are `2026-01-31T08:30:00.000` with or without an offset (`Utils.getDateTime`),
 //! and ISO 8601 durations (`java.time.Duration.parse`). Beyond Kafka: shorter forms of RFC 3339, a
@@ -11,7 +11,7 @@ use jiff::civil::{Date, DateTime};
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp, Zoned};
 
-/// How far a time may be ahead and still count as the present, because clocks differ.
+/// The tolerance for timestamps in the future, to allow for clock skew.
 const CLOCK_SKEW_MS: i64 = 2000;
 
 /// Parses a time as Kafka's tools do, into epoch milliseconds. Errors have Java's message.
@@ -21,7 +21,7 @@ pub fn kafka_datetime(text: &str) -> Result<i64, String> {
     };
     let zoned = if time.contains(['+', '-', 'Z']) { text.to_owned() } else { format!("{text}Z") };
     let unparseable = || format!("java.text.ParseException: Unparseable date: \"{zoned}\"");
-    // Java requires a fraction of the second, because otherwise its pattern does not match.
+    // Kafka's date pattern requires fractional seconds.
     if !time.contains('.') {
         return Err(unparseable());
     }
@@ -39,7 +39,7 @@ pub fn parse_time(text: &str, now_ms: i64) -> Result<i64, String> {
     {
         return Ok(now_ms.saturating_sub(ms));
     }
-    // A number of milliseconds since 1970 has more digits than a date.
+    // More than 8 digits means epoch milliseconds rather than a YYYYMMDD date.
     if text.len() > 8 && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return wrong_unit_hint(text).map_or_else(|| text.parse().map_err(|_| format!("{text} is out of range")), Err);
     }
@@ -62,17 +62,17 @@ pub fn parse_past_time(text: &str, now_ms: i64, everything: &str) -> Result<i64,
             "{then} is in the future (it is {now}, and a time without an offset is UTC); to pass every record, use {everything}"
         ));
     }
-    // In a request, negative times are codes: -1 means the end of a partition.
+    // Clamp to 0, because negative ListOffsets timestamps are sentinels (-1 is latest).
     Ok(ms.max(0))
 }
 
-/// Parses a duration, with or without `parse_time_ago`, and returns the time that long before `now_ms`.
+/// Parses a duration with an optional "ago" suffix, and subtracts it from `now_ms`.
 pub fn parse_time_ago(text: &str, now_ms: i64) -> Result<i64, String> {
     let length = duration_ms(text.trim().strip_suffix(" ago").unwrap_or(text))?;
     Ok(now_ms.saturating_sub(length).max(0))
 }
 
-/// Returns a duration without the signs before it and the `parse_time_ago` after it.
+/// Strips leading signs and a trailing "ago" from a duration.
 fn strip_sign(text: &str) -> &str {
     text.trim().trim_start_matches(['-', '+']).trim_end_matches("ago").trim()
 }
@@ -194,11 +194,11 @@ fn signed_duration(text: &str) -> Option<SignedDuration> {
     if let Ok(ms) = kafka_duration_ms(text) {
         return Some(SignedDuration::from_millis(ms));
     }
-    // A day has 24 hours here, as in Java. This parser reads `parse_time_ago` as a minus sign.
+    // A day is 24 hours, as in Java. jiff parses "ago" as a negative sign.
     text.trim().parse::<jiff::Span>().ok()?.to_duration(jiff::SpanRelativeTo::days_are_24_hours()).ok()
 }
 
-/// Formats a time in UTC and local time, so that users can verify how theirs was parsed.
+/// Formats a time in UTC and local time, so that users can check how their input was parsed.
 pub fn utc_and_local_text(ms: i64) -> String {
     format!("{}, local time {}", utc_text(ms), local_text(ms))
 }
@@ -211,7 +211,7 @@ pub fn utc_text(ms: i64) -> String {
     }
 }
 
-/// Formats the time in the time zone of this machine, with its offset.
+/// Formats a time in the local time zone, with its UTC offset.
 pub fn local_text(ms: i64) -> String {
     match Timestamp::from_millisecond(ms) {
         Ok(timestamp) => timestamp.to_zoned(TimeZone::system()).strftime("%Y-%m-%dT%H:%M:%S%:z").to_string(),
@@ -235,9 +235,9 @@ pub enum TimeFormat {
     Millis,
     /// RFC 3339 in UTC.
     Utc,
-    /// RFC 3339 in the time zone of this machine.
+    /// RFC 3339 in the local time zone.
     Local,
-    /// A pattern of `strftime`, in the time zone of this machine.
+    /// A `strftime` pattern, in the local time zone.
     Pattern(String),
 }
 

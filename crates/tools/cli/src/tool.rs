@@ -11,7 +11,7 @@ use crate::session::Session;
 pub enum Parser {
     /// Help is printed on standard error and counts as a failure.
     Jopt,
-    /// Like `Jopt`, but without arguments it prints the missing ones instead of the help.
+    /// Like `Jopt`, but an empty command line reports missing required options instead of help.
     JoptWithRequired,
     /// Help is printed on standard output and counts as a success. There is no `--version`, and
     /// users may shorten the names of flags.
@@ -32,7 +32,7 @@ pub struct Tool {
 }
 
 impl Tool {
-    /// Returns the word after `ottla` that selects this tool.
+    /// Returns the tool's `ottla` subcommand name.
     pub fn noun(&self) -> &'static str {
         self.name.trim_start_matches("kafka-")
     }

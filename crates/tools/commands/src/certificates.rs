@@ -1,5 +1,5 @@
-//! `ottla certificates DIR` makes or renews everything that a secured cluster and its clients need,
-//! and says what to copy where. [`ottla_security::certificates`] writes the files.
+//! `ottla certificates DIR` creates or renews the security files for a cluster and its clients, and
+//! prints where to install them. [`ottla_security::certificates`] writes the files.
 
 use std::ffi::OsString;
 use std::io::{self, Write};

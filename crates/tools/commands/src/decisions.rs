@@ -1,4 +1,4 @@
-//! The tools' logic without argument parsing or output, so that the console behaves like the CLI.
+//! Tool logic without argument parsing or output, shared so that the web console matches the CLI.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,10 +23,9 @@ use ottla_security::acl::Resource;
 use ottla_wire::protocol::acls::ResourceType;
 use serde_json::Value;
 
-/// The age at which a transaction that no coordinator knows counts as hanging.
+/// The minimum age of a hanging transaction, meaning one that no coordinator tracks.
 pub const HANGING_TXN_AGE_MS: i64 = crate::health::MIN_HANGING_AGE_MS;
 
-/// Captures a tool's standard error.
 #[derive(Clone, Default)]
 struct StderrCapture(Rc<RefCell<Vec<u8>>>);
 
@@ -47,7 +46,7 @@ impl StderrCapture {
         session
     }
 
-    /// Returns the lines without the program's name.
+    /// Returns the captured lines without the program name prefix.
     fn lines(&self) -> Vec<String> {
         let text = String::from_utf8_lossy(&self.0.borrow()).into_owned();
         text.lines().map(|line| line.split_once(": ").map_or(line, |(_, notice)| notice).to_owned()).collect()
@@ -59,13 +58,13 @@ pub async fn health(config: &ClientConfig) -> anyhow::Result<Value> {
     crate::health::check_once(config).await
 }
 
-/// Returns whether the cluster has denied a request for this result of [`health`].
+/// Returns whether a [`health`] report contains an authorization failure.
 pub fn health_was_denied(report: &Value) -> bool {
     let mut checks = report["checks"].as_array().into_iter().flatten();
     checks.any(|check| check["notChecked"].to_string().contains(crate::health::DENIED_PREFIX))
 }
 
-/// Keeps those open transactions that no coordinator will end.
+/// Returns the open transactions that are hanging: no coordinator will complete them.
 pub async fn filter_hanging(
     admin: &Admin,
     open: Vec<(TopicPartition, ProducerState)>,
@@ -89,8 +88,8 @@ pub struct OffsetResetPlan {
     pub notices: Vec<String>,
 }
 
-/// Calculates new offsets. Without `named` it takes all partitions in which the group has an offset,
-/// and of a streams group those of its input topics.
+/// Plans an offset reset. Without `named`, covers all partitions with a committed offset (for a
+/// streams group, only input topics).
 pub async fn plan_reset(
     admin: &Admin,
     group: &str,
@@ -147,13 +146,13 @@ pub async fn plan_deletion(admin: &Admin, before: BTreeMap<TopicPartition, i64>)
     Ok(doomed.ok_or_else(|| Failure::new(notices.lines().into_iter().next().unwrap_or_default()))?)
 }
 
-/// Returns what an election would do to a partition, or `None` if it needs none.
+/// Predicts a leader election's outcome, or returns `None` if no election is needed.
 pub fn predict_election(election_type: ElectionType, partition: &TopicPartitionInfo) -> Option<String> {
     ottla_admin_tools::leader_election::predict_outcome(election_type, partition)
 }
 
-/// Rejects moves that would lose a replica, and returns the warnings about the others. A move
-/// without targets is cancelled.
+/// Validates reassignments: fails if any would lose a replica, otherwise returns warnings. A move
+/// with no target replicas is a cancellation.
 pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartitionInfo, Option<Vec<i32>>)]) -> anyhow::Result<Vec<String>> {
     let (registered, running) = (RegisteredBrokers::fetch(admin).await?, admin.list_partition_reassignments(None).await?);
     let mut copies = Vec::new();
@@ -173,12 +172,12 @@ pub async fn check_moves(admin: &Admin, moves: &[(TopicPartition, TopicPartition
     Ok(notices.lines())
 }
 
-/// Returns the JSON of `kafka-acls --explain` for the access that `asked` would allow.
+/// Returns the `kafka-acls --explain` JSON for the access described by `asked`.
 pub fn explain_access(acls: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> anyhow::Result<Value> {
     Ok(explain::explain_as_json(acls, has_networks, asked, program)?)
 }
 
-/// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
+/// Formats the `--add` or `--remove` arguments that select exactly this ACL.
 pub fn acl_arguments(acl: &AclBinding) -> String {
     explain::format_acl_flags(&explain::binding_to_acl(acl.clone()))
 }

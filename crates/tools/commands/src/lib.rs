@@ -119,7 +119,7 @@ pub(crate) const TOOLS: &[Tool] = &[
     verifiable::SHARE_CONSUMER,
 ];
 
-/// Runs the tool with this name, whatever the name of the executable is.
+/// Runs the named tool, regardless of the executable's name.
 pub fn main_of(name: &str, args: impl IntoIterator<Item = OsString>) -> ExitCode {
     match TOOLS.iter().find(|tool| tool.name == name) {
         Some(tool) => run(tool, tool.name.to_owned(), Exit::FAILURE, args.into_iter().skip(1).collect(), false).into(),
@@ -139,11 +139,11 @@ fn is_script_name(called: &OsString) -> bool {
     called.as_encoded_bytes().ends_with(b".sh") && find_tool(called).is_some()
 }
 
-/// The tools that require a confirmation only for changes that Kafka's make without one, such as
-/// deleting topics by a pattern. The others require it for flags that Kafka does not have.
+/// Tools whose mandatory prompts guard changes that Kafka makes without prompting, such as deleting
+/// topics by pattern. In other tools, mandatory prompts guard ottla-only flags.
 const TOOLS_WITHOUT_KAFKA_PROMPT: [&str; 4] = ["kafka-consumer-groups", "kafka-share-groups", "kafka-streams-groups", "kafka-topics"];
 
-/// Runs one call of a tool, from its arguments to its exit code.
+/// Parses the arguments, runs the tool, and returns its exit code.
 fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>, is_script: bool) -> Exit {
     let mut session = Session::from_process(program, usage_exit);
     if is_script {
@@ -164,34 +164,32 @@ fn run(tool: &Tool, program: String, usage_exit: Exit, args: Vec<OsString>, is_s
     session.conclude(result)
 }
 
-/// Returns the definitions of all tools except the one with this name.
 fn other_tools(name: &str) -> Vec<Command> {
-    // Confluent's tools only repeat the options of Kafka's console tools.
+    // Skip Confluent's console tools, which duplicate the options of Kafka's.
     let repeats = |tool: &Tool| tool.noun().contains("-console-");
     TOOLS.iter().filter(|tool| tool.name != name && !repeats(tool)).map(|tool| (tool.command)()).collect()
 }
 
 /// A command of `ottla` that is not one of Kafka's tools.
 pub struct OwnCommand {
-    /// Returns its name, purpose and arguments.
+    /// Returns the command's clap definition.
     pub command: fn() -> Command,
-    /// Runs the command with the words after its name.
+    /// Runs the command with the arguments after its name.
     pub run: fn(Vec<OsString>) -> ExitCode,
 }
 
-/// A command of `ottla` that this module implements.
 struct BuiltInCommand {
     /// Defines the arguments. A hidden command is omitted from help, completions and man pages.
     command: fn() -> Command,
-    /// Runs the command with the words after its name.
+    /// Runs the command with the arguments after its name.
     run: fn(&mut Session, &[OsString], &Executable) -> anyhow::Result<Exit>,
 }
 
 /// What the embedding executable provides to built-in commands.
 struct Executable<'a> {
-    /// All commands that are not tools.
+    /// All `ottla` commands other than Kafka's tools.
     commands: &'a [OwnCommand],
-    /// `None` if the executable has no node.
+    /// The node's startup check, or `None` if the executable does not include a broker.
     check_start: Option<check::CheckStart>,
 }
 
@@ -258,7 +256,7 @@ pub fn ottla(args: impl IntoIterator<Item = OsString>, others: &[OwnCommand]) ->
 fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<check::CheckStart>, commit: &str) -> ExitCode {
     let mut args = args.into_iter().peekable();
     let called = args.next().unwrap_or_default();
-    // The wrapper scripts run `ottla kafka-topics.sh`, because sh cannot set a program's name.
+    // Wrapper scripts run `ottla kafka-topics.sh`, because sh cannot set argv[0].
     let called = args.next_if(|first| find_tool(&called).is_none() && is_script_name(first)).unwrap_or(called);
     let mut args: Vec<OsString> = args.collect();
     let shows_class = java_class::strip_class_args(&mut args);
@@ -274,7 +272,7 @@ fn run_ottla(args: Vec<OsString>, others: &[OwnCommand], check_start: Option<che
         && help == "help"
         && command != "--all"
     {
-        // Other subcommands share the help of their command.
+        // Only short-command verbs have their own help page; others use the parent's.
         let verb = verb.first().filter(|verb| short::is_verb(command, verb));
         args = [command].into_iter().chain(verb).cloned().chain(["--help".into()]).collect();
     }
@@ -323,7 +321,7 @@ fn commands(others: &[OwnCommand]) -> Vec<(String, String)> {
     let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
     let tools = TOOLS.iter().map(|tool| (tool.noun().to_owned(), about(&(tool.command)())));
     let others = others.iter().map(|other| (other.command)()).map(|command| (command.get_name().to_owned(), about(&command)));
-    // The short commands with verbs have the names of tools.
+    // Skip short commands with verbs, which are already listed under their tool's name.
     let shorts = short::SHORT_COMMANDS.iter().filter(|it| it.verbs.is_empty()).map(|it| (it.name(), it.about.to_owned()));
     let mut commands: Vec<(String, String)> = tools.chain(others).chain(shorts).collect();
     commands.shared_sort();

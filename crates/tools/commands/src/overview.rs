@@ -7,7 +7,7 @@ use ottla_cli::output::{Tone, paint, max_width, wrap_words};
 use ottla_cli::session::Session;
 use ottla_wire::common::suggest;
 
-/// A command, its purpose and, if it is a short command, Kafka's tool behind it.
+/// A help row: command, description, and the underlying Kafka tool, if any.
 type Row = (&'static str, &'static str, &'static str);
 
 /// The commands of `ottla --help`. The text and the next shell prompt must fit in 24 lines.
@@ -86,7 +86,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 const OTHER_GROUP_TITLE: &str = "Other commands";
 
-/// Words that other programs for Kafka use, and the commands that do the same here.
+/// Maps command names from other Kafka CLIs to their ottla equivalents.
 const SYNONYMS: &[(&[&str], &str)] = &[
     (&["consumer", "read", "tail", "cat"], "consume"),
     (&["producer", "send", "write"], "produce"),
@@ -109,13 +109,13 @@ const SYNONYMS: &[(&[&str], &str)] = &[
 ];
 
 const COLUMNS: usize = 79;
-/// The width of a description that is followed by the name of Kafka's tool.
+/// The width of the description column that precedes the Kafka tool name.
 const PURPOSE_COLUMNS: usize = 37;
 
-/// A title, and the name and purpose of each command below it.
+/// A help section: its title and (command, description) rows.
 type Group<'a> = (&'a str, Vec<(&'a str, String)>);
 
-/// Prints the everyday commands. `commands` are the names and purposes of all that exist.
+/// Prints the most used commands. `commands` lists all (name, description) pairs.
 pub(super) fn print_common(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
     let row = |&(name, about, tool): &(&'static str, &str, &str)| {
         let about = if tool.is_empty() { about.to_owned() } else { format!("{about:<PURPOSE_COLUMNS$}  ({tool})") };
@@ -126,7 +126,6 @@ pub(super) fn print_common(session: &mut Session, commands: &[(String, String)])
     writeln!(session.out, "Run 'ottla COMMAND -h' for help, or 'ottla help --all' for all {} commands.", commands.len())
 }
 
-/// Prints all commands, which are given as name and purpose.
 pub(super) fn print_all(session: &mut Session, commands: &[(String, String)]) -> io::Result<()> {
     let rows = || commands.iter().map(|(name, about)| (name.as_str(), about.clone()));
     let named = |names: &[&str]| names.iter().filter_map(|name| rows().find(|(known, _)| known == name)).collect();
@@ -146,7 +145,7 @@ fn print(session: &mut Session, groups: &[Group]) -> io::Result<()> {
         writeln!(out, "\n{}", paint(&format!("{title}:"), Tone::Strong, color))?;
         for (name, about) in rows {
             let (mut name, room) = (*name, COLUMNS.saturating_sub(width + 4));
-            // Wrapping would remove the blanks that align Kafka's tools.
+            // Wrap only if needed, because wrapping collapses the alignment spaces.
             for line in if about.len() <= room { vec![about.clone()] } else { wrap_words(about, room) } {
                 writeln!(out, "  {:<width$}  {line}", std::mem::take(&mut name))?;
             }

@@ -1,5 +1,5 @@
-//! `ottla profile` stores clusters under names. Users need not type addresses and properties, and
-//! are less likely to mistake production for a test cluster.
+//! `ottla profile` manages named cluster connections. They save retyping addresses and properties,
+//! and make it harder to mistake production for a test cluster.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -49,7 +49,6 @@ fn is_only_registry(properties: &BTreeMap<String, String>) -> bool {
     has("schema.registry.url") && !["bootstrap.servers", "metadata.broker.list", "bootstrap.controllers"].into_iter().any(has)
 }
 
-/// Warns if an environment variable overrides the current profile.
 fn warn_env_overrides(session: &mut Session, profiles: &Profiles) {
     let Some(current) = &profiles.current else { return };
     let overriding = ["KAFKA_PROFILE", "KAFKA_BOOTSTRAP_SERVERS"].into_iter().find_map(|name| {
@@ -193,7 +192,7 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     };
     let mut entry = Entry { file, properties, read_only: options.has("read-only"), ask_first: options.has("ask-first") };
     add_commands(options, &mut entry)?;
-    // This reports mistakes now, and not only when the profile is first used.
+    // Validate the profile now rather than on first use.
     let merged = entry.merged()?;
     if !is_only_registry(&merged) {
         let config = ClientConfig::builder(ClientKind::Admin).file(merged.clone()).build().map_err(connect::ConnectError::from)?;
@@ -214,12 +213,12 @@ fn create(session: &mut Session, options: &Options, mut profiles: Profiles, name
     cache_cluster_id(session, name, profiles.get(name)?)
 }
 
-/// Adds the properties for `--password-command` and `--token-command`, and those that they imply.
+/// Adds the client properties implied by `--password-command` and `--token-command`.
 fn add_commands(options: &Options, entry: &mut Entry) -> anyhow::Result<()> {
     for (flag, key) in [("password-command", PASSWORD_COMMAND), ("token-command", TOKEN_COMMAND)] {
         let Some(line) = options.value(flag)? else { continue };
         let words = split_command(line).map_err(|problem| Usage(format!("--{flag}: {problem}")))?;
-        // Tools run in other directories, where a relative path would be another program.
+        // Make the program path absolute, because tools run from other directories.
         if words[0].contains('/') && !words[0].starts_with('/') {
             return Err(Usage(format!("--{flag} has a relative path; use an absolute one")).into());
         }
@@ -246,7 +245,7 @@ fn redact_properties(properties: &BTreeMap<String, String>) -> BTreeMap<&str, St
     properties.iter().map(|(key, value)| (key.as_str(), redacted_value(key, value))).collect_map()
 }
 
-/// Returns the word for what a profile allows, and its tone.
+/// Returns the label and color for a profile's access mode.
 fn access_label(entry: &Entry) -> (&'static str, Tone) {
     match (entry.read_only, entry.ask_first) {
         (true, _) => ("read-only", Tone::Good),
@@ -307,7 +306,7 @@ fn show(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
         let is_current = Profiles::load(session)?.current.as_deref() == Some(name);
         return output::print_json(session, &as_json(name, entry, is_current));
     }
-    // Except for the first lines, users can save this as a properties file.
+    // The output is a properties file, with the profile's details as comments.
     writeln!(session.out, "# profile: {name}\n# changes: {}", access_label(entry).0)?;
     if let Some(file) = &entry.file {
         writeln!(session.out, "# file: {file}")?;
@@ -323,8 +322,7 @@ fn show(session: &mut Session, name: &str, entry: &Entry) -> anyhow::Result<()> 
 mod tests {
     use std::path::Path;
 
-    /// Finds source files that build a client's configuration without the profile, so that the
-    /// client could change a cluster that the profile protects.
+    /// Finds source files that build a client config without a profile, bypassing its guards.
     fn find_files_ignoring_profile(folder: &Path, found: &mut Vec<String>) {
         for entry in std::fs::read_dir(folder).unwrap() {
             let path = entry.unwrap().path();

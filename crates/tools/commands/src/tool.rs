@@ -13,8 +13,7 @@ use ottla_cli::tool::{Parser, Tool};
 
 use crate::other_tools;
 
-/// Parses the words after the name of a tool, answers `--help` and `--version`, and otherwise runs
-/// the tool. `after_help` prints what follows the help.
+/// Handles `--help` and `--version`, or runs the tool. `after_help` prints the help footer.
 pub(crate) fn parse_and_run(
     tool: &Tool,
     session: &mut Session,
@@ -32,7 +31,7 @@ pub(crate) fn parse_and_run(
         definition = args::called_through_ottla(definition);
     }
     let parsed = Options::parse_among(other_tools, definition, &words, session.compat() && !by_argparse);
-    // This tool of Kafka's catches the exceptions of its parser.
+    // Kafka's `kafka-get-offsets` catches its own argument parsing errors.
     let is_caught = session.compat() && tool.name == "kafka-get-offsets";
     let parsed = parsed.map_err(|usage| if is_caught { Usage(format!("Error occurred: {usage}")) } else { usage });
     let options = parsed?.with_kafka_errors(session.compat());
@@ -111,8 +110,7 @@ pub(crate) fn parse_builtin_args(session: &mut Session, command: Command, words:
     Ok(None)
 }
 
-/// Answers `-h` and `--help` for the servers that parse their arguments with plain clap, so that
-/// their help looks like that of the tools. Returns `None` for any other call.
+/// Prints tool-style help for server commands. Returns `None` if help was not requested.
 pub(crate) fn server_help(command: Command, words: &[OsString]) -> Option<Exit> {
     if command.is_disable_help_flag_set() || !Page::exists(&command) {
         return None;
@@ -128,7 +126,7 @@ mod tests {
     use super::*;
     use crate::{BUILT_IN, TOOLS};
 
-    /// Each line has a tool and its flags, with brackets around what users may leave out.
+    /// The released flags, one tool per line. Brackets mark each flag's optional suffix.
     const RELEASED_FLAGS: &str = include_str!("../../../../tests/released/abbreviations.txt");
 
     #[test]
@@ -141,14 +139,14 @@ mod tests {
             };
             for flag in flags.split(' ') {
                 let (shortest, long) = (flag.find('[').unwrap(), flag.replace(['[', ']'], ""));
-                // The error for a missing or surplus value names the flag that was understood.
+                // Provoke a missing or unexpected value error, which names the resolved flag.
                 let is_bare = command.get_arguments().any(|arg| arg.get_long() == Some(long.as_str()) && !arg.get_action().takes_values());
                 let meaning = |typed: &str| {
                     let word = format!("--{typed}{}", if is_bare { "=x" } else { "" });
                     Options::parse(command.clone(), &[word], false).map(|options| options.occurrences(&[long.as_str()]).len())
                 };
                 let expected = meaning(&long);
-                // The console consumer decides by the value whether `--key` is an abbreviation.
+                // In the console consumer, the value determines whether `--key` is an abbreviation.
                 let is_own_flag = |typed: &&str| (name, *typed) == ("kafka-console-consumer", "key");
                 for typed in (shortest..long.len()).map(|length| &long[..length]).filter(|typed| !is_own_flag(typed)) {
                     assert_eq!(meaning(typed), expected, "{name} --{typed}: list the new flag in crates/tools/cli/src/args/later.rs");

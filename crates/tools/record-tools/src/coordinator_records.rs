@@ -1,7 +1,7 @@
 //! Decodes the coordinators' records in `__consumer_offsets`, `__transaction_state` and
 //! `__share_group_state` into JSON.
 //!
-//! A key starts with its type and a value with its version, each in 16 bits. Source:
+//! Keys start with a 16-bit record type, and values with a 16-bit version. Source:
 //! `CoordinatorRecordSerde`, the generated `CoordinatorRecordType` and
 //! `CoordinatorRecordJsonConverters` of each coordinator.
 
@@ -36,7 +36,7 @@ fn type_decoder<K: Message, V: Message>() -> Option<RecordType> {
 }
 
 impl Coordinator {
-    /// Returns the record type with this number, or `None` for a type of a later release.
+    /// Looks up a record type by number. Returns `None` for types from newer Kafka versions.
     pub(crate) fn record_type(self, number: i16) -> Option<RecordType> {
         match (self, number) {
             (Coordinator::Group, 0) => type_decoder::<LegacyOffsetCommitKey, LegacyOffsetCommitValue>(),
@@ -69,7 +69,6 @@ impl Coordinator {
     }
 }
 
-/// Splits off the first 16 bits.
 pub(crate) fn split_i16_prefix(bytes: &Bytes) -> Option<(i16, Bytes)> {
     let (number, _) = bytes.split_first_chunk::<2>()?;
     Some((i16::from_be_bytes(*number), bytes.slice(2..)))

@@ -3,7 +3,7 @@
 
 use serde::de::IgnoredAny;
 
-/// Returns whether the text is one JSON value, however deep.
+/// Returns whether `text` is a single valid JSON value, with no depth limit.
 pub(crate) fn is_json(text: &str) -> bool {
     serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
@@ -39,7 +39,7 @@ impl<'a> Iterator for Tokens<'a> {
     }
 }
 
-/// Returns the length of the string at the start, with both quotes.
+/// Returns the length of the JSON string at the start of `bytes`, including its quotes.
 fn string_length(bytes: &[u8]) -> Option<usize> {
     let mut at = 1;
     loop {

@@ -1,13 +1,12 @@
-//! Collects latencies with three significant digits. It counts every latency, while Kafka's tools
-//! keep at most half a million samples.
+//! A histogram of all latencies, whereas Kafka's tools keep at most 500,000 samples.
 
 use hdrhistogram::Histogram;
 use ottla_wire::internal::java::number::fixed;
 use serde_json::{Value, json};
 
-/// The largest latency, one day in microseconds. Longer ones are counted as this.
+/// The histogram's upper bound (one day). Larger latencies are clamped.
 const MAX_LATENCY_US: u64 = 86_400_000_000;
-/// With this number of digits, the error of a percentile is below one in a thousand.
+/// The histogram's precision, which keeps percentile error below 0.1 %.
 const SIGNIFICANT_DIGITS: u8 = 3;
 
 /// Latencies in microseconds.

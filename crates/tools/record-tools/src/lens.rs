@@ -21,14 +21,14 @@ const REGISTRY_RETRY_BACKOFF: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Search {
     typed: String,
-    /// `None` for a condition or a key.
+    /// The regex for a text search. `None` for a `--where` condition or a key search.
     pattern: Option<Regex>,
     /// For a key search, the deserializer that maps the search string to key bytes.
     key: Option<Deserializer>,
 }
 
 impl Search {
-    /// Finds text in a key, a value or a header. Case only matters if the text has a capital.
+    /// Searches keys, values and headers for `text`, ignoring case unless it has uppercase.
     pub fn from_text(text: &str) -> Result<Search, String> {
         let pattern = RegexBuilder::new(&regex::escape(text)).case_insensitive(!text.contains(char::is_uppercase)).build();
         Ok(Search { typed: text.to_owned(), pattern: Some(pattern.map_err(|_| "the search text is too long")?), key: None })
@@ -66,7 +66,7 @@ struct DecodedParts {
     /// Whether `decoding` has the current record.
     is_decoded: bool,
     deserializers: [Option<Deserializer>; 2],
-    /// What the deserializers of numbers and booleans have written.
+    /// The key and value text produced by numeric and boolean deserializers.
     texts: [Vec<u8>; 2],
     shown: [DataFormat; 2],
     /// Why a deserializer rejected the key or value.
@@ -111,7 +111,7 @@ impl DecodedParts {
 /// Decodes records one at a time, and tests them against a search.
 pub struct RecordInspector {
     parts: DecodedParts,
-    /// When and why the registry has failed last.
+    /// The time and error of the last schema registry failure.
     outage: Option<(Instant, String)>,
     pattern: Option<Regex>,
     key: Option<KeySearch>,
@@ -150,7 +150,7 @@ impl RecordInspector {
         self.parts.read(record) || self.outage.as_ref().is_some_and(|(at, _)| at.elapsed() < REGISTRY_RETRY_BACKOFF)
     }
 
-    /// Asks the registry for the schemas of the current record. If that fails, it keeps its bytes.
+    /// Fetches the record's schemas and decodes it. On failure it stays as raw bytes.
     pub async fn fetch_and_decode(&mut self, record: &ConsumerRecord) {
         let Some(decoding) = &mut self.parts.decoding else { return };
         let has_failed = decoding.fetch(&record.into()).await.is_err();
@@ -175,13 +175,13 @@ impl RecordInspector {
         })
     }
 
-    /// Returns why the current record is not decoded although it names a schema or has a deserializer.
+    /// Returns why the current record's schema or deserializer could not decode it.
     pub fn problem(&self) -> Option<&str> {
         let DecodedParts { decoding, is_decoded, misfit, .. } = &self.parts;
         misfit.as_deref().or_else(|| if *is_decoded { decoding.as_ref()?.problem() } else { self.outage() })
     }
 
-    /// Returns why the registry has failed, if it has. A search may then have missed records.
+    /// Returns the schema registry error, if any. A search may then have missed records.
     pub fn outage(&self) -> Option<&str> {
         self.outage.as_ref().map(|(_, why)| why.as_str())
     }
@@ -191,7 +191,7 @@ impl RecordInspector {
         self.parts.decoding.iter().flat_map(RecordDecoder::notices).map(|notice| notice.text).collect()
     }
 
-    /// Returns whether the search finds the current record. It finds none after a [`RecordInspector::failure`].
+    /// Returns whether the record matches. Always false after a [`RecordInspector::failure`].
     pub fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
         let (stored, record) = (record, self.parts.view(record));
         if let Some(key) = &mut self.key {
@@ -214,7 +214,7 @@ impl RecordInspector {
         self.failure.as_deref()
     }
 
-    /// Returns what may explain why a condition has found nothing, such as a misspelt field.
+    /// Returns hints about why a condition matched nothing, such as a misspelled field.
     pub fn remarks(&self) -> Vec<String> {
         self.query.as_ref().map(|query| query.notices("where")).unwrap_or_default()
     }

@@ -1,8 +1,8 @@
 //! The tools that process individual records: console producers and consumers, performance tests,
 //! `kafka-dump-log`, and the record paths of `ottla copy` and `ottla browse`. Not public API.
 //!
-//! They stand apart from `ottla-tools` because they are optimized for speed, and the other tools
-//! for size, which compiles faster. The invariants of that crate hold here too.
+//! This crate is separate from `ottla-tools` so that it can be optimized for speed, while the other
+//! tools are optimized for size, which compiles faster. That crate's invariants apply here.
 
 pub mod confluent_tools;
 pub mod console_consumer;

@@ -1,7 +1,6 @@
-//! Generates the data that the benchmarks send. It has the same bytes as in Kafka's tools, which
-//! use Java's random generators with the seed 0.
+//! Generates benchmark payloads identical to Kafka's, using Java's RNGs with seed 0.
 //!
-//! Invariant: equal calls return equal sequences. Source: `java.util.SplittableRandom`,
+//! Invariant: the output is deterministic. Source: `java.util.SplittableRandom`,
 //! `java.util.Random`, `ProducerPerformance`.
 
 /// Java's `SplittableRandom`.
@@ -58,7 +57,6 @@ impl JavaRandom {
         JavaRandom { seed: (seed ^ JavaRandom::MULTIPLIER) & JavaRandom::MASK }
     }
 
-    /// Returns a random capital letter.
     fn letter(&mut self) -> u8 {
         loop {
             self.seed = self.seed.wrapping_mul(JavaRandom::MULTIPLIER).wrapping_add(0xb) & JavaRandom::MASK;
@@ -78,14 +76,13 @@ impl JavaRandom {
 
 /// Records of one size that consist of random letters.
 ///
-/// Generating each byte takes more time than all other work for a record, so the same records are
-/// used again after [`RandomPayloads::POOL_BYTES`] bytes. That is much more than a batch contains, so
-/// compression works no better than with new records.
+/// Generation would dominate the per-record cost, so payloads repeat after
+/// [`RandomPayloads::POOL_BYTES`]. That far exceeds a batch, so compression is unaffected.
 pub(crate) struct RandomPayloads {
     random: SplittableRandom,
     size: usize,
     records: Vec<u8>,
-    /// The number of different records, or 0 if each record is new.
+    /// The number of pooled payloads, or 0 if they are never reused.
     distinct: usize,
     next: usize,
 }

@@ -1,5 +1,4 @@
-//! Renders a key, value or header for people: JSON as tokens, text as text, and other bytes as hex.
-//! Each piece of output has a kind, by which the caller colours it.
+//! Pretty-prints a key, value or header as JSON, text or hex, in tokens that can be coloured.
 //!
 //! Invariant: only [`TokenKind::Break`] and [`TokenKind::Tab`] pieces contain terminal control characters. In
 //! JSON, only the whitespace between tokens changes.
@@ -8,17 +7,16 @@ use ottla_wire::common::escape;
 
 use crate::json_tokens::{Tokens, is_json};
 
-/// The indentation of the deepest level that gets lines of its own. Without a limit, the output
-/// would grow with the square of the depth.
+/// The maximum indentation. Without a limit, output would be quadratic in the depth.
 const INDENTATION: &str = "                                                                ";
 const INDENT: usize = 2;
 
 /// The syntax class of a piece of output, for colouring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenKind {
-    /// Text that is not JSON, and the brackets, commas and blanks of JSON.
+    /// Non-JSON text, or JSON punctuation and whitespace.
     Plain,
-    /// The name of a member of an object, with its quotes.
+    /// A JSON object key, including its quotes.
     Name,
     String,
     Number,
@@ -28,16 +26,15 @@ pub enum TokenKind {
     Hex,
     /// An escaped control character, such as `\u001b`.
     Escape,
-    /// A line feed. Only [`Layout::Indented`] has it.
+    /// A line feed. Only emitted with [`Layout::Indented`].
     Break,
-    /// A tab in text. Only [`Layout::Indented`] has it.
+    /// A tab in text. Only emitted with [`Layout::Indented`].
     Tab,
 }
 
 impl TokenKind {
-    /// Returns the number of the kind's colour among a terminal's first eight. Yellow, blue, black
-    /// and white are left out, because each is hard to read on a light or on a dark background.
-    /// Names have no colour, and are bold.
+    /// Returns the ANSI colour index (0-7). Avoids yellow, blue, black and white, which are hard to
+    /// read on light or dark backgrounds. Object keys are bold instead.
     pub fn color(self) -> Option<u8> {
         match self {
             TokenKind::Escape => Some(1),
@@ -51,13 +48,13 @@ impl TokenKind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// JSON has no blanks, and line feeds and tabs in text are escapes.
+    /// Compact JSON, or text with newlines and tabs escaped.
     OneLine,
-    /// Each member of JSON has a line, and text keeps its lines.
+    /// Pretty-printed JSON, or text with its line breaks preserved.
     Indented,
 }
 
-/// Calls `each` with the pieces of `bytes` in their order.
+/// Renders `bytes`, calling `each` for every output token.
 pub fn render_tokens(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(TokenKind, &str)) {
     match as_text(bytes) {
         Some(text) if text.trim_ascii_start().starts_with(['{', '[']) && is_json(text) => render_json(text, layout, each),
@@ -70,20 +67,18 @@ pub fn render_tokens(bytes: &[u8], layout: Layout, each: &mut dyn FnMut(TokenKin
     }
 }
 
-/// Returns the bytes as text if they are UTF-8 and have only such control characters as logs have.
-/// The others are a sign of binary data: a small number, for example, is valid UTF-8.
+/// Returns the bytes as text if they are UTF-8 without unusual control characters. Checking UTF-8
+/// alone is not enough, since a small serialized integer is valid UTF-8.
 pub fn as_text(bytes: &[u8]) -> Option<&str> {
     let is_binary = |byte: &u8| matches!(byte, 0..=6 | 0x0e..=0x1a | 0x1c..=0x1f);
     str::from_utf8(bytes).ok().filter(|_| !bytes.iter().any(is_binary))
 }
 
-/// Returns whether bytes begin as those of a record with a schema: with a zero, and an id that is not
-/// zero. A large number looks the same, so this is only good for a hint.
+/// Checks for a zero magic byte and a nonzero schema id. Only a hint: large numbers match too.
 pub fn may_have_schema_id(bytes: &[u8]) -> bool {
     matches!(bytes, [0, id @ ..] if id.first_chunk::<4>().is_some_and(|id| i32::from_be_bytes(*id) > 0))
 }
 
-/// Appends two lower-case digits for each byte.
 pub fn append_hex(bytes: &[u8], out: &mut Vec<u8>) {
     out.extend(bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)]));
 }

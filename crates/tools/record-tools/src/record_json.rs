@@ -11,11 +11,11 @@
 //! write a line by hand, a key or value may also be any other JSON, whose text is then sent, the
 //! headers an object, and the timestamp a date. The lines of `kcat -J` are read too.
 //!
-//! A key or value that was decoded by its schema is any JSON, and `keySchemaId` or `valueSchemaId`
-//! says so. Such a line can only be read with a schema.
+//! A schema-decoded key or value is written as arbitrary JSON and marked by `keySchemaId` or
+//! `valueSchemaId`. Importing such a line requires a schema.
 //!
-//! Invariant: if `read` gets a line from `write`, it returns the same record. A line with
-//! another structure is an error that names the field, so no data is dropped silently.
+//! Invariant: `read` round-trips the output of `write`. Any unexpected structure is an error that
+//! identifies the field, so no data is dropped silently.
 
 pub(crate) mod exported;
 
@@ -53,12 +53,11 @@ pub(crate) struct RecordToWrite<'a> {
     pub(crate) headers: &'a [RecordHeader],
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
-    /// For a key and a value that are decoded JSON, the schema that the record has named, if any.
+    /// For the key and the value: `Some` if decoded to JSON, with the schema id if any.
     pub(crate) decoded: [Option<Option<SchemaId>>; 2],
 }
 
-/// A record that was read, with the fields that a producer needs. The line may also contain the
-/// offset, the timestamp type and the leader epoch, but the log decides on those.
+/// A record parsed for producing. Any offset, timestamp type or leader epoch is ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ParsedRecord {
     pub topic: Option<String>,
@@ -70,7 +69,7 @@ pub struct ParsedRecord {
     pub value: Option<Bytes>,
 }
 
-/// Why a line is not a record.
+/// An error from parsing a JSON record.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum RecordJsonError {
     #[error("line {line} is not valid JSON: {reason}; write a record as in {{\"key\":\"k\",\"value\":\"v\"}}")]
@@ -126,7 +125,6 @@ impl<'de> Visitor<'de> for Fields {
     }
 }
 
-/// Returns advice for an unknown field.
 fn unknown_field_hint(field: &str) -> String {
     match suggest::closest(field, FIELDS) {
         Some(near) => format!("did you mean '{near}'?"),
@@ -139,7 +137,7 @@ fn field_prefix(field: &str) -> String {
     if field.is_empty() { String::new() } else { format!("{field}: ") }
 }
 
-/// Appends the line of a record that a consumer has read, including the line end.
+/// Appends a consumed record as one newline-terminated line of JSON.
 pub fn write_line(out: &mut Vec<u8>, record: &PrintableRecord<'_>) {
     let record = RecordToWrite {
         topic: record.topic,
@@ -157,7 +155,7 @@ pub fn write_line(out: &mut Vec<u8>, record: &PrintableRecord<'_>) {
     write(out, &record);
 }
 
-/// Appends the record's line, including the line end.
+/// Appends the record as one newline-terminated line of JSON.
 pub(crate) fn write(out: &mut Vec<u8>, record: &RecordToWrite<'_>) {
     out.extend_from_slice(b"{\"topic\":");
     write_text(out, record.topic);
@@ -306,7 +304,7 @@ fn kind_of(value: &Value) -> &'static str {
     }
 }
 
-/// Reads values from one line, and names that line in errors.
+/// Parses the fields of one line, adding the line number to errors.
 #[derive(Clone, Copy)]
 struct LineContext {
     line: u64,
@@ -383,7 +381,7 @@ impl LineContext {
                 items.chunks(2).map(|pair| serde_json::json!({"key": pair[0], "value": pair[1]})).collect()
             }
             Value::Array(headers) => headers,
-            // An object with the fields of one header is more likely a list without its brackets.
+            // Exclude `{"key":…,"value":…}`, which is probably a header list missing its brackets.
             Value::Object(fields) if !(fields.contains_key("key") && fields.contains_key("value")) => {
                 fields.into_iter().map(|(key, value)| serde_json::json!({"key": key, "value": value})).collect()
             }
@@ -424,7 +422,7 @@ mod tests {
         read(text.as_bytes(), 7).unwrap_err().to_string()
     }
 
-    /// Checks that the fast path reads the line, and agrees with `read` whichever byte is changed.
+    /// Checks that the fast path accepts `line` and agrees with `read` on one-byte mutations.
     fn check_fast_path(line: &[u8], expected: &ParsedRecord) {
         let fast = |line: &[u8]| {
             let (mut parser, mut headers) = (exported::Parser::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! `--remote` and `--remote-config`, with which a tool reads the bucket of tiered storage itself.
+//! The `--remote` and `--remote-config` flags, for reading a tiered storage bucket directly.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use ottla_log::metadata::config::variables;
 use ottla_tiered_storage::{RemoteError, RemoteStorage};
 use ottla_wire::common::config_providers;
 
-/// Returns both flags. `help` says what the tool does with the bucket.
+/// Defines `--remote` and `--remote-config`. `help` is the help text for `--remote`.
 pub fn args(help: &'static str) -> [Arg; 2] {
     [
         value("remote", "URL", help).value_hint(ValueHint::DirPath),
@@ -31,7 +31,7 @@ impl RemoteOptions {
         RemoteOptions::from_url(session, url, options.value("remote-config")?).map(Some)
     }
 
-    /// `config` is the path of a broker's properties.
+    /// Builds the options for a bucket URL. `config` is the path of a broker properties file.
     pub fn from_url(session: &mut Session, url: &str, config: Option<&str>) -> anyhow::Result<RemoteOptions> {
         let mut properties = match config {
             Some(path) => connect::properties_file(session, path)?,
@@ -54,8 +54,8 @@ impl RemoteOptions {
     }
 }
 
-/// Keeps the store's settings and the config providers. A file in which no name has the store's
-/// prefix may have those settings without it.
+/// Keeps only remote storage and config provider settings. If no key has the remote storage prefix,
+/// unprefixed keys are accepted instead.
 fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
     const PREFIX_PROPERTY: &str = "remote.log.storage.manager.impl.prefix";
     const GROUPS: [&str; 10] =
@@ -69,7 +69,7 @@ fn retain_store_settings(properties: &mut BTreeMap<String, String>) {
     });
 }
 
-/// Adds advice on how to fix it to a remote storage error.
+/// Adds a suggested fix to a remote storage error.
 pub fn to_user_error(error: RemoteError) -> anyhow::Error {
     let failure = Failure::new(error.to_string());
     match error {

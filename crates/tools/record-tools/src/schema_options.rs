@@ -1,5 +1,4 @@
-//! What the console consumers and the console producer share about schemas: the flags for local
-//! files, and the names of Confluent's classes and properties.
+//! Schema flags, Confluent class names and properties shared by the console tools.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -60,7 +59,6 @@ pub(crate) fn file_args() -> [Arg; 5] {
     ]
 }
 
-/// Returns the name of a flag for keys or for values, such as `key-schema`.
 pub(crate) fn flag_name(part: Part, name: &str) -> String {
     format!("{}-{name}", part.name())
 }
@@ -83,7 +81,7 @@ pub(crate) fn schema_search_paths(options: &Options) -> Result<Vec<PathBuf>, Usa
     Ok(options.values("schema-path").into_iter().map(PathBuf::from).collect())
 }
 
-/// Returns the format of one of Confluent's classes. `role` is `Formatter` or `Reader`.
+/// Returns the schema type of a Confluent class. `role` is `Formatter` or `Reader`.
 pub(crate) fn format_of_class(class: &str, role: &str) -> Option<SchemaType> {
     match class.trim_start_matches("io.confluent.kafka.formatter.").strip_suffix(role)? {
         "AvroMessage" => Some(SchemaType::Avro),
@@ -93,7 +91,7 @@ pub(crate) fn format_of_class(class: &str, role: &str) -> Option<SchemaType> {
     }
 }
 
-/// Removes the properties that are meant for the registry's client, and returns them.
+/// Removes and returns the schema registry client properties.
 pub(crate) fn take_registry_properties(properties: &mut Properties) -> Properties {
     let mut taken = Properties::new();
     properties.retain(|key, value| {
@@ -106,14 +104,12 @@ pub(crate) fn take_registry_properties(properties: &mut Properties) -> Propertie
     taken
 }
 
-/// Removes a property that is `true` or `false`, and returns its value.
 pub(crate) fn take_boolean(properties: &mut Properties, key: &str) -> Result<Option<bool>, Usage> {
     let Some(text) = properties.remove(key) else { return Ok(None) };
     text.trim().to_ascii_lowercase().parse().map(Some).map_err(|_| Usage(format!("{key} takes true or false, not '{text}'")))
 }
 
-/// Refuses the properties of Confluent's tools that are left after the known ones were removed.
-/// One that only turns a missing feature off is removed.
+/// Rejects leftover Confluent properties, unless they only disable an unsupported feature.
 pub(crate) fn refuse_unsupported(properties: &mut Properties) -> Result<(), Usage> {
     let is_unsupported = |key: &str| UNSUPPORTED.iter().any(|beginning| key.starts_with(beginning));
     properties.retain(|key, value| !(is_unsupported(key) && key != "skip.known.types" && value.trim().eq_ignore_ascii_case("false")));

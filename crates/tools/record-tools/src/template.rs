@@ -1,8 +1,6 @@
-//! Templates for records, as in `kcat -f`: `%t`, `%k` and so on stand for the parts of a record,
-//! and `\n` and similar sequences for characters.
+//! `kcat -f` style templates, with placeholders such as `%t` and escapes such as `\n`.
 //!
-//! `kafka-console-consumer --format` prints records by a template, and
-//! `kafka-console-producer --format` reads them by one.
+//! Used by `--format` to print records in the consumer and to parse them in the producer.
 
 /// How a null header value is written, as in kcat, unless the user sets a null marker.
 pub(crate) const NULL_HEADER: &str = "NULL";
@@ -14,11 +12,11 @@ pub(crate) enum Field {
     Partition,
     Offset,
     Key,
-    /// The length is -1 if there is no key. The same applies to the value.
+    /// The key length, or -1 for null. The value length works the same way.
     KeyLength,
     Value,
     ValueLength,
-    /// The length as four bytes, with the highest first.
+    /// The value length as a 4-byte big-endian integer.
     ValueLengthBytes,
     Timestamp,
     /// Formatted as `name=value,name=value`.
@@ -39,7 +37,7 @@ const FIELDS: [(char, Field); 10] = [
 ];
 
 impl Field {
-    /// Returns the name of the field in a template.
+    /// Returns the field's placeholder, such as `%k`.
     pub(crate) fn token(self) -> String {
         FIELDS.iter().find(|(_, field)| *field == self).map(|(letter, _)| format!("%{letter}")).unwrap_or_default()
     }
@@ -84,7 +82,7 @@ pub(crate) fn parse(template: &str) -> Result<Vec<Part>, String> {
 fn unknown_token_message(token: Option<char>) -> String {
     let known: Vec<String> = FIELDS.iter().map(|(letter, _)| format!("%{letter}")).collect();
     let instead = match token {
-        // These are the names in rpk.
+        // Suggest the equivalents of rpk's placeholders.
         Some('v') => "use %s for the value".to_owned(),
         Some('d') => "use %T for the timestamp".to_owned(),
         _ => format!("use {} or %% for a percent sign", known.join(", ")),

@@ -8,7 +8,7 @@ use ottla_serdes::internal::SchemaId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DataFormat {
     Bytes,
-    /// The decoded text, and the schema that the record has named.
+    /// Decoded JSON, with the record's schema id if it has one.
     Json(Option<SchemaId>),
 }
 
@@ -20,7 +20,7 @@ pub struct PrintableRecord<'a> {
     pub partition: i32,
     pub offset: i64,
     pub leader_epoch: Option<i32>,
-    /// Only records that were read through a share group have it.
+    /// The delivery count, set only for records from a share group.
     pub delivery_count: Option<i16>,
     /// Milliseconds since the epoch, or -1 if the record has no timestamp.
     pub timestamp: i64,
@@ -28,12 +28,12 @@ pub struct PrintableRecord<'a> {
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
     pub headers: &'a [RecordHeader],
-    /// What `key` and `value` hold.
+    /// Whether `key` and `value` hold raw bytes or decoded JSON.
     pub shown: &'a [DataFormat; 2],
 }
 
 impl PrintableRecord<'_> {
-    /// Returns a copy that outlives the fetch.
+    /// Returns an owned copy of the record.
     pub fn to_record(self) -> ConsumerRecord {
         ConsumerRecord {
             topic: self.topic.into(),

@@ -1,4 +1,4 @@
-//! A listener with GSSAPI: its settings, its keys, and the users that it makes of principals.
+//! Tests of GSSAPI listeners: settings, keytabs and principal-to-user mapping.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The messages of GSSAPI, as other clients than ours send them.
+//! Tests of GSSAPI messages as sent by third-party clients.
 
 use std::sync::Arc;
 
@@ -26,7 +26,6 @@ fn send(connection: &mut Connection, message: &[u8]) -> Option<SaslAuthenticateR
     connection.receive::<SaslAuthenticateRequest>(2)
 }
 
-/// Returns the broker's last response.
 fn log_in(connection: &mut Connection, (initiator, token): (Initiator, Vec<u8>), choice: &[u8]) -> SaslAuthenticateResponse {
     assert_eq!(handshake(connection, "GSSAPI", 1), ErrorCode::None);
     let mut context = initiator.finish(None).expect("a context");

@@ -16,7 +16,7 @@ const BROKER: &str = "kafka/localhost";
 const BROKER_OPTIONS: &str = "useKeyTab=true storeKey=true keyTab=\"broker.keytab\" principal=\"kafka/localhost@EXAMPLE.COM\"";
 const KEYTAB_OPTIONS: &str = "useKeyTab=true keyTab=\"alice.keytab\" principal=\"alice\"";
 
-/// A KDC that knows the broker, alice and bob, and a directory with their keytabs.
+/// A test KDC with principals for the broker, alice and bob, and a directory of their keytabs.
 struct Realm {
     kdc: TestKdc,
     dir: TempDir,
@@ -37,7 +37,7 @@ impl Realm {
         std::fs::write(self.dir.path().join(name), content).expect("written");
     }
 
-    /// Returns ottla in this directory, in an environment that names no other realm's files.
+    /// Builds an ottla command for this realm, isolated from any other Kerberos configuration.
     fn ottla(&self, words: &str) -> std::process::Command {
         let mut command = program("ottla");
         let variables =
@@ -76,7 +76,6 @@ fn jaas(options: &str) -> String {
     format!("sasl.jaas.config={MODULE} {options};")
 }
 
-/// Returns the principal name of the last authenticated client.
 fn last_user(node: &SecuredBroker) -> String {
     let log = std::fs::read_to_string(node.dir.path().join("log")).expect("the log");
     let (_, rest) = log.rsplit_once("authenticated with GSSAPI as \"").expect("a login");

@@ -1,4 +1,4 @@
-//! `sasl.kerberos.principal.to.local.rules` give the names that Apache Kafka gives.
+//! Tests that `sasl.kerberos.principal.to.local.rules` maps names like Apache Kafka.
 
 use ottla::security::internal::ShortNamer;
 use ottla_kerberos::Principal;
@@ -8,7 +8,7 @@ fn short_name(namer: &ShortNamer, principal: &str) -> Result<String, String> {
     namer.short_name(&Principal::parse(principal, None).expect("a principal"))
 }
 
-/// tests/interop/KerberosRules.java writes the table, and explains it.
+/// The test cases are generated and documented by tests/interop/KerberosRules.java.
 #[test]
 fn names_are_those_of_apache_kafka() {
     let mut rows = include_str!("../../../golden/kerberos/rules.tsv").lines().map(|line| line.split('\t').collect::<Vec<_>>());

@@ -33,7 +33,7 @@ fn start_mock_cloud() -> Mock {
     })
 }
 
-/// Returns why a node with only these variables does not start. `{}` stands for the mock.
+/// Returns the startup error of a node with only these variables. `{}` expands to the mock.
 fn startup_error(mock: &Mock, url: &str, variables: &str) -> String {
     let dir = tempfile::tempdir().unwrap();
     let (key, issuer) = (include_str!("../../../golden/aiven/private.pem"), format!("{}/google", mock.url));

@@ -1,4 +1,4 @@
-//! An HTTP server that answers as a test says, and buckets whose endpoint it is.
+//! A scripted HTTP server, and object store clients that use it as their endpoint.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -18,7 +18,7 @@ pub(super) struct Mock {
 }
 
 impl Mock {
-    /// `answer` gets the head of a request and the beginning of its body. An empty answer hangs.
+    /// `answer` maps a request's headers and body prefix to a response. An empty response hangs.
     pub(super) fn start(mut answer: impl FnMut(&str) -> String + Send + 'static) -> Mock {
         test_support::watchdog::watch();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -37,14 +37,13 @@ impl Mock {
         mock
     }
 
-    /// In the settings, `{}` stands for this server.
+    /// Opens a bucket with `settings`, in which `{}` expands to this server's address.
     pub(super) fn bucket(&self, settings: &str) -> Bucket {
         let (bucket, warnings) = open(&settings.replace("{}", &self.url)).unwrap();
         assert_eq!(warnings, [""; 0]);
         bucket
     }
 
-    /// Returns how many requests had all these texts.
     pub(super) fn count(&self, texts: &[&str]) -> usize {
         self.requests.lock().unwrap().iter().filter(|request| texts.iter().all(|text| request.contains(text))).count()
     }

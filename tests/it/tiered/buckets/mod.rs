@@ -1,4 +1,4 @@
-//! The stores below tiered storage. The clouds and their metadata services are mocks on loopback.
+//! Tests of the object stores for tiered storage. Cloud services are mocked on loopback.
 
 mod clouds;
 mod logins;

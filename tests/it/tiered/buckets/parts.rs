@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, TcpStream};
 use super::mock::{Mock, S3, error_response, response};
 
 const ACCEPTED: &str = "<Result><UploadId>7</UploadId><ETag>1</ETag></Result>";
-/// Its CRC-32 is the check value of that algorithm.
+/// The standard CRC-32 test input, whose checksum is well known.
 const PART: &str = "123456789";
 const CRC: &str = "x-amz-checksum-crc32: y/Q5Jg==";
 const SHA256: &str = "x-amz-content-sha256: 15e2b0d3c33891ebb0f1ef609ec41942";

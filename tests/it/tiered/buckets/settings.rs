@@ -1,4 +1,4 @@
-//! URLs and the settings of Aiven's plug-in. No test here sends a request.
+//! Tests parsing of store URLs and Aiven plug-in settings. No requests are sent.
 
 use ottla_object_storage::Bucket;
 use proptest::prelude::*;

@@ -16,7 +16,7 @@ async fn keys(bucket: &Bucket, prefix: &str) -> Vec<String> {
     bucket.list(prefix).await.unwrap().into_iter().map(|object| object.key).collect()
 }
 
-/// `OTTLA_TEST_BUCKET` adds the URL of a real store.
+/// Set `OTTLA_TEST_BUCKET` to a URL to also test a real store.
 #[tokio::test]
 async fn all_stores_behave_alike() {
     let (_dir, files) = directory().await;

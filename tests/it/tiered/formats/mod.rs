@@ -17,8 +17,8 @@ use ottla::protocol::compression::Compression;
 use ottla_log::storage::checkpoint::epochs_text;
 use ottla_tiered_storage::{AbortedTxn, RemoteStorage, SegmentData, SegmentMetadata};
 
-/// Aiven's plug-in wrote these: the values `record 0` to `record 19` of `orders`, in chunks of 512
-/// bytes. The keys beside them serve only these tests.
+/// Golden objects written by Aiven's plug-in: the values `record 0` to `record 19` of `orders`, in
+/// 512-byte chunks. The keys in that directory are for these tests only.
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/aiven");
 
 /// The timestamp of offset 0. Each later record is a millisecond newer.
@@ -43,7 +43,7 @@ struct Partition {
     number: i32,
     batches: Vec<Bytes>,
     epochs: Vec<(i32, i64)>,
-    /// After each offset, the first offsets of the open transactions by producer.
+    /// For each offset, the open transactions after it, as a map from producer id to first offset.
     open: Vec<BTreeMap<i64, i64>>,
     aborted: Vec<AbortedTxn>,
 }

@@ -145,12 +145,12 @@ async fn no_flipped_bit_in_the_plug_ins_objects_changes_or_skips_a_record() {
     data.offset_index = [1, size as u32, 3, 3 * size as u32].into_iter().flat_map(u32::to_be_bytes).collect();
     storage.upload(&segment, data).await.unwrap();
     convert_to_aiven_manifests(&storage).await;
-    // Nothing protects a batch's leader epoch.
+    // Skip bytes 12 to 15 of each batch, because no checksum covers the leader epoch.
     let in_log = (0..4 * size).filter(|byte| !(12..16).contains(&(byte % size))).map(|byte| (".log", byte));
     for (suffix, byte) in in_log.chain((0..16).map(|byte| (".indexes", byte))) {
         let key = key(&memory, suffix);
         let sound = memory.objects()[&key].clone();
-        // The CRC notices any bit from byte 21 on, so one of each such byte is enough.
+        // The CRC covers everything from byte 21, so flipping one bit per byte is enough there.
         for bit in 0..if byte % size < 21 { 8 } else { 1 } {
             let (storage, mut flipped) = (open(&memory, ""), sound.to_vec());
             flipped[byte] ^= 1_u8 << bit;
@@ -250,7 +250,7 @@ async fn readers_share_each_download() {
     storage.read(&segment, 1, 10, 1, true).await.unwrap();
     assert_eq!(memory.requests(Operation::Get) - before, 3, "the manifest, the index and a chunk");
     fail(&memory, Operation::Get, "log", Fault::Delay(Duration::from_millis(20)));
-    // A reader that gives up leaves its download to the others.
+    // A cancelled read must leave its download running for other readers.
     let _ = tokio::time::timeout(Duration::from_millis(1), storage.read(&segment, 5, 10, 1, true)).await;
     let mut readers = tokio::task::JoinSet::new();
     for _ in 0..50 {
@@ -269,7 +269,7 @@ async fn a_read_requests_its_chunks_concurrently() {
     let storage = open(&memory, "");
     let segment = log.upload(&storage, 0..20).await;
     fail(&memory, Operation::Get, "log", Fault::Delay(Duration::from_secs(3600)));
-    // The index leads to the end of the first chunk, and the megabyte ends in the third.
+    // The index points to the end of the first chunk, so the 1 MB read ends in the third chunk.
     tokio::select! {
         _ = storage.read(&segment, 4, 20, 1 << 20, true) => panic!("the store hangs"),
         () = async { while storage.stats().misses < 5 { tokio::time::sleep(Duration::from_millis(1)).await } } => {}

@@ -1,4 +1,4 @@
-//! `ottla consume --remote` and `ottla check --remote`.
+//! Tests of `ottla consume --remote` and `ottla check --remote`.
 
 use std::ops::Range;
 use std::path::Path;
@@ -45,7 +45,7 @@ fn ottla(bucket: impl AsRef<Path>, line: &str) -> Call {
     Call { is_success: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
 }
 
-/// Prints each record as its offset and its character.
+/// Builds a consume command that prints each record's offset and value.
 fn consume(dir: &TempDir, options: &str) -> Call {
     ottla(dir, &format!("consume t --format %o%s {options}"))
 }
@@ -120,7 +120,8 @@ async fn no_aborted_record_is_printed_although_its_marker_is_not_uploaded() {
 
 #[tokio::test]
 async fn only_the_history_that_survived_an_unclean_election_is_read() {
-    // The old leader committed the transaction, and the new one, which had only three records, aborted it.
+    // The old leader committed the transaction. The new leader had only three records and aborted
+    // it.
     let (dir, storage) = bucket(Layout::Aiven, &Partition::new(".a.1------"), &[0..5, 5..10]).await;
     Partition::new(".a./+A+").upload(&storage, 2..6).await;
     consume(&dir, "").prints("0.1a2.3+5+");

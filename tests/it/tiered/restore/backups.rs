@@ -1,4 +1,4 @@
-//! What running brokers back up, and what they say about it.
+//! Tests what running brokers back up, and how they report backup status.
 
 use test_support::wait::wait_until;
 
@@ -9,7 +9,7 @@ use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 fn a_new_schema_is_backed_up_immediately() {
     let tiered = TieredCluster::start(1, &[BACKUP[0], "remote.backup.interval.ms=3600000"]);
     tiered.create("_schemas", "1", &COMPACTED);
-    // The cluster has claimed its bucket.
+    // Wait until the cluster has claimed its bucket.
     await_backup(&tiered, "", |_| true);
     Clients::new(tiered.bootstrap()).write("_schemas", 0..1, true);
     await_backup(&tiered, "", |it| reported_range(it, "_schemas") == (0..2));
@@ -54,7 +54,7 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
 
     let data = tiered.data(9).display().to_string();
     restore(&tiered, &format!("--data {data} --read-only"));
-    // The folder goes in one step, because the node writes to it as soon as the old index is gone.
+    // Remove the directory atomically, because the node writes to it once the old index is gone.
     std::fs::rename(tiered.store().join(format!("ottla/backup/logs/{id}/0")), tiered.dir.path().join("given-up")).expect("moved");
     let copy = serve(&tiered, &["--data", &data]);
     assert_eq!(Clients::new(copy.address.to_string()).read("state", None), written);
@@ -87,7 +87,7 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
     tiered.produce("t", 0..55);
     tiered.await_offset("t", LATEST_TIERED, 49);
     tiered.take(1).terminate();
-    // The first segment and the third are gone, and the fourth lacks its records.
+    // Delete the first and third segments, and the fourth segment's `.log` object.
     for (first_offset, suffix) in [(0, ""), (20, ""), (30, ".log")] {
         let is_lost = |name: &str| name.contains(&format!("/{first_offset:020}-")) && name.ends_with(suffix);
         tiered
@@ -101,6 +101,6 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
     for offsets in ["0 to 9", "20 to 29", "30 to 39"] {
         assert!(report["warnings"].to_string().contains(&format!("t-0 lacks the offsets {offsets}")), "{report}");
     }
-    // A restore does not look at all segments, and says so.
+    // A restore does not check every segment, so it must report that more may be lost.
     assert!(reported_loss(&restore(&tiered, &format!("--data {}", tiered.data(9).display())), "t").1);
 }

@@ -19,10 +19,10 @@ use crate::tiered::fixture::{LATEST_TIERED, TieredCluster, files, value};
 
 const LOAD_TOPICS: [&str; 3] = ["orders", "payments", "state"];
 
-/// By topic and offset: the records of the transactions whose commit was asked for.
+/// The records of transactions for which a commit was requested, by topic and offset.
 type Committed = Arc<Mutex<BTreeMap<&'static str, BTreeMap<i64, i64>>>>;
 
-/// Writes transactions over all topics until the cluster is gone, and aborts every third.
+/// Writes transactions to all topics until the cluster stops, aborting every third transaction.
 async fn run_transactional_load(producer: Producer, first: i64, committed: Committed) -> Result<(), ClientError> {
     for round in 0..2_000 {
         producer.begin_transaction()?;
@@ -69,7 +69,7 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     assert_eq!(LOAD_TOPICS.map(|topic| clients.read(topic, None)), expected);
     assert!(tiered.partition("orders").expect("restored").leader_epoch > 1_000_000);
 
-    // A producer from before is refused, and its transactional id works for a new one.
+    // A producer from before the restore is fenced, but a new one can reuse its transactional id.
     zombie.begin_transaction().expect("begun");
     let refusal = format!("{:?}", clients.runtime.block_on(send(&zombie, "orders", 0)));
     assert!(refusal.contains("InvalidProducerIdMapping"), "{refusal}");
@@ -81,7 +81,7 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     assert_eq!(clients.read("orders", Some("ahead")), new);
     assert_eq!(clients.read("orders", Some("behind")), records_in_range(&expected[0], 20..i64::MAX));
 
-    // The restored cluster is lost too, and comes back as a single node.
+    // Destroy the restored cluster too, and restore it as a single node.
     await_backup(&tiered, "", |it| ["orders", "state"].iter().all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3));
     lose_disks(&mut tiered, &all);
     let data = tiered.dir.path().join("single").display().to_string();

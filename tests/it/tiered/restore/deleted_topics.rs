@@ -47,7 +47,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
         tiered.assert_has("t", 12..45);
     }
 
-    // After the grace time the backup of a compacted topic goes too.
+    // A deleted compacted topic's backup is also removed after the grace period.
     let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
     let folder = tiered.store().join("ottla/backup/logs").join(id);
     assert!(!files(&folder).is_empty());

@@ -1,4 +1,4 @@
-//! Runs `ottla restore`, reads its reports, and has clients for the clusters.
+//! Helpers to run `ottla restore`, parse its reports, and read and write test data.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -23,7 +23,7 @@ use crate::tiered::fixture::{TieredCluster, files, value};
 
 pub(crate) const BACKUP: [&str; 4] =
     ["remote.backup.enable=true", "remote.backup.interval.ms=200", "remote.log.deleted.topic.retention.ms=3600000", LONG_SHUTDOWN];
-/// A loaded machine must not cut a last backup short.
+/// A long shutdown timeout, so that the final backup completes even on a loaded machine.
 pub(super) const LONG_SHUTDOWN: &str = "remote.backup.shutdown.timeout.ms=120000";
 pub(crate) const COMPACTED: [&str; 3] = ["remote.storage.enable=false", "local.retention.bytes=-2", "cleanup.policy=compact"];
 pub(super) const WITH_ACLS: [&str; 2] =
@@ -50,7 +50,6 @@ pub(super) fn restore(tiered: &TieredCluster, options: &str) -> Value {
     serde_json::from_str(&expect_success(try_restore(tiered, &format!("--yes {options}")))).expect("JSON")
 }
 
-/// Waits until the report of a dry run satisfies `holds`.
 pub(crate) fn await_backup(tiered: &TieredCluster, options: &str, holds: impl Fn(&Value) -> bool) -> Value {
     eventually("a backup", || serde_json::from_slice(&try_restore(tiered, &format!("--dry-run {options}")).stdout).ok().filter(&holds))
 }
@@ -121,8 +120,8 @@ impl Clients {
         written
     }
 
-    /// Returns the committed records of partition 0 up to its end, which an open transaction would
-    /// keep out of reach. A group begins at its offset.
+    /// Reads partition 0's committed records, starting at `group`'s offset if given. It reads to
+    /// the log end, so an open transaction would block it.
     pub(super) fn read(&self, topic: &str, group: Option<&str>) -> BTreeMap<i64, i64> {
         let (name, mut numbers) = (TopicPartition::new(topic, 0), BTreeMap::new());
         let wanted = BTreeMap::from([(name.clone(), OffsetSpec::Latest)]);
@@ -158,7 +157,7 @@ impl Clients {
     }
 }
 
-/// Each record has its own key, so compaction removes none.
+/// Sends a record with a unique key, so that compaction never removes it.
 pub(super) async fn send(producer: &Producer, topic: &str, number: i64) -> Result<i64, ClientError> {
     let (key, text) = (number.to_be_bytes(), value(number));
     let record = ProducerRecord { topic, partition: Some(0), key: Some(&key), value: Some(text.as_bytes()), ..Default::default() };
@@ -174,7 +173,6 @@ pub(super) fn serve(tiered: &TieredCluster, options: &[&str]) -> Broker {
     Broker::start_command(command(options).args(["--listen", "127.0.0.1:0", "--remote"]).arg(tiered.store()))
 }
 
-/// Returns a report's line for a partition, or null.
 pub(super) fn partition_row<'a>(report: &'a Value, topic: &str, partition: i32) -> &'a Value {
     let found = report["partitions"].as_array().expect("a list").iter().find(|it| it["topic"] == topic && it["partition"] == partition);
     found.unwrap_or(&Value::Null)

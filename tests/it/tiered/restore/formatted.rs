@@ -1,4 +1,4 @@
-//! A broker that is formatted instead of restored, or restored late.
+//! Tests of brokers that are formatted instead of restored, or are restored late.
 
 use std::collections::BTreeMap;
 

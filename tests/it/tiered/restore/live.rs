@@ -1,4 +1,4 @@
-//! The old cluster goes on replacing its backups while a restore reads them.
+//! Tests restoring while the original cluster is still overwriting its backups.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,7 +15,7 @@ use crate::tiered::fixture::TieredCluster;
 
 type Objects = BTreeMap<String, Vec<u8>>;
 
-/// Returns a cluster's bucket at two times. No version of the first backup is left in the second.
+/// Returns two snapshots of a bucket. The second contains no part of the first's backup.
 fn two_buckets() -> [Objects; 2] {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     let objects = |tiered: &mut TieredCluster| {
@@ -73,7 +73,7 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
     let ([first, second], memory) = (two_buckets(), Memory::new());
     let store = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
     Runtime::new().expect("a runtime").block_on(async {
-        // The bucket changes before each request of a dry run in turn.
+        // Switch the bucket's contents before the nth request of a dry run, for every n.
         for at in 0.. {
             put(&memory, &first);
             let (mut requests, changing, second) = (0.., memory.clone(), second.clone());

@@ -1,4 +1,4 @@
-//! Wrong commands and wrong clusters change nothing.
+//! Tests that a restore with wrong arguments or the wrong cluster changes nothing.
 
 use test_support::wait::wait_until;
 
@@ -12,7 +12,7 @@ use crate::tiered::ownership::take_over;
 #[test]
 fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     let mut tiered = TieredCluster::formatted(1, &BACKUP);
-    // The node gives itself an id that `--cluster-id` accepts.
+    // The node must generate a cluster id that `--cluster-id` accepts.
     std::fs::remove_dir_all(tiered.data(1)).expect("removed");
     tiered.start_node(1);
     tiered.create("state", "1", &COMPACTED);
@@ -41,7 +41,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     assert_refused(&try_restore(&tiered, &format!("--yes {node}")), "--cluster-id");
     assert_refused(&try_restore(&tiered, &format!("--yes {node} --cluster-id {id} --brokers 2")), "node 1 is a broker");
 
-    // A damaged piece stops the restore after it has formatted the directory.
+    // A corrupt backup piece fails the restore after the directory has been formatted.
     let pieces: Vec<_> = before.iter().filter(|(path, _)| path.to_string_lossy().contains("-piece-")).collect();
     pieces.iter().for_each(|(path, bytes)| std::fs::write(path, &bytes[1..]).expect("written"));
     let whole = format!("{node} --cluster-id {id}");
@@ -55,7 +55,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     tiered.start_node(1);
     assert_eq!(Clients::new(tiered.bootstrap()).read("state", None), written);
 
-    // The same command would now undo what the cluster has done since.
+    // Repeating the restore now would discard the cluster's newer changes.
     tiered.create("later", "1", &COMPACTED[..2]);
     tiered.produce("later", 0..1);
     await_backup(&tiered, "", |it| reported_range(it, "later").end == 1);

@@ -1,4 +1,4 @@
-//! Backups, and `ottla restore` for a cluster that has lost its disks and for a deleted topic.
+//! Tests of backups, and of `ottla restore` for lost disks and deleted topics.
 
 mod backups;
 mod cluster;

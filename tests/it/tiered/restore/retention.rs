@@ -1,5 +1,5 @@
-//! A restored cluster deletes nothing that the old one has kept. The fixture's records are years old, so
-//! the default retention would delete them.
+//! Tests that a restored cluster retains everything that the original did. The fixture's records
+//! are years old, so the default retention would delete them.
 
 use std::path::Path;
 use std::process::Output;
@@ -51,7 +51,6 @@ fn assert_keeps_records(node: &Broker) {
     assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..30).map(|number| (number, number)).collect());
 }
 
-/// Returns the options of the `ottla serve` that a restore has printed.
 fn printed_options(output: &Output) -> String {
     let notices = String::from_utf8_lossy(&output.stderr);
     notices.split_once("start it with: ottla serve ").unwrap_or_else(|| panic!("{output:?}")).1.trim().to_owned()

@@ -1,4 +1,4 @@
-//! Secrets are in the bucket only with a key.
+//! Tests that secrets are backed up only if an encryption key is configured.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -14,7 +14,7 @@ use super::fixture::{
 use crate::tiered::fixture::{EARLIEST, TieredCluster, value};
 
 /// Byte patterns of secrets. A SCRAM record starts with name length, name and mechanism. The length
-/// is needed because the list of withheld secrets can end with the other two.
+/// is needed because the list of withheld secrets can end with the name and mechanism.
 const SECRETS: [&str; 3] = ["\u{6}alice\u{1}", "open-sesame", "0000777"];
 
 fn any_file_contains(dir: &Path, text: &str) -> bool {

@@ -1,4 +1,4 @@
-//! The offsets of source connectors must not be ahead of what they have written.
+//! Tests that restored source connector offsets are never ahead of the restored records.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
         let record = ProducerRecord { topic, key, value, timestamp, ..Default::default() };
         clients.runtime.block_on(async { producer.send(record).await.expect("sent").wait().await.expect("written") });
     };
-    // The bucket gets `torn` up to minute 9.
+    // The topic `torn` is backed up only through minute 9.
     for minute in 0..15 {
         ["torn", "whole"].iter().for_each(|topic| write(topic, minute, "", Some(&value(minute))));
     }
@@ -44,7 +44,7 @@ fn offsets_that_are_ahead_of_the_output_are_set_back_or_held() {
     ];
     for (key, minutes, _) in &histories {
         for &minute in minutes {
-            // A negative number stands for a tombstone.
+            // A negative minute writes a tombstone.
             write("etl-positions", i64::abs(minute), key, (minute > 0).then(|| json!({"n": minute}).to_string()).as_deref());
         }
     }

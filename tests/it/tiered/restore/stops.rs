@@ -1,4 +1,4 @@
-//! The last backup of a clean stop, and what a report may claim with it and without.
+//! Tests the final backup at clean shutdown, and the restore report with and without it.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ fn a_clean_stop_stores_all_and_counts_what_stays_on_the_disk() {
     }
     clients.commit("readers", "prompt", 12);
     tiered.tool("kafka-configs --alter --client app --add-config producer_byte_rate=12345");
-    // The marker of the transaction is written after its commit is answered.
+    // Wait for the commit marker, which is written after the commit response.
     tiered.await_offset("state", -1, 6);
     let running = await_backup(&tiered, "", |it| reported_range(it, "slow").end == 10);
     assert_eq!((&running["stoppedCleanly"], reported_loss(&running, "slow").1), (&json!(false), true));

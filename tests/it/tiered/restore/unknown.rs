@@ -1,4 +1,4 @@
-//! Topics and partitions that have come after the last backup of the metadata.
+//! Tests restoring topics and partitions created after the last metadata backup.
 
 use serde_json::{Value, json};
 use test_support::files::copy_dir;
@@ -48,7 +48,7 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
     ["late", "plain"].iter().for_each(|topic| tiered.produce(topic, 0..15));
     tiered.create("state", "1", &COMPACTED);
     let state = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
-    // The backup of a coordinator's new topic can come a round before the metadata that names it.
+    // A new coordinator topic can be backed up one round before the metadata that lists it.
     let has_all = |it: &Value| ["late", "plain", "state"].map(|topic| reported_range(it, topic).end) == [10, 10, 6];
     let whole = await_backup(&tiered, "", |it| has_all(it) && it["unknownTopics"] == json!([]));
     lose_disks(&mut tiered, &[1]);
@@ -88,7 +88,7 @@ fn a_restored_cluster_leaves_an_unknown_topic_in_the_bucket() {
     tiered.start_node(1);
     assert_eq!(unknown[0]["topic"], "late");
 
-    // Not even a new topic with the same name causes its deletion.
+    // Creating a topic with the same name must not delete the unknown topic's data.
     tiered.fill("late", "1");
     tiered.tool("kafka-topics --delete --topic late");
     tiered.await_log(1, "deleted the remote segments of the deleted topic late");

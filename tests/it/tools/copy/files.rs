@@ -27,7 +27,7 @@ async fn a_file_is_extended_or_resumed_and_never_lost() {
     trim(dir.path(), &broker, "t", 10).await;
     assert_eq!(json(copy("t --to-file f")).await["copied"]["records"], 10);
     let second = fs::read(&path).unwrap();
-    // A run can end at any byte, also while it copies the earlier file.
+    // A copy can be interrupted at any byte, even while it is copying the existing file.
     for length in [0, 7, 500, first.len() + 10, second.len() - 1, second.len()] {
         fs::write(&path, &first).and_then(|()| fs::write(&partial, &second[..length])).unwrap();
         run_ok(copy("t --to-file f")).await;
@@ -82,7 +82,7 @@ async fn a_restore_says_which_records_it_does_not_bring() {
     let all = read(&mut connection, "t", 0, 0);
     trim(dir.path(), &broker, "t", 8).await;
     run_ok(copy("t --to-file holed --allow-gaps")).await;
-    // The gap outlasts a run that extends the file.
+    // The gap must persist after a run that extends the file.
     run_ok(copy("t --to-file holed")).await;
     let result = json(copy("--from-file holed a")).await;
     assert_eq!(result["gaps"], serde_json::json!([{"partition": 0, "start": 4, "end": 8}]));
@@ -103,7 +103,7 @@ async fn a_restore_says_which_records_it_does_not_bring() {
     let result = json(copy("t c")).await;
     assert!(result["warnings"][0].as_str().unwrap().contains("has deleted 1 record of"), "{result}");
 
-    // What the target's retention deletes does not stop the next restore.
+    // Records deleted by the target's retention must not block the next restore.
     run_ok(copy("--from-file full d --config retention.ms=86400000 --allow-cleanup")).await;
     trim(dir.path(), &broker, "d", 10).await;
     write(&mut connection, ("t", 0), 10..12, 10, Compression::None);

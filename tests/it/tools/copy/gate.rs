@@ -26,7 +26,7 @@ pub(super) struct HeldRequest {
 }
 
 impl HeldRequest {
-    /// Gives the request to the broker, and keeps the response from its sender.
+    /// Forwards the request to the broker, but withholds the response from the client.
     pub(super) fn deliver_without_reply(&self) {
         let mut connection = Connection::open(self.broker);
         connection.write(&self.frame);

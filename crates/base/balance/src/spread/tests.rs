@@ -26,7 +26,6 @@ fn bytes_on(assignment: &Assignment, sizes: &Sizes, id: i32) -> u64 {
     assignment.iter().filter(|(_, replicas)| replicas.contains(&id)).map(|(name, _)| sizes[name]).sum()
 }
 
-/// Returns the sizes of the replicas that a broker gets.
 fn sizes_copied_to(old: &Assignment, new: &Assignment, sizes: &Sizes, id: i32) -> Vec<u64> {
     new.iter().filter(|(name, replicas)| replicas.contains(&id) && !old[*name].contains(&id)).map(|(name, _)| sizes[name]).collect()
 }
@@ -107,7 +106,7 @@ fn random_plans_keep_placement_invariants() {
             }
         }
         let (factor, number) = (1 + random.below(count.min(4) as u64) as usize, random.below(30) as usize);
-        // One broker is to be emptied in half of the cases.
+        // Drain one broker in half of the cases.
         let leaving = random.below(2) as i32;
         let (old, sizes) = random_assignment(&mut random, number, count + leaving, factor);
         let wish = PlacementGoal { replication_factor: None, is_even: random.one_in(2) };

@@ -12,7 +12,7 @@ fn continuous_balancer() -> Balancer {
     Balancer::continuous(ActionDelays::default(), false)
 }
 
-/// Returns four brokers that are even, and each have two of four partitions.
+/// Returns a balanced cluster of four brokers, each hosting two of the four partitions.
 pub(super) fn balanced_cluster() -> World {
     (1..=4).fold(World::from_racks("----"), |world, id| world.with("t", 1, &[id, id % 4 + 1], 100))
 }
@@ -30,7 +30,7 @@ fn blocking_causes(round: &RoundOutput) -> Vec<Cause> {
     round.events.iter().filter_map(|event| if let Event::Hindered(it) = event { Some(it.cause) } else { None }).collect()
 }
 
-/// Runs a round now and one after a time, and returns the second.
+/// Runs two balancer rounds, `time` apart, and returns the second round's output.
 pub(super) fn run_round_after(world: &mut World, balancer: &mut Balancer, time: Duration) -> RoundOutput {
     assert_eq!(world.round(balancer, SECOND).begin, []);
     world.round(balancer, time)

@@ -118,8 +118,8 @@ fn balancer_converges_under_fluctuating_load() {
     });
 }
 
-/// Returns brokers in three racks, with partitions of 20 to 100 MiB. The last `empty` have none, and
-/// the first of each rack has more than its share.
+/// Returns a three-rack cluster with partitions of 20 to 100 MiB. The last `empty` brokers are
+/// empty, and the first broker of each rack is overloaded.
 fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -> World {
     let mut world = World::from_racks(&"abc".chars().cycle().take(brokers as usize).collect::<String>());
     world.machines.values_mut().for_each(|it| it.disks[0].total = 1 << 44);
@@ -141,7 +141,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
         let mut world = large_world(random, brokers, empty, 600);
         let (loads, plan) = (world.mib(), world.plan());
         let mean = loads.iter().sum::<u64>() as f64 / brokers as f64;
-        // Each partition has a replica in every rack, so bytes can move only within one.
+        // Each partition has a replica in every rack, so bytes can move only within a rack.
         let of_rack = |rack| {
             let beyond = |by: &dyn Fn(f64) -> f64| loads.iter().skip(rack).step_by(3).map(|mib| by(*mib as f64).max(0.0)).sum::<f64>();
             beyond(&|mib| mib - 1.05 * mean).max(beyond(&|mib| 0.95 * mean - mib))
@@ -157,7 +157,7 @@ fn plan_balances_within_5_percent_with_near_minimal_copying() {
     });
 }
 
-/// With `OTTLA_PARTITIONS` and `--nocapture` it shows what a plan costs on 100 brokers.
+/// Run with `OTTLA_PARTITIONS` and `--nocapture` to print the planning cost for 100 brokers.
 #[test]
 #[allow(clippy::print_stderr)]
 fn planning_cost_is_linear_in_partitions() {

@@ -29,10 +29,10 @@ pub(super) struct Machine {
 #[derive(Clone, Default)]
 pub(super) struct Log {
     pub(super) state: Partition,
-    /// The disk of each replica, also of those that are being added.
+    /// The disk index of each replica, including replicas being added.
     pub(super) disks: BTreeMap<i32, usize>,
     pub(super) future_replicas: BTreeMap<i32, usize>,
-    /// The bytes that each copy has so far.
+    /// The bytes copied so far to each new replica.
     pub(super) copied: u64,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Returns brokers from 1 on, each with a disk of 16 GiB. Each letter is a rack, and `-` is none.
+    /// Creates one broker per character of `racks` (`-` means no rack), each with a 16 GiB disk.
     pub(super) fn from_racks(racks: &str) -> World {
         let machine = |rack: char| Machine {
             rack: (rack != '-').then(|| rack.to_string()),
@@ -55,7 +55,7 @@ impl World {
         World { machines: (1..).zip(racks.chars().map(machine)).collect(), ..World::default() }
     }
 
-    /// Adds partitions of this many MiB to a topic. Topics must come in the order of their names.
+    /// Adds `count` partitions of `mib` MiB each. Topics must be added in name order.
     pub(super) fn with(mut self, topic: &str, count: usize, replicas: &[i32], mib: u64) -> World {
         for _ in 0..count {
             let last = self.logs.last().map(|it| &it.state.name).filter(|it| *it.topic == *topic);
@@ -134,7 +134,6 @@ impl World {
         &mut self.logs[at]
     }
 
-    /// Starts a manual reassignment.
     pub(super) fn reassign(&mut self, at: usize, to: &[i32]) {
         let log = &mut self.logs[at];
         log.disks.retain(|id, _| log.state.replicas.contains(id));
@@ -172,7 +171,7 @@ impl World {
         (state.is_marked, log.copied) = (true, 0);
     }
 
-    /// Lets time pass, and runs one round.
+    /// Advances the clock and runs one balancer round.
     pub(super) fn round(&mut self, balancer: &mut Balancer, after: Duration) -> RoundOutput {
         self.now += after;
         let round = balancer.round(self.now, &self.view());
@@ -207,7 +206,7 @@ impl World {
         self.settle();
     }
 
-    /// Runs rounds until the balancer has nothing to do, and returns the moves that it has given up.
+    /// Runs rounds until the balancer is idle. Returns the causes of any abandoned moves.
     pub(super) fn finish(&mut self, balancer: &mut Balancer) -> Vec<Cause> {
         let mut causes = Vec::new();
         for _ in 0..200 {
@@ -224,14 +223,13 @@ impl World {
         Balancer::with_one_off_plan(self.now, &self.view(), false, false).1
     }
 
-    /// Makes a one-off plan and executes it.
     pub(super) fn rebalance(&mut self) -> Plan {
         let (mut balancer, plan) = Balancer::with_one_off_plan(self.now, &self.view(), false, false);
         assert_eq!(self.finish(&mut balancer), []);
         plan
     }
 
-    /// Returns the sum for each broker.
+    /// Sums `weight` over each broker's replicas.
     pub(super) fn sum(&self, weight: impl Fn(&Partition, i32) -> u64) -> Vec<u64> {
         let of = |id: &i32| self.logs.iter().filter(|it| it.state.replicas.contains(id)).map(|it| weight(&it.state, *id)).sum();
         self.machines.keys().map(of).collect()

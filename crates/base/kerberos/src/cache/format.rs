@@ -1,4 +1,4 @@
-//! The bytes of a ticket cache, in versions 3 and 4. KCM and the keyring use those of version 4.
+//! The ticket cache file format, versions 3 and 4. KCM and the keyring use version 4 encoding.
 
 use crate::binary::Cursor;
 use crate::messages::{TicketTimes, TypedData};
@@ -9,8 +9,7 @@ pub(crate) struct Contents {
     pub(crate) tickets: Vec<CachedTicket>,
 }
 
-/// A ticket whose key may be of any type. A cache keeps its own settings in this form too, as
-/// tickets for services of the realm `X-CACHECONF:`.
+/// A raw cache entry with a key of any type. Entries in realm `X-CACHECONF:` are cache settings.
 pub(crate) struct CachedTicket {
     pub(crate) client: Principal,
     pub(crate) service: Principal,
@@ -27,7 +26,7 @@ pub(crate) fn parse_file(bytes: &[u8]) -> Option<Contents> {
         file.read_u16_prefixed()?;
     }
     let owner = read_principal(&mut file)?;
-    // Another program may be appending a ticket, so the list ends at the first that is not whole.
+    // Stop at the first incomplete ticket, which another program may still be appending.
     Some(Contents { owner, tickets: std::iter::from_fn(|| read_ticket(&mut file, version == 0x0503)).collect() })
 }
 

@@ -1,5 +1,4 @@
-//! Reads a ticket cache from a KCM daemon such as SSSD's, the default of Fedora and RHEL. Only
-//! operations that change nothing are sent.
+//! A read-only client for KCM ticket caches such as SSSD's, the default on Fedora and RHEL.
 
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
@@ -36,9 +35,9 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
     Ok(Contents { owner, tickets })
 }
 
-/// Returns `None` if the daemon responds with an error, as it does for missing entries.
+/// Sends a KCM request. Returns `None` on an error response, such as for a missing entry.
 fn call(daemon: &mut UnixStream, operation: u8, arguments: &[u8]) -> io::Result<Option<Vec<u8>>> {
-    // Version 2.0 of the protocol, and the operation as 16 bits.
+    // The request header: protocol version 2.0 and a 16-bit opcode.
     daemon.write_all(&with_u32_length(&[&[2, 0, 0, operation], arguments].concat()))?;
     let mut number = || {
         let mut bytes = [0; 4];

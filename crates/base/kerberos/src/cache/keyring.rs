@@ -1,6 +1,5 @@
-//! Reads a ticket cache from the keyrings of Linux, where RHEL without KCM and many SSSD sites keep
-//! it. MIT's layout is a collection, in it a keyring for each cache, and in that a key for each
-//! ticket.
+//! Reads a ticket cache from the Linux kernel keyring, as used by RHEL without KCM and often by
+//! SSSD. In MIT's layout, a collection holds one keyring per cache, with one key per ticket.
 
 use std::io;
 
@@ -12,13 +11,13 @@ use crate::principal::Principal;
 
 const PROCESS: i32 = KeyRingIdentifier::Process as i32;
 const SESSION: i32 = KeyRingIdentifier::Session as i32;
-/// The kernel's limit for a key.
+/// The kernel's maximum key payload size.
 const MAX_KEY_BYTES: usize = 1 << 20;
 
 /// Returns the description and the content of a key. A keyring's content is the ids of its keys.
 type KeyReader<'a> = &'a dyn Fn(i32) -> Option<(String, Vec<u8>)>;
 
-/// `name` is `persistent_keyring_id:UID`, `user_keyring_id:NAME`, `session:NAME` or `NAME`, and may go on with `:CACHE`.
+/// `name` is `persistent:UID`, `user:NAME`, `session:NAME` or `NAME`, plus an optional `:CACHE`.
 pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Contents> {
     let mut parts = name.splitn(3, ':');
     let (anchor, collection) = match (parts.next().unwrap_or_default(), parts.next()) {
@@ -30,8 +29,8 @@ pub(super) fn read(name: &str, wanted: Option<&Principal>) -> io::Result<Content
     find(&read_kernel_key, anchor, &collection, parts.next(), wanted).ok_or_else(|| io::ErrorKind::NotFound.into())
 }
 
-/// Returns the id of the user's persistent keyring. The kernel hands it out only as a link in
-/// another keyring, for which the process's own serves. Without one, MIT uses the user's keyring.
+/// Returns the user's persistent keyring, linking it into the process keyring as the kernel
+/// requires. Like MIT, falls back to the user keyring.
 fn persistent_keyring_id(uid: &str) -> io::Result<i32> {
     if !uid.is_empty() && uid.parse() != Ok(rustix::process::geteuid().as_raw()) {
         return Err(io::Error::other("the keyring belongs to another user"));
@@ -40,7 +39,7 @@ fn persistent_keyring_id(uid: &str) -> io::Result<i32> {
     Ok(linked.into_iter().flatten().find(|member| member.name.starts_with("_persistent.")).map_or_else(user_keyring_id, |member| member.id))
 }
 
-/// Returns the id of the user's keyring, whose keys a process may read once it has a link to it.
+/// Returns the user keyring's id. A process must link to it before reading its keys.
 fn user_keyring_id() -> i32 {
     let _ = KeyRing::from_special_id(KeyRingIdentifier::Process, true).and_then(|own| own.link_keyring_id(KeyRingIdentifier::User));
     KeyRingIdentifier::User as i32
@@ -64,7 +63,7 @@ fn members(keys: KeyReader<'_>, keyring: i32) -> Option<Vec<Member>> {
     Some(ids.filter_map(|id| keys(id).map(|(name, content)| Member { id, name, content })).collect())
 }
 
-/// Returns the cache `named`; else that of `wanted`; else the primary one.
+/// Selects a cache by name, or else by the principal `wanted`, or else the primary cache.
 fn find(keys: KeyReader<'_>, anchor: i32, collection: &str, named: Option<&str>, wanted: Option<&Principal>) -> Option<Contents> {
     let mut caches = members(keys, members(keys, anchor)?.iter().find(|member| member.name == collection)?.id)?;
     let primary = caches.swap_remove(caches.iter().position(|member| member.name == "krb_ccache:primary")?);

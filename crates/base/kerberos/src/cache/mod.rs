@@ -1,6 +1,6 @@
-//! Finds the ticket-granting ticket that `kinit` has left in a cache.
+//! Reads the ticket-granting ticket (TGT) from a `kinit` ticket cache.
 //!
-//! Invariant: nothing here writes, because the cache belongs to the user and to other programs.
+//! Invariant: the ticket cache is never modified, because it is shared with other programs.
 
 pub(crate) mod format;
 mod kcm;
@@ -20,7 +20,7 @@ use crate::error::{Error, date};
 use crate::messages::INVALID;
 use crate::principal::Principal;
 
-/// Returns the ticket-granting ticket in the cache `name` that lasts longest.
+/// Returns the TGT with the latest expiry in the cache `name`.
 pub(crate) fn read(config: &Config, name: Option<&str>, wanted: Option<&Principal>, now: i64) -> Result<Credential, Error> {
     let name = name.map_or_else(|| config.default_cache(), |name| Ok(name.to_owned()))?;
     let kinit = wanted.map_or_else(|| "run kinit".to_owned(), |wanted| format!("run kinit {wanted}"));
@@ -61,7 +61,7 @@ fn read_cache_file(path: &Path) -> io::Result<Contents> {
     format::parse_file(&read_file(path, MAX_FILE_BYTES)?).ok_or_else(|| io::Error::other("it is not a ticket cache of version 3 or 4"))
 }
 
-/// Reads the primary cache of a collection, or another if that is the one of `wanted`.
+/// Reads the cache of principal `wanted` from a `DIR:` collection, or else the primary cache.
 fn read_cache_directory(folder: &Path, wanted: Option<&Principal>) -> io::Result<Contents> {
     let named = read_file(&folder.join("primary"), 1 << 20).map(|name| String::from_utf8_lossy(&name).trim_end().to_owned());
     let primary = read_cache_file(&folder.join(named.ok().filter(|name| name.starts_with("tkt") && !name.contains('/')).as_deref().unwrap_or("tkt")));

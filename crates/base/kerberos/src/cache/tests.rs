@@ -77,7 +77,7 @@ fn a_kcm_daemon_is_only_asked_to_read() {
     daemon.join().unwrap();
 }
 
-/// `kinit`, `kvno` and `ktadd` of MIT Kerberos 1.20 wrote the files, in a realm that no longer exists.
+/// The fixtures come from MIT Kerberos 1.20 (`kinit`, `kvno`, `ktadd`) in a throwaway realm.
 #[test]
 fn mit_keytab_decrypts_tickets_in_mit_cache() {
     let keytab = Keytab::open(concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/mit.keytab")).unwrap();

@@ -23,7 +23,7 @@ pub struct Config {
     pub(crate) ticket_lifetime_secs: i64,
     /// Requests larger than this many bytes try TCP before UDP.
     pub(crate) udp_preference_limit: usize,
-    /// How long one address of a KDC gets to answer.
+    /// The response timeout for each KDC address.
     pub(crate) kdc_timeout: Duration,
     /// How many times a UDP request is sent within `kdc_timeout`.
     pub(crate) max_retries: u32,
@@ -90,12 +90,12 @@ impl Config {
         read(value).map(Some).ok_or_else(|| Error::new(format!("{name} in {} is \"{value}\"; write {expected}", self.origin())))
     }
 
-    /// Returns the name of the file, for a message.
+    /// Returns the config file's name, for error messages.
     pub(crate) fn origin(&self) -> String {
         self.profile.files.first().map_or_else(|| "krb5.conf".to_owned(), |file| file.display().to_string())
     }
 
-    /// Does what `java.security.krb5.realm` and `java.security.krb5.kdc` do.
+    /// Overrides the default realm and its KDCs, like `java.security.krb5.realm` and `.kdc`.
     pub fn set_default_realm(&mut self, realm: &str, kdcs: &[&str]) {
         self.profile.replace(&[LIBDEFAULTS, "default_realm"], &[realm]);
         if !kdcs.is_empty() {
@@ -113,7 +113,7 @@ impl Config {
     }
 
     pub(crate) fn default_cache(&self) -> Result<String, Error> {
-        // The `kinit` of macOS writes no file, so the advice to run it again would not help there.
+        // macOS's `kinit` uses an `API:` cache, so a missing-file error would be misleading.
         let default = if cfg!(target_os = "macos") { "API:" } else { "/tmp/krb5cc_%{uid}" };
         self.file_name("KRB5CCNAME", "default_ccache_name", default)
     }
@@ -130,18 +130,18 @@ impl Config {
         self.profile.get(&[LIBDEFAULTS, "kcm_socket"]).unwrap_or("/var/run/.heim_org.h5l.kcm-socket")
     }
 
-    /// Returns the `kdc` entries of a realm. Java lets one line have several.
+    /// Returns a realm's `kdc` entries. As in Java, one line may list several.
     pub(crate) fn kdcs(&self, realm: &str) -> Vec<&str> {
         self.profile.all(&["realms", realm, "kdc"]).into_iter().flat_map(words).collect()
     }
 
-    /// Returns the realm that `[domain_realm]` gives a host in lower case, or its nearest domain.
+    /// Looks up a lowercase host, or its closest parent domain, in `[domain_realm]`.
     pub(crate) fn realm_of_host(&self, host: &str) -> Option<&str> {
         let domains = host.match_indices('.').flat_map(|(at, _)| [&host[at..], &host[at + 1..]]);
         [host].into_iter().chain(domains).find_map(|name| self.profile.get(&["domain_realm", name]))
     }
 
-    /// Returns the realms that `[capaths]` puts between those of a client and a service.
+    /// Returns the intermediate realms in `[capaths]` from the client realm to the service realm.
     pub(crate) fn realms_between(&self, client: &str, service: &str) -> Vec<&str> {
         self.profile.all(&["capaths", client, service]).into_iter().flat_map(words).filter(|realm| *realm != ".").collect()
     }
@@ -183,7 +183,7 @@ fn words(list: &str) -> impl Iterator<Item = &str> {
     list.split([' ', '\t', ',']).filter(|word| !word.is_empty())
 }
 
-/// Reads `90`, `1d 2h3m4s` or `2:03:04`.
+/// Parses a duration such as `90`, `1d 2h3m4s` or `2:03:04`.
 fn parse_duration_secs(text: &str) -> Option<i64> {
     let number = |digits: &str| digits.trim().parse::<u32>().ok().map(i64::from);
     if let Some((hours, rest)) = text.split_once(':') {
@@ -199,8 +199,8 @@ fn parse_duration_secs(text: &str) -> Option<i64> {
     if rest.is_empty() { Some(sum) } else { Some(sum + number(rest)?) }
 }
 
-/// Java reads a bare number as milliseconds, and Heimdal as seconds. No KDC answers within 100 ms
-/// for certain, so a smaller number is Heimdal's.
+/// Parses a KDC timeout. Bare numbers are milliseconds in Java but seconds in Heimdal, so values
+/// too small to be milliseconds (below 100) are read as seconds.
 fn timeout_ms(text: &str) -> Option<i64> {
     text.parse::<i64>().ok().filter(|ms| *ms >= 100).or_else(|| Some(parse_duration_secs(text)? * 1000))
 }
@@ -213,7 +213,7 @@ fn parse_boolean(text: &str) -> Option<i64> {
     }
 }
 
-/// Replaces MIT's tokens in the name of a file. The error is the token that is unknown.
+/// Expands MIT path tokens such as `%{uid}`. Returns an unknown token as the error.
 fn expand(name: &str) -> Result<String, &str> {
     let mut parts = name.split("%{");
     let mut expanded = parts.next().unwrap_or_default().to_owned();

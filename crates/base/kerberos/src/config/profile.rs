@@ -17,11 +17,10 @@ const MAX_DEPTH: usize = 16;
 const MAX_NAME_BYTES: usize = 255;
 const MAX_RELATIONS: usize = 100_000;
 
-/// The relations of all files in the order of reading, each with the names that lead to it.
+/// All krb5.conf settings in file order, each with its section and group path.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub(super) struct Profile {
     relations: Vec<(Vec<String>, String)>,
-    /// The files that were read.
     pub(super) files: Vec<PathBuf>,
 }
 
@@ -61,7 +60,7 @@ impl Profile {
 
     pub(super) fn parse(&mut self, content: &str, origin: &str, depth: usize) -> Result<(), Error> {
         let mut path: Vec<String> = Vec::new();
-        // The name of a group whose brace may stand on the next line.
+        // The name of a group whose opening brace may be on the next line.
         let mut unopened: Option<String> = None;
         for (number, line) in (1..).zip(text::lines(content)) {
             let malformed = |cause: &str| Error::new(format!("{origin}, line {number}: {cause}"));
@@ -111,7 +110,7 @@ impl Profile {
     }
 }
 
-/// Leaves out what editors and package managers leave behind, such as `a.conf~` and `a.rpmsave`.
+/// Returns false for editor and package backup files, such as `a.conf~` and `a.rpmsave`.
 fn is_included(name: &str) -> bool {
     !name.starts_with('.') && (name.ends_with(".conf") || name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte)))
 }

@@ -37,7 +37,7 @@ impl Aes {
         block.into()
     }
 
-    /// `plain` has at least one block.
+    /// Encrypts `plain`, which must be at least one block long.
     pub(super) fn encrypt(&self, plain: &[u8]) -> Vec<u8> {
         let mut blocks: Vec<Block> = Vec::new();
         for chunk in plain.chunks(BLOCK) {
@@ -49,10 +49,10 @@ impl Aes {
         blocks.as_flattened()[..plain.len()].to_vec()
     }
 
-    /// `cipher` has at least one block.
+    /// Decrypts `cipher`, which must be at least one block long.
     pub(super) fn decrypt(&self, cipher: &[u8]) -> Vec<u8> {
         let mut blocks: Vec<Block> = cipher.chunks(BLOCK).map(|chunk| xor([0; BLOCK], chunk)).collect();
-        // Undoes the stealing, which leaves plain CBC of a text that is padded with zeros.
+        // Undo the ciphertext stealing, leaving standard CBC with zero padding.
         if let [.., before, last] = &mut blocks[..] {
             let kept = (cipher.len() - 1) % BLOCK + 1;
             last[kept..].copy_from_slice(&self.decrypt_block(*before)[kept..]);

@@ -1,8 +1,8 @@
-//! The encryption types, by number and by the names that krb5.conf gives them.
+//! Kerberos encryption types, with their numbers and krb5.conf names.
 
 use crate::error::Error;
 
-/// The types of RFC 3962 and RFC 8009. Java too has refused all older ones since version 17.
+/// The AES encryption types of RFC 3962 and RFC 8009. Java 17+ also rejects all older types.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Enctype {
     Aes128Sha1 = 17,
@@ -12,14 +12,14 @@ pub(crate) enum Enctype {
 }
 
 impl Enctype {
-    /// In the order in which MIT and Java prefer them.
+    /// All encryption types, in MIT's and Java's order of preference.
     pub(crate) const ALL: [Enctype; 4] = [Enctype::Aes256Sha1, Enctype::Aes128Sha1, Enctype::Aes256Sha384, Enctype::Aes128Sha256];
 
     pub(crate) fn find(number: i64) -> Option<Enctype> {
         Enctype::ALL.into_iter().find(|enctype| *enctype as i64 == number)
     }
 
-    /// Returns the type `number`, or an error that begins with `subject`.
+    /// Looks up an encryption type by number. Errors are prefixed with `subject`.
     pub(crate) fn require(number: i64, subject: &str) -> Result<Enctype, Error> {
         let name = Enctype::name_of(number);
         Enctype::find(number).ok_or_else(|| {
@@ -49,7 +49,7 @@ impl Enctype {
         self.names()[0]
     }
 
-    /// Returns the type's own names, and those of the families to which it belongs.
+    /// Returns the krb5.conf names that select this type, including family names.
     pub(crate) fn names(self) -> &'static [&'static str] {
         match self {
             Enctype::Aes128Sha1 => &["aes128-cts-hmac-sha1-96", "aes128-cts", "aes128-sha1", "17", "aes-sha1", "aes", "default"],

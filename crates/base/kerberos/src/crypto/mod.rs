@@ -35,7 +35,7 @@ pub(crate) enum Usage {
     InitiatorSeal = 24,
 }
 
-/// The last byte of the constant from which a key is derived.
+/// The last byte of the key derivation constant.
 const CHECKSUM_KEY_SUFFIX: u8 = 0x99;
 const ENCRYPTION_KEY_SUFFIX: u8 = 0xaa;
 const INTEGRITY_KEY_SUFFIX: u8 = 0x55;
@@ -53,7 +53,7 @@ impl fmt::Debug for Key {
 }
 
 impl Key {
-    /// Returns a key of the type `number`, or an error that begins with `subject`.
+    /// Creates a key of encryption type `number`. Errors are prefixed with `subject`.
     pub(crate) fn new(number: i64, bytes: &[u8], subject: &str) -> Result<Key, Error> {
         let enctype = Enctype::require(number, subject)?;
         if bytes.len() != enctype.key_len() {
@@ -123,7 +123,7 @@ impl Key {
         self.checksum(usage, message).ct_eq(checksum).into()
     }
 
-    /// RFC 3962 covers the plain text, and RFC 8009 the initial vector and the cipher text.
+    /// Computes the HMAC: of the plaintext (RFC 3962), or of the IV and ciphertext (RFC 8009).
     fn integrity_tag(&self, usage: Usage, confounded: &[u8], cipher: &[u8]) -> Vec<u8> {
         let covered = if self.enctype.is_sha1() { confounded } else { &[&[0; BLOCK], cipher].concat() };
         self.hmac(&self.derive_usage_key(usage, INTEGRITY_KEY_SUFFIX), covered, self.enctype.checksum_len())
@@ -176,8 +176,8 @@ pub(crate) fn random<const N: usize>() -> Result<[u8; N], Error> {
     Ok(bytes)
 }
 
-/// Returns a nonce or a first sequence number. It has 30 bits, as MIT's and Java's have, because
-/// some peers read it as signed.
+/// Returns a nonce or initial sequence number. As in MIT and Java, it is limited to 30 bits because
+/// some peers treat it as signed.
 pub(crate) fn random_number() -> Result<u32, Error> {
     Ok((u32::from_be_bytes(random()?) >> 2).max(1))
 }

@@ -20,12 +20,11 @@ use crate::keytab::Keytab;
 use crate::messages::{ApReply, ApRequest, Authenticator, EncTicketPart, INVALID, TypedData, flag};
 use crate::principal::Principal;
 
-/// Twice the largest token of Active Directory.
+/// Twice Active Directory's maximum token size.
 const MAX_TOKEN_BYTES: usize = 128 << 10;
-/// The maximum number of keytab keys tried for one token.
 const MAX_KEYS_TRIED: usize = 8;
 
-/// An option of the request, for user-to-user authentication.
+/// The AP-REQ option for user-to-user authentication.
 const USE_SESSION_KEY: u32 = flag(1);
 pub(super) const TRANSITED_POLICY_CHECKED: u32 = flag(12);
 /// The types of authorization data that a service may ignore: AD-IF-RELEVANT and AD-KDC-ISSUED.
@@ -165,8 +164,8 @@ impl Acceptor {
         }
     }
 
-    /// Returns whether `[capaths]` lists each realm that a ticket came through. A name in one of
-    /// the abbreviated forms of RFC 4120, 3.3.3.2, is in no list, and so is refused.
+    /// Returns whether `[capaths]` lists every transited realm. Abbreviated realm names (RFC 4120,
+    /// 3.3.3.2) never match, so they are rejected.
     fn trusts_transited_realms(&self, transited: &[u8], client: &Principal, service: &Principal) -> bool {
         let listed = self.config.realms_between(&client.realm, &service.realm);
         transited.is_empty() || transited.split(|byte| *byte == b',').all(|realm| listed.iter().any(|listed| listed.as_bytes() == realm))

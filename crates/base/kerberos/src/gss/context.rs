@@ -8,7 +8,7 @@ use crate::principal::Principal;
 
 const HEADER_LEN: usize = 16;
 
-/// Flags of a token.
+/// Wrap token flags.
 const SENT_BY_ACCEPTOR: u8 = 1;
 const SEALED: u8 = 2;
 const ACCEPTOR_SUBKEY: u8 = 4;
@@ -37,7 +37,7 @@ impl Context {
         &self.service
     }
 
-    /// Adds integrity protection to `message`. It is not encrypted, although a peer's may be.
+    /// Wraps `message` with integrity protection only, without encryption.
     pub fn wrap(&mut self, message: &[u8]) -> Vec<u8> {
         let (flags, usage) = self.direction(self.is_acceptor);
         let mut header = [[5, 4, flags, 0xff, 0, 0, 0, 0], self.next_sent.to_be_bytes()].concat();

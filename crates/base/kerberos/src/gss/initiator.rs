@@ -19,7 +19,7 @@ pub struct Initiator {
 }
 
 impl Initiator {
-    /// Returns the initiator and the token for the acceptor.
+    /// Starts context establishment, and returns the initial token to send to the acceptor.
     pub fn start(ticket: &Credential, mutual: bool) -> Result<(Initiator, Vec<u8>), Error> {
         let (subkey, sequence, time) = (Key::random(ticket.key.enctype())?, random_number()?, unique_timestamp(SystemClock::new().now_ms()));
         let (options, flags) = if mutual { (MUTUAL_REQUIRED, MUTUAL) } else { (0, 0) };
@@ -46,7 +46,7 @@ impl Initiator {
         Ok((Initiator { context, session_key: ticket.key.clone(), time, mutual }, token::frame(token::REQUEST, &request)))
     }
 
-    /// Takes the acceptor's reply if the authentication is mutual, and otherwise `None`.
+    /// Completes the context. `reply` is the acceptor's token, or `None` without mutual auth.
     pub fn finish(self, reply: Option<&[u8]>) -> Result<Context, Error> {
         let Initiator { mut context, session_key, time, mutual } = self;
         let service = &context.service;

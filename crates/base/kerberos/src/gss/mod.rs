@@ -13,7 +13,7 @@ use crate::crypto::{Enctype, Key};
 use crate::messages::ApRequest;
 use crate::principal::Principal;
 
-/// Hands bytes to the parsers of tokens.
+/// Feeds fuzz input to the token parsers.
 pub(crate) fn fuzz(bytes: &[u8]) {
     token::unframe(token::REQUEST, bytes).and_then(ApRequest::read);
     let (name, Ok(key)) = (Principal::ticket_granting("A", "A"), Key::random(Enctype::Aes128Sha1)) else { return };

@@ -17,8 +17,8 @@ use crate::principal::Principal;
 
 /// Enough for 200 logins per second for five minutes. Beyond it, the oldest entries are evicted.
 const MAX_PER_CLIENT: usize = 1 << 16;
-/// Beyond this, a login evicts its client's oldest entry. Rejecting it would let one user lock out
-/// all others, since Active Directory issues tickets for any casing of a name.
+/// The total cache limit, beyond which a login evicts that client's oldest entry. Rejecting logins
+/// instead would let one Active Directory user lock out all others by varying name case.
 const MAX_ENTRIES: usize = 1 << 20;
 const SWEEP_INTERVAL_SECS: u64 = 10;
 
@@ -49,7 +49,7 @@ impl Default for ReplayCache {
 }
 
 impl ReplayCache {
-    /// Notes an authenticator by its cipher text, which nobody can vary without the session key.
+    /// Detects replays by ciphertext, which cannot be altered without the session key.
     pub(super) fn check_and_insert(&mut self, client: &Principal, time: Timestamp, cipher: &[u8], now: i64, skew_secs: i64) -> Result<(), Error> {
         self.skew_secs = self.skew_secs.max(skew_secs);
         if now.abs_diff(self.swept_at) >= SWEEP_INTERVAL_SECS {

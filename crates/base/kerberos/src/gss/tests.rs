@@ -255,7 +255,7 @@ fn login_flood_is_bounded_and_does_not_lock_out_others() {
     assert_contains(check_and_insert("flood", 1200, 1000).unwrap_err(), "replay");
     check_and_insert("ann", 1000, 1000).unwrap();
     check_and_insert("bob", 1000, 1000).unwrap();
-    // The cache is full, which costs a client only its older logins.
+    // A full cache still accepts the login, evicting only that client's older entries.
     check_and_insert("ann", 1001, 1000).unwrap();
     assert_contains(check_and_insert("ann", 1000, 1000).unwrap_err(), "replay");
     check_and_insert("joe", 1000, 1000).unwrap();

@@ -3,7 +3,7 @@
 use crate::asn1::{self, APPLICATION, Value};
 use crate::messages::{TypedData, flag};
 
-/// 1.2.840.113554.1.2.2, with its tag and length.
+/// The DER-encoded Kerberos mechanism OID, 1.2.840.113554.1.2.2.
 const MECHANISM: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
 
 pub(super) const REQUEST: u8 = 1;
@@ -13,19 +13,19 @@ pub(super) const ERROR: u8 = 3;
 /// The AP-REQ option that requests mutual authentication.
 pub(super) const MUTUAL_REQUIRED: u32 = flag(2);
 
-/// Flags of the context.
+/// GSS context flags.
 pub(super) const MUTUAL: u32 = 2;
 pub(super) const REPLAY_SEQUENCE_CONFIDENTIALITY_INTEGRITY: u32 = 4 | 8 | 16 | 32;
 
 const CHECKSUM_TYPE: i64 = 0x8003;
-/// The length of the hash of the channel bindings. SASL's GSSAPI has none, so the hash is zeros.
+/// The length of the channel bindings hash, which is all zeros for SASL GSSAPI.
 const BINDINGS: [u8; 4] = 16u32.to_le_bytes();
 
 pub(super) fn frame(kind: u8, message: &[u8]) -> Vec<u8> {
     asn1::tagged(APPLICATION, &[MECHANISM, &[kind, 0], message].concat())
 }
 
-/// Returns the message in a token of this kind.
+/// Strips the GSS framing from a token of type `kind`.
 pub(super) fn unframe(kind: u8, token: &[u8]) -> Option<&[u8]> {
     let frame = Value::read(token).filter(|frame| frame.tag == APPLICATION && frame.encoded.len() == token.len())?;
     frame.content.strip_prefix(MECHANISM)?.strip_prefix(&[kind, 0])

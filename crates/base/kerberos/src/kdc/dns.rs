@@ -1,8 +1,7 @@
-//! Asks DNS for the KDCs of a realm (SRV records, RFC 2782) and for the full name of a host.
+//! DNS lookups of a realm's KDCs (SRV records, RFC 2782) and of fully qualified host names.
 //!
-//! The system's resolver has no safe call for SRV records, and a resolver library would take longer
-//! to build than this crate. A forged answer can only deny service, since a KDC proves itself by
-//! its keys.
+//! Hand-written because the system resolver has no safe SRV API and a library would be slow to
+//! build. A spoofed response can only deny service, since KDCs are authenticated by their keys.
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -19,14 +18,13 @@ const SRV: u16 = 33;
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Returns the name servers of this machine.
 pub(super) fn name_servers() -> Vec<SocketAddr> {
     let file = read_file(Path::new("/etc/resolv.conf"), 1 << 20).unwrap_or_default();
     let address = |line: &str| line.strip_prefix("nameserver")?.split_whitespace().next()?.parse().ok();
     String::from_utf8_lossy(&file).lines().filter_map(address).map(|ip| SocketAddr::new(ip, 53)).take(3).collect()
 }
 
-/// Returns the hosts and ports of the service `read_name`, the best first, or `None` without an answer.
+/// Returns the SRV targets of `name` in priority order, or `None` if no server responds.
 pub(super) async fn lookup_srv(name_servers: &[SocketAddr], name: &str) -> Option<Vec<(String, u16)>> {
     let Some(query) = query(name) else { return Some(Vec::new()) };
     for &server in name_servers {
@@ -96,8 +94,8 @@ fn read_name<'a>(start: &mut Cursor<'a>, message: &'a [u8]) -> Option<String> {
     None
 }
 
-/// Returns the full name of a short one. Like Java it takes only a name that continues the short
-/// one, so that a forged record cannot lead to the service of any other host.
+/// Resolves a short host name to an FQDN. Like Java, requires the FQDN to start with the short
+/// name, so that a spoofed record cannot redirect to another host's service.
 pub(crate) async fn resolve_fqdn(host: &str) -> Option<String> {
     let host = host.to_owned();
     let look_up = move || {

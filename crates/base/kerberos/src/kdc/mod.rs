@@ -1,5 +1,5 @@
-//! The client's exchanges with KDCs (RFC 4120, 3.1 and 3.3): the first ticket, its renewal, and
-//! tickets for services, across realms by trust and by referrals (RFC 6806).
+//! The client's KDC exchanges (RFC 4120, 3.1 and 3.3): obtaining and renewing a TGT, and getting
+//! service tickets, including cross-realm trusts and referrals (RFC 6806).
 
 pub(crate) mod dns;
 mod net;
@@ -26,7 +26,7 @@ use crate::messages::{
 };
 use crate::principal::Principal;
 
-/// Options of a request.
+/// KDC request options.
 const CANONICALIZE: u32 = flag(15);
 pub(crate) const RENEW: u32 = flag(30);
 
@@ -100,8 +100,8 @@ impl KdcClient {
         if renewed.service.eq_ignore_case(&granting.service) { Ok(renewed) } else { Err(reply_mismatch_error(&granting.service, "service")) }
     }
 
-    /// Returns a ticket for `service/host`. The realm is the one that krb5.conf gives the host.
-    /// Without one, the client's KDC is asked, which may refer to another, and then the default's.
+    /// Gets a ticket for `service/host` in the realm that krb5.conf maps the host to. For unmapped
+    /// hosts, tries the client's realm (following referrals) and then the default realm.
     pub(crate) async fn service_ticket(&self, granting: &Credential, service: &str, host: &str) -> Result<Credential, Error> {
         let mapped = self.config.realm_of_host(host);
         let first = mapped.unwrap_or(&granting.client.realm);
@@ -152,7 +152,7 @@ impl KdcClient {
         Err(too_many_hops(&Principal::ticket_granting(target, &home.client.realm)))
     }
 
-    /// Asks the KDC of the service's realm. The caller checks which service the ticket is for.
+    /// Sends a TGS-REQ to the service's realm. The caller must check the ticket's service name.
     async fn send_tgs_request(&self, granting: &Credential, service: &Principal, options: u32, till: i64) -> Result<Credential, Error> {
         let (client, key) = (&granting.client, &granting.key);
         let enctypes = &self.config.enctypes("default_tgs_enctypes")?;
@@ -185,7 +185,7 @@ impl KdcClient {
     }
 }
 
-/// Checks that a reply answers this request of this client.
+/// Builds a credential from a KDC reply, after checking that it matches the request and client.
 fn credential_from_reply(reply: KdcReply, plain: &[u8], request: &KdcRequest<'_>, client: &Principal) -> Result<Credential, Error> {
     let part = EncKdcReplyPart::read(plain).ok_or_else(|| reply_mismatch_error(request.service, "form"))?;
     if part.nonce != request.nonce {

@@ -1,4 +1,4 @@
-//! One request and its answer, by UDP or TCP. The caller bounds the wait.
+//! A single request-response exchange over UDP or TCP. The caller applies the timeout.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 
-/// Active Directory's largest tickets have 64 KiB.
+/// Well above Active Directory's maximum ticket size of 64 KiB.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 /// Resends `request` after each `resend_interval` without a response.

@@ -1,4 +1,4 @@
-//! Turns the error code of a KDC (RFC 4120, 7.5.9) into a cause and a next step.
+//! Maps KDC error codes (RFC 4120, 7.5.9) to messages with a cause and a suggested fix.
 
 use crate::error::{Error, Kind, clock_skew};
 use crate::messages::KrbError;

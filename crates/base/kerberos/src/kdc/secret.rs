@@ -1,4 +1,4 @@
-//! The long-term secret with which a client proves itself to its KDC.
+//! The long-term secret (password or keytab keys) that authenticates a client to its KDC.
 
 use ottla_wire::internal::SharedSort;
 
@@ -15,8 +15,8 @@ pub(crate) enum Secret<'a> {
 }
 
 impl Secret<'_> {
-    /// Returns those of `allowed` for which there is a key. The types of the newest version come
-    /// first, because the KDC may have dropped the older keys.
+    /// Filters `allowed` to the encryption types that have a key. Types with the newest key version
+    /// come first, because the KDC may have dropped older keys.
     pub(super) fn enctypes(&self, mut allowed: Vec<Enctype>) -> Result<Vec<Enctype>, Error> {
         let Secret::Keys(keys, keytab) = self else { return Ok(allowed) };
         let newest = |enctype: Enctype| keys.iter().find(|entry| entry.key.enctype() == enctype).map(|entry| entry.version);

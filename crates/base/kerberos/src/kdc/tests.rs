@@ -9,7 +9,7 @@ use crate::asn1::Value;
 use crate::crypto::Key;
 use crate::error::assert_contains;
 
-/// Returns a client of these KDCs. `first` comes before their settings, and so wins.
+/// Returns a client for `kdcs`. `first` is prepended to krb5.conf, so it takes precedence.
 fn client(first: &str, kdcs: &[&TestKdc]) -> KdcClient {
     let text = kdcs.iter().fold(format!("{first}\n"), |text, kdc| text + &kdc.krb5_conf());
     KdcClient::new(Arc::new(Config::parse(&text).unwrap()), SystemClock::shared())
@@ -82,7 +82,7 @@ async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
 
 #[tokio::test]
 async fn a_reply_that_is_too_big_for_udp_comes_by_tcp() {
-    // Another test may hold the same port for UDP.
+    // Retry, since another test may already be using the same UDP port.
     let (kdc, socket) =
         std::iter::repeat_with(kdc_with_user).find_map(|kdc| std::net::UdpSocket::bind(kdc.address).ok().map(|socket| (kdc, socket))).unwrap();
     let too_big = kdc.realm().error(52);

@@ -1,7 +1,7 @@
-//! Finds the KDCs of a realm, and gets an answer from one of them.
+//! Locates a realm's KDCs and sends requests to them, with failover.
 //!
-//! The next address is tried as soon as one fails or has been silent for a second, and the silent
-//! one may still answer. A dead KDC thus costs a second, and a slow one is not given up.
+//! The next address is tried when one fails or has not responded for a second. Earlier attempts
+//! stay open, so a dead KDC costs only a second and a slow one can still respond.
 
 use std::collections::{HashMap, VecDeque};
 use std::io;
@@ -46,7 +46,6 @@ enum AttemptOutcome {
     Answer(Vec<u8>),
 }
 
-/// How the last request to a realm ended.
 #[derive(Clone)]
 enum LastResult {
     AnsweredBy(KdcAttempt),
@@ -149,8 +148,8 @@ impl Transport {
     }
 }
 
-/// Tries each KDC once before any by its other protocol, so that a dead one costs one wait. All but
-/// the first begin with TCP, because the silence may also be that of a firewall which drops UDP.
+/// Orders attempts so that every KDC is tried once before any is retried over another protocol.
+/// After the first KDC, TCP comes first, in case a firewall is dropping UDP.
 fn interleave_attempts(mut kdcs: Vec<Vec<KdcAttempt>>) -> Vec<KdcAttempt> {
     for ways in kdcs.iter_mut().skip(1).filter(|ways| matches!(ways.first(), Some(KdcAttempt::Resolve(.., Protocol::Udp)))) {
         ways.reverse();
@@ -158,7 +157,7 @@ fn interleave_attempts(mut kdcs: Vec<Vec<KdcAttempt>>) -> Vec<KdcAttempt> {
     (0..2).flat_map(|round| kdcs.iter().filter_map(move |ways| ways.get(round).cloned())).collect()
 }
 
-/// Reads `host`, `host:88`, `[::1]:88`, or one of them behind Heimdal's `tcp/` or `udp/`.
+/// Parses `host`, `host:88` or `[::1]:88`, with an optional Heimdal `tcp/` or `udp/` prefix.
 fn parse_kdc_entry(entry: &str, protocol: Protocol) -> Option<KdcAttempt> {
     let address = match entry.split_once('/') {
         None => entry,

@@ -1,8 +1,8 @@
-//! Keeps the tickets of one client fresh for all of its connections.
+//! Caches and refreshes a client's Kerberos tickets, which all its connections share.
 //!
-//! A ticket is replaced when it is next needed after most of its life. Until it ends, a failure to
-//! replace it is only logged, so a KDC that is down stops nobody who has a ticket. Only a renewal
-//! cannot wait for the next use, because a ticket that has ended cannot be renewed.
+//! Tickets are refreshed on demand after most of their lifetime. While a ticket is valid, refresh
+//! failures are only logged, so clients ride out a KDC outage. Only renewals run in the background,
+//! because an expired ticket cannot be renewed.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -30,8 +30,8 @@ type LoginFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send +
 /// Where a login gets its ticket-granting ticket.
 #[derive(Clone)]
 pub enum Source {
-    /// Without a name: `KRB5CCNAME`, `default_ccache_name`, or `/tmp/krb5cc_UID`. A renewable
-    /// ticket is renewed in memory before it ends. The cache is never written.
+    /// A ticket cache, by default `KRB5CCNAME`, `default_ccache_name` or `/tmp/krb5cc_UID`. Tickets
+    /// are renewed in memory, and the cache is never written.
     Cache {
         name: Option<String>,
         principal: Option<Principal>,
@@ -46,14 +46,14 @@ pub enum Source {
     },
 }
 
-/// When a login replaces a ticket. The defaults are those of Kafka's `sasl.kerberos.*`.
+/// Controls when tickets are refreshed. The defaults match Kafka's `sasl.kerberos.*`.
 #[derive(Debug, Clone, Copy)]
 pub struct RefreshPolicy {
     /// The fraction of a ticket's lifetime after which it is replaced.
     pub window_factor: f64,
     /// The maximum random fraction added to `window_factor`.
     pub jitter: f64,
-    /// The pause after a failure to replace a ticket, and after a wrong password or key.
+    /// The backoff after a failed ticket refresh, or after a wrong password or key.
     pub min_time_before_relogin: Duration,
 }
 
@@ -63,7 +63,7 @@ impl Default for RefreshPolicy {
     }
 }
 
-/// The tickets of one client. Its clones share them.
+/// A client's Kerberos login. Clones share the cached tickets.
 #[derive(Clone)]
 pub struct Login(Arc<Shared>);
 
@@ -74,16 +74,16 @@ struct Shared {
     clock: Arc<dyn Clock>,
     kdcs: KdcClient,
     state: Mutex<State>,
-    /// Held while a KDC is asked, so that many connections cause one request.
+    /// Held during KDC requests, so that concurrent connections share one request.
     kdc_lock: tokio::sync::Mutex<()>,
 }
 
 #[derive(Default)]
 struct State {
     tickets: HashMap<TicketKind, CachedTicket>,
-    /// For the index of a source: the error of its wrong secret, and when it may be tried again.
+    /// The error and next retry time for each source whose secret was rejected, by index.
     refused: HashMap<usize, (Error, u64)>,
-    /// Ends its task when the last clone of the login is dropped.
+    /// The background renewal task, aborted when the last `Login` clone is dropped.
     renewer: JoinSet<()>,
 }
 
@@ -105,7 +105,7 @@ impl fmt::Debug for Login {
 }
 
 impl Login {
-    /// Does no I/O and needs no runtime. Each login tries `sources` in order.
+    /// Creates a login that tries `sources` in order. Does no I/O and needs no runtime.
     pub fn new(config: Arc<Config>, sources: Vec<Source>, refresh: RefreshPolicy) -> Login {
         Login::with_clock(config, sources, refresh, SystemClock::shared())
     }
@@ -115,18 +115,18 @@ impl Login {
         Login(Arc::new(Shared { config, sources, refresh, clock, kdcs, state: Mutex::default(), kdc_lock: tokio::sync::Mutex::new(()) }))
     }
 
-    /// Logs in if that is due, and returns the client's name.
+    /// Returns the client principal, logging in first if necessary.
     pub fn principal(&self) -> LoginFuture<'_, Principal> {
         Box::pin(async { Ok(self.ticket(&TicketKind::Granting).await?.client) })
     }
 
-    /// Returns a ticket for `service/host`, and logs in first if that is due.
+    /// Returns a ticket for `service/host`, logging in first if necessary.
     pub fn service_ticket<'a>(&'a self, service: &'a str, host: &'a str) -> LoginFuture<'a, Credential> {
         let purpose = TicketKind::Service { service: service.to_owned(), host: host.trim_end_matches('.').to_ascii_lowercase() };
         Box::pin(async move { self.ticket(&purpose).await })
     }
 
-    /// Drops a ticket that its service has refused, so that the next call asks the KDC.
+    /// Evicts a ticket that its service rejected, so that the next call fetches a new one.
     pub fn forget(&self, ticket: &Credential) {
         self.state().tickets.retain(|_, held| held.ticket.ticket != ticket.ticket);
     }
@@ -171,7 +171,7 @@ impl Login {
     /// Fetches a new ticket. The caller must hold `kdc_lock`.
     fn replace<'a>(&'a self, purpose: &'a TicketKind, old: Option<Box<Credential>>) -> LoginFuture<'a, Credential> {
         Box::pin(async move {
-            // Without an old ticket, another caller may have got one in the meantime.
+            // If there was no ticket, check again: another caller may have fetched one meanwhile.
             let old = match old.map_or_else(|| self.get_or_claim_refresh(purpose), |old| Err(Some(old))) {
                 Ok(ticket) => return Ok(ticket),
                 Err(old) => old,
@@ -216,7 +216,7 @@ impl Login {
         if let Err(error) = &result
             && error.kind == Kind::StaleTicket
         {
-            // The old ticket stays if there is no other, since only one realm may have refused it.
+            // Keep the old TGT if the login fails, since other realms may still accept it.
             granting = self.cache_ticket(&TicketKind::Granting, self.log_in(None, Some((&granting, error))).await?);
             result = self.0.kdcs.service_ticket(&granting, service, host).await;
         }
@@ -229,7 +229,7 @@ impl Login {
         result
     }
 
-    /// `stale` is a ticket that the KDC rejected, and why. A cache that still has it is skipped.
+    /// Gets a TGT. Skips ticket caches that still hold `stale`, a TGT that the KDC rejected.
     async fn log_in(&self, old: Option<&Credential>, stale: Option<(&Credential, &Error)>) -> Result<Credential, Error> {
         let mut failure = Error::new("the Kerberos login has no keytab, password or ticket cache; name one");
         for (index, source) in self.0.sources.iter().enumerate() {
@@ -256,10 +256,10 @@ impl Login {
         Err(failure)
     }
 
-    /// Returns a ticket that lasts longer than `old`: the cache's, or else a renewed one.
+    /// Returns a ticket that outlives `old`, from the cache or else by renewal.
     async fn read_cache(&self, name: Option<&str>, client: Option<&Principal>, old: Option<&Credential>) -> Result<Credential, Error> {
         let (config, name, client, now) = (self.0.config.clone(), name.map(str::to_owned), client.cloned(), self.0.clock.now_ms() / 1000);
-        // A KCM daemon can take seconds, in which the runtime's other connections must go on.
+        // Use a blocking thread, since a KCM daemon can take seconds to respond.
         let cached = tokio::task::spawn_blocking(move || cache::read(&config, name.as_deref(), client.as_ref(), now)).await;
         let cached = cached.map_err(|_| Error::new("the program is shutting down"))?;
         let Some(old) = old else { return cached };

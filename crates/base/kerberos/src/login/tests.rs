@@ -8,7 +8,7 @@ use crate::error::assert_contains;
 
 const HOUR: i64 = 3_600_000;
 
-/// A KDC whose tickets last ten hours by a clock that the test moves.
+/// A test KDC that issues ten-hour tickets, with a mock clock.
 struct Fixture {
     kdc: TestKdc,
     clock: Arc<ManualClock>,
@@ -141,7 +141,7 @@ async fn an_idle_login_renews_its_ticket_and_leaves_the_cache_alone() {
     site.kinit("ann");
     let before = std::fs::read(&site.file).unwrap();
     login.principal().await.unwrap();
-    // The renewing task first runs when this one waits.
+    // The renewal task does not run until this task yields.
     site.clock.advance(9 * HOUR);
     let renewed = async {
         while login.state().tickets[&TicketKind::Granting].ticket.times.end * 1000 < 1019 * HOUR {

@@ -17,7 +17,7 @@ const CLASS: &str = "aws.credentials.provider.class";
 const FILE: &str = "aws.credentials.file";
 const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-/// The agents of ECS and of EKS Pod Identity.
+/// The credential endpoints of ECS and EKS Pod Identity.
 const CONTAINER_AGENT_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 
 pub struct AwsLogin {
@@ -31,7 +31,7 @@ enum Source {
     File(String),
     Process(Box<ServerCredentials>),
     Container,
-    /// With the URL of the metadata service, if a setting names it.
+    /// The instance role, with an optional custom metadata service URL.
     Instance(Option<String>),
 }
 
@@ -127,7 +127,7 @@ async fn fetch_container_credentials() -> Result<AwsCredentials, String> {
     parse_credentials(&send_without_proxy(request).await?)
 }
 
-/// The token and the keys must not cross a network in the clear.
+/// Checks that a credential endpoint would not send secrets over a network unencrypted.
 fn is_agent(url: &str) -> bool {
     let Ok(url) = url.parse::<Uri>() else { return false };
     let host = url.host().unwrap_or_default().trim_matches(['[', ']']);

@@ -31,9 +31,9 @@ enum Login {
 }
 
 enum Issuer {
-    /// Entra ID, for the secret of an application.
+    /// Entra ID authentication with a client secret.
     Secret(String),
-    /// Entra ID, for the token of a pod in this file.
+    /// Entra ID workload identity, with the path of the pod's token file.
     Federated(String),
     /// The metadata service at this URL.
     Instance(String),

@@ -28,14 +28,14 @@ const SCOPE: &str = "https://www.googleapis.com/auth/devstorage.read_write";
 
 enum Source {
     Json(Value),
-    /// Each renewal reads it again.
+    /// A credentials file, reread on each renewal.
     File(String),
     /// The URL of the metadata service.
     Instance(String),
 }
 
 struct Gcs {
-    /// Without one, requests are anonymous.
+    /// The credential source; `None` for anonymous requests.
     source: Option<Source>,
     way: ProxyMode,
     token: RenewingCache<String>,
@@ -88,7 +88,7 @@ fn source(settings: &mut Settings, is_emulator: bool) -> Result<Option<Source>> 
         read_file(&path).and_then(|text| parse(&text)).map_err(|problem| settings.wrong(PATH, &problem))?;
         return Ok(Some(Source::File(path)));
     }
-    // Google's default credential chain ends with the instance role, so it opts in too.
+    // Requesting Google's default credential chain also enables the instance role, its last step.
     if !uses_role_credentials && wants_default.is_none() {
         return Err(invalid(format!("there are no Google credentials: set GOOGLE_APPLICATION_CREDENTIALS; {ROLE_HINT}")));
     }

@@ -32,7 +32,7 @@ use self::transport::{ExpectedResponse, Transport};
 use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
-/// An upload holds its parts in memory. Aiven's plug-in takes 25 MiB.
+/// The default part size. Parts are buffered in memory; Aiven's plug-in uses 25 MiB.
 const PART_BYTES: u64 = 8 << 20;
 /// S3 and GCS refuse smaller parts.
 const MIN_PART_BYTES: u64 = 5 << 20;
@@ -47,7 +47,7 @@ pub(crate) struct Cloud {
     api: Box<dyn Api>,
     transport: Transport,
     part_bytes: usize,
-    /// The memory of the parts of all uploads.
+    /// The total memory held by upload parts.
     held_bytes: Arc<AtomicUsize>,
 }
 
@@ -70,8 +70,8 @@ impl Cloud {
         }
     }
 
-    /// A 404 without a code, as HEAD gets it, may also mean a missing bucket or another kind of
-    /// server. A list tells them apart.
+    /// Uses a list request to check whether a bare 404, as from HEAD, means a missing object rather
+    /// than a missing bucket or a wrong server.
     async fn classify_404(&self, key: &str, error: Error) -> Error {
         if !error.answer().is_some_and(|answer| answer.status == 404 && answer.code.is_empty()) {
             return error;
@@ -112,7 +112,7 @@ impl Store for Cloud {
     async fn check(&self, prefix: &str) -> Result<()> {
         let options = PaginatedListOptions { max_keys: Some(1), ..PaginatedListOptions::default() };
         let listed = self.api.list_paginated((!prefix.is_empty()).then_some(prefix), options).await;
-        // The first key may be another program's, and one that `object_store` refuses.
+        // Only transport errors count: `object_store` may reject another program's key.
         listed.err().and_then(|error| find_transport_error(&error)).map_or(Ok(()), Err)
     }
 
@@ -150,7 +150,7 @@ impl Store for Cloud {
 
     async fn list(&self, prefix: &str) -> Result<Vec<Object>> {
         let mut objects = self.pages(prefix, PaginatedListOptions::default()).await?.0;
-        // Some programs store an empty object for each folder, and `object_store` cuts off its slash.
+        // Some tools store empty directory markers, whose trailing slash `object_store` strips.
         if objects.iter().any(|object| object.size == 0) {
             let parents = objects.iter().flat_map(|object| object.key.match_indices('/').map(move |(end, _)| &object.key[..end]));
             let folders: BTreeSet<String> = parents.collect::<BTreeSet<&str>>().into_iter().map(str::to_owned).collect_set();
@@ -178,7 +178,7 @@ impl Store for Cloud {
     }
 }
 
-/// No cloud takes a longer key, and `object_store` panics on one that does not fit into a URL.
+/// Converts a key, rejecting overlong keys: no cloud accepts them, and `object_store` may panic.
 fn path(key: &str) -> Result<Path> {
     Path::parse(key).ok().filter(|_| key.len() <= 4096).ok_or_else(|| invalid("the key is too long or not valid"))
 }

@@ -1,9 +1,9 @@
-//! Lets S3 check a part by its CRC-32 in place of its SHA-256, which costs more than all the rest of
-//! an upload on a processor without instructions for it. AWS's SDKs do the same.
+//! Checksums S3 upload parts with CRC-32 instead of SHA-256, like the AWS SDKs. Without hardware
+//! support, SHA-256 dominates an upload's CPU cost.
 //!
-//! Invariant: only TLS carries such a part, because the signature covers the CRC and not the bytes.
-//! Invariant: it counts only if the response confirms the CRC, since some servers ignore the header.
-//! Otherwise it is sent again with its SHA-256, which no reader notices before the upload ends.
+//! Invariant: CRCs are used only over TLS, because the signature then does not cover the payload.
+//! Invariant: some servers ignore the header, so a part is resent with SHA-256 unless the response
+//! confirms its CRC. This is safe because parts are invisible until the upload completes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -37,7 +37,7 @@ impl PartCrcs {
         Ok(Some(request))
     }
 
-    /// All later parts get a SHA-256.
+    /// Disables CRCs, falling back to SHA-256 for all later parts.
     pub(super) fn give_up(&self, server: &str) {
         if self.are_used.swap(false, Ordering::Relaxed) {
             tracing::info!("{server} does not confirm {HEADER}, so uploads use SHA-256 and more processor time");

@@ -1,7 +1,7 @@
-//! Uploads an object with one request if it is small, and otherwise part by part.
+//! Uploads small objects in one request, and large objects as multipart uploads.
 //!
-//! Each upload holds one part. It gets more, and so sends several at a time, while the parts of all
-//! uploads to the store fit [`TOTAL_PART_MEMORY_BYTES`].
+//! Each upload may always buffer one part. It sends more parts concurrently while all of the
+//! store's uploads fit in [`TOTAL_PART_MEMORY_BYTES`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,13 +24,13 @@ pub(super) struct MultipartWriter {
     cloud: Arc<Cloud>,
     key: String,
     filling: Option<(Buffer, MemoryPermit)>,
-    /// The id of the upload, while the server has one that is unfinished.
+    /// The id of the multipart upload in progress, if any.
     id: Option<String>,
     sending: JoinSet<Result<(usize, PartId)>>,
     sent: BTreeMap<usize, PartId>,
 }
 
-/// What a part takes of [`TOTAL_PART_MEMORY_BYTES`].
+/// One part's reservation from [`TOTAL_PART_MEMORY_BYTES`].
 struct MemoryPermit {
     held_bytes: Arc<AtomicUsize>,
     bytes: usize,
@@ -59,7 +59,7 @@ impl MultipartWriter {
             self.note(ended)?;
         }
         held_bytes.fetch_add(bytes, Ordering::Relaxed);
-        // Pages that stay unused take no memory, and a vector that grows would be copied.
+        // Preallocate the whole part: untouched pages cost no memory, whereas growing would copy.
         Ok((Buffer::with_capacity(bytes), MemoryPermit { held_bytes, bytes }))
     }
 

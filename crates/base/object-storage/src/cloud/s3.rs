@@ -20,7 +20,7 @@ use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES, part_crcs};
 use crate::error::{Result, excerpt, invalid};
 use crate::settings::{self, Settings};
 
-/// The storage classes whose objects can be read at once.
+/// The storage classes that can be read without first restoring from an archive.
 const READABLE_STORAGE_CLASSES: &[&str] = &[
     "STANDARD",
     "STANDARD_IA",
@@ -38,12 +38,12 @@ pub struct S3Options {
     pub region: String,
     /// `None` means AWS's endpoint.
     pub endpoint: Option<String>,
-    /// Whether the bucket is in the path of a URL, and not in its host.
+    /// Whether to use path-style instead of virtual-hosted-style URLs.
     pub is_path_style: bool,
     pub login: AwsLogin,
     /// Extra headers for requests that create an object, with lower-case names.
     pub headers: Vec<(&'static str, String)>,
-    /// Whether a body has Content-MD5 beside its signed checksum.
+    /// Whether to send Content-MD5 in addition to the signed checksum.
     pub sends_md5: bool,
     pub part_bytes: u64,
     pub connection: ConnectionSettings,
@@ -84,7 +84,7 @@ pub(crate) fn open(settings: &mut Settings) -> Result<Cloud> {
         return Err(settings.wrong("s3.storage.class", &format!("ottla can read objects only in {}", READABLE_STORAGE_CLASSES.join(", "))));
     }
     let md5_flags = [settings.flag("s3.legacy.md5.plugin.enabled")?, settings.flag("aws.checksum.check.enabled")?];
-    // AWS's certificate does not cover a host with further dots.
+    // AWS's wildcard certificate does not cover bucket names that contain dots.
     let fits_host = endpoint.is_none() && !bucket.contains(|character: char| character.is_ascii_uppercase() || "._".contains(character));
     let options = S3Options {
         region: settings.word("s3.region")?,

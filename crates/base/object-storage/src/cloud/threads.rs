@@ -1,7 +1,6 @@
-//! Runs the connections to the clouds on threads of their own, which start with the first request.
+//! Runs object store connections on dedicated threads, started on the first request.
 //!
-//! To encrypt a part and write it to a socket takes milliseconds. On a broker's own threads, the
-//! requests of its clients would wait for that.
+//! Encrypting and sending a part takes milliseconds, which would stall the broker's requests.
 
 use ottla_wire::internal::sync::Mutex;
 use tokio::runtime::{Builder, Handle, Runtime};

@@ -1,4 +1,4 @@
-//! Asks a metadata service or an issuer for credentials.
+//! Fetches credentials from an instance metadata service or a token issuer.
 
 use std::path::Path;
 use std::time::Duration;
@@ -42,7 +42,7 @@ async fn send_request(way: ProxyMode, request: Builder, body: String) -> Result<
     if response.status().is_success() {
         return Ok(text);
     }
-    // The rest of the body may repeat the request.
+    // Report only the error code, because the rest of the body may echo the request.
     let code = json(&text)["error"].as_str().map(|code| format!(": {}", excerpt(code))).unwrap_or_default();
     Err(format!("{place} answered {}{code}", response.status()))
 }
@@ -56,7 +56,7 @@ pub(super) fn read_file(path: &str) -> Result<String, String> {
     Ok(read_text(Path::new(path))?.trim().to_owned())
 }
 
-/// Reads the response of OAuth 2. Azure writes its numbers as strings.
+/// Parses an OAuth 2 token response. Azure encodes numbers as strings.
 pub(super) fn access_token(response: &str, now_ms: i64) -> Result<Lease<String>, String> {
     let response = json(response);
     let token = response["access_token"].as_str().ok_or("the response has no access_token")?;
@@ -65,7 +65,7 @@ pub(super) fn access_token(response: &str, now_ms: i64) -> Result<Lease<String>,
     Ok(lease(token.to_owned(), millis("expires_on").or(millis("expires_in").map(|left| left.saturating_add(now_ms))), now_ms))
 }
 
-/// Credentials are renewed after half of the time that they have left.
+/// Wraps credentials in a lease that is renewed halfway to their expiry.
 pub(super) fn lease<T>(value: T, expires_at_ms: Option<i64>, now_ms: i64) -> Lease<T> {
     let keep_ms = expires_at_ms.map_or(0, |at_ms| at_ms.saturating_sub(now_ms) / 2).max(RELOAD_INTERVAL_MS);
     Lease { value, renew_at_ms: now_ms.saturating_add(keep_ms), expires_at_ms: expires_at_ms.unwrap_or(i64::MAX) }

@@ -30,9 +30,9 @@ use crate::buffers::Buffer;
 use crate::error::{ErrorResponse, Error, ErrorKind, AMBIGUOUS_CONFLICT_ERROR, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
 use crate::settings::Settings;
 
-/// The limit of a response that is not an object.
+/// The size limit for responses other than object data.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
-/// The longest pause, unless the first one is longer.
+/// The backoff cap, unless the initial backoff is longer.
 const MAX_BACKOFF: Duration = Duration::from_secs(20);
 const CONDITIONAL_HEADERS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
 /// Error codes that are retriable with any status. The last four mean corruption in transit.
@@ -54,7 +54,7 @@ pub struct ConnectionSettings {
     /// `None` trusts the system's CAs.
     pub tls: Option<Arc<ClientTls>>,
     pub attempt_timeout: Duration,
-    /// The time for all attempts of a request.
+    /// The total timeout for a request, including retries.
     pub call_timeout: Duration,
     pub retries: usize,
     pub first_pause: Duration,
@@ -82,7 +82,7 @@ impl ConnectionSettings {
     }
 }
 
-/// What differs between the clouds.
+/// The provider-specific behaviour of the transport.
 #[async_trait]
 pub(super) trait Dialect: Send + Sync {
     /// Adds the body's checksum and the authorization.
@@ -102,7 +102,7 @@ pub(super) trait Dialect: Send + Sync {
     }
 }
 
-/// What the response must be. A request carries it as an extension.
+/// The expected kind of response, passed as a request extension.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ExpectedResponse {
     AtMost(u64),
@@ -143,7 +143,7 @@ impl Transport {
         self.about(key, Request::builder().method(Method::DELETE)).await.map(drop)
     }
 
-    /// Reads directly: `object_store` rejects a whole object for a leading range; HTTP allows it.
+    /// Bypasses `object_store`, which rejects a full-object response to a range starting at 0.
     pub(super) async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
         let request = Request::builder().header(RANGE, format!("bytes={}-{}", range.start, range.end - 1));
         let response = self.about(key, request.extension(ExpectedResponse::First(range.end - range.start))).await?;
@@ -205,7 +205,7 @@ impl Shared {
         match self.attempt(with_crc).await {
             Ok(response) if part_crcs::is_confirmed(with_crc, &response) => Ok(response),
             Err(failure @ Failure::Transient(_)) => Err(failure),
-            // Only a success without the CRC shows that a refusal was about it.
+            // Disable CRCs only if the request succeeds without one, proving them the cause.
             _ => self.attempt(usual).await.inspect(|_| self.part_crcs.give_up(&self.server)),
         }
     }
@@ -238,7 +238,7 @@ impl Shared {
         if request.method() == Method::GET {
             head.headers.insert(CONTENT_LENGTH, HeaderValue::from(body.len()));
         }
-        // `object_store` insists on an ETag, which only parts and conditions need.
+        // `object_store` requires an ETag, although only parts and conditional writes need one.
         if request.method() == Method::PUT && request.uri().query().is_none() {
             head.headers.entry(ETAG).or_insert(HeaderValue::from_static("\"unknown\""));
         }
@@ -248,7 +248,7 @@ impl Shared {
         if !response.status().is_success() || (request.method() == Method::POST && xml_text(&text(), "Code").is_some()) {
             return Err(self.refusal(request, &response));
         }
-        // `object_store` treats these words as a failure even if they are part of the key.
+        // Strip the words that `object_store` treats as errors even inside the object's key.
         if ends_upload(request) {
             let harmless = Bytes::from(text().replace("InternalError", "").replace("SlowDown", ""));
             return Ok(response.map(|_| harmless));
@@ -285,7 +285,7 @@ impl Shared {
         Failure::Transient(unavailable(format!("{}: {cause}; check the endpoint and the network", self.server)))
     }
 
-    /// Only the code and the message are shown. Other elements repeat the request, with its token.
+    /// Converts an error response, keeping only code and message. The rest may echo the token.
     fn refusal(&self, request: &Request<Bytes>, response: &Response<Bytes>) -> Failure {
         let (text, status) = (String::from_utf8_lossy(response.body()), response.status().as_u16());
         let of_header = response.headers().get("x-ms-error-code").and_then(|code| code.to_str().ok()).map(str::to_owned);

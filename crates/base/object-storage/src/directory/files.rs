@@ -52,7 +52,7 @@ impl Root {
         fs::create_dir_all(&work).and_then(|()| work.ancestors().skip(1).take(missing).try_for_each(sync)).map_err(convert_io_error)
     }
 
-    /// Fails if the directory is missing or empty, as a mount point without its file system is.
+    /// Fails if the directory is missing or empty, which suggests an unmounted file system.
     pub(super) fn check(&self) -> Result<()> {
         if self.0.join(WORK_DIR).is_dir() {
             return Ok(());
@@ -97,7 +97,7 @@ impl Root {
         let work = self.work_folder()?;
         let path = work.join(format!("{}.tmp", crate::unique_suffix()));
         let unfinished = TempFile { file: File::create_new(&path).map_err(convert_io_error)?, path };
-        // The clock of a file server may differ from ours.
+        // Use a new file's mtime as the current time: a file server's clock may be skewed.
         let now = unfinished.file.metadata().and_then(|metadata| metadata.modified()).map_err(convert_io_error)?;
         for entry in fs::read_dir(work).map_err(convert_io_error)?.flatten() {
             let age = entry.metadata().and_then(|metadata| metadata.modified()).ok().and_then(|then| now.duration_since(then).ok());
@@ -125,7 +125,7 @@ impl Root {
         folders.iter().chain([&self.0]).try_for_each(|folder| sync(folder)).map_err(convert_io_error)
     }
 
-    /// Returns the lock that all conditional writers of all processes take.
+    /// Takes the cross-process lock for conditional writes, and checks the condition.
     fn lock_and_check_condition(&self, key: &str, condition: &Condition) -> Result<File> {
         let lock = File::options().append(true).create(true).open(self.0.join(WORK_DIR).join("lock")).map_err(convert_io_error)?;
         lock.lock().map_err(convert_io_error)?;
@@ -152,7 +152,7 @@ impl Root {
         key.match_indices('/').map(move |(end, _)| self.0.join(&key[..end]))
     }
 
-    /// Stops once it has `enough` objects.
+    /// Lists objects under `prefix`, stopping after `enough` objects.
     pub(super) fn list(&self, prefix: &str, enough: usize) -> Result<Vec<Object>> {
         self.check()?;
         let (mut objects, mut unvisited) = (Vec::new(), vec![prefix.to_owned()]);

@@ -17,7 +17,7 @@ use crate::buffers::Buffer;
 use crate::error::{Result, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
 
-/// It has to cover the sync of a whole segment, and a walk over all files.
+/// The I/O timeout, long enough to fsync a whole segment or walk all files.
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// Keeps a hung store from using up the blocking threads that the node's logs need.
 const MAX_THREADS: usize = 32;

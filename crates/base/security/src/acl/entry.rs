@@ -7,7 +7,7 @@ use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, R
 
 use crate::principal::Principal;
 
-/// Stands for every host, for every user after `User:`, and as a literal name for every resource.
+/// The wildcard that matches any host, any user (`User:*`) or, as a literal name, any resource.
 pub const WILDCARD: &str = "*";
 
 /// A resource that a client wants to access.
@@ -32,12 +32,12 @@ impl<'a> Resource<'a> {
         Resource { resource_type: ResourceType::TransactionalId, name }
     }
 
-    /// `name` is the id of the token.
+    /// Returns the resource for the delegation token whose id is `name`.
     pub fn delegation_token(name: &'a str) -> Resource<'a> {
         Resource { resource_type: ResourceType::DelegationToken, name }
     }
 
-    /// `name` is a whole principal, such as `User:alice`.
+    /// Returns the user resource for a full principal, such as `User:alice`.
     pub fn user(name: &'a str) -> Resource<'a> {
         Resource { resource_type: ResourceType::User, name }
     }
@@ -68,7 +68,7 @@ impl Acl {
         self.pattern_type == PatternType::Literal && self.resource_name == WILDCARD
     }
 
-    /// `User:*` includes the principals of other types too.
+    /// Returns whether the ACL applies to `principal`. `User:*` matches principals of any type.
     pub fn is_for(&self, principal: &Principal) -> bool {
         self.principal == "User:*" || self.principal.split_once(':') == Some((&principal.principal_type, &principal.name))
     }
@@ -90,7 +90,7 @@ impl Acl {
         self.operation == AclOperation::All || self.operation == operation
     }
 
-    /// The order in which Kafka looks at the ACLs of one pattern.
+    /// Returns a sort key that reproduces Kafka's evaluation order within a resource pattern.
     pub(super) fn rank(&self) -> (AclOperation, &str, &str) {
         (self.operation, &self.principal, &self.host)
     }

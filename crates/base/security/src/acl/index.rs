@@ -1,7 +1,7 @@
 //! An index for finding the ACLs that match a resource without a full scan.
 //!
-//! A search is one lookup for the name, one for `*`, and one for each length that a prefix has. In
-//! each pattern, a binary search finds the ACLs of the principal.
+//! A search does one lookup for the literal name, one for `*`, and one per distinct prefix length.
+//! Within each pattern, a binary search finds the principal's ACLs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl Index {
 #[derive(Clone, Debug, Default)]
 struct Patterns {
     by_name: imbl::HashMap<Arc<str>, Arc<PatternAcls>>,
-    /// The number of ACLs for each length of a name.
+    /// The number of ACLs by resource name length.
     lengths: Arc<BTreeMap<usize, usize>>,
 }
 
@@ -88,7 +88,7 @@ impl Patterns {
     }
 }
 
-/// The ACLs of one pattern, at least one, sorted by [`user_name`].
+/// The non-empty list of ACLs for one resource pattern, sorted by [`user_name`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct PatternAcls(Vec<Arc<Acl>>);
 

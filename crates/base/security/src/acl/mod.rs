@@ -1,14 +1,13 @@
-//! Decides by ACLs what a client may do.
+//! ACL-based authorization.
 //!
-//! The first of these that applies decides: the client is a super user; an ACL denies; an ACL
-//! allows; no ACL is about the resource and `allow.everyone.if.no.acl.found` is set. All else is
-//! denied. Sources: `StandardAuthorizer`, `StandardAuthorizerData`,
-//! `Authorizer.authorizeByResourceType`.
+//! The first matching rule wins: the client is a super user; an ACL denies; an ACL allows; the
+//! resource has no ACLs and `allow.everyone.if.no.acl.found` is set. All else is denied. Sources:
+//! `StandardAuthorizer`, `StandardAuthorizerData`, `Authorizer.authorizeByResourceType`.
 //!
-//! Differs: Kafka reads any misspelt value of `allow.everyone.if.no.acl.found` as false. Here it is
-//! an error. And a network matches only from the metadata.version that introduces networks, but in
-//! Kafka 4.4 at every level. Earlier releases stored such ACLs without effect, and a new program
-//! alone must not change who has access.
+//! Differs: an invalid `allow.everyone.if.no.acl.found` is an error, while Kafka treats it as
+//! false. CIDR hosts match only from the metadata.version that introduces them, while Kafka 4.4
+//! always matches them. Earlier releases stored but ignored such ACLs, and a binary upgrade alone
+//! must not change access.
 
 mod entry;
 mod index;
@@ -62,8 +61,7 @@ impl fmt::Display for Decision<'_> {
     }
 }
 
-/// The ACLs of a cluster and the settings of a node. A clone shares the memory of its original, and
-/// does not see later changes to it.
+/// Authorizes requests against the cluster's ACLs. Clones are cheap copy-on-write snapshots.
 #[derive(Clone, Debug, Default)]
 pub struct Authorizer {
     super_users: Arc<[Principal]>,
@@ -96,8 +94,8 @@ impl Authorizer {
         self.index.remove(id);
     }
 
-    /// Sets whether a host such as `10.0.0.0/8` stands for its addresses, as it does from
-    /// metadata.version 4.4-IV1 on. At first it matches no client.
+    /// Enables matching of CIDR hosts such as `10.0.0.0/8`, supported from metadata.version
+    /// 4.4-IV1. Disabled by default, in which case they match no client.
     pub fn set_matches_networks(&mut self, matches_networks: bool) {
         self.matches_networks = matches_networks;
     }
@@ -116,7 +114,7 @@ impl Authorizer {
         self.super_users.contains(principal)
     }
 
-    /// Decides without allocating. `host` is the client's address as [`host_text`] writes it.
+    /// Authorizes an operation without allocating. `host` must be formatted by [`host_text`].
     pub fn decide(&self, principal: &Principal, host: &str, operation: AclOperation, resource: Resource<'_>) -> Decision<'_> {
         if self.is_super_user(principal) {
             return Decision::SuperUser;
@@ -124,7 +122,7 @@ impl Authorizer {
         let mut decision = if self.allows_if_no_acl_found { Decision::DefaultAllow } else { Decision::DefaultDeny };
         for pattern in self.index.matching_patterns(resource) {
             let matching = pattern.acls_for(principal).filter(|acl| acl.covers(operation) && self.matches_host(acl, host));
-            // Of several ACLs, Kafka names the first that denies or the last that allows.
+            // If several ACLs match, Kafka reports the first DENY or else the last ALLOW.
             match matching.clone().max_by_key(|acl| (acl.permission_type != Allow, acl.rank())) {
                 Some(acl) if acl.permission_type == Allow => decision = Decision::MatchingAcl(acl),
                 Some(acl) => {
@@ -140,7 +138,8 @@ impl Authorizer {
 
     /// Returns whether the operation is allowed on any resource of this type. May scan all ACLs.
     pub fn allows_any(&self, principal: &Principal, host: &str, operation: AclOperation, resource_type: ResourceType) -> bool {
-        // Kafka tries this name first. That covers super users and the default for missing ACLs.
+        // Like Kafka, try a dummy resource name first, to handle super users and the no-ACL
+        // default.
         if self.decide(principal, host, operation, Resource { resource_type, name: "hardcode" }).is_allowed() {
             return true;
         }
@@ -160,7 +159,7 @@ fn covers_resources(outer: &Acl, inner: &Acl) -> bool {
         || !inner.is_wildcard_resource() && (outer.pattern_type == PatternType::Prefixed || inner.pattern_type == PatternType::Literal)
 }
 
-/// Returns an address as ACLs must name it: IPv6 has all eight groups, as in `0:0:0:0:0:0:0:1`.
+/// Formats an address for ACL matching: IPv6 has all eight groups, as in `0:0:0:0:0:0:0:1`.
 /// Source: `InetAddress.getHostAddress`.
 pub fn host_text(address: IpAddr) -> String {
     match address.to_canonical() {

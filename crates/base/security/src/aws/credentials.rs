@@ -1,4 +1,4 @@
-//! The keys that sign requests to AWS, and the JSON in which a `credential_process` prints them.
+//! AWS credentials, and parsing of `credential_process` JSON output.
 
 use jiff::Timestamp;
 use serde_json::Value;
@@ -14,9 +14,9 @@ pub struct AwsCredentials {
 }
 
 impl AwsCredentials {
-    /// Reads keys from the three settings that `names` lists: the id, the secret and the token. It
-    /// returns `None` if neither key is set. One key alone is an error, because to skip it would
-    /// mean another identity.
+    /// Reads credentials from the settings in `names`: key id, secret key and session token.
+    /// Returns `None` if neither key is set. Setting only one is an error, to avoid silently
+    /// falling back to another identity.
     pub fn named(names: [&str; 3], value: &dyn Fn(&str) -> Option<String>) -> Result<Option<AwsCredentials>, String> {
         match names.map(value) {
             [Some(access_key_id), Some(secret), token] => Ok(Some(AwsCredentials {
@@ -39,7 +39,7 @@ impl AwsCredentials {
         Ok(AwsCredentials { expires_at_ms: expiration.map(Timestamp::as_millisecond), ..keys })
     }
 
-    /// Parses the output of a `credential_process`. The error completes "it printed".
+    /// Parses `credential_process` output. The error is a phrase to append to "it printed".
     pub fn from_process_output(output: &str) -> Result<AwsCredentials, &'static str> {
         let json: Value = serde_json::from_str(output).map_err(|_| "something other than JSON")?;
         if json["Version"] != 1 {

@@ -1,7 +1,7 @@
 //! Reads the profiles in `~/.aws/config` and `~/.aws/credentials`. Source: "Shared config and
 //! credentials files" in the AWS SDKs and Tools Reference Guide.
 //!
-//! Errors give the number of a line and never its text, which may be a key.
+//! Errors report line numbers but never line content, which may contain a secret key.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,17 +9,17 @@ use std::path::PathBuf;
 use crate::environment::variable;
 use crate::{java_properties, text_file};
 
-/// The settings of one profile, by their names in lower case.
+/// A profile's settings, keyed by lowercase name.
 pub(crate) type AwsProfile = BTreeMap<String, String>;
 
 pub(crate) struct Profiles {
     by_name: BTreeMap<String, AwsProfile>,
-    /// The paths of the files, for messages.
+    /// The profile file paths, for error messages.
     pub(crate) files: String,
 }
 
 impl Profiles {
-    /// A file that does not exist counts as empty. The credentials file takes precedence.
+    /// Loads both profile files, treating missing ones as empty. The credentials file wins.
     pub(crate) fn load() -> Result<Profiles, String> {
         let (mut by_name, mut files) = (BTreeMap::<String, AwsProfile>::new(), Vec::new());
         for (name, usual, is_config) in
@@ -46,8 +46,8 @@ impl Profiles {
         self.by_name.get(name)
     }
 
-    /// Returns the first of `variables` that is set, or else `key` of the profile: the one that
-    /// `chosen` names, or that of `AWS_PROFILE`, or the default one.
+    /// Returns the first of the environment `variables` that is set, or else the profile's `key`.
+    /// The profile is `chosen`, falling back to `AWS_PROFILE` and then the default.
     pub(crate) fn setting(&self, chosen: Option<&str>, variables: &[&str], key: &str) -> Option<String> {
         let name = chosen.map(str::to_owned).or_else(profile_name_from_env);
         variables.iter().find_map(|name| variable(name)).or_else(|| value(self.get(name.as_deref().unwrap_or("default"))?, key))
@@ -65,14 +65,14 @@ pub(crate) fn value(profile: &AwsProfile, key: &str) -> Option<String> {
     profile.get(key).filter(|value| !value.is_empty()).cloned()
 }
 
-/// Parses one of the two files. In the config file, sections are called `[profile NAME]`.
+/// Parses an AWS config or credentials file. Config file sections are named `[profile NAME]`.
 pub fn parse_aws_profiles(text: &str, is_config: bool) -> Result<BTreeMap<String, AwsProfile>, String> {
     let mut sections = BTreeMap::<String, AwsProfile>::new();
     let (mut section, mut indent_of_setting) = (None, None);
     for (number, whole) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
         let line = without_comment(whole).trim();
         let indent = whole.len() - whole.trim_start().len();
-        // A line that is indented below a setting belongs to that setting, as those below `s3 =` do.
+        // Skip blank lines and indented sub-settings, such as those under `s3 =`.
         if line.is_empty() || (indent_of_setting.is_some_and(|above| indent > above) && !line.starts_with('[')) {
             continue;
         }
@@ -100,7 +100,7 @@ pub fn parse_aws_profiles(text: &str, is_config: bool) -> Result<BTreeMap<String
     Ok(profiles)
 }
 
-/// A comment begins with `#` or `;`, at the start of the line or after white space.
+/// Strips a comment, which starts with `#` or `;` at the line start or after whitespace.
 fn without_comment(line: &str) -> &str {
     let mut marks = line.match_indices(['#', ';']).map(|(at, _)| &line[..at]);
     marks.find(|before| before.is_empty() || before.ends_with([' ', '\t'])).unwrap_or(line)

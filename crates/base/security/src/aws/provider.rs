@@ -1,6 +1,6 @@
 //! Provides the credentials of one identity, and renews them before they expire.
 //!
-//! Each renewal reads the variables and the files again, because other programs rewrite the files.
+//! Each renewal rereads the environment and the files, which other programs may update.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub(crate) enum Identity {
     /// The first configured source among these, and the error to return if there is none.
     Among(&'static [AwsSource], String),
     Profile(String),
-    /// An assumed role. Without `keys`, the default credentials assume it.
+    /// An IAM role, assumed with `keys` or else with the default credentials.
     Role {
         role: Role,
         keys: Option<AwsCredentials>,
@@ -66,7 +66,7 @@ impl ServerCredentials {
 }
 
 impl Provider {
-    /// `process_limit` is how long a `credential_process` may run. Nothing is read yet.
+    /// Creates a provider that loads lazily. `process_limit` is the `credential_process` timeout.
     pub(crate) fn new(identity: Identity, sts: StsOptions, logs_caller: bool, process_limit: Duration) -> Provider {
         Provider { identity, sts, logs_caller, runner: Some(Runner::new(process_limit)), held: RenewingCache::new("key for AWS") }
     }
@@ -75,7 +75,7 @@ impl Provider {
         Box::pin(self.held.get(now_ms, Box::pin(self.fetch(now_ms))))
     }
 
-    /// Returns the region of the user's variables or of the identity's profile.
+    /// Returns the region from the environment or from the identity's profile.
     pub(crate) fn region(&self) -> Result<Option<String>, String> {
         super::region::configured_region(&Profiles::load()?, self.profile())
     }
@@ -120,7 +120,8 @@ impl Provider {
         let renew_at_ms = match (credentials.expires_at_ms, first) {
             // Renew at 80% of the lifetime, before connections re-authenticate at 85%.
             (Some(expires_at_ms), _) => now_ms.saturating_add(expires_at_ms.saturating_sub(now_ms) / 5 * 4),
-            // Keys in a file may be temporary without saying so, and reading them costs little.
+            // Always reload static keys: it is cheap, and they may be temporary without a stated
+            // expiry.
             (None, BaseSource::Keys(_)) => now_ms,
             (None, _) => i64::MAX,
         };

@@ -10,7 +10,7 @@ use crate::percent::uri_encode;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// Names and values that are not encoded.
+/// Header or query parameter pairs, not yet URL-encoded.
 pub(crate) type NameValuePairs = Vec<(&'static str, String)>;
 
 pub struct SignedRequest<'a> {
@@ -18,7 +18,7 @@ pub struct SignedRequest<'a> {
     /// The path in its canonical form, which is already encoded.
     pub path: &'a str,
     pub query: NameValuePairs,
-    /// The headers to sign, with `host` among them. Their names are in lower case.
+    /// The headers to sign, including `host`, with lowercase names.
     pub headers: NameValuePairs,
     pub body: &'a [u8],
 }
@@ -31,7 +31,7 @@ pub struct Signer<'a> {
 }
 
 impl Signer<'_> {
-    /// Returns the request's query, with the parameters that sign it for some seconds.
+    /// Returns the query parameters of a presigned URL that is valid for `expires_seconds`.
     pub fn presign(&self, mut request: SignedRequest<'_>, expires_seconds: u32) -> NameValuePairs {
         request.headers.sort_unstable();
         request.query.extend([
@@ -47,7 +47,7 @@ impl Signer<'_> {
         request.query
     }
 
-    /// Returns the headers to add to the request.
+    /// Signs the request and returns the headers to add to it.
     pub fn sign(&self, mut request: SignedRequest<'_>) -> NameValuePairs {
         let mut added = vec![("x-amz-date", self.time())];
         added.extend(self.session_token("x-amz-security-token"));
@@ -58,7 +58,7 @@ impl Signer<'_> {
         added
     }
 
-    /// The request's headers must be sorted.
+    /// Computes the SigV4 signature. The request's headers must be sorted.
     fn signature(&self, request: &SignedRequest<'_>) -> String {
         let SignedRequest { method, path, query, headers, body } = request;
         let line = |(name, value): &(&str, String)| format!("{name}:{}\n", value.split_ascii_whitespace().collect::<Vec<_>>().join(" "));
@@ -93,7 +93,7 @@ impl Signer<'_> {
     }
 }
 
-/// Returns a query as a URL has it, in the canonical order.
+/// Builds the canonical, URL-encoded query string.
 pub(crate) fn query_string(query: &NameValuePairs) -> String {
     // A space sorts before any character of a name, so this sorts by name, then by value.
     let mut parameters: Vec<String> = query.iter().map(|(name, value)| format!("{} {}", uri_encode(name), uri_encode(value))).collect();

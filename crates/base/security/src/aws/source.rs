@@ -13,7 +13,6 @@ use crate::environment::variable;
 use crate::java_properties;
 use crate::quote::quote;
 
-/// The maximum number of profiles in a chain of `source_profile`.
 const MAX_PROFILE_CHAIN: usize = 16;
 /// Constant across renewals, because a server may treat a new session name as another principal.
 const SESSION_NAME: &str = "ottla";
@@ -78,12 +77,10 @@ impl AwsSource {
 }
 
 impl Source {
-    /// Returns the first configured credential source.
     pub(crate) fn first_configured(places: &[AwsSource], profiles: &Profiles) -> Result<Option<Source>, String> {
         places.iter().find_map(|place| place.read(profiles).transpose()).transpose()
     }
 
-    /// Returns the source that the default credential chain selects.
     pub(crate) fn from_default_chain(profiles: &Profiles) -> Result<Source, String> {
         let all = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
         if let Some(source) = Source::first_configured(&all, profiles)? {
@@ -158,7 +155,7 @@ fn read_chain_step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> R
     Ok(ChainStep::End(BaseSource::Keys(keys)))
 }
 
-/// The settings of the logins that the AWS CLI does in a browser.
+/// The profile keys that indicate a browser-based AWS CLI login, such as SSO.
 const SSO_KEYS: [&str; 4] = ["sso_session", "sso_start_url", "sso_account_id", "login_session"];
 
 fn has_credentials(profile: &AwsProfile) -> bool {

@@ -32,7 +32,7 @@ pub(super) struct Sts {
 }
 
 impl Sts {
-    /// `chosen` is the name of the profile, if the user has named one.
+    /// Creates an STS client. `chosen` is the explicitly configured profile name, if any.
     pub(super) fn new(options: &StsOptions, profiles: &Profiles, chosen: Option<&str>, now_ms: i64) -> Result<Sts, String> {
         let region = options.region.clone().map_or_else(|| super::region::configured_region(profiles, chosen), |region| Ok(Some(region)))?;
         let region = region.filter(|region| region != GLOBAL_REGION);
@@ -69,7 +69,7 @@ impl Sts {
         self.assume(role, self.signed(role_form("AssumeRole", role, "ExternalId", role.external_id.as_deref()), caller)).await
     }
 
-    /// The token proves who the caller is, so the request has no signature.
+    /// Calls AssumeRoleWithWebIdentity. The token authenticates it, so the request is unsigned.
     pub(super) async fn assume_role_with_web_identity(&self, role: &Role, token: &str) -> Result<AwsCredentials, String> {
         self.assume(role, role_form("AssumeRoleWithWebIdentity", role, "WebIdentityToken", Some(token))).await
     }
@@ -95,10 +95,10 @@ impl Sts {
     }
 }
 
-/// Returns AWS's own endpoint. Without a region it is the global one.
+/// Returns the standard STS endpoint for `region`, or the global endpoint for `None`.
 pub fn sts_url(region: Option<&str>, uses_fips: bool) -> String {
     let Some(region) = region.or(uses_fips.then_some("us-east-1")) else { return "https://sts.amazonaws.com".to_owned() };
-    // The usual endpoints of GovCloud are its FIPS endpoints.
+    // GovCloud's standard endpoints are already FIPS endpoints.
     let service = if uses_fips && !region.starts_with("us-gov-") { "sts-fips" } else { "sts" };
     let domain = match region.split('-').next() {
         Some("cn") => "amazonaws.com.cn",

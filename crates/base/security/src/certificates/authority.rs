@@ -15,7 +15,7 @@ use crate::x509::name::oid_of;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// Why certificates could not be made, in one line.
+/// A certificate generation error, as a one-line message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct CertificatesError(pub String);
@@ -73,8 +73,8 @@ impl Authority {
         &self.0.certificate
     }
 
-    /// Makes a key and its certificate. Any client can use it. A server can use it if it has
-    /// `hosts`, which are names or addresses.
+    /// Issues a key and certificate for client authentication. If `hosts` (DNS names or IP
+    /// addresses) is not empty, the certificate is also valid for servers.
     pub fn issue(&self, subject: &str, hosts: &[&str], validity: Validity) -> Result<Issued, CertificatesError> {
         let mut parameters = parameters(subject, hosts, validity)?;
         parameters.is_ca = IsCa::ExplicitNoCa;
@@ -135,7 +135,7 @@ pub(crate) fn parameters(subject: &str, hosts: &[&str], validity: Validity) -> R
     Ok(parameters)
 }
 
-/// Returns `None` also if a keyword repeats, which rcgen cannot write.
+/// Parses a subject. Returns `None` if it is invalid or repeats an attribute (an rcgen limit).
 fn distinguished_name(subject: &str) -> Option<DistinguishedName> {
     let mut name = DistinguishedName::new();
     for attribute in subject.rsplit(',') {

@@ -1,8 +1,9 @@
-//! The directory that `ottla certificates` and `ottla serve --secure` make and renew.
+//! The certificate directory managed by `ottla certificates` and `ottla serve --secure`.
 //!
-//! Invariant: only the owner can read a file, from the moment it exists. Invariant: a file is
-//! replaced in one step, because running nodes and clients read it. Invariant: the authority, the
-//! passwords and the ledger are on disk before any file that depends on them.
+//! Invariants:
+//! - Files are created with owner-only permissions.
+//! - Files are replaced atomically, because running nodes and clients read them.
+//! - The CA, passwords and certificate ledger are persisted before files that depend on them.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -23,12 +24,12 @@ const STATE_FILE: &str = "authority.json";
 /// The temporary name under which a file is written before it is renamed.
 const TEMP_FILE: &str = ".unfinished";
 
-/// What to add to a directory.
+/// The hosts and users to add to a certificate directory.
 #[derive(Clone, Debug)]
 pub struct Request<'a> {
     /// The names and addresses of the nodes. `server.properties` advertises the first one.
     pub hosts: Vec<&'a str>,
-    /// More names for the certificate, such as this machine's. Invalid ones are left out.
+    /// Extra subject alternative names, such as the local host name. Invalid ones are skipped.
     pub aliases: Vec<&'a str>,
     pub users: Vec<&'a str>,
     /// The validity period of the node and user certificates.
@@ -53,14 +54,15 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Makes the directory, or renews all its certificates. It keeps the authority, the passwords,
-    /// and the hosts and users of earlier runs.
+    /// Creates the directory or renews its certificates, keeping the CA, passwords, hosts and
+    /// users.
     pub fn update(path: &Path, request: &Request<'_>) -> Result<Directory, CertificatesError> {
         Directory::revoke_and_update(path, &[], request)
     }
 
-    /// As [`Directory::update`], but first revokes all certificates of the users in `revoked`, and
-    /// removes those users. `admin` and the users of `request` get a new password and certificate.
+    /// Like [`Directory::update`], but first revokes all certificates of the users in `revoked`,
+    /// and removes those users. `admin` and the users of `request` get a new password and
+    /// certificate.
     #[doc(hidden)]
     pub fn revoke_and_update(path: &Path, revoked: &[&str], request: &Request<'_>) -> Result<Directory, CertificatesError> {
         let hosts = request.hosts.iter().copied().map(validate_host_name).collect::<Result<Vec<_>, _>>()?;
@@ -84,7 +86,7 @@ impl Directory {
         users.into_iter().try_for_each(|user| directory.state.add_user(user))?;
         directory.write(request.validity)?;
         for user in revoked.iter().filter(|user| needs_no_escaping(user) && !directory.state.passwords.contains_key(**user)) {
-            // The files are useless now, and anything else in the folder is the user's own.
+            // Delete only the generated files, since the folder may also contain the user's own.
             let folder = directory.user_folder(user);
             files::USER_FILES.iter().for_each(|name| drop(fs::remove_file(folder.join(name))));
             let _ = fs::remove_dir(folder);
@@ -135,13 +137,13 @@ impl Directory {
         self.state.passwords.keys().map(String::as_str).collect()
     }
 
-    /// Returns the host of `server.properties`, as it is written before a port.
+    /// Returns the advertised host, formatted for use in `host:port`.
     pub fn advertised_host(&self) -> String {
         let host = self.state.advertised_host.as_deref().unwrap_or("localhost");
         if host.contains(':') { format!("[{host}]") } else { host.to_owned() }
     }
 
-    /// Returns the file with the authority's key, which no node or client needs.
+    /// Returns the path of the CA's private key file, which nodes and clients do not need.
     pub fn authority_file(&self) -> PathBuf {
         self.path.join(STATE_FILE)
     }
@@ -198,7 +200,7 @@ impl Directory {
     }
 }
 
-/// Returns the absolute path, if `${file:PATH:key}` in a properties file can name it.
+/// Returns the absolute path. Fails if it is not usable in a `${file:PATH:key}` reference.
 fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     let path = std::path::absolute(path).map_err(io_error("use", path))?;
     if path.to_str().is_none_or(|text| text.contains([':', '}', '\n'])) {
@@ -207,7 +209,7 @@ fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     if path.is_file() { Err(CertificatesError(format!("{} is not a directory", path.display()))) } else { Ok(path) }
 }
 
-/// Returns `None` for an empty directory. Rejects one with unknown files, which could be keys.
+/// Reads the state, or `None` if the directory is empty. Fails on unknown files, which may be keys.
 fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     let file = path.join(STATE_FILE);
     if file.exists() {
@@ -243,7 +245,7 @@ fn replace_file(path: &Path, content: &str) -> io::Result<()> {
     // An interrupted run may have left a temporary file.
     let _ = fs::remove_file(&unfinished);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&unfinished)?;
-    // If root renews the files of a service, the service must still be able to read them.
+    // Preserve the file's owner, so that a service can still read it after root renews it.
     let _ = fs::metadata(path).and_then(|old| fchown(&file, Some(old.uid()), Some(old.gid())));
     file.write_all(content.as_bytes())?;
     file.sync_all()?;

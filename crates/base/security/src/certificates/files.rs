@@ -13,7 +13,7 @@ const OVERWRITE_NOTICE: &str = "# `ottla certificates` overwrites this file.";
 /// The files that [`user_files`] makes.
 pub(super) const USER_FILES: [&str; 5] = ["ca.pem", "client.pem", "client.properties", "client-mtls.properties", "librdkafka.conf"];
 
-/// The names of files, each with its content.
+/// A list of (file name, content) pairs.
 pub(super) type Files = Vec<(&'static str, String)>;
 
 /// Returns the node files that the properties from [`node_security_properties`] refer to.
@@ -59,7 +59,7 @@ super.users=User:{NODE_USER};User:{ADMIN}
     )
 }
 
-/// Returns the properties of a single node that clients reach as `host`.
+/// Returns the `server.properties` for a single node that advertises `host`.
 pub(super) fn server_properties(folder: &Path, host: &str) -> String {
     let bound = if ["localhost", "127.0.0.1", "[::1]"].contains(&host) { host } else { "" };
     format!(

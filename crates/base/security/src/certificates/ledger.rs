@@ -1,5 +1,5 @@
-//! The certificates that a directory has issued. Each run makes new ones while copies of the old
-//! ones stay valid, so revoking a user takes the serial numbers of all runs.
+//! A ledger of issued certificates. Renewal does not invalidate old certificates, so revoking a
+//! user requires every serial number ever issued to that user.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -18,7 +18,7 @@ pub(super) struct IssuedCertificates {
 struct Entry {
     holder: String,
     serial: Vec<u8>,
-    /// Seconds since 1970.
+    /// The certificate's expiry time, in Unix seconds.
     not_after: i64,
     is_revoked: bool,
 }
@@ -44,14 +44,14 @@ impl IssuedCertificates {
         json!({"certificates": self.entries.iter().map(entry).collect::<Vec<_>>(), "incomplete": self.incomplete})
     }
 
-    /// Notes the first certificate in `pem`, if there is one.
+    /// Adds the first certificate in `pem` to the ledger, if any.
     pub(super) fn note(&mut self, holder: &str, pem: &[u8]) {
         if let Some(own) = first_certificate(pem).filter(|own| self.entries.iter().all(|known| known.serial != own.serial)) {
             self.entries.push(Entry { holder: holder.to_owned(), serial: own.serial, not_after: own.not_after, is_revoked: false });
         }
     }
 
-    /// Returns whether `holder` has ever had a certificate that the ledger knows.
+    /// Revokes all of `holder`'s certificates. Returns false if the ledger has none.
     pub(super) fn revoke(&mut self, holder: &str) -> bool {
         self.entries.iter_mut().filter(|entry| entry.holder == holder).for_each(|entry| entry.is_revoked = true);
         self.entries.iter().any(|entry| entry.holder == holder)

@@ -1,4 +1,4 @@
-//! Makes certificates for a laptop, a test or a small cluster.
+//! Generates certificates for development, tests and small clusters.
 //!
 //! ```
 //! use ottla_security::certificates::{Authority, Validity};

@@ -12,9 +12,9 @@ use super::ledger::IssuedCertificates;
 use crate::secret::Secret;
 use crate::tls::server_name;
 
-/// The user that every directory has. It is a super user.
+/// The admin super user, which every certificate directory includes.
 pub const ADMIN: &str = "admin";
-/// The user as which nodes connect to each other. It is a super user too.
+/// The super user for inter-node connections.
 pub(super) const NODE_USER: &str = "ottla-node";
 
 /// The CA should outlive the cluster, because replacing it means updating every client.
@@ -25,11 +25,11 @@ pub(super) struct State {
     pub(super) authority: Authority,
     /// The names and addresses in the nodes' certificate.
     pub(super) hosts: Vec<String>,
-    /// The first host that the user has named.
+    /// The first host that the user specified.
     pub(super) advertised_host: Option<String>,
     pub(super) node_password: Secret,
     pub(super) passwords: BTreeMap<String, Secret>,
-    /// The hash of `server.properties` as it was written, which shows whether the user has edited it.
+    /// The hash of the generated `server.properties`, used to detect user edits.
     pub(super) properties_hash: Option<String>,
     pub(super) ledger: IssuedCertificates,
 }
@@ -101,7 +101,7 @@ impl State {
     }
 }
 
-/// Checks a name, which may begin with `*.`, or an address. Returns it as a certificate has it.
+/// Validates and normalizes a DNS name (optionally a `*.` wildcard) or an IP address.
 pub(super) fn validate_host_name(host: &str) -> Result<String, CertificatesError> {
     match host.trim_matches(['[', ']']).parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => {

@@ -1,7 +1,7 @@
-//! Takes a password or a token from the output of a program.
+//! Obtains a password or token by running an external command.
 //!
-//! Invariant: only the user who starts a client chooses a program. Nothing runs in a process that has
-//! not called [`runner::allow_commands`], and no config provider fills in a command.
+//! Invariant: only the user who starts a client can choose the command. Commands run only after
+//! [`runner::allow_commands`] is called, and are never expanded by config providers.
 
 pub(crate) mod runner;
 pub(crate) mod words;
@@ -65,7 +65,7 @@ pub(crate) struct SecretCommand {
 }
 
 impl SecretCommand {
-    /// Returns `None` if `key` is not set. Nothing runs yet.
+    /// Parses the command in property `key` without running it. Returns `None` if unset.
     pub(crate) fn new(settings: &Settings, key: &'static str) -> Result<Option<SecretCommand>, SettingError> {
         let Some(line) = settings.text(key) else { return Ok(None) };
         runner::check_allowed().map_err(|problem| settings.error(key, problem))?;
@@ -81,7 +81,7 @@ impl SecretCommand {
         self.runner.output(&self.words).await.map_err(|problem| format!("{}: {problem}", self.key))
     }
 
-    /// Describes an output that cannot be used, without repeating it.
+    /// Builds the error for invalid command output, without including the output.
     pub(crate) fn printed(&self, what: &str) -> String {
         format!("{}: {} printed {what}", self.key, runner::program_name(&self.words))
     }
@@ -99,7 +99,7 @@ pub(crate) fn time_limit(settings: &Settings) -> Result<Duration, SettingError> 
 mod tests {
     use super::*;
 
-    /// No test of this crate allows commands.
+    /// Relies on no other test in this crate calling `allow_commands`.
     #[tokio::test]
     async fn commands_are_disabled_by_default() {
         for key in COMMANDS {

@@ -1,8 +1,8 @@
 //! Runs a program for its output, with limits on time and size.
 //!
-//! The program gets no standard input, which may hold a producer's records. It can still ask for a
-//! passphrase at the terminal. A thread of its own waits for it, so a connection that gives up does
-//! not interrupt the user's typing, and the next connection gets the result.
+//! The program does not inherit stdin, which may carry a producer's records, but can still prompt
+//! on the terminal. It is awaited on a dedicated thread, so a connection timeout does not interrupt
+//! the prompt, and the next connection gets the result.
 //!
 //! Invariant: no error contains the program's arguments or its standard output.
 
@@ -25,10 +25,10 @@ use crate::secret::Secret;
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
 /// How long a command's output is shared with the process's other clients, and a failure cached.
 const RESULT_TTL: Duration = Duration::from_secs(10);
-/// How long the pipes are read after the exit. An agent that the program started may keep them open.
+/// How long to drain the pipes after exit, since a background child may keep them open.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Holds `None` while the program runs.
+/// A command run's shared result, which is `None` until the command finishes.
 type SharedRunResult = watch::Receiver<Option<(Instant, Result<Secret, String>)>>;
 
 /// The latest run of each command, so that a tool with several clients prompts only once.
@@ -36,20 +36,20 @@ static LATEST_RUNS: Mutex<Vec<(Vec<String>, SharedRunResult)>> = Mutex::new(Vec:
 static IS_ALLOWED: AtomicBool = AtomicBool::new(false);
 static WRAPPER: OnceLock<Wrapper> = OnceLock::new();
 
-/// Must call its argument once, which runs a command to its end.
+/// A hook around each command run. It must call its argument exactly once.
 type Wrapper = fn(&dyn Fn());
 
 /// Lets the clients of this process run `sasl.password.command`, `sasl.oauthbearer.token.command` and
 /// the `credential_process` of an AWS profile. Without this call, they refuse all three.
 ///
-/// Call it before you build a client's configuration. It holds for the whole process and cannot be
-/// undone, so a program that takes client properties from other people must not call it.
+/// Call this before building a client config. It is process-wide and irreversible, so programs that
+/// accept untrusted client properties must not call it.
 pub fn allow_commands() {
     IS_ALLOWED.store(true, Ordering::Relaxed);
 }
 
-/// Makes all later commands run inside `wrapper`, so that a tool which reads keys can leave the
-/// terminal to them. Only the first call has an effect.
+/// Runs all later commands inside `wrapper`, so that an interactive tool can release the terminal
+/// for them. Only the first call has an effect.
 pub fn wrap_commands(wrapper: Wrapper) {
     let _ = WRAPPER.set(wrapper);
 }
@@ -62,7 +62,7 @@ pub(super) fn check_allowed() -> Result<(), String> {
 /// Runs commands for one client.
 pub(crate) struct Runner {
     limit: Duration,
-    /// The last run that this client has used. Its next call needs a newer one.
+    /// The last result that this client consumed, which it must not reuse.
     taken: Mutex<Option<SharedRunResult>>,
 }
 
@@ -71,7 +71,7 @@ impl Runner {
         Runner { limit, taken: Mutex::default() }
     }
 
-    /// Returns the standard output of a program that has succeeded.
+    /// Runs a command and returns its stdout if it succeeds.
     pub(crate) async fn output(&self, words: &[String]) -> Result<Secret, String> {
         let mut run = self.join_or_start(words)?;
         let ended = run.wait_for(Option::is_some).await.ok().and_then(|ended| ended.clone());
@@ -106,8 +106,8 @@ impl Runner {
     }
 }
 
-/// Returns the program's name for a message. It ends at the first space, because quotes around a whole
-/// command make the arguments part of the name.
+/// Returns the program name for error messages, truncated at the first space so that a wrongly
+/// quoted command does not leak its arguments.
 pub(crate) fn program_name(words: &[String]) -> String {
     quote(words.first().and_then(|program| program.split_whitespace().next()).unwrap_or_default())
 }
@@ -150,7 +150,7 @@ async fn execute(words: &[String], limit: Duration) -> Result<Secret, String> {
     let ended = timeout(limit, work).await.unwrap_or_else(|_| Err(format!("did not finish within {} ms", limit.as_millis())));
     let output = text::decode(&output);
     let Err(problem) = ended else { return Ok(Secret::new(output)) };
-    // The program may have ended already.
+    // Ignore errors, since the program may have already exited.
     let _ = child.kill().await;
     let said = last_line(&text::decode(&errors), &output, words).map(|line| format!(": {}", quote(&line)));
     Err(format!("{} {problem}{}", program_name(words), said.unwrap_or_default()))
@@ -168,8 +168,8 @@ async fn read(pipe: Option<impl AsyncRead + Unpin>, bytes: &mut Vec<u8>) -> Resu
     Ok(())
 }
 
-/// Returns the last line of `errors`. A program may repeat its output there, as `sh -x` does, or an
-/// argument, so a word is hidden if it is part of the output or a long argument.
+/// Returns the last line of stderr, redacting words that occur in stdout or are long arguments.
+/// Programs such as `sh -x` may echo secrets there.
 fn last_line(errors: &str, output: &str, words: &[String]) -> Option<String> {
     const HIDDEN: &str = "[hidden]";
     let line = errors.rsplit(['\n', '\r']).map(str::trim).find(|line| !line.is_empty())?;

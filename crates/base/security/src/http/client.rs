@@ -1,7 +1,7 @@
 //! An HTTP/1.1 client with connection pooling, timeouts and size limits.
 //!
-//! Invariant: a request goes only to the server that its URL names, or to the proxy that its owner has
-//! named. The client follows no redirect, so credentials cannot reach another server.
+//! Invariant: requests go only to the URL's host or the configured proxy. Redirects are never
+//! followed, so credentials cannot leak to another server.
 
 use std::error::Error;
 use std::io;
@@ -26,15 +26,14 @@ use super::proxy::Proxy;
 use super::url::{authority, host_and_port};
 use crate::tls::ClientTls;
 
-/// The maximum number of idle connections per server.
 const MAX_IDLE_CONNECTIONS: usize = 16;
-/// Servers often close idle connections after 30 seconds, and a request racing with that is lost.
+/// Kept below the common server idle timeout of 30 seconds, so requests do not race with a close.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeouts and the response size limit of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The time to resolve the name, connect, and do the TLS handshake.
+    /// The timeout for DNS resolution, the TCP connect and the TLS handshake.
     pub connect_timeout: Duration,
     /// The time from the first byte of the request to the last byte of the response.
     pub response_timeout: Duration,
@@ -62,17 +61,17 @@ struct ClientInner {
 }
 
 impl HttpClient {
-    /// Without `tls`, an `https` server needs a certificate that the operating system trusts.
+    /// Creates a client. If `tls` is `None`, HTTPS uses the system trust store.
     pub fn new(tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         HttpClient::with_proxy(None, tls, limits)
     }
 
-    /// As [`HttpClient::new`], but every request goes through the proxy if there is one.
+    /// Like [`HttpClient::new`], but every request goes through the proxy if there is one.
     pub fn with_proxy(proxy: Option<Proxy>, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         HttpClient::with_proxy_mode(proxy.map_or(ProxyMode::Direct, ProxyMode::Through), tls, limits)
     }
 
-    /// As [`HttpClient::new`], with this proxy routing.
+    /// Like [`HttpClient::new`], but with an explicit proxy mode.
     pub fn with_proxy_mode(way: ProxyMode, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         let connect_timeout = limits.connect_timeout;
         HttpClient::from_connector(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
@@ -92,8 +91,8 @@ impl HttpClient {
         Box::pin(async move { shared.send(request).await })
     }
 
-    /// As [`HttpClient::send`], for a response that may have no end. It returns with the headers.
-    /// Dropping the body closes its connection.
+    /// Like [`HttpClient::send`], but streams the body, returning as soon as the headers arrive.
+    /// Dropping the body closes the connection.
     #[inline(never)]
     pub fn open(&self, request: Request<Bytes>) -> ResponseFuture<Incoming> {
         let shared = Arc::clone(&self.0);
@@ -130,7 +129,7 @@ impl ClientInner {
         tokio::task::yield_now().await;
         let mut connection = capture_connection(&mut request);
         let mut sending = pin!(self.pool.request(request.map(Full::new)));
-        // Until there is a connection, the connector's own limits apply.
+        // The response timeout starts only once connected. The connector has its own timeouts.
         let early = tokio::select! {
             biased;
             response = &mut sending => Some(response),
@@ -144,7 +143,7 @@ impl ClientInner {
         Ok((response.map_err(|error| self.failure(&error))?, began))
     }
 
-    /// Checks the URL, and sets the headers that belong to the connection.
+    /// Validates the URL and sets the connection-level headers.
     fn address(&self, request: &mut Request<Bytes>) -> Result<(), HttpError> {
         let invalid = || HttpErrorKind::InvalidUrl.with_message("expected http://HOST[:PORT]/PATH or https://HOST[:PORT]/PATH");
         host_and_port(request.uri()).ok_or_else(invalid)?;
@@ -152,7 +151,7 @@ impl ClientInner {
         let login = self.connector.forwarding_proxy(request.uri()).and_then(Proxy::authorization);
         // The caller may be forwarding a request that it received with another HTTP version.
         *request.version_mut() = Version::HTTP_11;
-        // hyper states no length for an empty body, and object stores insist on one.
+        // hyper omits Content-Length for an empty body, but object stores require it.
         let states_zero = request.body().is_empty() && request.headers().get(header::CONTENT_LENGTH).is_some_and(|length| length == "0");
         let headers = request.headers_mut();
         headers.insert(header::HOST, host);
@@ -170,7 +169,7 @@ impl ClientInner {
                 return own.clone();
             }
             if let Some(cause) = cause.downcast_ref::<io::Error>() {
-                // In TLS 1.3 a client learns only after its handshake that the server refuses it.
+                // In TLS 1.3, the server's rejection of a client only surfaces after the handshake.
                 return self.connector.tls_failure(cause).unwrap_or_else(|| HttpErrorKind::Lost.of(cause));
             }
             if cause.downcast_ref().is_some_and(hyper::Error::is_parse) {
@@ -191,7 +190,8 @@ mod tests {
 
     const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
-    /// Serves one connection for each list of responses, and closes it at the request after them.
+    /// Starts a server that sends each connection its canned responses, then closes on the next
+    /// request.
     async fn server(connections: &'static [&'static [&'static str]]) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();

@@ -1,8 +1,7 @@
-//! Opens the connections of the client, with their TLS, directly or through a proxy.
+//! Opens TCP and TLS connections for the HTTP client, directly or through a proxy.
 //!
-//! Invariant: a server that can be reached directly stays reachable, whatever proxy the environment
-//! names for other programs. So both ways are tried, and the request goes only over the first
-//! connection that is ready, with its TLS handshake.
+//! Invariant: a proxy set in the environment never makes a directly reachable server unreachable.
+//! Both routes are raced, and the request is sent only on the first to complete its TLS handshake.
 
 use std::io;
 use std::pin::Pin;
@@ -36,7 +35,7 @@ type ConnectFuture<'a> = Pin<Box<dyn Future<Output = Result<HttpConnection, Http
 #[derive(Clone, Debug)]
 pub enum ProxyMode {
     Direct,
-    /// Only through this proxy, which the user has named for this client.
+    /// Always connect through this explicitly configured proxy.
     Through(Proxy),
     Socks(Socks),
     /// Directly, or through the proxy from Java system properties or environment variables.
@@ -51,13 +50,13 @@ pub(super) struct Connector {
     pub(super) tls_advice: Option<&'static str>,
     pub(super) way: ProxyMode,
     pub(super) connect_timeout: Duration,
-    /// The time for the TLS handshake. Without it, the handshake is part of `connect_timeout`.
+    /// The TLS handshake timeout. If `None`, the handshake counts towards `connect_timeout`.
     pub(super) handshake_timeout: Option<Duration>,
 }
 
 impl Connector {
-    /// Returns the proxy that gets the whole request for a URL. Many proxies open tunnels only to
-    /// the port of HTTPS.
+    /// Returns the proxy to forward the request to without a tunnel. Many proxies allow CONNECT
+    /// only to port 443.
     pub(super) fn forwarding_proxy(&self, url: &Uri) -> Option<&Proxy> {
         if let ProxyMode::Through(proxy) = &self.way { Some(proxy).filter(|_| !is_secure(url)) } else { None }
     }

@@ -25,14 +25,13 @@ pub(crate) const FORM_TYPE: &str = "application/x-www-form-urlencoded";
 /// An `http:` or `https:` URL, and how to reach it.
 pub(crate) struct Endpoint {
     pub(crate) url: Uri,
-    /// It is `None` for `http:`.
+    /// The TLS config, or `None` for `http:` URLs.
     pub(crate) tls: Option<Arc<ClientTls>>,
     /// The hint in TLS errors on how to configure another CA.
     pub(crate) tls_advice: &'static str,
     pub(crate) accept: Option<&'static str>,
     pub(crate) retry_policy: RetryPolicy,
-    /// Returns the parts of an error response that may be shown. The rest of the body may repeat
-    /// the request with its secrets.
+    /// Extracts the parts of an error body that are safe to show. The rest may echo secrets.
     pub(crate) explain: fn(&str) -> Vec<String>,
 }
 
@@ -43,7 +42,7 @@ pub(crate) struct RetryPolicy {
     pub(crate) first_backoff: Duration,
     pub(crate) max_backoff: Duration,
     pub(crate) max_retries: u32,
-    /// No attempt begins later than this after the first.
+    /// How long to keep retrying, measured from the first attempt.
     pub(crate) retry_for: Duration,
 }
 
@@ -91,7 +90,8 @@ impl Endpoint {
         }
     }
 
-    /// Uses a new client, because the next attempt may come hours later or on another runtime.
+    /// Makes one attempt with a fresh client, since attempts may be hours apart or on other
+    /// runtimes.
     async fn attempt(&self, form: Option<&Form>) -> Result<(StatusCode, String), Failure> {
         let request = self.request(form).map_err(|error| Failure { problem: error.to_string(), may_pass: false })?;
         let RetryPolicy { connect_timeout, read_timeout, .. } = self.retry_policy;

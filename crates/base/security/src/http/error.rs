@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-/// The message is a clause that can follow `URL: `.
+/// An HTTP client error. Its message is meant to be appended to `URL: `.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct HttpError {
@@ -15,22 +15,22 @@ pub struct HttpError {
 pub enum HttpErrorKind {
     /// The URL is not an absolute `http` or `https` URL. Nothing was sent.
     InvalidUrl,
-    /// There is no connection. Nothing was sent.
+    /// The connection could not be established. Nothing was sent.
     Unreachable,
-    /// The proxy refuses, or its settings are wrong. Nothing was sent.
+    /// The proxy rejected the connection or is misconfigured. Nothing was sent.
     Proxy,
-    /// One side has refused the other's certificate or version of TLS.
+    /// The TLS handshake failed because of a certificate or protocol version.
     Tls,
-    /// The response is late. The server may have carried out the request.
+    /// The response timed out. The server may have processed the request.
     TimedOut,
-    /// The connection has ended early. The server may have carried out the request.
+    /// The connection closed prematurely. The server may have processed the request.
     Lost,
-    /// The response is not HTTP, or exceeds its limit.
+    /// The response is not valid HTTP or exceeds the size limit.
     InvalidResponse,
 }
 
 impl HttpErrorKind {
-    /// Returns whether the same request may succeed later.
+    /// Returns whether the error is retriable.
     pub fn may_pass(self) -> bool {
         matches!(self, HttpErrorKind::Unreachable | HttpErrorKind::TimedOut | HttpErrorKind::Lost)
     }

@@ -35,7 +35,7 @@ pub struct Proxy {
 pub struct Socks {
     pub host: String,
     pub port: u16,
-    /// A user and a password.
+    /// The proxy user name and password.
     pub login: Option<(Secret, Secret)>,
 }
 
@@ -55,20 +55,21 @@ impl Socks {
 struct Server {
     host: String,
     port: u16,
-    /// `USER:PASSWORD`
+    /// The proxy credentials as `USER:PASSWORD`.
     login: Option<Secret>,
 }
 
 impl Proxy {
-    /// Returns the proxy at `[http://]HOST[:PORT]`, which the config `key` names. `login` is a user and
-    /// a password. The error does not repeat the address.
+    /// Parses the proxy address `[http://]HOST[:PORT]` from config `key`. `login` is (user,
+    /// password). Errors never include the address.
     pub fn named(key: &str, address: &str, login: Option<(&str, &str)>) -> Result<Proxy, &'static str> {
         let mut server = Server::parse(address)?;
         server.login = login.map(|(user, password)| Secret::new(format!("{user}:{password}"))).or(server.login);
         Ok(Proxy { source: key.to_owned(), is_preferred: true, server: Ok(server) })
     }
 
-    /// `scheme` is `http` or `https`. `host` has no brackets.
+    /// Finds the proxy for a destination. `scheme` is `http` or `https`; IPv6 hosts have no
+    /// brackets.
     pub(super) fn find(scheme: &str, host: &str, port: u16, java: &JavaOptions) -> Option<Proxy> {
         let option = |name: &str| java.get(&format!("{scheme}.{name}")).filter(|option| !option.value.is_empty());
         if let Some(named) = option("proxyHost") {
@@ -78,8 +79,8 @@ impl Proxy {
             let proxy = Proxy { source: named.to_string(), is_preferred: true, server: server.map_err(|_| "proxyPort is not a port") };
             return (!is_non_proxy_host(java.get("http.nonProxyHosts").map(|list| list.value.as_str()), host)).then_some(proxy);
         }
-        // `HTTP_PROXY` is usually set for other programs, and its proxy could read a client's secret
-        // or replace an issuer's keys.
+        // Ignore `HTTP_PROXY`: it is usually meant for other programs, and a plaintext proxy could
+        // read client secrets or tamper with an issuer's keys.
         if scheme != "https" {
             return None;
         }
@@ -107,7 +108,7 @@ impl Proxy {
         let request = format!("CONNECT {target} HTTP/1.1\r\nHost: {target}\r\nUser-Agent: ottla\r\n{login}\r\n");
         let mut socket = self.connect().await?;
         socket.write_all(request.as_bytes()).await.map_err(broken)?;
-        // The bytes after the head belong to the tunnel, so no buffer may read ahead.
+        // Read unbuffered, because bytes after the response headers belong to the tunnel.
         let mut head = Vec::new();
         while !head.ends_with(b"\r\n\r\n") && !head.ends_with(b"\n\n") && head.len() < MAX_HEAD_BYTES {
             head.push(socket.read_u8().await.map_err(broken)?);
@@ -149,7 +150,7 @@ fn is_in_domain(host: &str, domain: &str) -> bool {
     !domain.is_empty() && host.strip_suffix(&domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-/// Applies `http.nonProxyHosts`. As in Java, only an empty list lets the proxy serve loopback.
+/// Matches `host` against `http.nonProxyHosts`. As in Java, loopback matches unless it is empty.
 fn is_non_proxy_host(list: Option<&str>, host: &str) -> bool {
     let name = host.to_ascii_lowercase();
     let matches = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {

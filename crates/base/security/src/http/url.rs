@@ -1,4 +1,4 @@
-//! The URLs that the client takes: `http:` or `https:`, without a user.
+//! URL parsing for the HTTP client: `http:` or `https:`, without user info.
 
 use hyper::Uri;
 
@@ -15,7 +15,7 @@ pub(crate) fn authority(url: &Uri) -> &str {
     url.authority().map_or("", |authority| authority.as_str())
 }
 
-/// The host has no brackets.
+/// Returns the URL's host, without IPv6 brackets, and its port.
 pub(super) fn host_and_port(url: &Uri) -> Option<(&str, u16)> {
     let host = url.host().filter(|_| matches!(url.scheme_str(), Some("http" | "https")) && !authority(url).contains('@'))?;
     let port = url.port_u16().or((host == authority(url)).then(|| if is_secure(url) { 443 } else { 80 }))?;

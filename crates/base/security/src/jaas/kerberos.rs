@@ -12,7 +12,7 @@ pub(super) fn is_kerberos(module: &LoginModule) -> bool {
 }
 
 impl JaasContext {
-    /// Returns all modules of a client, or of a listener whose `settings` are those for GSSAPI.
+    /// Loads all login modules for a client or listener. A listener passes its GSSAPI `settings`.
     pub(crate) fn for_kerberos(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
         if let Some(text) = settings.prefixed_text(PROPERTY) {
             return parse_property(text).and_then(|module| validate_modules(vec![module])).map_err(|problem| settings.error(PROPERTY, problem));

@@ -20,10 +20,10 @@ pub(crate) const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.Sc
 pub(crate) const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
 pub(crate) const IAM_MODULE: &str = "software.amazon.msk.auth.iam.IAMLoginModule";
 
-/// Returns the path and the text of the JAAS file, if the options name one.
+/// Returns the JAAS file's path and content, if the Java options specify one.
 fn read_file(java_options: &JavaOptions) -> Result<Option<(std::path::PathBuf, String)>, SettingError> {
     let Some(option) = java_options.get(java_properties::JAAS_FILE) else { return Ok(None) };
-    // A second `=` tells Java to read no other file.
+    // Accept Java's `==path` syntax, which means to use only this file.
     let path = option.value.trim_start_matches('=');
     let path = text_file::path_of_url(path).unwrap_or_else(|| path.into());
     let text = text_file::read(&path).map_err(|problem| SettingError(format!("cannot load the JAAS file of {option}: {problem}")))?;
@@ -56,7 +56,7 @@ impl JaasContext {
         JaasContext::load(settings, None)
     }
 
-    /// `settings` are those of one mechanism of `listener`.
+    /// Loads a listener's login modules. `settings` must be scoped to one SASL mechanism.
     pub(crate) fn load_for_listener(settings: &Settings, listener: &str) -> Result<JaasContext, SettingError> {
         JaasContext::load(settings, Some(listener))
     }
@@ -68,7 +68,7 @@ impl JaasContext {
         parse_property(text).and_then(|module| JaasContext::new(vec![module])).map_err(|problem| settings.error(PROPERTY, problem))
     }
 
-    /// Reads the first of `candidate_sections` that the file has.
+    /// Loads the first of `sections` that exists in the JAAS file.
     fn from_file(java_options: &JavaOptions, sections: &[&str]) -> Result<JaasContext, SettingError> {
         let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };
         let context = parse_file(&text).and_then(|mut file| {
@@ -91,14 +91,14 @@ impl JaasContext {
         }
     }
 
-    /// Returns the options of all modules of `class`. The first module that has an option counts.
+    /// Merges the options of all modules of `class`. Earlier modules take precedence.
     pub(crate) fn module(&self, class: &str) -> LoginModule {
         let modules = self.modules.iter().rev().filter(|module| module.class == class);
         LoginModule { class: class.to_owned(), options: modules.flat_map(|module| module.options.clone()).collect() }
     }
 }
 
-/// Returns the sections of the JAAS file that may serve a listener or a client, the best one first.
+/// Returns the JAAS section names to try for a listener or client, in order of precedence.
 fn candidate_sections(listener: Option<&str>) -> Vec<String> {
     match listener {
         Some(listener) => vec![format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer".to_owned()],

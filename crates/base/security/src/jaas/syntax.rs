@@ -19,12 +19,12 @@ pub struct LoginModule {
 }
 
 impl LoginModule {
-    /// Returns an option without the white space around it, unless it is empty.
+    /// Returns an option's trimmed value, or `None` if it is unset or empty.
     pub fn text(&self, key: &str) -> Option<&str> {
         self.options.get(key).map(|value| value.expose().trim()).filter(|value| !value.is_empty())
     }
 
-    /// Returns the options whose names begin with `prefix`, without it.
+    /// Returns the options whose names start with `prefix`, with the prefix stripped.
     pub fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         self.options.iter().filter_map(move |(key, value)| Some((key.strip_prefix(prefix)?, value.expose())))
     }
@@ -84,7 +84,7 @@ impl<'a> Parser<'a> {
         Ok(LoginModule { class, options })
     }
 
-    /// Reads a word, or text in quotes.
+    /// Parses a bare word or a quoted string.
     fn value(&mut self, what: &str) -> Result<String, String> {
         let (value, rest) = if self.rest.starts_with(['"', '\'']) {
             unquote(self.rest).ok_or_else(|| self.expected("a closing quote for the string"))?
@@ -117,7 +117,6 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Skips white space and comments.
 fn skip_blanks(mut text: &str) -> &str {
     loop {
         text = text.trim_start_matches(|c: char| c <= ' ' || c.is_whitespace());
@@ -131,7 +130,7 @@ fn skip_blanks(mut text: &str) -> &str {
     }
 }
 
-/// Returns the value between the quotes with which `text` begins, and the rest.
+/// Parses the quoted string at the start of `text`. Returns its value and the remaining input.
 fn unquote(text: &str) -> Option<(String, &str)> {
     let mut chars = text.chars();
     let quote = chars.next()?;
@@ -146,7 +145,7 @@ fn unquote(text: &str) -> Option<(String, &str)> {
     }
 }
 
-/// Reads what follows a backslash.
+/// Parses the escape sequence after a backslash.
 fn unescape(chars: &mut std::str::Chars<'_>) -> Option<char> {
     let text = chars.as_str();
     Some(match chars.next()? {

@@ -96,15 +96,15 @@ impl Signer {
     }
 }
 
-/// Returns the header and the claims.
+/// Reads the JWT header and claims from an assertion template file.
 fn read_template(path: &Path) -> Result<(Object, Object), String> {
     let json: Option<Object> = serde_json::from_str(&text_file::read(path)?).ok();
     let part = |name| json.as_ref()?.get(name).map_or(Some(Object::new()), |part| part.as_object().cloned());
     part("header").zip(part("payload")).ok_or_else(|| format!("{} is not JSON with the objects \"header\" and \"payload\"", path.display()))
 }
 
-/// Signs claims with RS256 and the first key of a store in JKS, PKCS12 or PEM. The error follows the
-/// name of the store's file.
+/// Signs a JWT with RS256, using the first key in a JKS, PKCS12 or PEM keystore. The error is a
+/// phrase to append to the keystore's file name.
 pub fn sign_jwt(store: &[u8], password: Option<&str>, claims: &Value) -> Result<Secret, String> {
     let der = Store::read(store, password).and_then(|store| store.first_key(password.unwrap_or_default()));
     let der = der.map_err(|error| error.to_string())?;
@@ -120,7 +120,7 @@ pub(super) enum SigningKey {
 impl SigningKey {
     pub(super) fn read(path: &Path, passphrase: Option<&Secret>, algorithm: &str) -> Result<SigningKey, String> {
         let text = text_file::read(path)?;
-        // Kafka also takes base64 without the first and the last line of PEM.
+        // Kafka also accepts bare base64 without the PEM header and footer.
         let label = if passphrase.is_some() { "ENCRYPTED PRIVATE KEY" } else { "PRIVATE KEY" };
         let pem = if text.contains("--BEGIN") { text } else { format!("-----BEGIN {label}-----{text}-----END {label}-----") };
         let der = Store::read(pem.as_bytes(), None).and_then(|store| store.first_key(passphrase.map_or("", Secret::expose)));

@@ -3,7 +3,7 @@
 //! As in Kafka, the `ssl.*` options in the JAAS text apply to HTTPS, and the `ssl.*` properties do
 //! not. Sources: `HttpJwtRetriever`, `Retry`, `JaasOptionsUtils`.
 //!
-//! Differs: the timeouts are ten seconds unless they are set.
+//! Differs: the timeouts default to ten seconds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) fn endpoint(settings: &Settings, module: &LoginModule, key: &str, ret
     let url = url.ok_or_else(|| settings.error(key, "expected https://HOST[:PORT]/PATH, http://HOST[:PORT]/PATH or file:/PATH"))?;
     let tls = http::is_secure(&url).then(|| ClientTls::new(&tls_settings(module)?).map(Arc::new));
     let millis = |key: &str, default| settings.number(key, default).map(Duration::from_millis);
-    // In Java, a timeout of zero never ends.
+    // In Java, zero means no timeout.
     let limit = |key| millis(key, DEFAULT_TIMEOUT_MS).map(|limit| if limit.is_zero() { Duration::MAX } else { limit });
     Ok(Endpoint {
         url,

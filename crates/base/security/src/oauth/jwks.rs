@@ -1,4 +1,4 @@
-//! The public keys of an issuer (RFC 7517), and the check of a token's signature (RFC 7515).
+//! Parses an issuer's JWKS (RFC 7517) and verifies token signatures (RFC 7515).
 //!
 //! Differs: ES512, Ed448 and shared secrets (HS256) are not supported.
 
@@ -36,7 +36,7 @@ enum Algorithm {
 }
 
 impl Jwks {
-    /// Skips keys that are not for signatures or are of an unsupported kind.
+    /// Parses a JWKS, skipping non-signing keys and unsupported key types.
     pub fn parse(text: &str) -> Result<Jwks, String> {
         let json: Value = serde_json::from_str(text).map_err(|error| format!("it is not JSON ({error})"))?;
         match json["keys"].as_array() {
@@ -76,7 +76,7 @@ impl Key {
         if !may_verify || text("use").is_some_and(|purpose| purpose != "sig") {
             return None;
         }
-        // Some issuers add a leading zero to a number, and some drop one.
+        // Strip leading zero bytes, since issuers pad numbers inconsistently.
         let number = |name| Some(decode(text(name)?)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
         let padded = |name, len: usize| number(name).and_then(|number| Some([vec![0; len.checked_sub(number.len())?], number].concat()));
         let point = |len| Some([vec![4], padded("x", len)?, padded("y", len)?].concat());

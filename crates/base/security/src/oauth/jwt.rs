@@ -8,7 +8,7 @@ const MAX_BYTES: usize = 128 << 10;
 
 pub(super) type Object = Map<String, Value>;
 
-/// A well-formed token. Nothing in it is verified.
+/// A parsed but unverified JWT.
 pub struct Jwt<'a> {
     pub(super) header: Object,
     pub(super) claims: Object,
@@ -38,7 +38,7 @@ impl Jwt<'_> {
         self.claims.get(name).filter(|value| !value.is_null())
     }
 
-    /// Returns a claim that is a time, in milliseconds.
+    /// Returns a timestamp claim, converted to milliseconds.
     pub(super) fn time_ms(&self, name: &str) -> Result<Option<i64>, String> {
         let Some(value) = self.claim(name) else { return Ok(None) };
         let seconds = value.as_f64().filter(|seconds| *seconds >= 0.0).ok_or_else(|| format!("the token's claim {name} is not a time"))?;
@@ -63,7 +63,7 @@ pub(super) fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// Also accepts padding and the standard alphabet, which some issuers use.
+/// Decodes base64url. Also accepts padding and the standard alphabet, which some issuers use.
 pub(super) fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64_URL_SAFE_NO_PAD.decode(text.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok()
 }

@@ -1,5 +1,5 @@
-//! Keeps an issuer's keys current. A login never waits for the issuer: a token that no key fits is
-//! refused, and makes a task load the keys again. Source: `RefreshingHttpsJwks`.
+//! Keeps an issuer's JWKS up to date. Authentication never blocks on the issuer: a token with an
+//! unknown key is rejected and triggers a background reload. Source: `RefreshingHttpsJwks`.
 //!
 //! Differs: Kafka rate-limits reloads per unknown key id. Here the limit is global, so
 //! unauthenticated clients cannot make the broker flood the issuer.

@@ -1,4 +1,4 @@
-//! The tokens of OAUTHBEARER: how a client gets one, and how a broker checks it.
+//! OAUTHBEARER token retrieval for clients and token validation for brokers.
 
 pub(crate) mod assertion;
 mod issuer;

@@ -1,8 +1,8 @@
-//! Gets a token from an issuer, for a client's secret (RFC 6749) or for an assertion (RFC 7523).
+//! Gets a token from an issuer, using a client secret (RFC 6749) or an assertion (RFC 7523).
 //! Sources: `ClientCredentialsJwtRetriever`, `JwtBearerJwtRetriever`, `JwtResponseParser`.
 //!
-//! Differs: the client leaves it to the broker to judge the token, which need not even be a JWT.
-//! librdkafka's names for the client's id and secret work too.
+//! Differs: the client does not validate the token, which need not be a JWT. librdkafka's property
+//! names for the client id and secret are also accepted.
 
 use std::path::PathBuf;
 
@@ -28,11 +28,11 @@ pub(super) struct Retriever {
     pub(super) endpoint: Endpoint,
     /// The form fields and headers common to all token requests.
     pub(super) form: Form,
-    /// The field that carries an assertion, and where that comes from.
+    /// The form field name for the JWT assertion, and the assertion's source.
     pub(super) assertion: Option<(&'static str, Assertion)>,
-    /// A field whose value each request reads from a file.
+    /// A form field whose value is reread from a file on each request.
     pub(super) file: Option<(&'static str, PathBuf)>,
-    /// No token is used for longer than this.
+    /// The upper bound on how long a token is used.
     pub(super) max_lifetime_ms: i64,
 }
 
@@ -89,12 +89,11 @@ pub(super) fn client_id<'a>(settings: &'a Settings, module: &'a LoginModule) -> 
     settings.text(CLIENT_ID).or(module.text("clientId")).or(settings.text("sasl.oauthbearer.client.id"))
 }
 
-/// Returns the header for a client's id and secret.
 pub(super) fn basic_auth_header(id: &str, secret: &str) -> (&'static str, String) {
     ("authorization", format!("Basic {}", BASE64_STANDARD.encode(format!("{id}:{secret}"))))
 }
 
-/// A token whose lifetime is unknown gets `default_lifetime_ms`.
+/// Parses a token response, using `default_lifetime_ms` if it has no expiry.
 pub(super) fn parse_response(body: &str, now_ms: i64, default_lifetime_ms: i64) -> Option<Token> {
     let json: Value = serde_json::from_str(body).ok()?;
     let value =
@@ -104,7 +103,7 @@ pub(super) fn parse_response(body: &str, now_ms: i64, default_lifetime_ms: i64) 
 }
 
 impl Token {
-    /// The claim `exp` of a JWT takes precedence over `expires_at_ms`.
+    /// Creates a token. If it is a JWT, its `exp` claim overrides `expires_at_ms`.
     pub(super) fn new(value: &str, expires_at_ms: i64) -> Token {
         let claimed = Jwt::parse(value).and_then(|jwt| jwt.time_ms("exp")).unwrap_or_default();
         Token { value: Secret::new(value), expires_at_ms: claimed.unwrap_or(expires_at_ms) }

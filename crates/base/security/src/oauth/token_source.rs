@@ -1,8 +1,8 @@
 //! Provides the token for each login of a client. Sources: `OAuthBearerLoginCallbackHandler`,
 //! `ExpiringCredentialRefreshingLogin`.
 //!
-//! Differs: the URL of the token endpoint is enough, without a handler class. The first login that
-//! finds a token due renews it; Kafka has a thread for that.
+//! Differs: setting the token endpoint URL is enough; no handler class is required. Tokens are
+//! renewed on demand during login, whereas Kafka uses a background thread.
 
 use std::path::PathBuf;
 
@@ -17,14 +17,14 @@ use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_properties, os_random, text_file};
 
-/// librdkafka's choice between a token endpoint and a callback.
+/// The librdkafka property that selects a token endpoint or a callback.
 const METHOD: &str = "sasl.oauthbearer.method";
 
 pub(crate) struct TokenSource(Source);
 
 enum Source {
     Unsecured(UnsecuredLogin),
-    /// Another program renews this file, so each login reads it.
+    /// A token file, reread on each login because another program renews it.
     File(PathBuf),
     Fixed(Secret),
     Renewed(Box<Cache>),
@@ -39,7 +39,7 @@ impl TokenSource {
         TokenSource(Source::Fixed(token))
     }
 
-    /// Calls `retriever` if the tokens come from an issuer.
+    /// Builds the token source. `retriever` is called only if tokens come from an issuer.
     pub(super) fn with_retriever(
         settings: &Settings,
         module: &LoginModule,
@@ -125,7 +125,7 @@ impl Cache {
     }
 }
 
-/// A command prints a token alone, or the JSON response of an issuer.
+/// Runs the token command, which must print a bare token or an issuer's JSON response.
 async fn run_token_command(command: &SecretCommand, now_ms: i64) -> Result<Token, String> {
     let output = command.output().await?;
     let text = output.expose().trim();
@@ -162,7 +162,7 @@ impl RefreshSchedule {
         })
     }
 
-    /// Returns how long a new token is used. `chance` is between 0 and 1.
+    /// Returns the delay before refreshing a new token. `chance` is random jitter from 0 to 1.
     fn delay_ms(&self, lifetime_ms: i64, chance: f64) -> i64 {
         let delay_ms = (lifetime_ms as f64 * (self.factor + self.jitter * chance)) as i64;
         if lifetime_ms < self.min_period_ms + self.buffer_ms {

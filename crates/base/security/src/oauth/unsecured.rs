@@ -1,4 +1,4 @@
-//! Makes tokens without a signature from a client's JAAS options. They are for tests.
+//! Creates unsigned tokens from a client's JAAS options, for testing only.
 //! Source: `OAuthBearerUnsecuredLoginCallbackHandler`.
 
 use serde_json::{Value, json};

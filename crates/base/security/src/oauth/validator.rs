@@ -2,12 +2,11 @@
 //! `JwtConsumer`, `OAuthBearerUnsecuredValidatorCallbackHandler`.
 //!
 //! Differs:
-//! - Tokens need a signature unless the unsecured handler is named. Kafka checks no signature
-//!   unless both its other handler and a JWKS are named.
-//! - The scope of a signed token is not read. Kafka refuses blank and repeated scopes, and does
-//!   nothing else with them.
-//! - Without an expected audience or issuer, a node starts with a warning, because earlier releases
-//!   started too. It refuses as Kafka 4.4 does only if `allow.unverified.*` is set to `false`.
+//! - Signatures are required unless the unsecured handler is configured. Kafka verifies them only
+//!   if both its validator handler and a JWKS are configured.
+//! - A signed token's scope is ignored. Kafka only rejects blank and duplicate scopes.
+//! - For compatibility with earlier releases, a missing expected audience or issuer only logs a
+//!   warning. Startup fails, as in Kafka 4.4, only if `allow.unverified.*` is `false`.
 
 use serde_json::Value;
 
@@ -31,7 +30,7 @@ pub(crate) struct ValidatedToken {
 }
 
 pub(crate) struct BadToken {
-    /// The JSON for the client.
+    /// The JSON error status to send to the client.
     pub(crate) status: String,
     pub(crate) reason: String,
 }
@@ -57,7 +56,7 @@ enum Rules {
 struct SignedTokenRules {
     keys: KeySource,
     audiences: Vec<String>,
-    /// Applies only if `audiences` is empty.
+    /// Whether to accept any `aud` claim. Only used if `audiences` is empty.
     allows_any_audience: bool,
     issuer: Option<String>,
 }
@@ -90,7 +89,7 @@ impl Validator {
         })
     }
 
-    /// Checks that the properties name the issuer's keys, or a handler that needs no such property.
+    /// Checks that a JWKS is configured, unless the handler does not require that property.
     pub(crate) fn check_source(settings: &Settings) -> Result<(), SettingError> {
         let has_source = strimzi::broker::is_handler_configured(settings) || settings.text(JWKS_URL).is_some();
         if has_source || SERVER_HANDLER.read(settings)? == Some(UNSECURED_VALIDATOR) {
@@ -174,7 +173,7 @@ impl SignedTokenRules {
                 return Err(format!("the token's issuer is {}, but {ISSUER} is {expected:?}", quote(issuer)));
             }
         }
-        // A token with an audience is for that audience alone, even if the broker expects none.
+        // A token's `aud` claim is enforced even if the broker has no expected audience.
         let audiences = jwt.strings("aud");
         match jwt.claim("aud") {
             None if self.audiences.is_empty() => Ok(()),

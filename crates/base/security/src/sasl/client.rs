@@ -23,7 +23,7 @@ use crate::secret::Secret;
 use crate::settings::{SettingError, Settings};
 use crate::{java_class, os_random};
 
-/// Logs in to brokers. All connections of a client share one, and with it the keys or the token.
+/// A SASL authenticator. A client's connections share one instance and its cached credentials.
 #[derive(Clone)]
 pub struct SaslClient {
     mechanism: &'static str,
@@ -41,7 +41,7 @@ enum Credentials {
 }
 
 impl SaslClient {
-    /// Reads a client's properties. It does not use the network.
+    /// Creates a SASL client from client properties, without any network I/O.
     pub fn new(settings: &Settings) -> Result<SaslClient, SettingError> {
         if SaslClient::lacks_mechanism(settings)? {
             return Err(SettingError(format!("sasl.mechanism is not set, and its default {GSSAPI} has no Kerberos login")));
@@ -71,7 +71,7 @@ impl SaslClient {
         Ok(settings.text("sasl.mechanism").or(settings.text("sasl.mechanisms")).is_none() && !gssapi::client::is_configured(settings)?)
     }
 
-    /// Reads how a node logs in to `listener` of other nodes, from its properties for that listener.
+    /// Creates the SASL client for inter-node connections, from the properties of `listener`.
     pub fn of_node(settings: &Settings, listener: &str, mechanism: &str) -> Result<SaslClient, SettingError> {
         let settings = settings.of_mechanism(mechanism);
         command::reject_in_node_config(&settings)?;
@@ -79,7 +79,7 @@ impl SaslClient {
             .map_err(|problem| SettingError(format!("invalid inter-node SASL mechanism on listener {listener}: {problem}")))?;
         if mechanism == Mechanism::Gssapi {
             let context = JaasContext::for_kerberos(&settings, Some(listener))?;
-            // A node must not log in with the tickets of the person who has started it.
+            // Require a JAAS module, so that a node never uses the Kerberos tickets of its OS user.
             gssapi::options::module(&settings, &context)?;
             return SaslClient::from_jaas(mechanism, &settings, &context);
         }
@@ -114,7 +114,7 @@ impl SaslClient {
         self.mechanism
     }
 
-    /// Prefetches credentials that may outlast the connection timeout, as at a passphrase prompt.
+    /// Prefetches credentials, since a passphrase prompt could exceed the connection timeout.
     pub(crate) fn prepare(&self, now_ms: i64) -> FetchFuture<'_, ()> {
         Box::pin(async move {
             match &self.credentials {
@@ -126,13 +126,13 @@ impl SaslClient {
         })
     }
 
-    /// Begins a login and returns its first message. OAUTHBEARER may have to fetch a token for it.
-    /// A mechanism that needs the broker's host name fails; the client library passes that name.
+    /// Starts a SASL exchange and returns the initial message. OAUTHBEARER may fetch a token first.
+    /// Fails for mechanisms that need the broker's host name; use the client library for those.
     pub async fn begin(&self, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), String> {
         self.begin_for_host("", now_ms).await.map_err(|failure| failure.reason)
     }
 
-    /// `host` is the broker's name as the client was given it, or empty if it is not known.
+    /// Starts a SASL exchange. `host` is the broker's unresolved host name, or empty if unknown.
     pub(crate) async fn begin_for_host(&self, host: &str, now_ms: i64) -> Result<(ClientExchange, Vec<u8>), CredentialError> {
         let (state, message) = match &self.credentials {
             Credentials::Gssapi(client) => {
@@ -145,7 +145,7 @@ impl SaslClient {
                 (State::Scram(exchange), message)
             }
             Credentials::OAuthBearer { tokens, extensions } => {
-                // The box keeps the HTTP client out of the future of every connection.
+                // Boxed so that the HTTP client does not inflate every connection's future.
                 (State::SentToken, oauthbearer::client_message(&Box::pin(tokens.token(now_ms)).await?, extensions)?)
             }
             Credentials::PasswordCommand(command) => match command.password(now_ms).await? {
@@ -174,7 +174,7 @@ fn check_classes(settings: &Settings, is_strimzi: bool) -> Result<(), SettingErr
     properties.into_iter().chain((!is_strimzi).then_some(java_class::LOGIN_HANDLER)).try_for_each(|it| it.read(settings).map(drop))
 }
 
-/// Returns the login by `sasl.password.command`, and refuses a command that `mechanism` cannot use.
+/// Reads `sasl.password.command`, and rejects commands that `mechanism` cannot use.
 fn password_command(mechanism: Mechanism, settings: &Settings) -> Result<Option<PasswordCommand>, SettingError> {
     let (used, scram) = match mechanism {
         Mechanism::Plain => (Some(PASSWORD_COMMAND), None),
@@ -185,7 +185,7 @@ fn password_command(mechanism: Mechanism, settings: &Settings) -> Result<Option<
     PasswordCommand::new(settings, scram)
 }
 
-/// Returns `sasl.username` and `sasl.password` as a login module, unless there is JAAS text.
+/// Builds a login module from `sasl.username` and `sasl.password`, unless JAAS is configured.
 fn librdkafka_login(settings: &Settings) -> Result<Option<LoginModule>, SettingError> {
     match [jaas::PROPERTY, "sasl.username", "sasl.password"].map(|key| settings.text(key)) {
         [Some(_), ..] | [_, None, None] => Ok(None),
@@ -204,7 +204,7 @@ struct Account {
 }
 
 impl Account {
-    /// Prefers the module of `class`. As in Java, the name and password of another one work too.
+    /// Finds the user name and password in the `class` module or, as in Java, in any other.
     fn find(settings: &Settings, context: &JaasContext, class: &str) -> Result<Account, SettingError> {
         [&context.module(class)].into_iter().chain(&context.modules).find_map(Account::from_module).ok_or_else(|| {
             let property = settings.prefixed(jaas::PROPERTY);
@@ -234,7 +234,7 @@ enum State {
 }
 
 impl ClientExchange {
-    /// Takes the broker's reply. Returns the next message, or `None` if the client is logged in.
+    /// Processes the broker's reply. Returns the next message, or `None` once authenticated.
     pub fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, String> {
         match &mut self.0 {
             State::Gssapi(exchange) => exchange.step(reply),
@@ -249,7 +249,7 @@ impl ClientExchange {
         }
     }
 
-    /// Notes that the broker has refused the login, and returns whether another one may succeed.
+    /// Records an authentication failure and returns whether a retry may succeed.
     pub(crate) fn note_refusal(&self) -> bool {
         matches!(&self.0, State::Gssapi(exchange) if exchange.note_refusal())
     }

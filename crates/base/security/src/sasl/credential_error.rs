@@ -1,10 +1,10 @@
 //! The error for a client that cannot obtain its SASL credentials.
 
-/// The client has nothing to log in with, such as a token or a ticket.
+/// A failure to obtain credentials, such as a token or a Kerberos ticket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CredentialError {
     pub reason: String,
-    /// Whether another attempt would fail in the same way.
+    /// Whether the error is non-retriable.
     pub is_final: bool,
 }
 

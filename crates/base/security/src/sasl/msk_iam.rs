@@ -1,9 +1,8 @@
-//! The login to Amazon MSK with IAM: a signed request for the action `kafka-cluster:Connect`. The
-//! mechanism AWS_MSK_IAM sends it as JSON, and OAUTHBEARER as a URL in base64. Source:
-//! aws-msk-iam-auth.
+//! Amazon MSK IAM authentication, using a signed `kafka-cluster:Connect` request. AWS_MSK_IAM sends
+//! it as JSON, and OAUTHBEARER as a base64-encoded URL. Source: aws-msk-iam-auth.
 //!
 //! Differs: a profile or a role that fails is an error, and never falls back to the default
-//! credentials. The broker's host name gives the region with OAUTHBEARER too.
+//! credentials. OAUTHBEARER also derives the region from the broker's host name.
 
 use std::time::Duration;
 
@@ -79,7 +78,7 @@ impl MskIam {
         self.0.credentials(now_ms)
     }
 
-    /// Returns the message of AWS_MSK_IAM for the broker `host`.
+    /// Builds the AWS_MSK_IAM payload for broker `host`.
     pub(super) async fn message(&self, host: &str, now_ms: i64) -> Result<Vec<u8>, String> {
         if host.is_empty() {
             return Err(format!("{MECHANISM} signs the broker's host name, so authentication can only start on a client connection"));
@@ -91,7 +90,7 @@ impl MskIam {
         Ok(message.to_string().into_bytes())
     }
 
-    /// Returns the token of OAUTHBEARER, which is valid for all brokers in the region of `host`.
+    /// Builds an OAUTHBEARER token, valid for all brokers in `host`'s region.
     pub(super) async fn token(&self, host: &str, now_ms: i64) -> Result<Secret, String> {
         let region = self.region(host)?;
         let host = format!("kafka.{region}.amazonaws.com");
@@ -113,7 +112,7 @@ impl MskIam {
     }
 }
 
-/// Checks the broker's reply to the message of AWS_MSK_IAM.
+/// Validates the broker's AWS_MSK_IAM response.
 pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
     let json: Value = serde_json::from_slice(reply).unwrap_or_default();
     match json["version"] == VERSION {
@@ -123,7 +122,7 @@ pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
 }
 
 fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, String> {
-    // A misspelt awsProfileName would leave the client with another identity.
+    // Reject unknown options: a misspelled awsProfileName would select the wrong identity.
     let known = || OTHER_OPTIONS.into_iter().chain(ROLE_OPTIONS);
     if let Some(name) = module.options.keys().find(|name| !known().any(|known| known == *name)) {
         let advice = match ottla_wire::common::suggest::closest(name, known()) {
@@ -161,7 +160,7 @@ fn provider(module: &LoginModule, process_limit: Duration) -> Result<Provider, S
 fn identity(module: &LoginModule) -> Result<Identity, String> {
     let text = |name: &str| module.text(name).map(str::to_owned);
     match (text("awsProfileName"), text("awsRoleArn")) {
-        // With both, Java logs in as the profile, although most users expect the role.
+        // If both are set, Java uses the profile, although most users expect the role.
         (Some(_), Some(_)) => Err("awsProfileName and awsRoleArn name two identities: keep one, or give a profile a role_arn".to_owned()),
         (None, Some(arn)) => {
             let session_name = text("awsRoleSessionName").unwrap_or_else(|| "aws-msk-iam-auth".to_owned());

@@ -1,10 +1,10 @@
-//! The messages of OAUTHBEARER (RFC 7628): the client sends a token. The broker answers a bad one
-//! with JSON, and ends the login when the client has acknowledged that.
+//! OAUTHBEARER messages (RFC 7628). The client sends a token. If it is invalid, the broker sends a
+//! JSON error and fails authentication once the client acknowledges it.
 //!
 //! Sources: `OAuthBearerClientInitialResponse`, `OAuthBearerSaslServer`.
 //!
-//! Differs: a client cannot try another token in place of the acknowledgement. That would evade the
-//! delay after a failed login.
+//! Differs: a client cannot send a new token instead of acknowledging the error, since that would
+//! bypass the failed authentication delay.
 
 use super::gs2;
 use super::mechanism::Mechanism;
@@ -14,10 +14,10 @@ use crate::oauth::token_source::is_token;
 use crate::oauth::validator::Validator;
 use crate::secret::Secret;
 
-/// Ends each attribute and the message. Alone, it acknowledges an error.
+/// Terminates each attribute and the message. Sent on its own, it acknowledges an error.
 pub(super) const SEPARATOR: &str = "\x01";
 
-/// Returns the extensions among the JAAS options, as a part of the client's message.
+/// Encodes the SASL extensions from the JAAS options for the client's initial message.
 pub(super) fn extensions(module: &LoginModule) -> Result<Secret, String> {
     let encode = |(key, value): (&str, &str)| {
         let extension = format!("{key}={value}");
@@ -38,7 +38,7 @@ pub(super) fn client_message(token: &Secret, extensions: &Secret) -> Result<Vec<
 
 pub(super) enum TokenResult {
     Accepted(Login),
-    /// The broker sends the refusal's text as a challenge first.
+    /// An invalid token. The error is sent as a challenge before authentication fails.
     BadToken(Refusal),
 }
 
@@ -59,7 +59,7 @@ pub(super) fn validate_client_message(validator: &Validator, message: &[u8], now
     Ok(TokenResult::Accepted(Login { expires_at_ms: Some(bearer.expires_at_ms), ..Login::from_user(&bearer.name) }))
 }
 
-/// Returns the authorization id and the token. The broker has no use for extensions.
+/// Parses the authorization id and the token, ignoring SASL extensions.
 fn parse(message: &[u8]) -> Option<(String, &str)> {
     let (authorization_id, rest) = gs2::split_header(message)?;
     let mut auth = None;

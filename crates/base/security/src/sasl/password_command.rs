@@ -1,4 +1,4 @@
-//! A login by PLAIN or SCRAM whose password is the first line that a command prints.
+//! PLAIN or SCRAM authentication with a password from the first line of a command's output.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::settings::{SettingError, Settings};
 pub(super) struct PasswordCommand {
     command: SecretCommand,
     user: String,
-    /// `None` stands for PLAIN.
+    /// The SCRAM mechanism, or `None` for PLAIN.
     scram: Option<Mechanism>,
     is_token: bool,
     held: RenewingCache<Password>,
@@ -27,7 +27,7 @@ pub(super) enum Password {
 }
 
 impl PasswordCommand {
-    /// Returns `None` if the properties name no command.
+    /// Returns `None` if `sasl.password.command` is not set.
     pub(super) fn new(settings: &Settings, scram: Option<Mechanism>) -> Result<Option<PasswordCommand>, SettingError> {
         let Some(command) = SecretCommand::new(settings, PASSWORD_COMMAND)? else { return Ok(None) };
         // As with a literal password, the precedence is JAAS config, `sasl.username`, JAAS file.

@@ -41,7 +41,7 @@ impl PlainServer {
         if password.is_empty() {
             return Err(Refusal::new("Authentication failed: password not specified", format!("empty password for user {}", quote(user))));
         }
-        // An unknown user takes as long to refuse as a wrong password.
+        // Compare even for unknown users, so that timing does not reveal which users exist.
         let expected = self.passwords.get(user);
         if !expected.unwrap_or(&Secret::new("")).matches(password.as_bytes()) {
             let problem = if expected.is_some() { "wrong password for" } else { "unknown" };

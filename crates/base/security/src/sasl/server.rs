@@ -1,7 +1,7 @@
 //! A listener's SASL mechanisms and the server side of the exchange. Source: `SaslChannelBuilder`.
 //!
-//! Differs: SCRAM and OAUTHBEARER need no JAAS text. A listener that has other mechanisms opens
-//! without GSSAPI if that cannot be set up.
+//! Differs: SCRAM and OAUTHBEARER need no JAAS config. If GSSAPI setup fails, a listener with other
+//! mechanisms starts without it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use crate::{java_class, os_random};
 
 const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 
-/// Checks the logins on one listener.
+/// The SASL authenticator for one listener.
 #[derive(Clone)]
 pub struct SaslServer {
     mechanisms: Vec<(&'static str, Authenticator)>,
@@ -37,10 +37,9 @@ enum Authenticator {
     OAuthBearer(Arc<Validator>),
 }
 
-/// A mechanism whose properties have been read.
 enum ConfiguredMechanism {
     Ready(Authenticator),
-    /// OAUTHBEARER, which has yet to load its keys.
+    /// OAUTHBEARER, before its JWKS is loaded.
     AwaitsKeys(LoginModule),
 }
 
@@ -138,7 +137,7 @@ impl SaslServer {
         self.warnings.clone()
     }
 
-    /// Begins a login. Returns `None` if `mechanism` is not enabled.
+    /// Starts a SASL exchange. Returns `None` if `mechanism` is not enabled.
     pub fn begin(&self, mechanism: &str) -> Option<ServerExchange> {
         let (mechanism, checker) = self.mechanisms.iter().find(|(name, _)| *name == mechanism)?;
         Some(ServerExchange { mechanism, state: State::Begun(checker.clone()) })
@@ -166,7 +165,7 @@ enum State {
 }
 
 impl ServerExchange {
-    /// Takes the client's next message.
+    /// Processes the client's next SASL message.
     pub fn step(&mut self, message: &[u8], users: &dyn Users, now_ms: i64) -> Step {
         self.advance(message, users, now_ms).unwrap_or_else(Step::Refused)
     }
@@ -206,7 +205,7 @@ impl ServerExchange {
         }
     }
 
-    /// Returns the refusal that the next step will give. Some clients hang up before that.
+    /// Returns the failure that the next step will report, since some clients disconnect first.
     pub fn pending_refusal(&self) -> Option<&Refusal> {
         match &self.state {
             State::AwaitsAcknowledgement(refusal) => Some(refusal),

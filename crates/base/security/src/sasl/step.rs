@@ -15,7 +15,7 @@ pub enum Step {
     Refused(Refusal),
 }
 
-/// Shows no messages, because those of SCRAM help to guess the password.
+/// Omits message contents, because SCRAM messages enable password guessing.
 impl fmt::Debug for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -45,8 +45,8 @@ impl Login {
 /// A failed login.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Kafka's text for the client. If it is empty, the broker closes the connection without a
-    /// response, and the client tries again.
+    /// The error message for the client, as worded by Kafka. If empty, the broker disconnects
+    /// without a response, which makes the client retry.
     pub told: String,
     /// The cause, for the broker's log only.
     pub reason: String,
@@ -57,7 +57,7 @@ impl Refusal {
         Refusal { told: told.into(), reason: reason.into() }
     }
 
-    /// Returns a refusal that tells the client nothing about its cause.
+    /// Returns a generic authentication failure that hides `reason` from the client.
     pub(super) fn invalid_credentials(mechanism: &str, reason: impl Into<String>) -> Refusal {
         Refusal::new(
             format!("Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"),

@@ -83,7 +83,7 @@ async fn log_in(server: &SaslServer, client: &SaslClient, now_ms: i64) -> Result
     }
 }
 
-/// Sends the only message of PLAIN or OAUTHBEARER.
+/// Runs a single-message PLAIN or OAUTHBEARER exchange.
 pub(crate) fn send(server: &SaslServer, mechanism: &str, message: &str) -> Result<Login, Refusal> {
     let mut exchange = server.begin(mechanism).unwrap();
     match exchange.step(message.as_bytes(), &Cluster, NOW_MS) {

@@ -1,5 +1,5 @@
-//! The ways in which a password protects a store or a key. Sources: RFC 8018 (PBES2), RFC 7292
-//! appendix B (Java 8 and OpenSSL 1), Java's `KeyProtector` (JKS).
+//! Password-based encryption of keystores and keys. Sources: RFC 8018 (PBES2), RFC 7292 appendix B
+//! (Java 8 and OpenSSL 1), Java's `KeyProtector` (JKS).
 
 use cbc::cipher::block_padding::Pkcs7;
 use cbc::cipher::{BlockCipherDecrypt, BlockModeDecrypt, InnerIvInit, KeyInit};
@@ -10,7 +10,7 @@ use ring::hmac;
 use super::{StoreError, parse_or_corrupt};
 use crate::ber::{SEQUENCE, Value};
 
-/// Java's limit. Without one, a damaged file could take hours to read.
+/// Java's KDF iteration limit. Without it, a corrupt file could take hours to read.
 const MAX_ITERATIONS: u32 = 5_000_000;
 
 /// Decrypts an `EncryptedPrivateKeyInfo`.
@@ -31,7 +31,7 @@ pub(super) fn decrypt(algorithm: Value<'_>, data: &[u8], password: &str) -> Resu
         "1.2.840.113549.1.5.3" => return Err(StoreError::UnsupportedProtection("PBE-MD5-DES".to_owned())),
         other => return Err(unsupported(other)),
     };
-    // One wrong password in 256 leaves a valid padding.
+    // Also check the ASN.1 structure, since 1 in 256 wrong passwords yields valid padding.
     Ok(plain.filter(|plain| Value::read(plain).is_some_and(|value| value.tag == SEQUENCE && value.encoded == plain)))
 }
 
@@ -82,7 +82,6 @@ enum DerivedKeyPurpose {
     Mac = 3,
 }
 
-/// The key derivation of PKCS12.
 struct Pkcs12Kdf {
     hash: &'static digest::Algorithm,
     /// The salt and the password, each repeated until it fills whole blocks of the hash.
@@ -91,7 +90,7 @@ struct Pkcs12Kdf {
 }
 
 impl Pkcs12Kdf {
-    /// `parameters` are the salt and, unless it is 1, the number of iterations.
+    /// `parameters` holds the salt and an optional iteration count, which defaults to 1.
     fn new(hash: &'static digest::Algorithm, password: &str, parameters: &[Value<'_>]) -> Option<Pkcs12Kdf> {
         let iterations = parameters.get(1).map_or(Some(1), |count| count.number()).filter(|count| *count <= MAX_ITERATIONS)?;
         let parts = [parameters.first()?.octets(), utf16(&format!("{password}\0"))];
@@ -106,7 +105,7 @@ impl Pkcs12Kdf {
             let hashed = (1..self.iterations).fold(digest::digest(self.hash, &input), |last, _| digest::digest(self.hash, last.as_ref()));
             let hashed = hashed.as_ref();
             output.extend(hashed);
-            // Each block is a big number, to which the repeated hash and 1 are added.
+            // Treat each block as a big integer, and add the repeated hash plus 1 to it.
             for block in input.chunks_mut(self.hash.block_len()).skip(1) {
                 let mut carry = true;
                 for (at, byte) in block.iter_mut().enumerate().rev() {

@@ -1,4 +1,4 @@
-//! A private key together with the certificates that belong to it.
+//! A private key and its certificate chain.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use crate::x509::certificate::Certificate;
 /// A private key and certificate chain to present in a TLS handshake.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Never empty.
+    /// The certificate chain, which is never empty.
     pub(crate) chain: Vec<Certificate>,
     pub(crate) signer: Arc<CertifiedKey>,
 }

@@ -1,4 +1,4 @@
-//! Java's own format, which `keytool` wrote by default until Java 8. Source: `JavaKeyStore`.
+//! The JKS keystore format, `keytool`'s default up to Java 8. Source: `JavaKeyStore`.
 
 use bytes::Buf;
 use ring::digest::SHA1_OUTPUT_LEN;
@@ -21,7 +21,7 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
     }
 }
 
-/// Returns the entries, and the bytes behind them.
+/// Parses the keystore entries. Also returns the remaining bytes.
 fn read_entries(bytes: &[u8]) -> Option<(Store, &[u8])> {
     let input = &mut bytes.get(4..)?;
     input.try_get_u32().ok().filter(|version| *version == 2)?;
@@ -45,7 +45,7 @@ fn certificate(input: &mut &[u8]) -> Option<Certificate> {
     Certificate::parse(read_length_prefixed(input, 4)?)
 }
 
-/// Reads a length that is `width` bytes wide, and that many bytes.
+/// Reads a byte string with a length prefix of `width` bytes.
 fn read_length_prefixed<'a>(input: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
     let length = input.try_get_uint(width).ok()?;
     input.split_off(..length as usize)

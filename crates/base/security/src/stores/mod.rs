@@ -1,5 +1,5 @@
-//! Reads keystores and truststores: PEM, PKCS12 and JKS. The content tells the format, as Java also
-//! takes either binary format under either name. Nothing here opens a file.
+//! Parses PEM, PKCS12 and JKS keystores and truststores, without file I/O. The format is detected
+//! from the content, since Java also accepts JKS and PKCS12 interchangeably.
 
 mod encryption;
 mod identity;
@@ -12,7 +12,7 @@ pub(crate) use self::pem::revocation_lists;
 use crate::ber::SEQUENCE;
 use crate::x509::certificate::{Certificate, PublicKey};
 
-/// Why a store cannot be used. The text follows the name of the file.
+/// A keystore or truststore error. Its message is meant to be appended to the file name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     #[error("is empty")]
@@ -39,9 +39,8 @@ pub enum StoreError {
     UnsupportedProtection(String),
 }
 
-/// A private key as it is stored.
 enum StoredKey {
-    /// PKCS#8, PKCS#1 or SEC1.
+    /// An unencrypted key in PKCS#8, PKCS#1 or SEC1 format.
     Plain(Vec<u8>),
     /// An `EncryptedPrivateKeyInfo`.
     Encrypted(Vec<u8>),
@@ -59,10 +58,10 @@ impl StoredKey {
     }
 }
 
-/// The content of a store.
+/// A parsed keystore or truststore.
 #[derive(Default)]
 pub struct Store {
-    /// Each key has its chain, which begins with the key's own certificate.
+    /// The private keys, each with its certificate chain, leaf first.
     keys: Vec<(StoredKey, Vec<Certificate>)>,
     /// The certificates trusted if this is a truststore. As in Java, includes each key's own.
     trusted: Vec<Certificate>,
@@ -75,7 +74,7 @@ impl Store {
             [] => Err(StoreError::Empty),
             [0xfe, 0xed, 0xfe, 0xed, ..] => jks::read(bytes, password),
             [0xce, 0xce, 0xce, 0xce, ..] => Err(StoreError::UnsupportedProtection("JCEKS".to_owned())),
-            // The first byte alone could be the digit 0 in a text.
+            // Check beyond the first byte, because the SEQUENCE tag is also the ASCII digit 0.
             [SEQUENCE, 0x80..=0x84, ..] | [SEQUENCE, _, 2, 1, ..] => match Certificate::parse(bytes) {
                 Some(certificate) => Ok(Store { keys: Vec::new(), trusted: vec![certificate] }),
                 None => pkcs12::read(bytes, password),
@@ -84,12 +83,12 @@ impl Store {
         }
     }
 
-    /// Gives the key a chain that was stored apart from it.
+    /// Attaches a separately configured certificate chain to the key.
     pub(crate) fn set_chain(&mut self, chain: &[Certificate]) {
         self.keys.iter_mut().for_each(|(_, own)| *own = chain.to_vec());
     }
 
-    /// Decrypts the keys. It skips those of an unsupported type, unless no others are left.
+    /// Decrypts the keys, skipping unsupported key types. Fails if all are unsupported.
     pub fn identities(self, key_password: &str) -> Result<Vec<Identity>, StoreError> {
         let if_none = if self.keys.is_empty() { StoreError::NoKey } else { StoreError::UnsupportedKey };
         let all = self.keys.into_iter().map(|(key, chain)| Identity::new(&key.decrypt(key_password)?, chain));
@@ -112,7 +111,6 @@ impl Store {
     }
 }
 
-/// Runs a parser, mapping `None` to the error for a corrupt store.
 fn parse_or_corrupt<T>(read: impl FnOnce() -> Option<T>) -> Result<T, StoreError> {
     read().ok_or(StoreError::Damaged)
 }

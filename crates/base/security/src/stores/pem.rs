@@ -1,4 +1,4 @@
-//! Keys and certificates as text. Line breaks do not matter, because a properties file folds a
+//! Parses PEM keys and certificates. Line breaks are ignored, because a properties file folds a
 //! value into one line. Source: `DefaultSslEngineFactory.PemParser`.
 //!
 //! Differs: Kafka reads only PKCS#8 keys. `RSA PRIVATE KEY` and `EC PRIVATE KEY` work here too.
@@ -24,7 +24,7 @@ fn decode(body: &str) -> Option<Vec<u8>> {
     STANDARD_NO_PAD.decode(body.trim_matches(['-', '='])).ok()
 }
 
-/// Returns the revocation lists of a file, which is PEM or one list in DER.
+/// Extracts the CRLs from a PEM file or a single DER-encoded CRL.
 pub(crate) fn revocation_lists(bytes: &[u8]) -> Result<Vec<Vec<u8>>, StoreError> {
     match blocks(bytes) {
         Err(StoreError::UnknownFormat) => Ok(vec![bytes.to_vec()]),
@@ -37,7 +37,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Store, StoreError> {
     for (label, body) in blocks(bytes)? {
         let decode = || decode(&body);
         if label.ends_with("CERTIFICATE") {
-            // OpenSSL's TRUSTED CERTIFICATE has more data behind the certificate.
+            // Ignore the trailing data in OpenSSL's TRUSTED CERTIFICATE blocks.
             trusted.push(parse_or_corrupt(|| Certificate::parse(Value::read(&decode()?)?.encoded))?);
         } else if label.ends_with("PRIVATEKEY") {
             key = Some(match label.as_str() {

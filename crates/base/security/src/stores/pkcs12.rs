@@ -1,5 +1,4 @@
-//! The format that `keytool` and `openssl pkcs12` write. Sources: RFC 7292, Java's
-//! `PKCS12KeyStore`.
+//! The PKCS12 keystore format. Sources: RFC 7292, Java's `PKCS12KeyStore`.
 //!
 //! Differs: Java trusts only certificates with its trust attribute, so an OpenSSL truststore looks
 //! empty to it. Here all are trusted if a store has neither such attributes nor keys.
@@ -35,7 +34,6 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Store, StoreE
     Ok(bags.into_store())
 }
 
-/// Returns what is inside a `ContentInfo`.
 fn read_content_info(info: Value<'_>, password: Option<&str>) -> Result<Vec<u8>, StoreError> {
     let content = parse_or_corrupt(|| info.item(1)?.item(0))?;
     match parse_or_corrupt(|| info.item(0)?.oid())?.as_str() {

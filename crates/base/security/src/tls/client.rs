@@ -1,6 +1,6 @@
 //! Client-side TLS.
 //!
-//! Differs: a Java client reads its stores once. This one notices when the files are replaced.
+//! Differs: changed keystores and truststores are reloaded. Java clients read them only once.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ pub struct ClientTls {
 struct LoadedConfig {
     material: TlsStores,
     trust: Arc<Trust>,
-    /// Made when it is first needed.
+    /// The rustls config, built lazily.
     config: Option<Arc<ClientConfig>>,
     /// When to check the files for changes next. `None` if automatic reloading is off.
     next_reload: Option<Instant>,
@@ -66,7 +66,7 @@ impl LoadedConfig {
 }
 
 impl ClientTls {
-    /// Reads the stores. Without a truststore, the client trusts the system's authorities.
+    /// Loads the keystore and truststore. Without a truststore, the system CAs are trusted.
     pub fn new(settings: &Settings) -> Result<ClientTls, SettingError> {
         let mut warnings = Vec::new();
         let protocols = Protocols::new(settings, Side::Client, &mut warnings)?;
@@ -77,7 +77,7 @@ impl ClientTls {
         Ok(ClientTls { settings: settings.clone(), protocols, checks_name: verifies_host_name(settings)?, warnings, loaded })
     }
 
-    /// Returns the config for a new connection. It reads the files again at most every few seconds.
+    /// Returns the config for a new connection, reloading files at most every few seconds.
     pub fn config(&self) -> Arc<ClientConfig> {
         self.config_at(Instant::now())
     }
@@ -111,8 +111,8 @@ impl ClientTls {
         self.build(&self.loaded.lock(), false)
     }
 
-    /// Describes the chain that a server has presented, the trusted authority above it, and this
-    /// client's own chain. Of an authority and its renewal, the later one counts.
+    /// Describes the server's chain, its trusted CA and the client's own chain. If the CA
+    /// certificate was renewed, the newer one is reported.
     pub(crate) fn certificates(&self, presented: &[CertificateDer<'static>]) -> Vec<CertificateInfo> {
         let info = |store: &'static str, it: &Certificate| CertificateInfo {
             store,
@@ -133,7 +133,7 @@ impl ClientTls {
         self.warnings.clone()
     }
 
-    /// Returns the cause of an error, as a clause that follows `host:port: `.
+    /// Describes a TLS error as a phrase to append to `host:port: `.
     pub fn explain(&self, error: &rustls::Error) -> String {
         describe_tls_error(error, Side::Client, &self.loaded.lock().material.keys.content, &self.protocols)
     }
@@ -142,7 +142,7 @@ impl ClientTls {
         let verifier = Arc::new(ServerVerifier { trust: Arc::clone(&loaded.trust), checks_name });
         let builder = self.protocols.builder(ClientConfig::builder_with_provider).dangerous().with_custom_certificate_verifier(verifier);
         let mut config = builder.with_client_cert_resolver(loaded.material.keys.content.clone());
-        // rustls keeps sessions by host alone, but each port of a host may be another broker.
+        // Disable resumption: rustls caches sessions by host, but brokers may differ only by port.
         config.resumption = Resumption::disabled();
         Arc::new(config)
     }

@@ -1,5 +1,5 @@
-//! Says in one clause why a handshake failed. An alert from the peer tells little, so each side adds
-//! what it knows about its own certificate.
+//! Explains TLS handshake failures. Peer alerts carry little detail, so each side adds what it
+//! knows about its own certificate.
 
 use rustls::{AlertDescription as Alert, CertificateError, Error, InvalidMessage, PeerIncompatible};
 
@@ -7,7 +7,6 @@ use super::keys::{self, Keys};
 use super::protocols::Protocols;
 use crate::x509::certificate::{Certificate, Side, expired_on, not_valid_before};
 
-/// Explains an error that `side` has got.
 pub(super) fn describe_tls_error(error: &Error, side: Side, keys: &Keys, protocols: &Protocols) -> String {
     use PeerIncompatible::*;
     let peer = if side == Side::Client { "the broker" } else { "the client" };

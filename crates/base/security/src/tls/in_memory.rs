@@ -1,5 +1,5 @@
-//! A handshake without a network, by which a node checks that it could connect to a node with the
-//! same settings. Source: `SslFactory.SslEngineValidator`.
+//! An in-memory TLS handshake, used to verify that nodes with the same settings can connect to each
+//! other. Source: `SslFactory.SslEngineValidator`.
 
 use std::net::Ipv4Addr;
 
@@ -22,7 +22,7 @@ pub fn handshake_in_memory(client: &ClientTls, server: &ServerTls) -> Result<Pri
     }
 }
 
-/// Runs a handshake to its end. An error comes with the side that found it.
+/// Runs a handshake to completion. An error includes the side that detected it.
 pub(super) fn run_handshake(client: &mut ClientConnection, server: &mut ServerConnection) -> Result<(), (Side, Error)> {
     while client.wants_write() {
         transfer_tls_bytes(client, server).map_err(|error| (Side::Server, error))?;
@@ -31,7 +31,6 @@ pub(super) fn run_handshake(client: &mut ClientConnection, server: &mut ServerCo
     if client.is_handshaking() || server.is_handshaking() { Err((Side::Client, Error::HandshakeNotComplete)) } else { Ok(()) }
 }
 
-/// Passes on everything that `from` has to send.
 pub(super) fn transfer_tls_bytes<A, B>(from: &mut ConnectionCommon<A>, to: &mut ConnectionCommon<B>) -> Result<(), Error> {
     let failed = |error: std::io::Error| Error::General(error.to_string());
     let mut bytes = Vec::new();

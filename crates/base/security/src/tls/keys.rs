@@ -17,7 +17,7 @@ use crate::x509::name::Name;
 #[derive(Debug)]
 pub(super) struct Keys(pub(super) Vec<Identity>);
 
-/// Returns why peers will refuse `own` as the certificate of `side`.
+/// Returns why peers would reject `own` as a client or server certificate, if so.
 pub(super) fn certificate_problem(own: &Certificate, side: Side) -> Option<String> {
     own.date_problem(UnixTime::now().as_secs() as i64).or(own.usage_problem(side).map(str::to_owned))
 }
@@ -44,8 +44,8 @@ impl ResolvesServerCert for Keys {
 }
 
 impl ResolvesClientCert for Keys {
-    /// Like Java, sends no certificate if the server does not list its authority. A server that
-    /// only requests one then lets the client in as ANONYMOUS.
+    /// Like Java, sends no certificate unless the server lists its CA. If client authentication is
+    /// optional, the client then connects as ANONYMOUS.
     fn resolve(&self, authorities: &[&[u8]], schemes: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
         let authorities: Vec<Name> = authorities.iter().filter_map(|der| Name::from_der(der)).collect();
         let is_listed =

@@ -1,7 +1,7 @@
 //! A node's TLS for one listener in both directions: accepting connections on it, and connecting to
 //! the same listener of other nodes.
 //!
-//! Invariant: both directions change together, to files that were read once and checked for both.
+//! Invariant: both directions are reloaded atomically, from a single validated read of the files.
 
 use super::client::{ClientTls, verifies_host_name};
 use super::validation::{self, TlsUsage};
@@ -11,14 +11,14 @@ use crate::security_protocol::SecurityProtocol;
 use crate::settings::{SettingError, Settings};
 
 pub struct Link<'a> {
-    /// The current properties, as the listener sees them.
+    /// The current settings, scoped to the listener.
     pub settings: Settings,
     pub protocol: SecurityProtocol,
-    /// `None` if the node does not have the listener, as a broker lacks that of the controllers.
+    /// The server side. `None` if the node only connects, as a broker does to controllers.
     pub incoming: Option<&'a ServerTls>,
     pub outgoing: Option<&'a ClientTls>,
     pub is_between_nodes: bool,
-    /// The names under which the listener is advertised.
+    /// The listener's advertised host names.
     pub hosts: Vec<String>,
 }
 
@@ -87,7 +87,7 @@ impl Link<'_> {
     }
 
     fn tls_usage(&self) -> TlsUsage<'_> {
-        // A broker's properties need not say whether the controllers ask for certificates.
+        // A broker may not know whether controllers require client certificates, so assume they do.
         let connects = self.is_between_nodes && self.incoming.is_none_or(ServerTls::asks_for_certificates);
         TlsUsage {
             serves: self.incoming.is_some(),

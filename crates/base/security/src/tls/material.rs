@@ -1,6 +1,6 @@
 //! A loaded keystore and truststore, and how they are reloaded.
 //!
-//! Invariant: if the two cannot be reloaded together, each is tried alone. So a bad key never
+//! Invariant: if both stores cannot be reloaded together, each is tried alone. So a bad key never
 //! blocks a revocation, and a bad CRL never blocks a key rotation.
 
 use std::sync::Arc;
@@ -70,7 +70,6 @@ impl TlsStores {
         Ok(TlsStores { keys: KEYSTORE_LOADER.load_store(&keys)?, trust: TRUSTSTORE_LOADER.load_store(&trust)? })
     }
 
-    /// Returns the trust anchors for verifying peers.
     pub(super) fn trust_for_peers(&self) -> Result<Arc<Trust>, SettingError> {
         let trust = self.trust.content.clone().unwrap_or_else(|| Arc::new(system_trust()));
         match sources::revocation_property()? {
@@ -98,7 +97,7 @@ impl TlsStores {
         self.trust.fingerprint == other.trust.fingerprint
     }
 
-    /// Reads the files again, and returns as much of their change as `check` accepts.
+    /// Reloads the keystore and truststore, keeping only the changes that `check` accepts.
     pub(super) fn reload_stores(&self, settings: &Settings, check: impl Fn(&TlsStores) -> Result<(), SettingError>) -> ReloadResult {
         let (keys, trust) = (KEYSTORE_LOADER.changed(&self.keys, settings), TRUSTSTORE_LOADER.changed(&self.trust, settings));
         let mut refusal = keys.as_ref().err().or(trust.as_ref().err()).cloned();
@@ -119,7 +118,7 @@ impl TlsStores {
 }
 
 impl ReloadResult {
-    /// Returns the change only if nothing of it is refused.
+    /// Returns the reloaded stores, or an error if either was rejected.
     pub(super) fn whole(self) -> Result<Option<TlsStores>, SettingError> {
         self.refusal.map_or(Ok(self.taken), Err)
     }

@@ -1,4 +1,4 @@
-//! Turns Kafka's `ssl.*` properties into rustls' configs, and rustls' errors into sentences.
+//! Builds rustls configs from Kafka's `ssl.*` properties, and explains rustls errors.
 //! Sources: `SslFactory`, `DefaultSslEngineFactory`.
 
 mod client;

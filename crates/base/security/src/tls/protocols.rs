@@ -1,7 +1,7 @@
-//! The versions of TLS, the cipher suites and the key exchanges that one side offers.
+//! The enabled TLS versions, cipher suites and key exchange groups.
 //!
-//! Differs: TLS 1.0 and 1.1 do not exist here, nor do suites with CBC or without ECDHE. A list that
-//! names them still works if it names anything else.
+//! Differs: TLS 1.0 and 1.1, CBC suites and non-ECDHE suites are unsupported. They are skipped in a
+//! configured list, as long as it has a supported entry.
 
 use std::sync::Arc;
 
@@ -130,7 +130,7 @@ impl<'a> ConfiguredNames<'a> {
     }
 }
 
-/// Returns the items that are wanted, in that order, or all if the list is empty.
+/// Selects the configured items in their configured order, or all if none are configured.
 fn select<T: Copy>(wanted: ConfiguredNames<'_>, all: &[T], name: fn(T) -> String, warnings: &mut Vec<String>) -> Result<Vec<T>, SettingError> {
     let ConfiguredNames { property, names } = wanted;
     let find = |wanted: &str| all.iter().copied().find(|item| name(*item).eq_ignore_ascii_case(wanted));

@@ -2,12 +2,10 @@
 //! Sources: `SslFactory`, `ChannelBuilders`, `DefaultKafkaPrincipalBuilder`.
 //!
 //! Differs:
-//! - A listener without a keystore is refused. In Kafka it starts, and every handshake fails.
-//! - A change compares only the keystore's keys, in any order. Kafka also compares the authorities
-//!   that happen to be in it.
-//! - A listener that checks clients cannot lose its truststore, because it would then trust every
-//!   public authority. It does not resume sessions either, so each connection proves its
-//!   certificate.
+//! - A listener without a keystore fails to start. In Kafka it starts, but every handshake fails.
+//! - Reload validation compares only key entries, in any order. Kafka also compares CA entries.
+//! - With client authentication, the truststore cannot be removed, as every public CA would then be
+//!   trusted. Session resumption is also off, so every connection's certificate is verified.
 
 use std::sync::Arc;
 
@@ -34,7 +32,7 @@ use crate::x509::trust::Trust;
 /// A certificate that a listener uses.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateInfo {
-    /// `keystore`, `truststore`, or `crl` for the revocation list of the authority `subject`.
+    /// Where the entry came from: `keystore`, `truststore` or `crl` (a CRL issued by `subject`).
     pub store: &'static str,
     pub subject: String,
     pub not_after_ms: i64,
@@ -48,7 +46,7 @@ pub struct ServerTls {
     rules: MappingRules,
     warnings: Vec<String>,
     loaded: RwLock<Arc<LoadedConfigs>>,
-    /// Keeps a slow reload from overwriting a later one, without making handshakes wait.
+    /// Serializes reloads without blocking handshakes.
     reloading: Mutex<()>,
 }
 
@@ -63,7 +61,7 @@ enum ClientAuth {
 #[derive(Debug)]
 struct LoadedConfigs {
     config: Arc<ServerConfig>,
-    /// For clients that offer none of the usual key exchanges.
+    /// The fallback config for clients that offer none of the preferred key exchange groups.
     with_all_groups: Arc<ServerConfig>,
     /// The keys that an enabled cipher suite can use.
     keys: Arc<Keys>,
@@ -96,7 +94,7 @@ impl ServerTls {
         Arc::clone(if has_usual { &loaded.config } else { &loaded.with_all_groups })
     }
 
-    /// Returns who a client is, given the certificates of its finished handshake.
+    /// Derives a client's principal from its verified certificate chain.
     pub fn principal(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Principal, String> {
         let Some(own) = chain.and_then(<[_]>::first) else { return Ok(Principal::anonymous()) };
         self.rules.apply(Certificate::parse(own).ok_or("the certificate is malformed")?.subject.text()).map(Principal::user)
@@ -107,8 +105,8 @@ impl ServerTls {
         self.load_changes(settings).map(drop)
     }
 
-    /// Reads the stores that `settings` name, and uses them for new connections if they have
-    /// changed. Returns whether they have. After an error the previous stores stay in use.
+    /// Reloads the keystore and truststore for new connections, and returns whether they changed.
+    /// On error, the previous stores stay in use.
     pub fn reload(&self, settings: &Settings) -> Result<bool, SettingError> {
         let _reloading = self.reloading.lock();
         let Some(new) = self.load_changes(settings)? else { return Ok(false) };
@@ -137,7 +135,7 @@ impl ServerTls {
         [&self.warnings[..], &self.loaded().warnings].concat()
     }
 
-    /// Returns the cause of an error, as a clause for the log.
+    /// Describes a TLS error for logging.
     pub fn explain(&self, error: &rustls::Error) -> String {
         describe_tls_error(error, Side::Server, &self.loaded().keys, &self.protocols)
     }
@@ -164,7 +162,7 @@ impl ServerTls {
         self.client_auth != ClientAuth::None
     }
 
-    /// Checks that this listener can change to `new` while it runs.
+    /// Validates a dynamic update of the listener's keystore and truststore.
     pub(super) fn check_change(&self, new: &TlsStores, settings: &Settings) -> Result<(), SettingError> {
         let needs_restart = |change: &str| Err(SettingError(format!("cannot {change} a running listener: restart the node")));
         match (self.loaded().material.has_truststore(), new.has_truststore()) {
@@ -181,7 +179,6 @@ impl ServerTls {
     }
 }
 
-/// Returns whether a listener with these settings would ask its clients for certificates.
 pub(super) fn would_ask_for_certificates(settings: &Settings, protocol: SecurityProtocol) -> bool {
     ClientAuth::new(settings, protocol, &mut Vec::new()).is_ok_and(|client_auth| client_auth != ClientAuth::None)
 }
@@ -226,7 +223,7 @@ impl LoadedConfigs {
                 Some(verifier) => builder.with_client_cert_verifier(verifier.clone()),
                 None => builder.with_no_client_auth(),
             };
-            // Each config has its own sessions, so none from before a reload can resume.
+            // Each config has its own session cache, so a reload invalidates old sessions.
             let mut config = builder.with_cert_resolver(keys.clone());
             config.ignore_client_order = true;
             config.send_tls13_tickets = 1;

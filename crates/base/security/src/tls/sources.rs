@@ -1,6 +1,6 @@
-//! Finds the keystore, the truststore and the revocation lists that the properties name. Reading is
-//! apart from decoding, so that it is cheap to see whether anything has changed. Sources:
-//! `DefaultSslEngineFactory.createKeystore` and `createTruststore`.
+//! Loads the configured keystore, truststore and CRLs. Reading is separate from decoding, which
+//! makes change detection cheap. Sources: `DefaultSslEngineFactory.createKeystore` and
+//! `createTruststore`.
 //!
 //! Differs: a store's type need not match its content, and unneeded passwords are ignored.
 
@@ -56,7 +56,7 @@ pub(super) struct RawStore<'a> {
     passwords: Vec<Option<&'a str>>,
 }
 
-/// A file, or the value of a property.
+/// The source of a store: a file or an inline property value.
 struct StoreSource<'a> {
     property: &'static str,
     path: Option<&'a str>,
@@ -104,7 +104,7 @@ impl<'a> RawStore<'a> {
         Fingerprint(hash.finish().as_ref().to_vec())
     }
 
-    /// Returns whether all files can be read again, which a pipe cannot.
+    /// Returns whether all files can be reread, which is not the case for pipes.
     pub(super) fn is_reloadable(&self) -> bool {
         self.all().into_iter().flatten().filter_map(|source| source.path).map(Path::new).all(|path| path.is_file() || path.is_dir())
     }
@@ -150,7 +150,7 @@ impl<'a> RawStore<'a> {
         lists.map_err(|problem| self.settings.error(source.property, format!("{} {problem}", source.path.unwrap_or_default())))
     }
 
-    /// Returns a warning if every user of the machine may read the file with the key.
+    /// Returns a warning if the private key file is world-readable.
     pub(super) fn warning(&self) -> Option<String> {
         let key = self.key.as_ref()?;
         let path = key.path.filter(|path| fs::metadata(path).is_ok_and(|file| file.is_file() && file.permissions().mode() & 0o004 != 0))?;
@@ -182,11 +182,11 @@ impl<'a> StoreSource<'a> {
     fn read(settings: &'a Settings, properties: &[&'static str]) -> Result<Option<StoreSource<'a>>, SettingError> {
         let set: Vec<_> = properties.iter().filter_map(|property| Some((*property, settings.text(property)?))).collect();
         match set[..] {
-            // With `probe`, librdkafka looks for the system's authorities.
+            // In librdkafka, `probe` means the system CAs.
             [] | [("ssl.ca.location", "probe")] => Ok(None),
             [(one, _), (other, _), ..] => Err(conflict_error(settings, one, other)),
             [(property, value)] if !property.ends_with(".location") => Ok(Some(StoreSource { property, path: None, bytes: value.into() })),
-            // The value may be a key, so the message must not repeat it.
+            // Keep the value out of the error message, since it may be a private key.
             [(property, value)] if value.contains("--BEGIN") => {
                 Err(settings.error(property, "must be the path of a file, not its content"))
             }
@@ -235,7 +235,7 @@ fn read_file(path: &Path) -> io::Result<Vec<u8>> {
     if length as u64 == MAX_FILE_BYTES { Err(io::ErrorKind::FileTooLarge.into()) } else { Ok(bytes) }
 }
 
-/// Joins the certificates that OpenSSL would find: `openssl rehash` names them like `5ed36f99.0`.
+/// Concatenates the certificates in an `openssl rehash` directory (named like `5ed36f99.0`).
 fn read_directory(path: &Path) -> io::Result<Vec<u8>> {
     let mut files = fs::read_dir(path)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     files.retain(|file| file.is_file() && file.extension().is_some_and(|end| end.to_string_lossy().parse::<u8>().is_ok()));

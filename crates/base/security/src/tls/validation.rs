@@ -31,7 +31,7 @@ pub(super) struct TlsUsage<'a> {
     pub(super) is_between_nodes: bool,
     /// Whether peers derive this side's principal from its certificate's subject.
     pub(super) is_known_by_subject: bool,
-    /// The names under which peers reach this side.
+    /// The host names that peers connect to.
     pub(super) hosts: &'a [String],
 }
 
@@ -40,9 +40,9 @@ impl TlsUsage<'_> {
     /// that depends on their files or settings.
     pub(super) fn check_start(&self, own: &TlsStores, other_voters: usize) -> Result<Option<String>, SettingError> {
         let (keys, trust) = (&own.keys.content, own.trust_for_peers()?);
-        // Nodes with self-signed certificates need only those of the others in their truststores.
+        // A node with a self-signed certificate only needs to trust its peers' certificates.
         let is_pinned = keys.0.iter().all(|identity| identity.certificate().is_self_issued());
-        // Likewise with one CA per node. But a CA that several other nodes share is the cluster's.
+        // With per-node CAs, a node need not trust its own CA. With one shared CA, it must.
         let needs_own_authority = other_voters > 1 && trust.certificates.len() == 1;
         let mut doubt = None;
         for side in self.sides() {
@@ -72,7 +72,7 @@ impl TlsUsage<'_> {
         }
         if self.is_between_nodes {
             let (old_trust, new_trust) = (old.trust_for_peers()?, new.trust_for_peers()?);
-            // Without `serves`, the node's own certificate stands in for that of the controllers.
+            // Even if the node is only a client, test its certificate in place of the controllers'.
             let sides = [Side::Server].into_iter().chain(self.connects.then_some(Side::Client));
             for side in sides.filter(|side| verify_against_truststore(&old_trust, &old.keys.content, *side, CrlCheck::Nothing).is_ok()) {
                 let mut pairs = vec![(&new_trust, old, CrlCheck::Coverage)];
@@ -99,7 +99,7 @@ impl TlsUsage<'_> {
         if self.is_known_by_subject {
             check_principal(settings, old_keys, new_keys)?;
         }
-        // Use as a client certificate is checked with the truststore, if it worked before.
+        // If the key worked for client authentication, the truststore check covers that use.
         let side = if self.serves { Side::Server } else { Side::Client };
         if self.serves || old_keys.0.iter().any(|old| old.certificate().usage_problem(side).is_none()) {
             check_own_certificate(new_keys, side).map_err(refuse)?;
@@ -134,7 +134,7 @@ fn now() -> i64 {
     UnixTime::now().as_secs() as i64
 }
 
-/// Succeeds if one of the keys passes `check`. Without keys there is nothing to refuse.
+/// Succeeds if any key passes `check`, or if there are no keys.
 fn check_any_key(keys: &Keys, check: impl Fn(&Identity) -> Result<(), String>) -> Result<(), String> {
     keys.0.iter().map(check).min_by_key(Result::is_err).unwrap_or(Ok(()))
 }
@@ -205,7 +205,7 @@ fn check_principal(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), Se
     keeps_rights.map_err(|problem| SettingError(format!("other nodes would refuse this node's requests: {problem}")))
 }
 
-/// Checks that each old certificate has a successor with its subject and its alternative names.
+/// Checks that the new certificates keep the old subjects and subject alternative names.
 fn check_same_names(settings: &Settings, old: &Keys, new: &Keys) -> Result<(), SettingError> {
     const DN: &str = "ssl.allow.dn.changes";
     const SAN: &str = "ssl.allow.san.changes";

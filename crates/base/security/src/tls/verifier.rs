@@ -12,12 +12,12 @@ use crate::provider::PROVIDER;
 use crate::x509::certificate::{Certificate, PublicKey, Side};
 use crate::x509::trust::Trust;
 
-/// Java refuses handshake messages above 32 KiB.
+/// Caps the advertised CA list, because Java rejects handshake messages above 32 KiB.
 const MAX_AUTHORITIES_BYTES: usize = 30_000;
 
 type VerifyResult = Result<HandshakeSignatureValid, Error>;
 
-/// The methods that both of rustls' traits have.
+/// Implements the methods common to rustls' client and server verifier traits.
 macro_rules! signature_methods {
     () => {
         fn verify_tls12_signature(&self, message: &[u8], own: &CertificateDer<'_>, signed: &DigitallySignedStruct) -> VerifyResult {
@@ -60,7 +60,7 @@ impl ServerCertVerifier for ServerVerifier {
 pub(super) struct ClientVerifier {
     trust: Arc<Trust>,
     is_required: bool,
-    /// Clients choose their certificate by this list. If it is empty they send any.
+    /// The acceptable CAs advertised to clients. If empty, clients may send any certificate.
     authorities: Vec<DistinguishedName>,
 }
 
@@ -99,7 +99,7 @@ fn public_key(certificate: &[u8]) -> Result<PublicKey, CertificateError> {
     Certificate::parse(certificate).map(|certificate| certificate.public_key).ok_or(CertificateError::BadEncoding)
 }
 
-/// rustls' function for this refuses certificates of version 1.
+/// Verifies a TLS 1.2 signature. rustls' own helper rejects X.509 v1 certificates.
 fn verify_tls12(message: &[u8], key: &PublicKey, signed: &DigitallySignedStruct) -> VerifyResult {
     let known = PROVIDER.signature_verification_algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
     let (_, algorithms) = known.ok_or(PeerMisbehaved::SignedHandshakeWithUnadvertisedSigScheme)?;

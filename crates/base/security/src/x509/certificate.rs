@@ -29,12 +29,12 @@ pub(crate) struct Certificate {
     pub(crate) is_version_1: bool,
     pub(crate) subject: Name,
     pub(crate) issuer: Name,
-    /// Seconds since 1970, as is `not_after`.
+    /// The validity period, in Unix seconds.
     pub(crate) not_before: i64,
     pub(crate) not_after: i64,
     pub(crate) public_key: PublicKey,
     pub(crate) extensions: Extensions,
-    /// Without leading zeros.
+    /// The serial number, without leading zeros.
     pub(crate) serial: Vec<u8>,
     pub(super) signature: Signature,
 }
@@ -47,7 +47,7 @@ pub(super) struct Signature {
     value: Vec<u8>,
 }
 
-/// The extensions about policies. A policy is the content of its object identifier.
+/// The certificate policy extensions. Each policy is stored as its encoded OID.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Policies {
     pub(super) own: Vec<Vec<u8>>,
@@ -67,14 +67,14 @@ pub(crate) struct PublicKey {
     algorithm: Vec<u8>,
 }
 
-/// The default is what holds for a certificate without extensions.
+/// The parsed X.509 extensions. `Default` represents a certificate without any.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extensions {
     pub(crate) alternative_names: Vec<AlternativeName>,
     pub(crate) is_authority: bool,
     /// The maximum number of intermediate CAs below this one.
     pub(crate) max_path_length: Option<u32>,
-    /// These three are the encoded values of their extensions.
+    /// This field and the next two hold raw DER extension values.
     pub(super) name_constraints: Option<Vec<u8>>,
     pub(super) encoded_alternative_names: Option<Vec<u8>>,
     pub(super) distribution_points: Vec<u8>,
@@ -131,7 +131,7 @@ impl Certificate {
         }
     }
 
-    /// Returns why `side` cannot present the certificate as its own.
+    /// Returns why the certificate's key usage forbids its use by `side`, if it does.
     pub(crate) fn usage_problem(&self, side: Side) -> Option<&'static str> {
         let cannot_sign = self.extensions.forbids_signing_handshakes.then_some("is not for TLS: its key usage lacks digitalSignature");
         self.extended_usage_problem(side).or(cannot_sign)
@@ -146,7 +146,7 @@ impl Certificate {
 }
 
 impl Signature {
-    /// `value` is the signature that ends `der`.
+    /// `der` is the signed structure, and `value` is its trailing signature value.
     pub(super) fn from_der(der: &[u8], value: &[u8]) -> Option<Signature> {
         let [signed_part, algorithm, _] = Value::read(der)?.items()?[..] else { return None };
         Some(Signature { signed_part: signed_part.encoded.to_vec(), algorithm: algorithm.content.to_vec(), value: value.to_vec() })
@@ -161,7 +161,7 @@ impl Signature {
         (!named.is_empty() && key.is_supported()).then(|| key.verifies(&named, &self.signed_part, &self.value))
     }
 
-    /// Returns the scheme of a signature that ring cannot verify, and this crate can.
+    /// Returns this crate's own ECDSA scheme for a signature that ring does not support.
     pub(super) fn fallback_scheme(&self, key: &PublicKey) -> Option<ecdsa::Scheme> {
         ecdsa::Scheme::from_algorithms(&key.algorithm, &self.algorithm).filter(|_| !self.ring_algorithms().into_iter().any(|named| key.supports_algorithm(named)))
     }
@@ -173,7 +173,7 @@ impl Signature {
 }
 
 impl PublicKey {
-    /// What [`PublicKey::is_supported`] accepts, for messages.
+    /// The key types that [`PublicKey::is_supported`] accepts, for error messages.
     pub(crate) const SUPPORTED: &str = "RSA with 2048 to 4096 bits, EC P-256, EC P-384 or Ed25519";
 
     pub(crate) fn is_supported(&self) -> bool {

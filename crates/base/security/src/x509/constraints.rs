@@ -1,6 +1,6 @@
-//! Name constraints: the names for which an authority may sign. Source: RFC 5280, 4.2.1.10.
+//! X.509 name constraints, which limit the names a CA may certify. Source: RFC 5280, 4.2.1.10.
 //!
-//! Invariant: a name that cannot be compared with a constraint of its form is refused.
+//! Invariant: a name that cannot be compared with a constraint of the same type is rejected.
 
 use std::net::Ipv6Addr;
 
@@ -9,7 +9,7 @@ use super::host_name;
 use super::name::{self, Name, sanitize_for_log};
 use crate::ber::Value;
 
-// The numbers that the forms of a `GeneralName` have in their tags.
+// The ASN.1 tag numbers of the `GeneralName` variants.
 const OTHER: u8 = 0;
 const EMAIL: u8 = 1;
 const DNS: u8 = 2;
@@ -19,7 +19,7 @@ const ADDRESS: u8 = 7;
 const REGISTERED_ID: u8 = 8;
 
 const EMAIL_ATTRIBUTE: &str = "1.2.840.113549.1.9.1";
-/// Windows' login name, which is constrained as an e-mail address is.
+/// The OID of a Windows user principal name, which is constrained like an email address.
 const USER_PRINCIPAL_NAME: &str = "1.3.6.1.4.1.311.20.2.3";
 
 /// Limits the CPU time that a malicious intermediate CA can cause.
@@ -37,7 +37,7 @@ struct Constraints<'a> {
     excluded: Vec<GeneralName<'a>>,
 }
 
-/// Checks a path that starts at the peer's certificate. Errors complete "the certificate …".
+/// Checks the name constraints of a leaf-first path. Errors are appended to "the certificate".
 pub(super) fn check(path: &[&Certificate]) -> Result<(), String> {
     for (at, authority) in path.iter().enumerate().skip(1) {
         let Some(encoded) = &authority.extensions.name_constraints else { continue };
@@ -51,7 +51,7 @@ pub(super) fn check(path: &[&Certificate]) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns whether all authorities of the path may sign for this host name.
+/// Returns whether the name constraints of every CA in `path` permit `host`.
 pub(super) fn permits_host(path: &[&Certificate], host: &str) -> bool {
     let host = GeneralName { form: DNS, content: host.as_bytes() };
     let mut all = path[1..].iter().filter_map(|authority| authority.extensions.name_constraints.as_deref());
@@ -70,7 +70,7 @@ impl<'a> Constraints<'a> {
             for subtree in subtrees.items()? {
                 let items = subtree.items()?;
                 let (base, distances) = items.split_first()?;
-                // Only the default distance, a minimum of 0, has a meaning.
+                // Only the default subtree bounds (minimum 0, no maximum) are supported.
                 if distances.iter().any(|distance| distance.encoded != [0x80, 1, 0]) {
                     return None;
                 }
@@ -124,7 +124,7 @@ impl<'a> GeneralName<'a> {
         (self.form == OTHER).then(|| Value::read(self.content)?.oid()).flatten()
     }
 
-    /// Returns the text in lower case, without the dot that may end a host name.
+    /// Returns the name in lowercase, without a trailing dot.
     fn text(self) -> Option<String> {
         let bytes = match self.form {
             OTHER => Value::read(&self.content[Value::read(self.content)?.encoded.len()..])?.item(0)?.content,
@@ -133,7 +133,7 @@ impl<'a> GeneralName<'a> {
         Some(str::from_utf8(bytes).ok()?.trim_end_matches('.').to_ascii_lowercase())
     }
 
-    /// Returns `None` if the two cannot be compared.
+    /// Returns whether the name is in subtree `base`, or `None` if they are not comparable.
     fn is_within(self, base: GeneralName<'_>) -> Option<bool> {
         match self.form {
             DNS => {
@@ -157,7 +157,7 @@ impl<'a> GeneralName<'a> {
         }
     }
 
-    /// Also detects a wildcard name that can match an excluded name without being within it.
+    /// Like `is_within`, but also true for a wildcard name that could match `base`.
     fn overlaps(self, base: GeneralName<'_>) -> Option<bool> {
         Some(self.is_within(base)? || (self.form == DNS && host_name::matches(&self.text()?, &base.text()?)))
     }
@@ -187,7 +187,6 @@ fn matches_mailbox(mailbox: &str, base: &str) -> Option<bool> {
     Some(if base.contains('@') { mailbox == base } else { matches_domain(host, base) })
 }
 
-/// Returns `None` unless the URI has a host name.
 fn host_of_uri(uri: &str) -> Option<&str> {
     let authority = uri.split_once(':')?.1.strip_prefix("//")?.split(['/', '?', '#']).next()?;
     let host = authority.rsplit('@').next()?.split(':').next()?.trim_end_matches('.');

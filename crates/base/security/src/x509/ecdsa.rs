@@ -1,12 +1,12 @@
 //! Verifies the ECDSA certificate signatures that ring does not support: SHA-512 and P-521.
 //!
-//! This takes milliseconds, which is why it serves certificates and not handshakes.
+//! Verification takes milliseconds, so it is used for certificates but not for handshakes.
 
 use p256::ecdsa::signature::hazmat::PrehashVerifier;
 use ring::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use rustls::pki_types::{AlgorithmIdentifier, alg_id};
 
-/// Takes a key, a hash and a signature.
+/// A verification function that takes a public key, a digest and a signature.
 type VerifyFn = fn(&[u8], &[u8], &[u8]) -> Option<()>;
 
 macro_rules! verify_with {
@@ -21,7 +21,7 @@ macro_rules! verify_with {
 const CURVES: [(AlgorithmIdentifier, VerifyFn); 3] =
     [(alg_id::ECDSA_P256, verify_with!(p256)), (alg_id::ECDSA_P384, verify_with!(p384)), (alg_id::ECDSA_P521, verify_with!(p521))];
 
-/// A curve together with a hash.
+/// An ECDSA signature scheme: a curve and a hash algorithm.
 pub(super) struct Scheme(VerifyFn, &'static Algorithm);
 
 impl Scheme {

@@ -1,5 +1,4 @@
-//! Whether a certificate is for the host that a client wants. Sources: RFC 2818, Java's
-//! `HostnameChecker`.
+//! TLS host name verification. Sources: RFC 2818, Java's `HostnameChecker`.
 //!
 //! Differs: a name may have one wildcard, not several.
 
@@ -8,8 +7,8 @@ use std::net::IpAddr;
 use super::certificate::{AlternativeName, Certificate};
 use super::name::sanitize_for_log;
 
-/// Checks that `certificate` is for `host`, which is a name or an address. With `may_use_subject`
-/// the CN counts as a name, unless the certificate has alternative DNS names.
+/// Verifies `certificate` against a host name or IP address. If `may_use_subject` is set, falls
+/// back to the CN when there are no DNS subject alternative names.
 pub(crate) fn check(certificate: &Certificate, host: &str, may_use_subject: bool) -> Result<(), String> {
     let mut names = certificate.extensions.alternative_names.clone();
     names.retain(|name| !matches!(name, AlternativeName::Other(_)));
@@ -33,7 +32,7 @@ pub(crate) fn check(certificate: &Certificate, host: &str, may_use_subject: bool
     })
 }
 
-/// A wildcard stands for any part of the first label.
+/// Matches `host` against a certificate name. A wildcard matches only within the first label.
 pub(super) fn matches(template: &str, host: &str) -> bool {
     let (template, host) = (template.to_ascii_lowercase(), host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase());
     match template.split_once('*') {

@@ -1,14 +1,13 @@
-//! `ssl.principal.mapping.rules`: turns the subject of a certificate into the name of a user.
-//! Source: `SslPrincipalMapper`.
+//! `ssl.principal.mapping.rules`: maps subjects to user names. Source: `SslPrincipalMapper`.
 //!
-//! Differs: an empty name is refused, because all clients would share it. A malformed replacement
-//! is refused at the start, not when a client connects.
+//! Differs: an empty user name is rejected, because all clients would share it. A malformed
+//! replacement fails at startup rather than on connect.
 
 use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
 
 use super::name::sanitize_for_log;
 
-/// The rules in their order. The first one that matches a subject counts.
+/// An ordered list of principal mapping rules. The first matching rule wins.
 #[derive(Debug)]
 pub struct MappingRules(Vec<Rule>);
 
@@ -48,7 +47,7 @@ impl MappingRules {
         Ok(MappingRules(rules))
     }
 
-    /// Returns the user's name for `subject`, or why there is none.
+    /// Maps a certificate `subject` to a user name, or explains why it cannot be mapped.
     pub fn apply(&self, subject: &str) -> Result<String, String> {
         let refusal = |problem: &str| format!("ssl.principal.mapping.rules {problem} \"{}\"", sanitize_for_log(subject));
         let found = self.0.iter().find_map(|rule| match rule {
@@ -67,7 +66,7 @@ impl MappingRules {
 impl ReplaceRule {
     fn new(pattern: &str, replacement: &str, case: &str) -> Result<ReplaceRule, String> {
         let pattern = Regex::new(pattern).map_err(|problem| sanitize_for_log(&problem.to_string()))?;
-        // Kafka takes the number of a missing group literally, unless the pattern has no groups.
+        // Kafka keeps a reference to a missing group as literal text, unless there are no groups.
         let replacement = pattern.replacement(replacement, MissingGroup::Literal)?;
         Ok(ReplaceRule { pattern, replacement, change_case: case_converter(case) })
     }
@@ -81,7 +80,7 @@ impl ReplaceRule {
     }
 }
 
-/// Returns what the `L` or `U` at the end of a rule does. Kerberos's rules end in the same way.
+/// Returns the case conversion for a rule's `L` or `U` suffix. Also used for Kerberos rules.
 pub(crate) fn case_converter(letter: &str) -> fn(&str) -> String {
     match letter {
         "L" => str::to_lowercase,
@@ -90,7 +89,7 @@ pub(crate) fn case_converter(letter: &str) -> fn(&str) -> String {
     }
 }
 
-/// Splits `RULE:pattern/replacement/rest` at the slashes that have no backslash before them.
+/// Splits `RULE:pattern/replacement/rest` at unescaped slashes.
 fn split_rule(text: &str) -> Option<(&str, &str, &str)> {
     let mut is_escaped = false;
     let mut fields = text.strip_prefix("RULE:")?.splitn(3, |character| {

@@ -1,4 +1,4 @@
-//! Distinguished names as text. ACLs contain this text, so it must equal Java's to the byte.
+//! Formats distinguished names. ACLs match on the result, so it must be identical to Java's.
 //! Sources: RFC 2253, `X500Principal.getName`.
 //!
 //! This follows Java 25. Java 17.0.15 reads every type of string as UTF-8, which garbles a BMPString
@@ -12,7 +12,7 @@ use crate::ber::Value;
 
 const COMMON_NAME: &str = "2.5.4.3";
 
-/// The attributes that are written by name. All others are written by number, in hexadecimal.
+/// The attributes formatted by keyword. Others are formatted as an OID with a hex value.
 const KEYWORDS: [(&str, &str); 9] = [
     (COMMON_NAME, "CN"),
     ("2.5.4.6", "C"),
@@ -30,7 +30,7 @@ const KEYWORDS: [(&str, &str); 9] = [
 #[derive(Clone, Debug)]
 pub struct Name {
     pub(crate) der: Vec<u8>,
-    /// The first CN in the text.
+    /// The first CN in the RFC 2253 string.
     pub(crate) common_name: Option<String>,
     text: String,
     canonical: String,
@@ -57,7 +57,7 @@ impl Name {
         Some(Name { der: der.to_vec(), common_name, text, canonical })
     }
 
-    /// Returns the name as RFC 2253 writes it, such as `CN=Alice,O=Example\, Inc`.
+    /// Returns the name in RFC 2253 format, such as `CN=Alice,O=Example\, Inc`.
     pub fn text(&self) -> &str {
         &self.text
     }
@@ -69,14 +69,14 @@ impl PartialEq for Name {
     }
 }
 
-/// Shows the name in quotes, for messages.
+/// Formats the name in quotes, for error messages.
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "\"{}\"", sanitize_for_log(&self.text))
     }
 }
 
-/// Shortens text from a peer's certificate and keeps it on one line, so that it can be logged.
+/// Truncates a string from a peer's certificate and keeps it on one line, for safe logging.
 pub(crate) fn sanitize_for_log(text: &str) -> String {
     const LIMIT: usize = 300;
     let shown = text.chars().take(LIMIT).map(|character| if character.is_control() { char::REPLACEMENT_CHARACTER } else { character });
@@ -105,7 +105,6 @@ pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
     Some(parts)
 }
 
-/// Returns the object identifier for a keyword such as `CN`.
 pub(crate) fn oid_of(keyword: &str) -> Option<&'static str> {
     KEYWORDS.iter().find(|(_, known)| *known == keyword).map(|(oid, _)| *oid)
 }
@@ -118,7 +117,7 @@ fn attribute_text(oid: &str, value: Value<'_>) -> String {
     }
 }
 
-/// Decodes the types of string that Java writes as text.
+/// Decodes the ASN.1 string types that Java formats as text rather than hex.
 fn decode_string(value: Value<'_>) -> Option<String> {
     const UTF8: u8 = 0x0c;
     const PRINTABLE: u8 = 0x13;

@@ -1,5 +1,5 @@
-//! Certificate policies, which count only if an authority requires one. Any policy will do, as long
-//! as it holds along the whole path. Source: RFC 5280, 6.1.3 to 6.1.5.
+//! Certificate policy validation, enforced only if a CA requires an explicit policy. Any policy
+//! that is valid for the whole path is accepted. Source: RFC 5280, 6.1.3 to 6.1.5.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use super::certificate::Certificate;
 /// The object identifier 2.5.29.32.0.
 const ANY_POLICY_OID: &[u8] = &[0x55, 0x1d, 0x20, 0];
 
-/// `path` begins with the peer's certificate, and does not include the trusted one.
+/// Validates the policies of `path`, which is leaf first and excludes the trust anchor.
 pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
     if path.iter().all(|certificate| certificate.extensions.policies.required_after.is_none()) {
         return true;

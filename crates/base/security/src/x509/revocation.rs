@@ -21,20 +21,20 @@ const DELTA_INDICATOR: &str = "2.5.29.27";
 #[derive(Debug)]
 pub(crate) struct RevocationList {
     pub(crate) issuer: Name,
-    /// Seconds since 1970.
+    /// When the CRL expires, in Unix seconds.
     pub(crate) next_update: Option<i64>,
     /// The revoked serial numbers, sorted.
     serials: Vec<Vec<u8>>,
     scope: CrlScope,
     signature: Signature,
-    /// The key that is known to have signed the list, so that a long list is hashed only once.
+    /// Caches the verified signer's key, so that a large CRL is hashed only once.
     signer: OnceLock<Vec<u8>>,
 }
 
 /// The subset of a CA's certificates that a CRL covers.
 #[derive(Debug, Default)]
 struct CrlScope {
-    /// A certificate must name one of these as its distribution point, unless there are none.
+    /// If not empty, the CRL covers only certificates with one of these distribution points.
     points: Vec<Vec<u8>>,
     /// Whether the CRL covers only CA certificates, or only end-entity certificates.
     is_for_authorities: Option<bool>,
@@ -42,9 +42,9 @@ struct CrlScope {
 
 #[derive(Debug, Default)]
 pub(crate) struct Revocations {
-    /// Empty if revocation is not checked.
+    /// The configured CRLs. Empty if revocation checking is off.
     pub(crate) lists: Vec<RevocationList>,
-    /// Whether intermediate authorities need a list too, as they do in Java.
+    /// Whether intermediate CAs must also be covered by a CRL, as in Java.
     pub(crate) cover_authorities: bool,
     /// Whether a CA may have no CRL. Ignored with `cover_authorities`.
     pub(crate) are_partial: bool,
@@ -87,7 +87,7 @@ impl RevocationList {
         })
     }
 
-    /// Returns when the list has expired, if that was before `now`.
+    /// Returns the CRL's expiry time if it is before `now`.
     pub(crate) fn expiry_before(&self, now: i64) -> Option<i64> {
         self.next_update.filter(|end| *end < now)
     }
@@ -127,7 +127,7 @@ impl CrlScope {
 }
 
 impl Revocations {
-    /// Checks a certificate path against the CRLs. Errors complete "the certificate …".
+    /// Checks a certificate path against the CRLs. Errors are appended to "the certificate".
     pub(super) fn check(&self, path: &[&Certificate], demand: CrlCheck, now: i64) -> Result<(), String> {
         if self.lists.is_empty() || demand == CrlCheck::Nothing {
             return Ok(());
@@ -136,7 +136,7 @@ impl Revocations {
             let issuer = path.get(at + 1);
             let mut lists: Vec<_> = self.lists.iter().filter(|list| list.issuer == certificate.issuer).collect();
             let needs_list = issuer.is_some() && ((at == 0 && !self.are_partial) || self.cover_authorities || !lists.is_empty());
-            // A trusted certificate needs no list, but a list can still revoke it.
+            // A trust anchor need not be covered by a CRL, but a CRL can still revoke it.
             lists.retain(|list| issuer.is_none_or(|issuer| list.is_signed_by(issuer)));
             if demand == CrlCheck::NotRevoked && lists.iter().any(|list| list.names(certificate)) {
                 return Err(if at == 0 { "is revoked".to_owned() } else { format!("chains to {}, which is revoked", certificate.subject) });

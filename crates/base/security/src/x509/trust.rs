@@ -1,9 +1,8 @@
-//! Finds a path of signatures from a peer's certificate to the truststore.
+//! Builds and validates the certification path from a peer's certificate to the truststore.
 //!
-//! webpki, which rustls uses, follows the rules of the public web. It refuses what many Kafka
-//! clusters have: certificates of version 1, and a peer's own certificate in the truststore. So
-//! this file applies Java's rules. As in Java, the dates of an authority in the truststore do not
-//! count.
+//! This module applies Java's rules, because rustls' webpki rejects setups common in Kafka
+//! clusters: X.509 v1 certificates, and leaf certificates in the truststore. As in Java, a trusted
+//! CA's validity period is ignored.
 //! Sources: RFC 5280 section 6, Java's `PKIXValidator` and `EndEntityChecker`.
 //!
 //! Differs: Java also accepts the following.
@@ -26,25 +25,24 @@ use super::{constraints, host_name, policies};
 /// Limits on the verification work that a peer can cause.
 const MAX_CHAIN_LENGTH: usize = 10;
 const MAX_SIGNATURE_CHECKS: usize = 32;
-/// The cost, in ordinary signatures, of one that needs the slow fallback instead of ring.
+/// How many ordinary signature checks one slow, non-ring check counts as.
 const SLOW_SIGNATURE_COST: usize = 6;
 
 #[derive(Debug)]
 pub(crate) struct Trust {
     pub(crate) certificates: Vec<Certificate>,
-    /// The property that they come from, or `None` if they are the system's.
+    /// The property that configured the trusted certificates, or `None` for the system CAs.
     pub(crate) property: Option<String>,
     pub(crate) revocations: Revocations,
 }
 
-/// Converts the reason for rejecting a certificate to a rustls error.
 pub(crate) fn to_certificate_error(clause: impl Into<String>) -> CertificateError {
     CertificateError::Other(OtherError(Box::<dyn std::error::Error + Send + Sync>::from(clause.into()).into()))
 }
 
 impl Trust {
-    /// Checks the certificate of the peer on `side`, and that it is for `host` if one is given.
-    /// `others` are the certificates that the peer sent along, in any order.
+    /// Verifies a peer's certificate and, if `host` is given, its host name. `others` holds the
+    /// rest of the presented chain, in any order.
     pub(crate) fn verify(
         &self,
         own: &[u8],
@@ -94,7 +92,7 @@ fn chain_too_long_message() -> String {
     format!("the certificate chain is longer than {MAX_CHAIN_LENGTH}")
 }
 
-/// Returns rustls' own errors, because they make it send the alert `certificate_expired`.
+/// Checks the validity period. Uses rustls' error types so that it sends `certificate_expired`.
 fn check_dates(certificate: &Certificate, time: UnixTime) -> Result<(), CertificateError> {
     let [not_before, not_after] = [certificate.not_before, certificate.not_after]
         .map(|seconds| UnixTime::since_unix_epoch(Duration::from_secs(seconds.max(0) as u64)));
@@ -118,14 +116,14 @@ fn extension_problem(certificate: &Certificate) -> Option<String> {
     certificate.extensions.not_understood.as_deref().map(|oid| format!("has the unknown or malformed extension {}", sanitize_for_log(oid)))
 }
 
-/// A depth-first search for a certificate path. Errors complete "the certificate …".
+/// A depth-first search for a certificate path. Errors are appended to "the certificate".
 struct PathSearch<'a> {
     trust: &'a Trust,
     others: &'a [Certificate],
     side: Side,
     now: i64,
     demand: CrlCheck,
-    /// Begins with the peer's own certificate. Each one is signed by the next.
+    /// The path so far, leaf first. Each certificate is signed by the next.
     path: Vec<&'a Certificate>,
     signatures_left: usize,
 }
@@ -182,7 +180,7 @@ impl PathSearch<'_> {
         problem.map_or(Ok(()), |problem| Err(format!("is signed by {}, which {problem}", issuer.subject)))
     }
 
-    /// Checks the rules that concern a complete path.
+    /// Runs the checks that require the complete certificate path.
     fn check_path(&self) -> Result<(), String> {
         constraints::check(&self.path)?;
         if !policies::satisfies_policies(&self.path[..self.path.len() - 1]) {

@@ -1,8 +1,7 @@
 //! `ottla service NAME`: the process in which a node runs one of its services.
 //!
-//! It starts with a socket to the node as its standard input, over which it first gets the node's real
-//! standard input. So a connector that reads that input or writes to standard output works as it does
-//! in any worker.
+//! The process starts with a socket to the node as stdin, and receives the node's real stdin over
+//! it. Connectors that use stdin or stdout therefore work as in any other worker.
 //!
 //! Invariant: the process exits when the node does, even if the node crashes.
 
@@ -35,7 +34,7 @@ pub fn command(name: &str, format: LogFormat) -> io::Result<(Command, UnixStream
     use std::os::unix::process::CommandExt;
     let program = match ottla_wire::internal::process::executable_path() {
         Ok(path) if path.exists() => path,
-        // After an upgrade the path leads to another program, or to none.
+        // Use `/proc/self/exe`, because an upgrade may have replaced or removed the executable.
         _ if cfg!(target_os = "linux") => "/proc/self/exe".into(),
         gone => gone?,
     };
@@ -66,7 +65,7 @@ pub fn main(words: &[OsString], known: &[ColocatedService]) -> ExitCode {
     }
 }
 
-/// Returns the socket to the node, and puts the node's standard input in its place.
+/// Takes the node's socket from stdin, and replaces it with the node's real stdin.
 fn take_socket() -> io::Result<UnixStream> {
     let socket = io::stdin().as_fd().try_clone_to_owned()?;
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -161,7 +160,7 @@ async fn handle_commands(
     loop {
         let line = tokio::select! {
             line = commands.next_line() => line,
-            // A terminal or a service manager signals the node too, which stops its services in order.
+            // The node receives the same signal, and stops its services in order.
             () = signals.received() => {
                 let _ = reports.send(Report::Signalled);
                 continue;

@@ -24,9 +24,9 @@ pub enum Report {
     Ready(ReadyInfo),
     /// A heartbeat, with the process's logger names if there are new ones.
     Alive(Vec<String>),
-    /// The process has got a signal to stop. The node decides when it does.
+    /// The process received a stop signal, and waits for the node to stop it.
     Signalled,
-    /// The process ends for this reason.
+    /// The process is exiting with this error.
     Failed(String),
 }
 

@@ -20,16 +20,16 @@ type Properties = BTreeMap<String, String>;
 pub struct ColocatedService {
     pub name: &'static str,
     pub default_port: u16,
-    /// Whether it listens on localhost by default, even if the node listens on other addresses.
+    /// Whether the service binds to localhost by default, regardless of the node's listeners.
     pub stays_on_localhost: bool,
-    /// Whether `--with all` starts it.
+    /// Whether `--with all` includes the service.
     pub is_in_all: bool,
-    /// Whether its runtime has a thread for each processor. Otherwise it has one.
+    /// Whether the service's runtime has one thread per CPU instead of a single thread.
     pub is_parallel: bool,
     /// The environment variable with the JVM options of the equivalent Java service.
     pub java_options: Option<&'static str>,
-    /// Starts the service on the current runtime, and returns when it is ready for clients. Name a
-    /// function that is not inlined: a closure would be compiled in the program, with the whole service.
+    /// Starts the service on the current runtime and waits until it is ready. Use a non-inlined
+    /// function: a closure would compile the whole service into the binary crate.
     pub start: fn(ServiceContext) -> Pending<'static, Result<RunningService, String>>,
 }
 
@@ -37,17 +37,17 @@ pub struct ColocatedService {
 #[derive(Clone, Default)]
 pub struct ServiceContext {
     pub bootstrap_servers: String,
-    /// The `HOST:PORT` on which it listens. An empty host means all addresses.
+    /// The service's listen address, as `HOST:PORT`. An empty host means all interfaces.
     pub listen: String,
     /// Set if the broker runs with `--secure`.
     pub security: Option<Security>,
     /// The user's properties for this service. They take precedence.
     pub properties: Properties,
-    /// Whether the service reads the variables of its container image.
+    /// Whether the service runs in a container, and so reads its config from environment variables.
     pub in_container: bool,
     /// The URLs of the services that have started before this one, by their names.
     pub siblings: Properties,
-    /// The internal topics of those services.
+    /// The internal topics of the services that started earlier.
     pub sibling_topics: Vec<String>,
     /// The token from [`ReadyInfo`], if the service is being restarted.
     pub token: Option<Secret>,
@@ -61,7 +61,7 @@ impl ServiceContext {
 
     /// Returns the value of `listeners`.
     pub fn listener(&self) -> String {
-        // Nobody outside a container reaches its loopback address.
+        // In a container, listen on all interfaces, because loopback is unreachable from outside.
         let listen = self.listen.strip_prefix("localhost").filter(|_| self.in_container).unwrap_or(&self.listen);
         format!("{}://{listen}", if self.security.is_some() { "https" } else { "http" })
     }
@@ -77,7 +77,7 @@ impl ServiceContext {
         Ok(Properties::new())
     }
 
-    /// Returns who may log in under `--secure`, unless the service's properties name others.
+    /// Returns the default users under `--secure`. The service's properties can override them.
     pub fn users(&self) -> anyhow::Result<Option<Users>> {
         let Some(Security { client, rules, user, password, .. }) = &self.security else { return Ok(None) };
         let (mut users, mut client) = (Users::default(), client.clone());
@@ -91,7 +91,7 @@ impl ServiceContext {
 /// The security settings that a service inherits from its broker.
 #[derive(Clone)]
 pub struct Security {
-    /// The properties of a client of the broker.
+    /// The client properties for connecting to the broker.
     pub client: Properties,
     /// The `ssl.*` properties of the service's port.
     pub tls: Properties,
@@ -107,9 +107,9 @@ pub struct Security {
 pub struct ReadyInfo {
     /// The startup message for standard output.
     pub line: String,
-    /// The URL of its first port.
+    /// The URL of the service's first listener.
     pub url: String,
-    /// The topics in which it keeps its state.
+    /// The service's internal topics.
     pub topics: Vec<String>,
     /// The access token in its URL, which must stay valid across restarts.
     pub token: Option<Secret>,

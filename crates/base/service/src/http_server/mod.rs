@@ -2,8 +2,8 @@
 //! can omit one. This file serves connections, `slots` limits them, and `requests` checks each
 //! request. Every port also serves [`crate::endpoint`].
 //!
-//! Invariant: a client must log in before the server reads its body.
-//! Invariant: a request that may change something runs to its end, even if its client goes away.
+//! Invariant: a request is authenticated before its body is read.
+//! Invariant: a modifying request runs to completion, even if its client disconnects.
 
 mod http2;
 mod requests;
@@ -48,8 +48,7 @@ const MAX_HEAD_BYTES: usize = 64 << 10;
 const MAX_CONNECTIONS_BEFORE_LOGIN: usize = 1024;
 /// The memory limit for large responses that clients have not read yet.
 const MAX_TOTAL_RESPONSE_BYTES: usize = 512 << 20;
-/// A connection that begins no request for this long is closed. It bounds the time for which a
-/// client that does not read its response holds memory.
+/// Closes connections with no new request for this long, so unread responses cannot pin memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long the requests in progress may take when the server stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -83,11 +82,11 @@ pub trait Api: MonitoredServer {
 /// A server's resource limits.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// For all listeners together, and also the limit of requests in progress.
+    /// The maximum number of connections across all listeners, and of concurrent requests.
     pub connections: usize,
     /// Whether HTTP keep-alive is enabled.
     pub keeps_alive: bool,
-    /// The time for a handshake, for the headers of the next request, and for a body.
+    /// The timeout for a handshake, for request headers, and for a request body.
     pub read_timeout: Duration,
     pub body_bytes: usize,
     /// The memory limit for the bodies of all requests in progress.
@@ -107,10 +106,10 @@ impl Limits {
     }
 }
 
-/// Which pages of other sites may use the API in a browser.
+/// The CORS settings.
 #[derive(Debug)]
 pub struct Cors {
-    /// `*` stands for all.
+    /// The allowed origins; `*` allows any.
     pub origins: Vec<String>,
     pub methods: HeaderValue,
     pub headers: HeaderValue,
@@ -126,7 +125,7 @@ pub struct Options {
     pub limits: Limits,
 }
 
-/// A port, with or without TLS.
+/// A listening socket, with optional TLS.
 #[derive(Debug)]
 pub struct Listener {
     pub socket: TcpListener,
@@ -136,18 +135,18 @@ pub struct Listener {
 /// Why a port cannot be opened.
 #[derive(Debug, thiserror::Error)]
 pub enum BindError {
-    /// The port is in use. The caller adds which option selects another.
+    /// The port is in use. The caller adds a hint on how to choose another port.
     #[error("another program listens on port {0}")]
     InUse(u16),
     #[error("cannot listen on {0}")]
     Other(String, #[source] io::Error),
 }
 
-/// Opens a port. `host` has no brackets, and is empty for all addresses. `url` is for the error.
+/// Binds a port. `host` has no brackets, and is empty for all interfaces. `url` is used in errors.
 pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindError> {
     let host = match host {
         "" => "0.0.0.0",
-        // Clients try both addresses of this name, but not every machine has IPv6.
+        // Bind IPv4 only: clients try both localhost addresses, and IPv6 may be unavailable.
         "localhost" => "127.0.0.1",
         host => host,
     };
@@ -157,7 +156,7 @@ pub async fn bind(host: &str, port: u16, url: &str) -> Result<TcpListener, BindE
     })
 }
 
-/// What the requests of one connection share.
+/// Per-connection state shared by its requests.
 struct Client {
     address: SocketAddr,
     slot: Arc<Slot>,
@@ -182,7 +181,7 @@ struct Server {
     stopping: watch::Sender<bool>,
 }
 
-/// Serves the API until `stop` returns, and then lets the requests in progress end.
+/// Serves the API until `stop` completes, then drains in-flight requests.
 pub fn serve(api: Arc<dyn Api>, options: Options, listeners: Vec<Listener>, stop: Pending<'static, ()>) -> Pending<'static, ()> {
     let is_loopback = |listener: &Listener| listener.socket.local_addr().is_ok_and(|bound| bound.ip().is_loopback());
     let is_local = options.logins.is_none() && listeners.iter().all(is_loopback);
@@ -315,7 +314,7 @@ impl Server {
                     break connection.await;
                 }
                 () = client.slot.wait_for_eviction() => {
-                    // A request may have arrived since it was chosen for eviction.
+                    // A request may have arrived since the connection was chosen for eviction.
                     let mut may_stay = client.slot.is_admitted() || client.slot.is_busy();
                     close(connection.as_mut());
                     while may_stay {

@@ -22,9 +22,9 @@ use crate::routes::{CHANGES, Effect, READS, Rules};
 use crate::shares::{ClientKey, Share};
 use crate::streamed::{BusyGuard, Upload};
 
-/// The server stops reading a refused body when nothing arrives for this long.
+/// The idle timeout for draining a rejected request's body.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(2);
-/// A smaller response fits into the socket's buffer, or nearly, so it is not counted.
+/// Smaller responses roughly fit in the socket buffer, and so are exempt from the memory quota.
 const METERED_RESPONSE_MIN_BYTES: usize = 256 << 10;
 
 type Refusal = (StatusCode, String);
@@ -36,7 +36,7 @@ pub(super) struct AdmittedRequest {
     memory: Option<Share>,
 }
 
-/// The body of a response, which holds a share of the memory until it is written.
+/// A response body that holds its memory quota until it is written.
 struct MeteredBody {
     body: Bytes,
     _share: Share,
@@ -48,15 +48,15 @@ impl AsRef<[u8]> for MeteredBody {
     }
 }
 
-/// Reads the rest of a refused body. Many clients send all of it before they look at the response,
-/// and would only see a broken connection.
+/// Drains a rejected request's body. Many clients send the whole body before reading the response,
+/// and would otherwise see only a connection reset.
 async fn drain_body(mut body: Incoming) {
     while let Ok(Some(Ok(_))) = timeout(DISCARD_TIMEOUT, body.frame()).await {}
 }
 
 impl Server {
     pub(super) async fn answer(&self, mut request: Request<Incoming>, client: &Client) -> Response<Bytes> {
-        // HTTP/2 has the host in the target, and the checks look for the header.
+        // Copy HTTP/2's `:authority` to the `Host` header, which the checks use.
         if let Some(host) = request.uri().authority().and_then(|authority| HeaderValue::from_str(authority.as_str()).ok()) {
             request.headers_mut().entry(header::HOST).or_insert(host);
         }
@@ -89,14 +89,14 @@ impl Server {
             None if method.is_safe() => READS,
             None => CHANGES,
         };
-        // Log the query string only for changes: that of a read may contain an SQL statement.
+        // Log the query string only for modifying requests, because a read's may contain SQL.
         let target = request.uri().path_and_query().filter(|_| rules.effect != Effect::Reads).map_or(path, |target| target.as_str());
         let login = request.headers().get(header::AUTHORIZATION).cloned();
         let stranger = Caller::new(self.options.name, client.address.ip(), format!("{method} {target}"), login);
         let (caller, lease) = match self.admit(&request, client, rules, stranger.clone()).await {
             Ok(admitted) => admitted,
             Err(refusal) => {
-                // A body that is dropped resets its stream, and some clients then lose the response.
+                // Dropping an HTTP/2 body resets the stream, so clients may lose the response.
                 if request.version() == Version::HTTP_2 {
                     tokio::spawn(timeout(self.options.limits.read_timeout, drain_body(request.into_body())));
                 }
@@ -143,7 +143,7 @@ impl Server {
         mut caller: Caller,
     ) -> Result<(Caller, Lease), Refusal> {
         let path = request.uri().path();
-        // A kubelet has no certificate and no secret, and must get an answer from a busy server.
+        // Exempt probes from authentication and limits, so a kubelet always gets a response.
         if endpoint::is_probe(path) && rules.is_open && !request.headers().contains_key(header::ORIGIN) {
             return Ok((caller, client.slot.lease(false, None)));
         }
@@ -212,7 +212,7 @@ impl Server {
         response
     }
 
-    /// Refuses a large response while its client has left others unread. The first always passes.
+    /// Charges a large response to the memory quota, or returns 503 if the quota is exhausted.
     fn counted(&self, caller: &Caller, response: Response<Bytes>) -> Response<Bytes> {
         if response.body().len() < METERED_RESPONSE_MIN_BYTES {
             return response;
@@ -226,8 +226,7 @@ impl Server {
         }
     }
 
-    /// Returns a body with its share of the memory. The share grows as bytes arrive, so a client
-    /// cannot reserve memory by announcing a length.
+    /// Reads a body, reserving memory as bytes arrive instead of trusting its declared length.
     async fn read(&self, body: &mut Incoming, caller: &Caller) -> Result<(Bytes, Option<Share>), Refusal> {
         let limit = self.options.limits.body_bytes;
         let too_large = || (StatusCode::PAYLOAD_TOO_LARGE, format!("The body of the request is larger than {limit} bytes"));
@@ -257,7 +256,7 @@ fn audit_result(caller: &Caller, effect: Effect, status: StatusCode) {
     if is_guard || (effect == Effect::Changes && status.is_client_error()) {
         caller.refused(&status.to_string());
     } else if effect == Effect::Changes {
-        // After an error of the server, the change may still have happened.
+        // After a 5xx error the change may still have been applied, so log it.
         caller.changed(&format!("{}: {status}", caller.line()));
     }
 }

@@ -91,7 +91,7 @@ impl SlotTable {
         let mut counts = HashMap::<&ClientKey, usize>::new();
         candidates().for_each(|it| *counts.entry(&it.holder).or_default() += 1);
         let chosen = candidates().max_by_key(|it| (counts[&it.holder], std::cmp::Reverse(it.idle_since)));
-        // Otherwise one address could keep all connections by using each of them often.
+        // Also evict from addresses with too many connections, so none can hold them all.
         let has_too_many = |it: &SlotState| it.is_admitted && counts[&it.holder] > counts.get(newcomer).map_or(1, |own| own + 1);
         if let Some(chosen) = chosen.filter(|it| it.idle_since.elapsed() >= EVICTION_GRACE_PERIOD || has_too_many(it)) {
             chosen.wait_for_eviction.send_replace(true);
@@ -100,7 +100,6 @@ impl SlotTable {
 }
 
 impl Slot {
-    /// Waits until the connection is evicted.
     pub(super) async fn wait_for_eviction(&self) {
         let _ = self.wait_for_eviction.clone().wait_for(|must| *must).await;
     }

@@ -13,7 +13,6 @@ use tracing::field::{Field, Visit};
 use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// Writes events to standard error.
 pub(super) struct JsonLogLayer;
 
 struct Fields(Map<String, Value>);
@@ -63,7 +62,7 @@ fn format_event(event: &Event<'_>) -> String {
 
 impl<S: Subscriber> Layer<S> for JsonLogLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        // If this fails, the line is lost, because reporting the error would mean writing again.
+        // Ignore a write error, because there is nowhere else to report it.
         let _ = std::io::stderr().lock().write_all(format_event(event).as_bytes());
     }
 }

@@ -1,4 +1,4 @@
-//! Who may use the REST API: logins, and the origins of pages in a browser.
+//! REST API access settings: authentication and CORS.
 
 use std::path::Path;
 
@@ -15,10 +15,10 @@ const PASSWORD_FILE: &str = "authentication.password.file";
 const METHOD: &str = "authentication.method";
 const ROLES: &str = "authentication.roles";
 
-/// Reads `authentication.*`. `own` are the users to admit if the properties say nothing.
-/// `name` is the default realm, and `java_options` the variable in which a user names a JAAS file.
+/// Reads `authentication.*`. `own` is the default set of users, `name` the default realm, and
+/// `java_options` the environment variable that may specify a JAAS file.
 pub fn logins(keys: &mut Keys, own: Option<Users>, name: &str, java_options: &str) -> anyhow::Result<Option<Logins>> {
-    // An unset variable of a compose file becomes an empty value.
+    // Detect empty values, which Docker Compose substitutes for unset variables.
     let empty = [PASSWORD_FILE, METHOD, ROLES].map(|key| keys.is_empty(key).then_some(key));
     let file = keys.text(PASSWORD_FILE);
     let realm = keys.text("authentication.realm");
@@ -51,7 +51,7 @@ pub fn logins(keys: &mut Keys, own: Option<Users>, name: &str, java_options: &st
     Ok(Some(Logins { roles, open_paths, ..Logins::allow_any_role(realm.as_deref().unwrap_or(name), users) }))
 }
 
-/// Returns the file that the realm's section of the JAAS file names.
+/// Returns the password file configured in the realm's JAAS section.
 fn password_file(realm: Option<&str>, java_options: &str) -> anyhow::Result<String> {
     let modules = realm.map(jaas_section).transpose()?.unwrap_or_default();
     match &modules[..] {

@@ -10,17 +10,17 @@ use anyhow::anyhow;
 pub struct Keys(pub BTreeMap<String, String>);
 
 impl Keys {
-    /// Takes a value. An empty one counts as missing.
+    /// Removes and returns a value, treating an empty value as missing.
     pub fn text(&mut self, key: &str) -> Option<String> {
         self.0.remove(key).map(|value| value.trim().to_owned()).filter(|value| !value.is_empty())
     }
 
-    /// Returns whether the key is there, but without a value.
+    /// Returns whether the key is present with an empty value.
     pub fn is_empty(&self, key: &str) -> bool {
         self.0.get(key).is_some_and(|value| value.trim().is_empty())
     }
 
-    /// Takes the value of a key that has had two names.
+    /// Removes and returns the value of a key or its former name.
     pub fn renamed(&mut self, key: &str, old: &str) -> Option<String> {
         let old = self.text(old);
         self.text(key).or(old)
@@ -36,7 +36,7 @@ impl Keys {
             .transpose()
     }
 
-    /// Takes a number above 0.
+    /// Removes and parses a positive integer.
     pub fn number<T: TryFrom<u32>>(&mut self, key: &str) -> anyhow::Result<Option<T>> {
         let Some(text) = self.text(key) else { return Ok(None) };
         let number = u32::from_str(&text).ok().filter(|number| *number > 0).and_then(|number| T::try_from(number).ok());

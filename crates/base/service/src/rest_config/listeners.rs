@@ -1,4 +1,4 @@
-//! The ports of a server, and their TLS.
+//! A REST server's listeners and their TLS settings.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -12,7 +12,7 @@ use ottla_wire::internal::address::{BracketMode, split_host_port};
 
 use super::keys::Keys;
 
-/// What follows `ssl.` in the keys that the TLS of a listener reads.
+/// A listener's TLS config keys, without the `ssl.` prefix.
 const TLS_KEYS: [&str; 19] = [
     "cipher.suites",
     "client.auth",
@@ -36,9 +36,9 @@ const TLS_KEYS: [&str; 19] = [
 ];
 
 pub struct Endpoint {
-    /// In lower case. It is the scheme unless `listener.protocol.map` names it.
+    /// The lower-case listener name; also its scheme, unless in `listener.protocol.map`.
     pub name: String,
-    /// Without brackets. It is empty for all addresses.
+    /// The host without brackets; empty for all interfaces.
     pub host: String,
     pub port: u16,
     pub tls: Option<Arc<ServerTls>>,
@@ -66,7 +66,7 @@ impl Endpoint {
         self.tls.is_some() && self.settings.text("ssl.client.auth") == Some("required")
     }
 
-    /// Returns the TLS with which this server calls the same listener of another.
+    /// Returns the client TLS config for calling this listener on a peer server.
     pub fn client_tls(&self) -> anyhow::Result<Option<Arc<ClientTls>>> {
         Ok(self.tls.as_ref().map(|_| ClientTls::new(&self.settings)).transpose()?.map(Arc::new))
     }
@@ -82,8 +82,8 @@ fn scheme_of<'a>(name: &'a str, protocols: &'a str) -> &'a str {
     mapped.map_or(name, |(_, scheme)| scheme.trim())
 }
 
-/// Returns `listeners` for a port of localhost. It keeps the name of the first listener with TLS,
-/// because a port for a test must not turn off the TLS of a file.
+/// Returns a `listeners` value for a localhost port. Keeps the first TLS listener's name, so that
+/// overriding the port does not disable configured TLS.
 pub fn localhost_listener(properties: &BTreeMap<String, String>, port: u16) -> String {
     let lower = |key: &str| properties.get(key).map(|value| value.to_ascii_lowercase()).unwrap_or_default();
     let (urls, protocols) = (lower("listeners"), lower("listener.protocol.map"));
@@ -92,9 +92,9 @@ pub fn localhost_listener(properties: &BTreeMap<String, String>, port: u16) -> S
     format!("{name}://localhost:{port}")
 }
 
-/// Returns the host on which a server without `listeners` listens. That is localhost, unless `key`
-/// tells other machines to call the server by another name. `is_direct` is false if they are told
-/// another port or scheme than the server's: a proxy is in front then, which may check logins.
+/// Returns the bind host when `listeners` is unset: localhost, unless `key` advertises another
+/// name. `is_direct` is false if the advertised port or scheme differs from the server's, which
+/// implies a proxy that may handle authentication.
 pub fn default_host(key: &str, advertised: Option<&str>, is_direct: bool) -> String {
     let is_local = |host: &str| ["", "localhost", "127.0.0.1", "::1"].contains(&host) || host.ends_with(".localhost");
     let host = advertised.unwrap_or_default().trim().trim_matches(['[', ']']).to_ascii_lowercase();
@@ -111,19 +111,19 @@ pub fn default_host(key: &str, advertised: Option<&str>, is_direct: bool) -> Str
     })
 }
 
-/// Returns the listeners for a result of [`default_host`]. Localhost always reaches one of them.
+/// Returns the listener URLs for a [`default_host`] result. One is always reachable via localhost.
 pub fn default_urls(host: &str, port: &str) -> Vec<String> {
     let is_other_loopback = host.starts_with("127.") && host != "127.0.0.1";
     [host].into_iter().chain(is_other_loopback.then_some("localhost")).map(|host| format!("http://{host}:{port}")).collect()
 }
 
-/// Returns the port that [`read`] takes, or `None` if `listeners` names the ports.
+/// Returns the default port that [`read`] will use, or `None` if `listeners` is set.
 pub fn default_port(keys: &Keys, usual: u16) -> Option<u16> {
     let given = |key: &str| keys.0.get(key).map(|value| value.trim()).filter(|value| !value.is_empty());
     if given("listeners").is_some() { None } else { given("port").map_or(Some(usual), |port| port.parse().ok()) }
 }
 
-/// Reads `listeners`, of which there is at least one. The defaults are for a missing key.
+/// Parses `listeners`, using the defaults if it is unset. Returns at least one listener.
 pub fn read(keys: &mut Keys, default_host: &str, default_port: u16, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Endpoint>> {
     let port = keys.text("port").unwrap_or_else(|| default_port.to_string());
     let urls = keys.list("listeners").filter(|urls| !urls.is_empty()).unwrap_or_else(|| default_urls(default_host, &port));

@@ -1,4 +1,4 @@
-//! The properties with which Confluent's servers set up their ports, TLS and logins.
+//! Confluent-compatible REST server properties for listeners, TLS and authentication.
 
 pub mod access;
 pub mod keys;

@@ -2,15 +2,14 @@
 //!
 //! The caller validates the parts, because Kafka has a different error message for each config.
 
-/// Which brackets around a host, as in `[::1]:9092`, are removed. Configs differ in this, and each
-/// keeps accepting what it always has.
+/// How to strip the brackets in `[::1]:9092`. This varies by config, for backward compatibility.
 #[derive(Clone, Copy, Debug)]
 pub enum BracketMode {
-    /// One pair. A bracket without its partner makes the address invalid.
+    /// Strip one pair. An unmatched bracket is an error.
     Paired,
-    /// One on each side, also without its partner.
+    /// Strip at most one bracket on each side, even if unmatched.
     Optional,
-    /// Any number on each side.
+    /// Strip any number of brackets on each side.
     Any,
 }
 

@@ -16,7 +16,7 @@ impl Backoff {
         Backoff { first, longest }
     }
 
-    /// Returns the pause after this many failures, counted from 0.
+    /// Returns the delay for a zero-based failure count, without jitter.
     pub fn exact(&self, failures: u32) -> Duration {
         self.first.saturating_mul(1u32.checked_shl(failures).unwrap_or(u32::MAX)).min(self.longest)
     }

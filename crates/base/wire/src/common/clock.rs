@@ -54,7 +54,7 @@ impl Clock for SystemClock {
     }
 }
 
-/// A clock that only moves when it is told to.
+/// A manually advanced clock for tests.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now_ms: AtomicI64,

@@ -1,9 +1,8 @@
 //! Collects an iterator into a `BTreeMap` or a `BTreeSet` with little generated code.
 //!
-//! `Iterator::collect` gathers the items in a vector, sorts them and builds the tree in bulk. For
-//! that the compiler generates a whole sort at every call that makes a map, and for every type of
-//! set. These methods insert the items instead. Keep `collect` on hot paths, where the input is
-//! large and sorted.
+//! `Iterator::collect` sorts the items and bulk-builds the tree, which instantiates a sort for
+//! every map call site and every set type. These methods insert the items instead. Prefer `collect`
+//! on hot paths with large, sorted input.
 
 use std::collections::{BTreeMap, BTreeSet};
 

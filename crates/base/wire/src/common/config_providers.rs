@@ -39,7 +39,6 @@ enum Provider {
     Directory(Option<Vec<PathBuf>>),
 }
 
-/// The providers by name.
 type Providers = BTreeMap<String, Provider>;
 
 /// Replaces the references in all values. Returns a message for each unresolved one.
@@ -47,15 +46,15 @@ pub fn resolve(values: &mut BTreeMap<String, String>) -> Result<Vec<String>, Pro
     resolve_strictly(values, |_| false)
 }
 
-/// As [`resolve`], but fails if a key that `matters` keeps an unresolved reference or a `${NAME}`
-/// placeholder of a shell or template. Values from providers are not checked, so a value that
-/// really contains such a string can come from one.
+/// Like [`resolve`], but fails if a key selected by `matters` still has an unresolved reference or
+/// a `${NAME}` placeholder. Provider output is not checked, so use a provider to supply such a
+/// string literally.
 #[doc(hidden)]
 pub fn resolve_strictly(values: &mut BTreeMap<String, String>, matters: impl Fn(&str) -> bool) -> Result<Vec<String>, ProviderError> {
     let providers = providers(values)?;
     let mut kept = Vec::new();
     for (key, value) in values.iter_mut().filter(|(key, _)| !key.starts_with("config.providers")) {
-        // In the rules for principals, `${name}` is a group of a regular expression.
+        // Skip principal mapping rules, where `${name}` refers to a regex capture group.
         if let Some(text) = placeholder(key, value).filter(|_| matters(key) && !key.ends_with(".rules")) {
             let reason = format!("{text} has not been replaced: write the value, or ${{env:NAME}} with config.providers");
             return Err(ProviderError::Failed { key: key.clone(), reason });
@@ -104,9 +103,8 @@ fn placeholder<'a>(key: &str, text: &'a str) -> Option<&'a str> {
     })
 }
 
-/// Returns whether the `${…}` from `start` to `end` is only some characters of a password, as in
-/// `pa${ss}word`. It is not if it is the whole password, or has a path or a name such as `APP_SECRET`
-/// or `env`.
+/// Returns whether the `${…}` at `start..end` is literal password text, as in `pa${ss}word`. False
+/// if it is the whole password, or contains a path or a name such as `APP_SECRET` or `env`.
 fn is_part_of_password(key: &str, text: &str, start: usize, end: usize) -> bool {
     let is_secret = ["password", "secret", "secret.key", "jaas.config"].iter().any(|ending| key.ends_with(ending));
     let is_edge = |c: Option<char>| c.is_none_or(|c| c.is_whitespace() || "\"'=;".contains(c));
@@ -150,8 +148,8 @@ fn check_allowed(class: &str) -> Result<(), String> {
     }
 }
 
-/// Returns the `ssl.*` values that refer to files which can be read again, together with the
-/// providers. [`resolve`] finds renewed certificates with these.
+/// Returns the provider configs and the `ssl.*` values that refer to re-readable files. Passing
+/// them to [`resolve`] again picks up renewed certificates.
 #[doc(hidden)]
 pub fn reloadable_ssl_values(values: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let can_change = |value: &str| Reference::find(value).map(|it| Path::new(it.path)).is_some_and(|path| path.is_file() || path.is_dir());
@@ -179,7 +177,7 @@ fn allowed_paths((key, value): (String, String)) -> Result<Option<Vec<PathBuf>>,
     value.split(',').map(path).collect::<Result<_, _>>().map(Some)
 }
 
-/// Returns the path without `.` and `..`, whatever exists on the disk.
+/// Removes `.` and `..` lexically, without accessing the file system.
 fn normalize_path(path: &Path) -> PathBuf {
     let mut normalized = PathBuf::new();
     for component in path.components() {
@@ -192,7 +190,7 @@ fn normalize_path(path: &Path) -> PathBuf {
     normalized
 }
 
-/// A reference in a text, from `start` to `end`.
+/// A `${provider:path:key}` reference and its position in a string.
 struct Reference<'a> {
     start: usize,
     end: usize,

@@ -1,4 +1,4 @@
-//! Formats errors for people.
+//! Formats human-readable error messages.
 
 /// Formats an error and its non-redundant causes on one line, with control characters escaped.
 pub fn one_line(error: &anyhow::Error) -> String {

@@ -5,8 +5,7 @@
 use std::borrow::Cow;
 use std::fmt::Write;
 
-/// Returns whether a terminal acts on a character instead of showing it. Such characters are the
-/// controls (C0, DEL and C1), the separators of lines, and those that set the direction of text.
+/// Returns whether a character is a control (C0, DEL, C1), line separator or bidirectional control.
 pub fn is_terminal_control(character: char) -> bool {
     character.is_control() || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -46,14 +45,14 @@ pub fn shell_word(text: &str) -> String {
     if is_plain && !text.is_empty() { text.to_owned() } else { shell_quoted(text) }
 }
 
-/// Returns the text in a shell's quotes.
+/// Quotes a string for a shell.
 pub fn shell_quoted(text: &str) -> String {
     if !text.contains(is_terminal_control) {
-        // A backslash stands outside the quotes, because fish gives it a meaning inside them.
+        // Put backslashes outside the quotes, because fish treats them as escapes inside.
         let quoted = |character| if matches!(character, '\'' | '\\') { format!("'\\{character}'") } else { String::from(character) };
         return format!("'{}'", text.chars().map(quoted).collect::<String>());
     }
-    // Only bash and zsh read this form. It has no quote inside, so other shells run nothing either.
+    // `$'…'` needs bash or zsh. With no quote inside, it is harmless in other shells.
     let mut word = "$'".to_owned();
     for character in text.chars() {
         if is_terminal_control(character) || matches!(character, '\'' | '\\') {
@@ -67,7 +66,7 @@ pub fn shell_quoted(text: &str) -> String {
     word + "'"
 }
 
-/// Returns whether a reader of CSV removes this character from the ends of a field.
+/// Returns whether CSV readers trim this character from fields.
 fn is_blank(character: char) -> bool {
     character.is_whitespace() || character == '\u{feff}'
 }

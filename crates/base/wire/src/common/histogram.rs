@@ -15,11 +15,11 @@ pub struct Histogram {
     sum_ns: AtomicU64,
 }
 
-/// The content of a histogram at one moment.
+/// A snapshot of a histogram.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observations {
     sum_ns: u64,
-    /// For each bound, the observations above the previous bound and not above this one.
+    /// The non-cumulative count of each bucket. Upper bounds are inclusive.
     buckets: [u64; BUCKET_BOUNDS_MS.len() + 1],
 }
 
@@ -59,8 +59,7 @@ impl Observations {
         self.buckets.iter().sum()
     }
 
-    /// Returns each upper bound in milliseconds, the last being infinite, with the number of
-    /// observations that are not above it.
+    /// Returns each bucket's upper bound in ms (the last is infinite) and cumulative count.
     pub fn cumulative(&self) -> impl Iterator<Item = (f64, u64)> {
         let bounds = BUCKET_BOUNDS_MS.into_iter().chain([f64::INFINITY]);
         bounds.zip(self.buckets).scan(0, |below, (bound, count)| {

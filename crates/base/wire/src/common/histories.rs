@@ -1,8 +1,7 @@
 //! Runs randomized model tests. A history is one seeded random sequence of operations.
 //!
-//! `OTTLA_HISTORIES` sets the number for each model, and `OTTLA_SEED` the first seed, which is 0 by
-//! default. Every test that plays histories has `histories` in its name, so one filter runs them
-//! all.
+//! `OTTLA_HISTORIES` sets the number of runs per model, and `OTTLA_SEED` the first seed (default
+//! 0). All such tests have `histories` in their name, so one filter selects them.
 //!
 //! Invariant: a history depends only on its seed, which therefore reproduces a failure.
 

@@ -1,12 +1,12 @@
-//! The system properties that the environment would give to Kafka's JVM. Users keep these variables
-//! when they move, and some of the properties decide who is trusted. Sources: `kafka-run-class.sh`,
-//! `kafka-server-start.sh`, and the manual of `java`.
+//! Reads JVM system properties from Kafka's environment variables. Users keep these variables when
+//! they migrate, and some affect security. Sources: `kafka-run-class.sh`, `kafka-server-start.sh`,
+//! the `java` manual.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::{LazyLock, OnceLock};
 
-/// The variables that reach the JVM. A later one takes precedence.
+/// The environment variables with JVM options, in increasing order of precedence.
 pub const VARIABLES: [&str; 10] = [
     "JAVA_TOOL_OPTIONS",
     "JDK_JAVA_OPTIONS",
@@ -37,7 +37,7 @@ pub struct SystemProperty {
 }
 
 impl SystemProperty {
-    /// Returns the items between the commas.
+    /// Splits the value at commas.
     pub fn list(&self) -> Vec<&str> {
         self.value.split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
     }
@@ -57,7 +57,7 @@ impl fmt::Display for SystemProperty {
 pub struct JavaOptions(BTreeMap<String, SystemProperty>);
 
 impl JavaOptions {
-    /// Returns an error if a variable names a file of options that cannot be read.
+    /// Reads the JVM options from the environment. Fails on an unreadable options file.
     pub fn from_env() -> Result<&'static JavaOptions, String> {
         static DEFAULT_OPTIONS: LazyLock<Result<JavaOptions, String>> = LazyLock::new(|| JavaOptions::from_variables(None));
         SERVICE_OPTIONS.get().unwrap_or_else(|| &DEFAULT_OPTIONS).as_ref().map_err(String::clone)
@@ -71,7 +71,7 @@ impl JavaOptions {
         Ok(options)
     }
 
-    /// Adds the options in the text of a variable, and those in the files that it names.
+    /// Parses a variable's value, including any options files that it references.
     pub fn add(&mut self, variable: &'static str, text: &str) -> Result<(), String> {
         for word in words(text) {
             let Some(path) = word.strip_prefix('@').or(word.strip_prefix("-XX:VMOptionsFile=")) else {
@@ -103,7 +103,7 @@ impl JavaOptions {
     }
 }
 
-/// Quotes do not join words, as in Kafka's scripts. So a stray quote cannot hide an option.
+/// Splits at whitespace even in quotes, like Kafka's scripts, so a stray quote hides no option.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split_whitespace().map(unquoted)
 }

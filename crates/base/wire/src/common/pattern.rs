@@ -1,9 +1,7 @@
-//! Regular expressions with the syntax and the meaning of `java.util.regex`, because that is what
-//! users of Kafka's tools and clients write: look-around (`(?!__).*`, all but internal topics),
-//! back-references, atomic groups, `\Q…\E`, and a `\w` that means only ASCII.
+//! Java-compatible regular expressions, as Kafka users expect: look-around such as `(?!__).*`,
+//! back-references, atomic groups, `\Q…\E`, and an ASCII-only `\w`.
 //!
-//! An ordinary expression takes time that is linear in the length of the text. Backtracking has a
-//! limit: a match that reaches it is an error, where Java could run for years.
+//! Most patterns match in linear time. Unlike in Java, excessive backtracking returns an error.
 
 use std::ops::Range;
 
@@ -22,12 +20,12 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    /// Compiles an expression that is searched for anywhere in a text, which need not be UTF-8.
+    /// Compiles a pattern that may match anywhere in the input, which need not be UTF-8.
     pub fn new(expression: &str) -> Result<Pattern, PatternError> {
         Regex::new(expression).map(|regex| Pattern { regex, is_whole: false }).map_err(|error| PatternError(error.to_string()))
     }
 
-    /// Compiles an expression that must match whole texts, as `Matcher.matches` does in Java.
+    /// Compiles a pattern that must match the whole input, like Java's `Matcher.matches`.
     pub fn whole(expression: &str) -> Result<Pattern, PatternError> {
         Ok(Pattern { is_whole: true, ..Pattern::new(expression)? })
     }
@@ -36,13 +34,13 @@ impl Pattern {
         self.is_match_in(text.as_bytes()).map_err(|error| PatternError(format!("{error} '{text}'")))
     }
 
-    /// As [`Pattern::is_match`], in a text that need not be UTF-8.
+    /// Like [`Pattern::is_match`], but for bytes that need not be UTF-8.
     pub fn is_match_in(&self, text: &[u8]) -> Result<bool, PatternError> {
         if self.is_whole { self.regex.matches(text) } else { self.regex.is_found_in(text) }.map_err(to_pattern_error)
     }
 
-    /// Returns the byte ranges of the matches, from left to right, without an empty one directly
-    /// behind another. After bytes that are not UTF-8, look-around may miss a match.
+    /// Returns the byte ranges of all matches in order, skipping empty matches directly after a
+    /// match. Look-around may miss a match after invalid UTF-8.
     pub fn find_all(&self, text: &[u8]) -> Result<Vec<Range<usize>>, PatternError> {
         if self.is_whole {
             return Ok(self.is_match_in(text)?.then_some(0..text.len()).into_iter().collect());

@@ -94,11 +94,11 @@ pub fn place(
         rack.fenced.start(random);
     }
     let mut offset = random.below(racks.len() as u64) as usize;
-    // Differs: the round counter is never reset, so no list confuses a new round with an old one.
+    // Differs: the round counter is never reset, so broker lists always detect a new round.
     let (mut round, mut since_shuffle) = (0, 0);
     let mut placements = Vec::with_capacity(partitions);
     for _ in 0..partitions {
-        // After as many partitions as there are brokers the pattern would repeat.
+        // Reshuffle after one partition per broker, or the placement would repeat.
         if since_shuffle == unfenced && unfenced > 1 {
             random.shuffle(&mut racks);
             for rack in &mut racks {

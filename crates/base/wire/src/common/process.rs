@@ -8,15 +8,15 @@ use std::sync::LazyLock;
 
 const SIGHUP: i32 = 1;
 
-/// Returns the file of this program. macOS reports the link through which the program was started,
-/// and a link such as `kafka-server-start` would run that tool again.
+/// Returns this executable's real path. macOS may report a symlink such as `kafka-server-start`,
+/// which would select that tool if executed.
 pub fn executable_path() -> io::Result<PathBuf> {
     let path = std::env::current_exe()?;
     if cfg!(target_os = "linux") { Ok(path) } else { path.canonicalize() }
 }
 
-/// Returns whether this process may handle SIGHUP. It may not under `nohup`, or if that is unknown,
-/// because installing a handler would stop the signal from being ignored.
+/// Returns whether a SIGHUP handler may be installed. False if the signal is or may be ignored
+/// (`nohup`), because a handler would override that.
 pub fn may_handle_sighup() -> bool {
     static IS_IGNORED: LazyLock<Option<bool>> = LazyLock::new(|| is_ignored_by_status().or_else(is_ignored_by_child));
     *IS_IGNORED == Some(false)
@@ -28,8 +28,8 @@ fn is_ignored_by_status() -> Option<bool> {
     Some(ignored & (1 << (SIGHUP - 1)) != 0)
 }
 
-/// A child inherits an ignored signal, so it survives its own SIGHUP only under `nohup`. Asking the
-/// kernel would need unsafe code, and the `ps` of macOS has no column for this.
+/// Detects an ignored SIGHUP by testing whether a child process survives it. Querying the kernel
+/// would need unsafe code, and macOS `ps` does not report it.
 fn is_ignored_by_child() -> Option<bool> {
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", "kill -HUP $$"]).env_clear().stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());

@@ -2,8 +2,8 @@
 //! and `!`; a `\` at the end of a line joins it with the next; the escapes `\t \n \r \f \uXXXX`; a
 //! line ends with `\n`, `\r\n` or `\r`. Source: `java.util.Properties.load`.
 //!
-//! [`read`] accepts the encodings that people save: UTF-8 or UTF-16, with or without a byte order
-//! mark. A line that is not valid UTF-8 is read as Latin-1, the only encoding that Java expects.
+//! [`read`] accepts UTF-8 or UTF-16, with or without a byte order mark. A line that is not valid
+//! UTF-8 is read as Latin-1, the only encoding that Java expects.
 //!
 //! Invariant: a later key replaces an earlier one of the same name, as in Java.
 
@@ -13,8 +13,7 @@ use std::io::Read;
 
 use super::text::{self, Utf8Reader};
 
-/// The properties of TLS and SASL that Kafka does not define for a broker, and whether each is a
-/// secret. Most are librdkafka's.
+/// Non-Kafka TLS and SASL properties (mostly librdkafka's), and whether each is a secret.
 #[doc(hidden)]
 pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
     ("sasl.oauthbearer.client.id", false),
@@ -35,11 +34,11 @@ pub const EXTRA_SECURITY_PROPERTIES: [(&str, bool); 12] = [
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: malformed \\uXXXX escape")]
 pub struct ParsePropertiesError {
-    /// The line's number from 1, or that of the first of several joined lines.
+    /// The 1-based line number; for continued lines, the first line's.
     pub line: usize,
 }
 
-/// The properties in a file, and warnings for its owner.
+/// A parsed properties file and its warnings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PropertiesFile {
     pub properties: BTreeMap<String, String>,
@@ -86,7 +85,7 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
         let key = unescape(key).ok_or_else(|| error.clone())?;
         let mut value = unescape(value).ok_or(error)?;
         if is_unterminated_pem(&value) {
-            // Otherwise each line of a private key would be logged as the name of an unknown config.
+            // Consume the PEM lines, or a private key would be logged as unknown config names.
             while let Some((_, next)) = lines.next_if(|(_, next)| is_pem_line(next)) {
                 value.extend(["\n", &decode(next).0]);
             }
@@ -103,19 +102,18 @@ fn parse_lines(bytes: &[u8]) -> Result<PropertiesFile, ParsePropertiesError> {
     Ok(file)
 }
 
-/// Returns whether `value` begins a PEM block and does not end it.
 fn is_unterminated_pem(value: &str) -> bool {
     value.starts_with("-----BEGIN ") && !value.contains("-----END ")
 }
 
-/// Returns whether a line is base64 or the edge of a PEM block.
+/// Returns whether a line is base64 or a PEM boundary.
 fn is_pem_line(line: &[u8]) -> bool {
     let (line, _) = decode(line);
     let digits = line.trim_end().trim_end_matches('=');
     line.starts_with("-----") || (!digits.is_empty() && digits.chars().all(|c| c.is_ascii_alphanumeric() || c == '+' || c == '/'))
 }
 
-/// Returns the lines without their ends.
+/// Splits into lines, without their terminators.
 fn lines(bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(bytes);
     std::iter::from_fn(move || {
@@ -137,7 +135,6 @@ fn decode(line: &[u8]) -> (Cow<'_, str>, bool) {
     }
 }
 
-/// Returns whether the line ends with an odd number of backslashes.
 fn ends_with_continuation(line: &str) -> bool {
     line.bytes().rev().take_while(|&byte| byte == b'\\').count() % 2 == 1
 }

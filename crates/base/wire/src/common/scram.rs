@@ -85,7 +85,7 @@ impl Mechanism {
     }
 }
 
-/// Returns salt for a new password: text, as Kafka's is.
+/// Returns a random salt. As in Kafka, it consists of printable characters.
 pub fn random_salt(random: &mut Random) -> Vec<u8> {
     let mut salt = vec![0; 26];
     random.fill(&mut salt);
@@ -93,7 +93,7 @@ pub fn random_salt(random: &mut Random) -> Vec<u8> {
     salt
 }
 
-/// The keys with which a server verifies a client, and proves that it knows the client.
+/// SCRAM's StoredKey and ServerKey, used for mutual authentication.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Verifiers {
     pub stored_key: Vec<u8>,
@@ -114,8 +114,7 @@ mod tests {
 
     #[test]
     fn keys_are_those_of_the_example_in_rfc_7677() {
-        // The salted password of "pencil" with the salt W22ZaJ0SNY7soEsUEjb6gQ== after 4096
-        // iterations.
+        // The password "pencil" with salt W22ZaJ0SNY7soEsUEjb6gQ== and 4096 iterations.
         let salted = hex("c4a49510323ab4f952cac1fa99441939e78ea74d6be81ddf7096e87513dc615d");
         let salt = hex("5b6d99689d12358eeca04b141236fa81");
         assert_eq!(Mechanism::ScramSha256.salted_password("pencil", &salt, 4096), salted);

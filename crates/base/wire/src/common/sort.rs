@@ -1,4 +1,4 @@
-//! A stable sort whose machine code all callers share.
+//! A stable sort that is compiled only once, instead of once per caller.
 //!
 //! The standard sort is compiled again for each element type and closure, which adds minutes to the
 //! build. This one sorts indices through a `dyn` comparison. It is slower, so keep the standard sort

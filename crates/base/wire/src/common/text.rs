@@ -1,6 +1,4 @@
-//! Reads text files in the encodings that people save: UTF-8 with or without a byte order mark,
-//! UTF-16 as written by PowerShell and older Windows programs, and Latin-1 as written by old
-//! editors.
+//! Decodes text files in common encodings: UTF-8 with or without a BOM, UTF-16 and Latin-1.
 //!
 //! [`decode`] takes a whole file, [`Utf8Reader`] a stream, and [`lines`] accepts every kind of line
 //! end. Latin-1 means Windows-1252 here, as in browsers: the two differ only where Latin-1 has
@@ -18,8 +16,7 @@ enum Encoding {
 }
 
 impl Encoding {
-    /// Finds the encoding in the first bytes of a text. Returns it with the length of the byte
-    /// order mark, or `None` while more bytes are needed.
+    /// Detects the encoding and BOM length. Returns `None` if more bytes are needed.
     fn detect(start: &[u8], is_all: bool) -> Option<(Encoding, usize)> {
         match start {
             [0xef, 0xbb, 0xbf, ..] => Some((Encoding::Bytes, 3)),
@@ -33,8 +30,7 @@ impl Encoding {
         }
     }
 
-    /// Removes the UTF-16 units at the front of `bytes` and returns their text. Half a unit and
-    /// half a surrogate pair stay there, unless nothing follows them.
+    /// Decodes and drains UTF-16 from `bytes`, leaving a partial character unless `is_all`.
     fn take_utf16(self, bytes: &mut Vec<u8>, is_all: bool) -> String {
         let unit = |pair: &[u8]| match self {
             Encoding::Utf16BigEndian => u16::from_be_bytes([pair[0], pair[1]]),
@@ -95,7 +91,7 @@ pub fn lines(text: &str) -> impl Iterator<Item = &str> {
 /// Removes the byte order mark of a text stream and converts UTF-16 to UTF-8. Bytes of other
 /// encodings pass unchanged, so a caller that accepts Latin-1 too calls [`decode`] for each line.
 ///
-/// It never waits for unneeded bytes, so input from a terminal or pipe is available at once.
+/// Reads never block on unneeded bytes, so terminal and pipe input is available immediately.
 pub struct Utf8Reader<R> {
     input: R,
     /// `None` until the first bytes have arrived.
@@ -155,7 +151,6 @@ mod tests {
         text.encode_utf16().flat_map(to_bytes).collect()
     }
 
-    /// Returns the text in every encoding that can represent it.
     fn encoded_samples() -> Vec<Vec<u8>> {
         vec![
             TEXT.as_bytes().to_vec(),
@@ -183,7 +178,6 @@ mod tests {
         assert_eq!(lines("").count(), 0);
     }
 
-    /// Returns one byte per read.
     struct OneByteReader<'a>(&'a [u8]);
 
     impl Read for OneByteReader<'_> {
@@ -195,7 +189,7 @@ mod tests {
 
     #[test]
     fn a_stream_is_converted_as_it_comes() {
-        // Without a mark, UTF-16 is recognised only if its first two bytes arrive together.
+        // Without a BOM, UTF-16 is recognised only if its first two bytes arrive together.
         for bytes in &encoded_samples()[..4] {
             let mut text = String::new();
             Utf8Reader::new(OneByteReader(bytes)).read_to_string(&mut text).unwrap();

@@ -35,13 +35,12 @@ pub fn validate(name: &str) -> Result<(), String> {
     Err(format!("Topic name is invalid: {reason}"))
 }
 
-/// Returns whether another name could differ from this one only in `.` and `_`. Metric names do not
-/// distinguish such topics.
+/// Returns whether the name contains `.` or `_`, which collide in metric names.
 pub fn has_collision_characters(name: &str) -> bool {
     name.contains(['_', '.'])
 }
 
-/// Returns the name with `_` for every `.`. It is equal for topics that collide.
+/// Replaces `.` with `_`, so that colliding topic names compare equal.
 pub fn without_dots(name: &str) -> String {
     name.replace('.', "_")
 }

@@ -1,10 +1,9 @@
-//! The name of one partition.
+//! The identifier of a topic partition.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A topic's name and a partition's number, sorted by topic, then partition. Its text is
-/// `topic-partition`, as everywhere in Kafka.
+/// A topic name and partition index, ordered by topic first and displayed as `topic-partition`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct TopicPartition {
     pub topic: String,

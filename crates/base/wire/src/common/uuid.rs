@@ -14,7 +14,7 @@ use super::random::Random;
 pub struct Uuid(pub [u8; 16]);
 
 impl Uuid {
-    /// The value that stands for no id.
+    /// The all-zero id, which means "no id".
     pub const ZERO: Uuid = Uuid([0; 16]);
 
     /// Returns the id with this number as its value. The first hundred values are reserved.

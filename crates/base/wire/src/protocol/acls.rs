@@ -54,7 +54,7 @@ macro_rules! words {
 words! {
     /// The type of a resource to which access is given.
     ResourceType {
-        /// Only in filters.
+        /// Matches any resource type. Valid only in filters.
         Any = 1 "ANY",
         Topic = 2 "TOPIC",
         Group = 3 "GROUP",
@@ -70,7 +70,7 @@ words! {
     PatternType {
         /// Only in filters: a pattern of any type with exactly this name.
         Any = 1 "ANY",
-        /// Only in filters: all patterns that the name belongs to.
+        /// Only in filters: selects every pattern that matches the name.
         Match = 2 "MATCH",
         Literal = 3 "LITERAL",
         Prefixed = 4 "PREFIXED",
@@ -78,9 +78,9 @@ words! {
 }
 
 words! {
-    /// What is allowed or denied.
+    /// An operation that an ACL allows or denies.
     AclOperation {
-        /// Only in filters.
+        /// Matches any operation. Valid only in filters.
         Any = 1 "ANY",
         All = 2 "ALL",
         Read = 3 "READ",
@@ -102,7 +102,7 @@ words! {
 words! {
     /// Whether an operation is allowed.
     AclPermissionType {
-        /// Only in filters.
+        /// Matches any permission type. Valid only in filters.
         Any = 1 "ANY",
         Deny = 2 "DENY",
         Allow = 3 "ALLOW",

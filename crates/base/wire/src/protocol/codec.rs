@@ -17,7 +17,7 @@ use crate::common::file_slice::FileSlice;
 use crate::common::sort::SharedSort;
 use crate::common::uuid::Uuid;
 
-/// Why bytes are not a valid message.
+/// An error from decoding a message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error("{wanted} bytes are needed, but only {remaining} are left")]
@@ -38,7 +38,7 @@ pub enum DecodeError {
     TagOrder(u32),
 }
 
-/// Why a message cannot be written at a version.
+/// An error from encoding a message at a given version.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EncodeError {
     #[error("{message} has no version {version}")]
@@ -68,8 +68,7 @@ impl VersionRange {
     }
 }
 
-/// A message of Kafka's protocol, or a record value in one of its internal topics. Implementations
-/// are generated.
+/// A Kafka protocol message or internal topic record value. Implementations are generated.
 pub trait Message: Default + Clone + std::fmt::Debug + PartialEq + Send + Sync + 'static {
     /// The schema's name, such as `FetchRequest`.
     const NAME: &'static str;
@@ -125,8 +124,8 @@ pub trait Message: Default + Clone + std::fmt::Debug + PartialEq + Send + Sync +
 
 /// A request and the type of its response.
 pub trait Request: Message {
-    /// It is [`LATER`](super::api_key::ApiKey::LATER) for an API that is newer than Kafka 4.3, so code
-    /// for all requests uses [`Request::API`].
+    /// The API key, or [`LATER`](super::api_key::ApiKey::LATER) for APIs added after Kafka 4.3.
+    /// Generic code should use [`Request::API`].
     const KEY: super::api_key::ApiKey;
     const API: super::api_key::Api = Self::KEY.api();
     type Response: Message;
@@ -139,8 +138,7 @@ pub struct TaggedField {
     pub data: Bytes,
 }
 
-/// The unknown tagged fields of one structure, in ascending order. There are usually none, so this
-/// is only a pointer wide.
+/// A structure's unknown tagged fields, sorted by tag. Boxed, because there are usually none.
 #[derive(Clone, Default, PartialEq, Eq)]
 #[allow(clippy::box_collection, reason = "every structure carries one of these, and a vector would treble what an empty one takes")]
 pub struct TaggedFields(Option<Box<Vec<TaggedField>>>);
@@ -290,7 +288,7 @@ impl Reader {
         mut element: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
     ) -> Result<Option<Vec<T>>, DecodeError> {
         let Some(count) = self.len(Length::I32, flexible)? else { return Ok(None) };
-        // Every element of every schema takes at least one byte.
+        // Each element takes at least one byte, so the count cannot exceed the remaining input.
         self.check(count)?;
         let mut elements = Vec::with_capacity(count.min(self.remaining() / size_of::<T>().max(1) + 1));
         for _ in 0..count {
@@ -319,8 +317,7 @@ impl Reader {
         self.counted_fields(count, unknown, known)
     }
 
-    /// As [`Reader::tagged_fields`], for a structure that defines no tags. Hundreds of structures
-    /// are like this, and they share one copy of the loop.
+    /// A non-generic [`Reader::tagged_fields`], shared by the many structures without known tags.
     #[inline]
     pub(crate) fn unknown_tagged_fields(&mut self, unknown: &mut TaggedFields) -> Result<(), DecodeError> {
         match self.uvarint()? {
@@ -401,16 +398,15 @@ pub(super) fn concatenate(parts: &[Chunk], len: usize) -> Bytes {
 /// Collects the bytes of a message.
 #[derive(Debug, Default)]
 pub struct Writer {
-    /// All copied bytes, without gaps.
+    /// The contiguous buffer of all copied bytes.
     copied: Vec<u8>,
-    /// Large byte fields and parts of files, each with its place in `copied`.
+    /// Zero-copy byte fields and file regions, each with its insertion offset in `copied`.
     referenced: Vec<(usize, Chunk)>,
     referenced_len: usize,
 }
 
-/// The size of the length at the beginning of a frame.
 const FRAME_LENGTH_BYTES: usize = 4;
-/// Enough for most responses.
+/// The initial buffer capacity, enough for most responses.
 const FRAME_CAPACITY: usize = 256;
 /// Byte fields of at least this size are referenced instead of copied.
 const COPY_LIMIT: usize = 4096;
@@ -471,7 +467,7 @@ impl Writer {
         Ok(self.finish())
     }
 
-    /// Returns all bytes in one piece, without the records in files.
+    /// Concatenates the in-memory chunks, omitting file-backed records.
     pub fn into_bytes(self) -> Bytes {
         if self.referenced.is_empty() {
             return self.copied.into();

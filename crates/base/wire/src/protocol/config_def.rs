@@ -1,6 +1,5 @@
-//! Parses the text of a config as its type, and checks the value. Clients and nodes have their own
-//! tables of configs and their own errors, so a failure here is only the reason, which follows
-//! "Invalid value V for configuration NAME: " in Kafka's messages.
+//! Parses and validates config values. An error holds only the reason, which callers append to
+//! Kafka's "Invalid value V for configuration NAME: ".
 //!
 //! Source: `ConfigDef`.
 
@@ -23,7 +22,7 @@ pub enum Value {
 }
 
 impl Value {
-    /// Parses a text that the caller has trimmed. Kafka does that with Java's `trim`.
+    /// Parses a string that the caller has already trimmed, as Kafka does with Java's `trim`.
     pub fn parse(config_type: ConfigType, trimmed: &str) -> Result<Value, String> {
         let not_a_number = || format!("Not a number of type {}", config_type.name());
         // Both parsers accept a leading plus, but only Java's accepts non-ASCII digits.
@@ -100,9 +99,9 @@ pub enum Validator {
     Any,
     AtLeast(i64),
     Between(i64, i64),
-    /// A number within these bounds. The message writes a whole bound as `1.0`.
+    /// A number within these bounds. Error messages format an integral bound as `1.0`.
     BetweenReal(f64, f64),
-    /// A number within these bounds. The message writes a whole bound as `1`.
+    /// A number within these bounds. Error messages format an integral bound as `1`.
     Ratio(f64, f64),
     /// A gzip level: 1 to 9, or -1 for the library's default.
     GzipLevel,
@@ -116,7 +115,7 @@ pub enum Validator {
 }
 
 impl Validator {
-    /// Returns the reason why the value does not meet the condition, if it does not.
+    /// Validates the value, returning the reason on failure.
     pub fn check(self, value: Scalar<'_>) -> Result<(), String> {
         use Scalar::{Null, Number, Text};
         use Validator::*;

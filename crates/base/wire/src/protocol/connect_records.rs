@@ -46,8 +46,8 @@ fn is_config_key(key: &[u8]) -> bool {
 
 /// Returns a connector's or task's config. Non-string values are `None`.
 ///
-/// Workers also apply manually restored records with extra fields or numeric values. So a record
-/// matches if it names a class and has two more signs of a config.
+/// Workers also accept manually restored records with extra fields or numeric values, so a class
+/// name plus two other config indicators is enough to match.
 pub fn config(key: &[u8], value: &[u8]) -> Option<BTreeMap<String, Option<String>>> {
     let connector = key.strip_prefix(b"connector-");
     let outer = (connector.is_some() || is_task_key(key)).then(|| parse_json_fields(value))??;

@@ -1,8 +1,8 @@
 //! Kafka's error codes, with the texts of Kafka's clients and tools. Source:
 //! `org.apache.kafka.common.protocol.Errors`, 4.4.
 //!
-//! [`ErrorCode`] ends with the codes of Kafka 4.3, because programs may match on it without a `_` arm.
-//! A newer code gets a line in the table of [`LaterErrorCode`].
+//! [`ErrorCode`] is frozen at Kafka 4.3, because downstream code may match on it exhaustively. Add
+//! newer codes to [`LaterErrorCode`].
 
 use std::fmt;
 
@@ -20,8 +20,7 @@ macro_rules! error_codes {
             /// All codes in ascending order.
             pub const ALL: &[ErrorCode] = &[$(ErrorCode::$variant,)*];
 
-            /// Returns the error with this number. As in Kafka's clients, an unknown number is
-            /// `UnknownServerError`.
+            /// Looks up an error code. As in Kafka, unknown codes map to `UnknownServerError`.
             pub fn from_code(code: i16) -> ErrorCode {
                 match code {
                     $($code => ErrorCode::$variant,)*
@@ -36,15 +35,14 @@ macro_rules! error_codes {
                 }
             }
 
-            /// Returns the simple name of the exception that Java clients throw, or an empty text
-            /// for `None`.
+            /// Returns the simple name of the Java exception, or an empty string for `None`.
             pub fn exception(self) -> &'static str {
                 match self {
                     $(ErrorCode::$variant => $exception,)*
                 }
             }
 
-            /// Returns Kafka's text for the error, or an empty text for `None`.
+            /// Returns Kafka's error message, or an empty string for `None`.
             pub fn message(self) -> &'static str {
                 match self {
                     $(ErrorCode::$variant => $message,)*

@@ -23,7 +23,7 @@ impl Frame {
         self.len() == 0
     }
 
-    /// Returns the frame in one piece, without the records in files.
+    /// Concatenates the frame's in-memory chunks, omitting file-backed records.
     pub fn to_bytes(&self) -> Bytes {
         concatenate(&self.chunks, self.len())
     }
@@ -36,7 +36,7 @@ pub fn encode_request<R: Request>(correlation_id: i32, client_id: Option<&str>, 
     Ok(Frame { chunks: writer.finish_frame()? })
 }
 
-/// Returns the writer of a frame that holds a request's header.
+/// Starts a frame and writes the request header.
 fn begin_request(correlation_id: i32, client_id: Option<&str>, key: Api, version: i16) -> Result<Writer, EncodeError> {
     let header = RequestHeader {
         request_api_key: key.code(),
@@ -68,8 +68,7 @@ pub fn decode_request_header(reader: &mut Reader) -> Result<RequestHeader, Decod
     RequestHeader::decode(reader, header_version)
 }
 
-/// Decodes the header of the response to a request with this key and version, from a frame without
-/// its length.
+/// Decodes the response header for an API and version, from a frame without its length prefix.
 pub fn decode_response_header(reader: &mut Reader, key: ApiKey, version: i16) -> Result<ResponseHeader, DecodeError> {
     ResponseHeader::decode(reader, key.response_header_version(version))
 }

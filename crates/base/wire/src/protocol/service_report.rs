@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::codec::{TaggedField, TaggedFields};
 
-/// The tag after that of the damage report.
+/// The tagged field number, following the damage report's tag.
 const TAG: u32 = 10_001;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,7 +14,7 @@ pub enum State {
     Running,
     /// The process is running, but does not respond to the node.
     Silent,
-    /// Its process has ended, and the next one is not ready yet.
+    /// The service's process has exited, and its replacement is not ready yet.
     Restarting,
 }
 
@@ -22,12 +22,12 @@ const STATES: [(State, &str); 3] = [(State::Running, "running"), (State::Silent,
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ServiceReport {
-    /// As in `--with`.
+    /// The service's name, as passed to `--with`.
     pub name: String,
     pub state: State,
     /// The number of times the process has exited since the node started.
     pub ends: u64,
-    /// When it last ended, in milliseconds since the epoch, and why.
+    /// The time (epoch milliseconds) and reason of the last exit.
     pub last_end: Option<(i64, String)>,
 }
 
@@ -52,7 +52,7 @@ pub fn from_json(text: &[u8]) -> Option<Vec<ServiceReport>> {
     serde_json::from_slice::<Value>(text).ok()?.as_array()?.iter().map(entry).collect()
 }
 
-/// Adds nothing for a node without services.
+/// Adds the service reports as a tagged field, unless there are none.
 pub fn add_to(fields: &mut TaggedFields, services: &[ServiceReport]) {
     if !services.is_empty() {
         fields.push(TaggedField { tag: TAG, data: to_json(services).into() });

@@ -24,13 +24,13 @@ pub enum Assignor {
     CooperativeSticky,
 }
 
-/// A member of a group, as its leader knows it.
+/// A group member's subscription, as input to an assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Member {
     pub id: String,
     pub group_instance_id: Option<String>,
     pub topics: Vec<String>,
-    /// Data of the assignor itself.
+    /// Assignor-specific data.
     pub user_data: Option<Bytes>,
     pub owned_partitions: Vec<TopicPartition>,
     /// The generation in which the member owned the partitions.
@@ -89,7 +89,7 @@ impl Assignor {
         if members.is_empty() {
             return Assignment::new();
         }
-        // Kafka's leader keeps the members in a hash map, whose order decides if nothing else does.
+        // Kafka breaks ties by the members' hash map order, so reproduce that order.
         let mut members = members.to_vec();
         sort_as_map(&mut members, |member| member.id.as_str());
         match self {
@@ -119,8 +119,8 @@ fn empty_assignment(members: &[Member]) -> Assignment {
     members.iter().map(|member| (member.id.clone(), Vec::new())).collect()
 }
 
-/// Returns whether racks matter: members and replicas have to share some, and not every partition
-/// may have a replica in every rack.
+/// Returns whether to use rack-aware assignment: members and replicas share a rack, and some
+/// partition is not replicated to every rack.
 fn is_rack_aware<'a>(member_racks: &BTreeSet<&str>, partition_racks: impl Iterator<Item = &'a BTreeSet<String>> + Clone) -> bool {
     let all: BTreeSet<&str> = partition_racks.clone().flatten().map(String::as_str).collect_set();
     if member_racks.is_disjoint(&all) {

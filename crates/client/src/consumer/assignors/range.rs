@@ -10,7 +10,6 @@ use ottla_wire::internal::{Collect, SharedSort};
 
 use super::{Assignment, Member, TopicRacks, is_rack_aware, empty_assignment};
 
-/// One topic during the assignment.
 struct Topic<'a> {
     name: &'a str,
     racks: &'a [BTreeSet<String>],

@@ -1,8 +1,7 @@
 //! Fetches from one broker and handles the response.
 //!
-//! If a leader knows a better replica for this consumer's rack, it responds with that replica's id
-//! instead of records. The consumer then reads from that replica until an error occurs or
-//! `metadata.max.age.ms` is over, and returns to the leader.
+//! The leader may return a preferred read replica for the consumer's rack instead of records. The
+//! consumer fetches from that replica until an error occurs or `metadata.max.age.ms` expires.
 //!
 //! Source: `AbstractFetch`, `FetchCollector`; KIP-392.
 
@@ -146,7 +145,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
             let size = bytes.len();
             let fetched = CompletedFetch::new(asked.partition.clone(), asked.serial, asked.offset, bytes, aborted, settings.reading);
             if size > 0 && fetched.end().is_none() {
-                // The bytes do not start with a whole batch, and the reader has to find out why.
+                // The first batch is incomplete or invalid; the reader reports the cause.
                 assigned.back_off(pause);
                 let error = fetched.first_error();
                 return Err(ConsumerError::Corrupt { partition: asked.partition.clone(), offset: asked.offset, error });
@@ -161,8 +160,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
                 return Ok(());
             }
             if assigned.read_replica.take().is_some() || asked.is_for_follower {
-                // A follower may be behind, or may have deleted less. Only the leader's response
-                // counts.
+                // A follower's log offsets may lag, so trust only the leader's response.
                 return Ok(());
             }
             match settings.auto_offset_reset {
@@ -187,7 +185,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
             match recovery(code) {
                 Recovery::RefreshMetadata if !told => shared.cluster.expire_topic(&asked.partition.topic),
                 Recovery::RefreshMetadata => assigned.retry_at = None,
-                // This is a problem of the broker, and it may be temporary.
+                // A broker-side error that may be transient, so retry.
                 Recovery::Retry if code != ErrorCode::CorruptMessage => {}
                 _ if code == ErrorCode::UnknownServerError => {}
                 _ => return Err(ConsumerError::Client(code.into())),
@@ -197,7 +195,7 @@ fn handle_partition(shared: &Shared, state: &mut State, asked: &PartitionRequest
     }
 }
 
-/// Sends a fetch that the broker may hold back for `wait`. Returns `None` if it is interrupted.
+/// Sends a fetch with a maximum wait of `wait`. Returns `None` if it is interrupted.
 pub(super) async fn fetch(
     shared: &Shared,
     broker: i32,
@@ -234,7 +232,7 @@ pub(super) async fn fetch(
         biased;
         response = pending.answer() => Ok(Some(response?)),
         () = interrupt.notified() => {
-            // The broker would answer the next fetch on this connection only after this one.
+            // Close the connection, or the next fetch would queue behind the interrupted fetch.
             connection.close();
             Ok(None)
         }

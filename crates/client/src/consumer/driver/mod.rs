@@ -1,8 +1,7 @@
 //! The consumer's background task, which resolves positions and prefetches records.
 //!
-//! Whenever something has changed, it checks what each assigned partition needs, and starts it:
-//! metadata, the committed offset, a reset, a validation, or a fetch together with the other
-//! partitions of the same leader.
+//! On every state change the driver starts each partition's next step: a metadata refresh, a
+//! committed offset lookup, an offset reset, a validation, or a fetch batched by leader.
 //!
 //! Invariants: one fetch at a time per broker. While a partition has [`MAX_BUFFERED_FETCHES`] buffered
 //! responses, nothing is fetched from its leader, which could park a fetch for idle partitions. If
@@ -46,9 +45,8 @@ struct PartitionRequest {
     offset_epoch: Option<i32>,
     leader_epoch: i32,
     topic_id: Uuid,
-    /// Whether this is a fetch from another replica than the leader.
     is_for_follower: bool,
-    /// The end of the partition in the last response.
+    /// The partition's end offset in the last response.
     end_offset: Option<i64>,
 }
 
@@ -86,7 +84,7 @@ impl PartitionRequest {
 struct RequestPlan {
     /// Topics whose metadata is missing, too old or without a leader.
     unknown: BTreeSet<String>,
-    /// Whether the metadata of some partition does not fit its position.
+    /// Whether any partition's metadata is inconsistent with its position.
     is_outdated: bool,
     committed: Vec<PartitionRequest>,
     places: BTreeMap<i32, Vec<(PartitionRequest, SeekTarget)>>,
@@ -101,7 +99,7 @@ struct RequestPlan {
 }
 
 struct InFlightFetch {
-    /// The serials of its partitions, if a new partition may interrupt it.
+    /// The serial numbers of the fetched partitions, if adding a partition may interrupt the fetch.
     serials: Option<HashSet<u64>>,
     interrupt: Arc<Notify>,
 }
@@ -120,7 +118,6 @@ struct Driver {
     metadata_in_flight: bool,
     metadata_retry_at: Option<Instant>,
     metadata_failures: u32,
-    /// See [`RequestPlan::is_outdated`].
     metadata_is_outdated: bool,
     /// When the client last requested the topics of a subscription, and which topics these were.
     subscribed_at: Option<Instant>,
@@ -283,7 +280,7 @@ impl Driver {
         let max_age = self.shared.settings.metadata_max_age;
         let subscribed = match subscription {
             Subscription::Topics(topics) => Some(Some(topics.clone())),
-            // This requests all topics.
+            // A pattern subscription needs metadata for all topics.
             Subscription::Pattern(_) => Some(None),
             Subscription::None | Subscription::ServerPattern(_) | Subscription::Manual => None,
         };
@@ -385,7 +382,7 @@ impl Driver {
         self.shared.group_wake.notify_one();
     }
 
-    /// Returns whether only other members read a topic, so that its errors are theirs to report.
+    /// Returns whether only other members subscribe to a topic, so that its errors can be ignored.
     fn is_read_only_by_others(&self, topic: &str) -> bool {
         let state = self.shared.state();
         state.group_topics.contains(topic) && !state.subscription.covers(topic)
@@ -451,7 +448,7 @@ impl RequestPlan {
         if assigned.need == FetchPrerequisite::Policy {
             let Some(place) = settings.auto_offset_reset.place(&*shared.clock) else {
                 self.without_offset.push(partition.clone());
-                // This is reported once; a seek or a new assignment clears the mark.
+                // Report the error only once; a seek or a new assignment clears the flag.
                 assigned.asked = true;
                 return;
             };
@@ -475,14 +472,14 @@ impl RequestPlan {
             let broker = match assigned.read_replica(now) {
                 Some(replica) if metadata.is_online(partition, replica) => replica,
                 Some(_) => {
-                    // The metadata may be out of date. The leader will tell again where to read.
+                    // The metadata may be stale, so let the leader pick a read replica again.
                     assigned.read_replica = None;
                     self.unknown.insert(partition.topic.clone());
                     leader
                 }
                 None => leader,
             };
-            // A caller that polls whole responses holds one more: the one it is reading.
+            // When polling by partition, also count the response that the caller is reading.
             if assigned.waiting + u32::from(settings.polls_by_partition) >= MAX_BUFFERED_FETCHES {
                 self.full.insert(broker);
             } else {

@@ -113,7 +113,7 @@ impl Driver {
         let mut ends = BTreeMap::new();
         let mut failure = None;
         let error = match result {
-            // The leader is too old for this request, so nothing can be compared.
+            // The leader does not support this request, so skip validation.
             Ok(None) => None,
             Ok(Some(response)) => {
                 for topic in response.topics {

@@ -27,7 +27,6 @@ const LEAVE_STATIC_EPOCH: i32 = -2;
 const NOT_SUPPORTED: &str = "The cluster does not support the new CONSUMER group protocol. Set group.protocol=classic on the consumer \
                              configs to revert to the CLASSIC protocol until the cluster is upgraded.";
 
-/// Partitions by topic id.
 pub(super) type Partitions = BTreeMap<Uuid, BTreeSet<i32>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,7 +36,7 @@ pub(super) struct SubscribedTopics {
     pub(super) regex: Option<String>,
 }
 
-/// An assignment with a number, which distinguishes two assignments of the same partitions.
+/// An assignment with a sequence number, to distinguish assignments of the same partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Assignment {
     number: u64,
@@ -116,7 +115,7 @@ impl Member {
         self.current = None;
     }
 
-    /// Returns whether the next heartbeat is due at once.
+    /// Returns whether a heartbeat should be sent immediately.
     pub(super) fn needs_heartbeat_now(&self) -> bool {
         matches!(self.state, MemberState::Joining | MemberState::Acknowledging)
     }
@@ -201,7 +200,6 @@ impl Member {
         self.told = SentFields::default();
     }
 
-    /// Handles the response to a heartbeat.
     pub(super) fn answered(&mut self, response: ConsumerGroupHeartbeatResponse) -> HeartbeatOutcome {
         let code = ErrorCode::from_code(response.error_code);
         if code == ErrorCode::None {

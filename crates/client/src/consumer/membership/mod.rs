@@ -4,10 +4,9 @@
 //! and the assignment in the response. [`member`] fills the requests and interprets the responses;
 //! [`Heartbeats`] decides when to send them, and this file applies an assignment.
 //!
-//! Invariants: partitions are only revoked with the [`RevokePermission`] of a poll, after their positions
-//! were committed (if commits are automatic) and before the coordinator is told. If the coordinator
-//! no longer knows the member, they are lost without any of these steps, and the next join waits
-//! for a poll. Heartbeats continue while the consumer is a member.
+//! Invariants: revoking partitions requires a [`RevokePermission`] from a poll, and happens after
+//! any auto-commit and before the acknowledgement. If the coordinator evicts the member, its
+//! partitions are lost without these steps, and rejoining waits for a poll. Heartbeats never pause.
 //!
 //! Source: `ConsumerMembershipManager`; KIP-848, KIP-345.
 
@@ -33,7 +32,6 @@ use crate::error::ClientError;
 use crate::group::WakeReason;
 use crate::group::heartbeat::{HeartbeatOutcome, HeartbeatProtocol, Heartbeats, MemberAction};
 
-/// An assignment that is being applied.
 struct Reconciliation {
     target: Assignment,
     resolved: Partitions,
@@ -55,7 +53,7 @@ struct Membership {
     member: Member,
     commits: JoinSet<()>,
     lookups: JoinSet<()>,
-    /// The names of the assigned topics, in case the metadata loses them.
+    /// The assigned topics' names, in case they are evicted from the metadata cache.
     names: BTreeMap<Uuid, String>,
     next_lookup: Instant,
     reconciliation: Option<Reconciliation>,
@@ -210,7 +208,7 @@ impl Membership {
         Some(SubscribedTopics { topics: self.shared.subscribed_topics()?, regex: None })
     }
 
-    /// Returns the topics of an assignment whose names are known, and whether these are all.
+    /// Resolves an assignment's topic ids to names. The flag is true if all were resolved.
     fn resolve(&mut self, target: &Assignment) -> (Partitions, BTreeSet<TopicPartition>, bool) {
         let metadata = self.shared.cluster.metadata();
         let (mut resolved, mut named, mut complete) = (Partitions::new(), BTreeSet::new(), true);
@@ -264,13 +262,13 @@ impl Membership {
             let (resolved, assigned, complete) = self.resolve(&target);
             if !complete {
                 self.look_up(&target);
-                // Otherwise the caller would be notified of an empty first assignment.
+                // Wait for topic names, to avoid reporting an empty first assignment.
                 if resolved.is_empty() && self.member.current().is_none() {
                     return;
                 }
             }
             if let Some(current) = self.member.current().filter(|current| current.partitions == resolved) {
-                // This happens once, because the missing names may take some time.
+                // Apply a partial assignment only once; the other names may resolve slowly.
                 if !current.is_part_of(&target) {
                     self.member.reconciled(&target, resolved);
                 }
@@ -312,7 +310,7 @@ impl Membership {
     fn commit(&mut self, positions: Positions) {
         let shared = Arc::clone(&self.shared);
         self.commits.spawn(async move {
-            // After this time the coordinator stops waiting for the member.
+            // Retry for up to the rebalance timeout, after which the coordinator evicts the member.
             let limit = shared.settings.max_poll_interval;
             if let Err(error) = shared.commit(|_| positions, limit).await {
                 tracing::warn!(%error, "the commit before a rebalance failed");

@@ -26,15 +26,14 @@ use crate::error::ClientError;
 use crate::pool::Use;
 use crate::retry::Recovery;
 
-/// Users set levels for the consumer's logger, so all kinds of members write to it. In Kafka, too,
-/// this code belongs to the consumer's package.
+/// All member types log under the consumer's target, as in Kafka, so one log level covers them.
 const LOGGER: &str = "ottla_client::consumer::group";
 /// Extra time for the JoinGroup response, on top of the rebalance timeout.
 const JOIN_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 /// The first version of LeaveGroup that contains a list of members.
 const MIN_BATCHED_LEAVE_VERSION: i16 = 3;
 
-/// The group of a member, and its time limits.
+/// A member's group id and timeouts.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GroupSettings {
@@ -60,8 +59,7 @@ pub(crate) enum HeartbeatStatus {
     Rebalancing,
 }
 
-/// One member's view of its group. Its owner runs [`Group::work`] until it shuts down, and then
-/// calls [`Group::leave`].
+/// A classic group member. Run [`Group::work`] until shutdown, then call [`Group::leave`].
 pub struct Group {
     cluster: Cluster,
     settings: GroupSettings,
@@ -83,12 +81,12 @@ impl Group {
         self.generation
     }
 
-    /// Sets the reason that the following joins give, which the coordinator logs.
+    /// Sets the reason sent in subsequent JoinGroup requests, which the coordinator logs.
     pub fn set_reason(&mut self, reason: &'static str) {
         self.reason = reason;
     }
 
-    /// Joins, stays a member and joins again, until the future is dropped or the member has to end.
+    /// Runs the join and heartbeat loop until the future is dropped or the member must stop.
     pub fn work<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let mut failures = 0;
@@ -122,8 +120,8 @@ impl Group {
         })
     }
 
-    /// Waits for `work` and sends heartbeats meanwhile. Drops it and returns `Err` if the group no
-    /// longer has this member. `work` must not send on the connection for [`Use::Coordinator`].
+    /// Awaits `work` while heartbeating. Cancels it and returns `Err` if the member is evicted.
+    /// `work` must not use the [`Use::Coordinator`] connection.
     pub async fn heartbeat_until<T>(&mut self, protocol: &mut dyn GroupProtocol, work: impl Future<Output = T>) -> Result<T, NextStep> {
         self.heartbeat_on(protocol, Use::Coordinator, work).await
     }
@@ -145,8 +143,7 @@ impl Group {
         })
     }
 
-    /// Waits until the protocol is woken, or until a heartbeat is due and sends it. Returns `Err`
-    /// as [`Group::heartbeat_until`].
+    /// Waits for a wake-up, or sends the next heartbeat when due. Fails if the member is evicted.
     pub(crate) async fn wait_or_heartbeat(&mut self, protocol: &mut dyn GroupProtocol) -> Result<HeartbeatStatus, NextStep> {
         tokio::select! {
             () = protocol.wake().notified() => Ok(HeartbeatStatus::Fine),
@@ -170,15 +167,14 @@ impl Group {
         protocol.on_member_changed(&self.member_id, generation);
     }
 
-    /// Drops the assignment at once, because the group has given it away, and leaves the
-    /// generation. The member id stays valid, so the next generation does not have to wait for a
-    /// member that never returns.
+    /// Drops the lost assignment and resets the generation. Keeps the member id, so that the next
+    /// rebalance does not wait for an abandoned id to rejoin.
     fn lose(&mut self, protocol: &mut dyn GroupProtocol) {
         self.generation = -1;
         protocol.on_lost();
     }
 
-    /// As [`Group::lose`], but the next join is that of a new member.
+    /// Like [`Group::lose`], but also clears the member id.
     fn forget_member(&mut self, protocol: &mut dyn GroupProtocol) {
         self.lose(protocol);
         self.set_member(protocol, String::new(), -1);
@@ -284,7 +280,7 @@ impl Group {
         if fatal { NextStep::Wait } else { NextStep::Join }
     }
 
-    /// Stays a member until there is a reason to join again or to leave.
+    /// Heartbeats until the member must rejoin or leave.
     async fn stay(&mut self, protocol: &mut dyn GroupProtocol) -> NextStep {
         loop {
             if let Some(next) = protocol.check(self) {
@@ -301,9 +297,8 @@ impl Group {
         }
     }
 
-    /// As [`Group::heartbeat_until`], with the heartbeats on the connection for `beats`. They have to
-    /// use another connection than `work`, because a broker handles the requests of one connection
-    /// one after another.
+    /// Like [`Group::heartbeat_until`], but heartbeats on the `beats` connection. `work` must use a
+    /// different one, because a broker processes each connection's requests sequentially.
     async fn heartbeat_on<T>(&mut self, protocol: &mut dyn GroupProtocol, beats: Use, work: impl Future<Output = T>) -> Result<T, NextStep> {
         let mut work = std::pin::pin!(work);
         self.last_beat = Instant::now();
@@ -320,8 +315,8 @@ impl Group {
         }
     }
 
-    /// Sends one heartbeat. If it fails, the next one will show why. Returns `Err` as
-    /// [`Group::heartbeat_until`]. The future is boxed, because generic code calls this.
+    /// Sends one heartbeat, leaving request failures to the next attempt. Returns `Err` if the
+    /// member is evicted. Boxed, because generic code calls it.
     fn beat<'a>(&'a mut self, protocol: &'a mut dyn GroupProtocol, use_: Use) -> BoxFuture<'a, Result<HeartbeatStatus, NextStep>> {
         Box::pin(async move {
             self.last_beat = Instant::now();
@@ -354,8 +349,8 @@ impl Group {
                 protocol.on_error(error);
                 return Ok(HeartbeatStatus::Fine);
             }
-            // This is earlier than the interval, because a new coordinator measures the session
-            // from the first request of the member.
+            // Retry before the regular interval: a new coordinator times the session from the
+            // member's first request.
             let pause = self.cluster.backoff().pause(0);
             self.last_beat = (Instant::now() + pause).checked_sub(self.settings.heartbeat_interval).unwrap_or(self.last_beat);
             Ok(HeartbeatStatus::Fine)

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use super::Group;
 use crate::error::ClientError;
 
-/// A future that a trait object can return, and that only the crate which creates it compiles.
+/// A boxed future, which trait objects can return and callers need not recompile.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// What a member does next.
@@ -31,7 +31,7 @@ pub enum NextStep {
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum JoinInterruption {
-    /// The member has to do something else.
+    /// The join was interrupted, and the member must take this step instead.
     Next(NextStep),
     /// The member backs off. Then it joins again, or waits if the error is not retriable.
     Failed(ClientError),
@@ -49,11 +49,11 @@ impl From<ClientError> for JoinInterruption {
     }
 }
 
-/// One kind of member, such as a consumer. The methods up to [`GroupProtocol::check`] are in the
-/// order in which a join calls them.
+/// The protocol-specific callbacks of a classic group member, such as a consumer. The methods up to
+/// [`GroupProtocol::check`] are listed in call order.
 ///
-/// No heartbeat is sent while a method runs, so a method passes slow work to
-/// [`Group::beating_until`]. Its future is dropped when that of [`Group::work`] is.
+/// Heartbeats pause while a method runs, so wrap slow work in [`Group::heartbeat_until`].
+/// Cancelling [`Group::work`] cancels the running method.
 pub trait GroupProtocol: Send {
     /// Returns the group's protocol type, such as `consumer` or `connect`.
     fn protocol_type(&self) -> &'static str;
@@ -63,8 +63,7 @@ pub trait GroupProtocol: Send {
         Box::pin(async { NextStep::Join })
     }
 
-    /// Gives up what the member must not hold during a rebalance. This is called before each
-    /// JoinGroup, also before one that is repeated.
+    /// Revokes resources before a rebalance. Called before every JoinGroup, including retries.
     fn on_join_prepare<'a>(&'a mut self, _group: &'a mut Group) -> BoxFuture<'a, Result<(), NextStep>> {
         Box::pin(async { Ok(()) })
     }
@@ -76,8 +75,7 @@ pub trait GroupProtocol: Send {
     /// Called when the member is in a new generation, before there are assignments.
     fn on_joined(&mut self) {}
 
-    /// Returns the assignment for each member id. This is only called in the leader, which returns
-    /// none if the response says to skip the assignment.
+    /// Leader only: returns each member's assignment, or nothing if the response says to skip it.
     fn on_leader_elected<'a>(
         &'a mut self,
         group: &'a mut Group,
@@ -92,8 +90,8 @@ pub trait GroupProtocol: Send {
         assignment: Bytes,
     ) -> BoxFuture<'a, Result<(), JoinInterruption>>;
 
-    /// Returns what a member with an assignment has to do; `None` if it stays. This is called after
-    /// the join, after each heartbeat, and when [`GroupProtocol::wake`] is notified.
+    /// Returns a stable member's next step, or `None` to stay in the group. Called after the join,
+    /// after each heartbeat, and when [`GroupProtocol::wake`] is notified.
     fn check(&mut self, _group: &mut Group) -> Option<NextStep> {
         None
     }
@@ -101,8 +99,7 @@ pub trait GroupProtocol: Send {
     /// Returns the notifier that triggers another [`GroupProtocol::check`].
     fn wake(&self) -> &Notify;
 
-    /// Drops the assignment at once, because the group may have given it to others. The member is
-    /// now outside any generation.
+    /// Drops the assignment, which may have been reassigned. The member has no generation now.
     fn on_lost(&mut self);
 
     /// Called when the member gets or forgets an id, and when it enters a generation.

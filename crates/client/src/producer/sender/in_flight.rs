@@ -1,6 +1,6 @@
 //! The Produce requests that wait for one broker's responses.
 //!
-//! Invariant: responses are handled in the order of the requests, in which the broker sends them.
+//! Invariant: responses are handled in request order.
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
@@ -42,7 +42,7 @@ impl InFlightRequests {
         self.0.push_back(Request { sent, response: Box::pin(response) });
     }
 
-    /// Takes out the oldest request if it has ended.
+    /// Removes and returns the oldest request if it has completed.
     pub(super) fn poll_oldest(&mut self, context: &mut Context<'_>) -> Option<(SentBatches, Response)> {
         let Poll::Ready(response) = self.0.front_mut()?.response.as_mut().poll(context) else { return None };
         Some((self.0.pop_front()?.sent, response))

@@ -1,9 +1,8 @@
 //! The task that sends batches in Produce requests and turns the responses into results.
 //!
-//! One task owns all this state. It never waits for one broker while it could serve another:
-//! connections, calls to coordinators and metadata are tasks of their own that report back. Produce
-//! requests to one broker start and end in order ([`in_flight`]), and at most
-//! `max.in.flight.requests.per.connection` are in flight.
+//! A single task owns the sender's state and never blocks on one broker: connecting, coordinator
+//! calls and metadata fetches run as background tasks. Produce requests to a broker complete in
+//! order ([`in_flight`]), with at most `max.in.flight.requests.per.connection` outstanding.
 //!
 //! Source: `Sender`, `TransactionManager` (idempotence).
 
@@ -39,7 +38,6 @@ use crate::metadata::Metadata;
 use crate::pool::Use;
 use crate::retry::Backoff;
 
-/// The last version of Produce that identifies topics by name.
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 /// The last version of Produce that does not imply `transaction.version` 2.
 const MAX_PRODUCE_VERSION_FOR_TXN_V1: i16 = 11;
@@ -247,7 +245,7 @@ impl Sender {
         true
     }
 
-    /// Finishes the batches. This happens outside the lock, because compression takes long.
+    /// Seals the batches. Called outside the lock, because compression is slow.
     fn seal(&mut self, batches: Vec<Batch>) -> Vec<Batch> {
         let mut sealed = Vec::with_capacity(batches.len());
         for mut batch in batches {
@@ -269,7 +267,7 @@ impl Sender {
     }
 
     fn send(&mut self, broker: i32, connection: &Connection, batches: Vec<Batch>) {
-        // The sequences of the batches were chosen for the topics in this metadata.
+        // Use the same metadata snapshot that the sequence numbers were assigned with.
         let metadata = Arc::clone(&self.metadata);
         let id = |topic: &str| metadata.topic(topic).map_or(Uuid::ZERO, |topic| topic.id);
         let mut names = HashMap::new();
@@ -460,8 +458,8 @@ impl Sender {
         }
         let (topics, idle) = self.shared.accumulator().topics_in_use(now, self.sending.metadata_max_idle);
         for topic in idle {
-            // The next record for the topic fetches the metadata again, and may create the topic.
-            // Until then no request does that, in case the topic is to be deleted.
+            // Stop refreshing the idle topic until its next record, because a refresh could
+            // auto-create it after a deletion.
             self.cluster.forget_topic(&topic);
         }
         self.refresh_wanted = false;
@@ -475,7 +473,7 @@ impl Sender {
     }
 }
 
-/// Waits until the oldest request of a broker has ended, and returns all that have by then.
+/// Waits for any broker's oldest request to complete, then returns all completed requests.
 async fn next_responses(brokers: &mut HashMap<i32, BrokerState>) -> Vec<(SentBatches, Response)> {
     poll_fn(|context| {
         let mut ended = Vec::new();

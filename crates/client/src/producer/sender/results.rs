@@ -175,7 +175,6 @@ impl Sender {
         }
     }
 
-    /// Fails a batch permanently.
     pub(super) fn fail(&mut self, batch: Batch, error: ClientError, record_errors: Vec<(i32, Option<String>)>) {
         let code = error.code();
         {
@@ -184,7 +183,7 @@ impl Sender {
                 transactions.delivery_failed(&error);
             }
             let is_transactional = accumulator.transactions.is_some();
-            // Neither has an effect on a batch that never had a sequence.
+            // Both sequence updates are no-ops for a batch that was never assigned a sequence.
             match accumulator.sequences(&batch.topic_partition) {
                 Some(sequences) if is_transactional && !batch.may_be_stored => sequences.close_gap(batch.id),
                 Some(sequences) => sequences.given_up(batch.id),
@@ -240,9 +239,9 @@ impl Sender {
         }
     }
 
-    /// Splits a batch that was too large for a broker. The parts have the usual size at most, and
-    /// half its size if they get sequence numbers. Without those, a half that fits could pass one
-    /// that is refused again.
+    /// Splits a batch that the broker rejected as too large. Parts are capped at the batch size,
+    /// and at half the original size if they have sequence numbers. Without sequences, an accepted
+    /// half could overtake a rejected half.
     fn split(&mut self, batch: &Batch) -> Result<Vec<Batch>, ottla_wire::protocol::batch::BatchError> {
         let gathering = &self.shared.gathering;
         let limit = if gathering.idempotent { gathering.batch_size.min(batch.estimated_size() / 2) } else { gathering.batch_size };
@@ -279,8 +278,8 @@ impl Sender {
     }
 }
 
-/// Returns whether an error proves that the attempt has stored nothing. Most temporary errors do
-/// not: a leader can also send them after the append, while it waits for its followers.
+/// Returns whether an error guarantees that nothing was appended. Most retriable errors do not,
+/// because they can also occur after the append, during replication.
 fn proves_not_appended(code: ErrorCode) -> bool {
     code == ErrorCode::NotEnoughReplicas || (code != ErrorCode::UnknownServerError && !recovery(code).is_retriable())
 }

@@ -71,8 +71,7 @@ pub(in crate::producer) enum TxnRequest {
 }
 
 impl TxnRequest {
-    /// Returns the priority of a request; lower ones go first. The end of a transaction comes last,
-    /// except for the request for the epoch of the next transaction.
+    /// Returns the send priority, lowest first. Only an epoch bump comes after EndTxn.
     pub(super) fn priority(&self) -> u8 {
         match self {
             TxnRequest::InitProducerId { raise: false } => 1,

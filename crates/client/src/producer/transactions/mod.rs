@@ -5,10 +5,9 @@
 //! ([`Transactions::next_job`]). [`super::coordination`] sends the requests, and [`super::sender`]
 //! decides when.
 //!
-//! With `transaction.version` 0 and 1 the client adds a partition to the transaction with a request
-//! before it sends any records there, and the epoch only changes when the client asks for it after
-//! an error. With version 2 (KIP-890) the partition's leader and the group's coordinator add the
-//! partition, and every end of a transaction gives the producer a new epoch.
+//! With `transaction.version` 0 and 1, the client sends AddPartitionsToTxn before producing to a
+//! partition, and bumps the epoch only after an error. With version 2 (KIP-890), brokers add
+//! partitions implicitly, and every commit or abort bumps the epoch.
 //!
 //! Invariants: there is one request at a time. A transaction only ends when none of its batches is
 //! in flight. After an abortable error the producer sends nothing except the abort; after a fatal
@@ -89,7 +88,7 @@ pub(super) struct ClusterTxnVersion {
     pub(super) level: i16,
 }
 
-/// A call that has started and whose caller has not got the result yet.
+/// A pending operation whose result the caller has not yet received.
 struct Transition {
     state: State,
     operation: &'static str,
@@ -101,12 +100,12 @@ pub(super) struct Transactions {
     timeout_ms: i32,
     retry_pause: Duration,
     state: State,
-    /// The error that calls get in the error states.
+    /// The error returned to callers while in an error state.
     error: Option<ClientError>,
     producer: Option<ProducerIdAndEpoch>,
-    /// Whether a coordinator knows, or may know, anything of the transaction.
+    /// Whether the transaction may have started on the coordinator.
     started: bool,
-    /// Whether the producer has to ask for a new epoch after the end of the transaction.
+    /// Whether to bump the epoch after the transaction ends.
     bump_epoch: bool,
     version_2: bool,
     features_epoch: i64,
@@ -168,7 +167,7 @@ impl Transactions {
         matches!(self.state, State::Committing | State::Aborting)
     }
 
-    /// Returns whether a transaction has begun and has neither ended nor failed for good.
+    /// Returns whether a transaction is open and has not failed fatally.
     pub(super) fn is_ongoing(&self) -> bool {
         matches!(self.state, State::InTransaction | State::Committing | State::Aborting | State::AbortableError)
     }
@@ -177,7 +176,6 @@ impl Transactions {
         self.in_flight || !self.jobs.is_empty()
     }
 
-    /// Returns the error after which nothing more is sent.
     pub(super) fn fatal_error(&self) -> Option<&ClientError> {
         self.error.as_ref().filter(|_| self.state == State::FatalError)
     }
@@ -200,8 +198,7 @@ impl Transactions {
         }
     }
 
-    /// Returns an error if the caller of an earlier operation stopped waiting for it. The only call
-    /// that is then allowed is the same one again.
+    /// Fails if a different operation timed out or was cancelled, because it must be retried first.
     fn check_transition(&mut self, operation: &str) -> Result<(), ClientError> {
         match &self.transition {
             Some(transition) if transition.done.seen.load(Ordering::Relaxed) => {
@@ -257,8 +254,8 @@ impl Transactions {
         })
     }
 
-    /// Stores which protocol the cluster uses. If it changes to version 2 between two transactions,
-    /// the next one needs a new epoch, because markers of the previous one may still arrive.
+    /// Updates the cluster's `transaction.version`. An upgrade to version 2 requires an epoch bump,
+    /// because the previous transaction's markers may still be in flight.
     pub(super) fn update_txn_version(&mut self, announced: ClusterTxnVersion, initializing: bool) {
         if self.features_epoch >= announced.epoch {
             return;
@@ -372,8 +369,8 @@ impl Transactions {
         }
     }
 
-    /// Leaves the state after an authorization error, so that the producer can be initialized
-    /// again. Returns the error for the batches.
+    /// Clears an authorization error so that initialization can be retried. Returns the error to
+    /// fail batches with.
     pub(super) fn leave_authorization_error(&mut self) -> Option<ClientError> {
         let error = self.error.clone().filter(|_| self.state == State::AbortableError)?;
         if !matches!(error.code(), Some(ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed)) {
@@ -412,7 +409,7 @@ impl Transactions {
             }
             let mut job = self.jobs.remove(at);
             if is_end && !self.started {
-                // No coordinator knows of the transaction.
+                // The transaction never started on the coordinator, so complete it locally.
                 if self.reset(&job.done) {
                     job.done.complete(Ok(()));
                 }
@@ -426,10 +423,9 @@ impl Transactions {
         }
     }
 
-    /// Prepares for the next transaction after the end of one. Returns false if the call that
-    /// waits for `done` has to wait for a new epoch too.
+    /// Resets the state for the next transaction. Returns false if `done` must await an epoch bump.
     ///
-    /// Only now is it known whether one is needed, because batches can fail until the end.
+    /// The epoch bump is decided here, because batches can fail until the transaction ends.
     fn reset(&mut self, done: &Arc<Completion>) -> bool {
         let next = if self.bump_epoch { State::Initializing } else { State::Ready };
         if self.move_to(next).is_err() {
@@ -518,14 +514,14 @@ impl Transactions {
                 }
                 false => error.clone(),
             };
-            // In the same epoch a leader could treat a batch of the next transaction as a duplicate
-            // of the failed one, and acknowledge it without storing it.
+            // Without an epoch bump, a leader could mistake the next transaction's batch for a
+            // duplicate of the failed batch, and acknowledge it without appending it.
             self.bump_epoch |= self.client_bumps_epochs();
             self.abortable(error);
         }
     }
 
-    /// Notes that some records may or may not be in a log, and that no response will tell.
+    /// Records that the outcome of some sends is permanently unknown.
     pub(super) fn deliveries_unknown(&mut self) {
         let what = "The client hasn't received acknowledgment for some previously sent messages and can no longer retry them.";
         if self.can_abort() {

@@ -19,7 +19,7 @@ use crate::producer::sequences::ProducerIdAndEpoch;
 /// The backoff for a transaction's first AddPartitionsToTxn while the previous one completes.
 pub(super) const ADD_PARTITIONS_BACKOFF: Duration = Duration::from_millis(20);
 
-/// The response to a job, or why there is none.
+/// A coordinator's response, or the request's error.
 #[derive(Debug)]
 pub(in crate::producer) enum JobResponse {
     /// The coordinator could not be found.
@@ -38,7 +38,6 @@ pub(in crate::producer) enum JobResponse {
 pub(in crate::producer) struct FollowUp {
     /// The producer has a new id or epoch, so its sequences start again from 0.
     pub(in crate::producer) reset_sequences: bool,
-    /// The coordinator has moved and has to be found again.
     pub(in crate::producer) find_coordinator: bool,
 }
 
@@ -223,7 +222,7 @@ impl Transactions {
         let is_abort = matches!(job.work, TxnRequest::End { commit: false, .. });
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {
-                // With `transaction.version` 2 each end returns the epoch for the next transaction,
+                // With `transaction.version` 2 EndTxn returns the epoch for the next transaction,
                 // or a new producer id if the epochs are exhausted.
                 if response.producer_id != -1 {
                     self.producer = Some(ProducerIdAndEpoch { id: response.producer_id, epoch: response.producer_epoch });
@@ -231,14 +230,14 @@ impl Transactions {
                 }
                 Ok(self.reset(&job.done))
             }
-            // If the abort itself fails with an abortable error, another abort would never end.
+            // An abortable error during an abort is fatal, to avoid an endless abort loop.
             code @ ErrorCode::TransactionAbortable if is_abort => Err(ErrorAction::Fatal(api_error(code, "Failed to abort transaction"))),
             code => Err(classify(code, |text| format!("Unhandled error in EndTxnResponse: {text}"))),
         }
     }
 }
 
-/// Returns whether an error means the same in every response of a coordinator.
+/// Returns whether the error code is handled the same way for all coordinator requests.
 fn is_common_error(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -252,11 +251,11 @@ fn is_common_error(code: ErrorCode) -> bool {
     ) || ClientError::from(code).recovery().is_retriable()
 }
 
-/// Returns what to do after a coordinator's error, unless the response gives it another meaning.
+/// Returns the default action for a coordinator error code.
 fn classify(code: ErrorCode, unexpected: impl Fn(&str) -> String) -> ErrorAction {
     match code {
         ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => ErrorAction::FindCoordinator,
-        // Old coordinators send the first code, new ones the second.
+        // Older coordinators signal fencing with INVALID_PRODUCER_EPOCH.
         ErrorCode::InvalidProducerEpoch | ErrorCode::ProducerFenced => ErrorAction::Fenced,
         ErrorCode::TransactionalIdAuthorizationFailed | ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping => {
             ErrorAction::Fatal(code.into())

@@ -48,7 +48,7 @@ impl Fixture {
         fixture
     }
 
-    /// As `ready`, in a transaction that its coordinator knows.
+    /// Returns an initialized producer whose transaction has started on the coordinator.
     fn in_transaction(announced: ClusterTxnVersion) -> Fixture {
         let mut fixture = Fixture::ready(announced);
         fixture.transactions.begin().expect("begins");
@@ -79,7 +79,6 @@ impl Fixture {
         self.transactions.answered(job, answer, Some(true), self.now)
     }
 
-    /// Returns the result of a call, if there is one.
     fn outcome(done: &Completion) -> Option<Result<(), ClientError>> {
         done.outcome.get().cloned()
     }

@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::detail_table::DetailTable;
 use crate::status::root_cause;
 
-/// Further causes count as one, so that messages which quote their records cannot fill the memory.
+/// Further causes are merged, to bound memory use when error messages include record data.
 const MAX_CAUSES: usize = 1000;
 
 /// Dead letters grouped by cause. The details come from the last one read.

@@ -1,4 +1,4 @@
-//! Reads the dead letters of one connector, up to the end that its queue had at the start.
+//! Reads one connector's dead letter queue, up to the end offsets at the start of the command.
 //!
 //! Source: `DeadLetterQueueReporter`.
 
@@ -20,7 +20,6 @@ use crate::client::{Client, json_str};
 use crate::lag::{list_offsets, partitions_of};
 use crate::subscription::Subscription;
 
-/// The prefix of the error headers that a worker adds.
 pub(super) const ERROR_HEADER_PREFIX: &str = "__connect.errors.";
 pub(super) const HEADERS_KEY: &str = "errors.deadletterqueue.context.headers.enable";
 const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
@@ -33,7 +32,7 @@ pub const CONSUMER_PROPERTIES: [(&str, &str); 4] = [
     ("allow.auto.create.topics", "false"),
 ];
 
-/// Returns the topic of a connector's dead letters. `info` is the answer to `GET /connectors/NAME`.
+/// Returns a connector's dead letter topic. `info` is the response to `GET /connectors/NAME`.
 pub fn dead_letter_topic(info: &Value) -> Result<&str, Failure> {
     let topic = json_str(&info["config"][TOPIC_KEY]).trim();
     if topic.is_empty() {
@@ -63,9 +62,9 @@ pub struct Queue {
     pub(super) connector: String,
     pub(super) subscription: Subscription,
     pub topic: String,
-    /// Whether the sink moves past a bad record. If not, its dead letter is only a copy.
+    /// Whether the sink skips bad records. If not, it will also retry the original record.
     pub(super) is_tolerant: bool,
-    /// The group whose offsets say what has been sent again.
+    /// The consumer group whose offsets track which dead letters were resent.
     pub group: String,
     pub(super) admin: Admin,
     consumer: Consumer,
@@ -92,7 +91,7 @@ impl Queue {
         Queue::from_info(&info, admin, consumer).await
     }
 
-    /// `info` is the answer to `GET /connectors/NAME`, and the clients are of the worker's cluster.
+    /// `info` is the response to `GET /connectors/NAME`. The clients must use the worker's cluster.
     pub async fn from_info(info: &Value, admin: Admin, consumer: Consumer) -> anyhow::Result<Queue> {
         let (connector, topic) = (json_str(&info["name"]), dead_letter_topic(info)?.to_owned());
         let (topic_id, partitions) = match admin.cluster().topic(&topic, AutoCreate::Never).await {
@@ -113,7 +112,7 @@ impl Queue {
         })
     }
 
-    /// Goes to the first dead letter, or with `skips_resent` to the first that was not sent again.
+    /// Seeks to the first dead letter, or with `skips_resent` to the first one not yet resent.
     pub(super) async fn rewind(&mut self, skips_resent: bool) -> anyhow::Result<()> {
         self.unread = self.ends.keys().cloned().collect();
         self.consumer.assign([]);
@@ -132,8 +131,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns the next dead letters, or `None` at the end. Connectors may share a queue, so it leaves
-    /// out those whose headers name another.
+    /// Returns the next dead letters, or `None` at the end. Skips other connectors' records.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<ConsumerRecord>>> {
         let (began, limit) = (Instant::now(), self.admin.cluster().call_timeout());
         loop {

@@ -1,9 +1,9 @@
 //! `ottla connect resend`: writes the dead letters of a sink to their topics again.
 //!
-//! Invariant: each is sent once. A transaction holds the records together with the offsets that skip
-//! them from then on, and a second run fences the first.
-//! Invariant: it checks all dead letters before it sends one, and leaves those that arrive meanwhile,
-//! so one that fails again cannot circle.
+//! Invariant: each record is resent exactly once. Records and queue offsets are committed in one
+//! transaction, and a second run fences the first.
+//! Invariant: all dead letters are validated before any is sent. New arrivals are ignored, so a
+//! record that fails again cannot cause a loop.
 
 use std::collections::{BTreeMap, HashSet};
 use std::hash::BuildHasher;
@@ -64,7 +64,7 @@ struct TargetTopic {
     count: u64,
     has_keys: bool,
     partitions: usize,
-    /// The groups besides the connector's that have read it.
+    /// Other consumer groups that have read this topic.
     other_groups: Vec<String>,
 }
 
@@ -85,7 +85,7 @@ type ResendPlan = BTreeMap<String, TargetTopic>;
 #[derive(Default)]
 struct OmittedRecords {
     count: usize,
-    /// For the first ones, the command that shows the record.
+    /// Commands that print the first few of these records.
     commands: Vec<String>,
 }
 
@@ -125,7 +125,7 @@ impl ResendJob {
         self.plan.iter().map(|(topic, target)| (topic.clone(), target.count)).collect()
     }
 
-    /// Returns whether other groups would get the records too, or the sink itself twice.
+    /// Returns whether resending would deliver duplicates to other groups or to the sink.
     pub fn has_duplicates(&self) -> bool {
         !self.queue.is_tolerant || self.plan.values().any(|target| !target.other_groups.is_empty())
     }
@@ -199,7 +199,7 @@ pub(crate) async fn resend(session: &mut Session, options: &Options, client: &Cl
     Ok(Exit::SUCCESS)
 }
 
-/// Anybody who may write to the queue can set a header, so the topic must be one of the connector's.
+/// Returns the topic to resend to. Headers can be forged, so the sink must subscribe to it.
 fn target_topic(queue: &Queue, record: &ConsumerRecord, to_topic: Option<&str>) -> Result<String, Failure> {
     let place = || format!("the dead letter at {}:{}", record.partition, record.offset);
     let advice = "choose one topic for all records with --to-topic";
@@ -264,7 +264,7 @@ async fn check_target_topics(queue: &Queue, plan: &mut ResendPlan) -> anyhow::Re
 
 /// Sends the records, and counts them again, because another run may have sent some meanwhile.
 async fn send(queue: &mut Queue, producer: &Producer, to_topic: Option<&str>, plan: &mut ResendPlan) -> anyhow::Result<()> {
-    // This ends the transaction of an earlier run, so the offsets are final after it.
+    // Fence any earlier run and end its transaction, so that the committed offsets are final.
     producer.init_transactions().await?;
     queue.rewind(true).await?;
     plan.values_mut().for_each(|target| target.count = 0);

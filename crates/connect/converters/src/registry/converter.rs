@@ -1,7 +1,7 @@
 //! Looks up each record's schema in the registry, and caches the conversion plans.
 //!
-//! Only what is wrong with a record itself is an error of kind `Data`. A registry that is down,
-//! or that rejects the login or a new version, must not make a worker skip records.
+//! Only invalid records cause `Data` errors. Registry outages, authentication failures and rejected
+//! schema versions must not make the worker skip records.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -91,7 +91,7 @@ impl WriterSchema {
     }
 }
 
-/// The plans of one schema, by the indexes of their messages.
+/// One schema's codecs, keyed by Protobuf message indexes.
 type CodecsByMessage = Cache<Vec<i32>, Result<Arc<dyn ValueCodec>>>;
 
 fn from_registry_error(error: &SerdesError) -> ConnectError {
@@ -167,7 +167,7 @@ impl RegistryConverter {
 
     fn plan(&self, parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32]) -> Result<Box<dyn ValueCodec>> {
         match (parsed.schema_type(), self.schema_type) {
-            // The records of a schema that this converter cannot map are good, so none may be skipped.
+            // An unsupported schema is fatal: its records are valid and must not be skipped.
             (found, own) if found == own => registry::build_codec(parsed, dependencies, path, self.options).map_err(ConnectError::failed),
             (found, own) => Err(ConnectError::data(format!("the schema type is {found}, but the converter expects {own}"))),
         }
@@ -210,7 +210,7 @@ impl RegistryConverter {
 #[async_trait]
 impl Converter for RegistryConverter {
     async fn encode(&mut self, topic: &str, data: &Data, headers: &mut Vec<RecordHeader>) -> Result<Option<Bytes>> {
-        // A header that came with the record would name another schema than these bytes have.
+        // Remove any existing schema id header, which would not match the new bytes.
         headers.retain(|header| header.key != self.part.header().as_bytes());
         if data.value.is_null() {
             return Ok(None);
@@ -236,7 +236,7 @@ impl Converter for RegistryConverter {
         };
         let read = self.reader(&writer, path).and_then(|plan| plan.read(bytes.slice_ref(data), &|text| self.warn(topic, text)));
         let read = read.map_err(|error| error.context(format_args!("schema {}", framed.id)))?;
-        // Only this format's reader puts a default instead of a null.
+        // Only the JSON Schema deserializer replaces nulls with defaults.
         if self.schema_type == SchemaType::Json {
             self.nulls.read_text(topic, data, &read.value);
         }

@@ -1,4 +1,4 @@
-//! The converters that keep their schemas in a Schema Registry, under the class names of Confluent's.
+//! Schema Registry converters, registered under Confluent's class names.
 
 mod converter;
 mod options;

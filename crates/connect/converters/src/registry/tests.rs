@@ -1,4 +1,4 @@
-//! Tests of what the converters do with the answers of a registry.
+//! Tests how the converters handle Schema Registry responses.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;

@@ -73,13 +73,13 @@ impl AdaptedConfig {
         self.defaults.get(key).map(|settings| format!(", and set {}", settings.join(" and "))).unwrap_or_default()
     }
 
-    /// The connector's own keys have no prefix.
+    /// Adapts one plugin's keys. `prefix` is empty for the connector itself.
     fn adapt_plugin(&mut self, prefix: &str, plugin: &PluginSpec) {
         let entries = rule_keys_for_class(plugin.class, prefix.is_empty());
         if entries.is_empty() {
             return;
         }
-        // The order of the rules decides between two old names of one key.
+        // If two old names of the same key are set, rule order decides which wins.
         for entry in &entries {
             let KeyPolicy::Renamed(successor) = entry.policy else { continue };
             let old = format!("{prefix}{}", entry.name);
@@ -213,7 +213,7 @@ impl ConfigEntry<'_> {
 
     /// Diagnoses a pass-through property that the Kafka client does not support.
     fn diagnose_client_property(&self, entry: &RuleKey) -> Option<Diagnostic> {
-        // The validation rejects these.
+        // Skip worker-only properties, which validation rejects.
         let property = entry.match_suffix(self.name).filter(|property| !is_only_for_workers(property))?;
         let is_of_connection = |property: &str| property == "bootstrap.servers" || is_security_key(property);
         let (kind, reason) = match entry.policy {

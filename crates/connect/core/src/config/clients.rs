@@ -3,8 +3,8 @@
 //!
 //! Source: `Worker.baseProducerConfigs` and its siblings, `ConnectorClientConfigOverridePolicy`.
 //!
-//! Differs: a producer or consumer that has no address and no security key of its own uses the
-//! worker's TLS and login. Java's would try without them, and never connect.
+//! Differs: a producer or consumer without its own address or security settings inherits the
+//! worker's TLS settings and credentials. In Java it would fail to connect.
 
 use ottla_client::{ClientConfig, ClientKind, ConfigError};
 use ottla_connect_api::{ConfigProblem, ConnectError, Properties, Result};
@@ -31,12 +31,10 @@ fn client_kind_name(kind: ClientKind) -> &'static str {
     }
 }
 
-/// Returns whether a connector's key overrides a property of a client.
 pub(super) fn is_override(key: &str) -> bool {
     KINDS.iter().any(|kind| key.strip_prefix(client_kind_name(*kind)).is_some_and(|rest| rest.starts_with(".override.")))
 }
 
-/// The clients of one connector.
 #[derive(Clone, Copy)]
 pub struct Clients<'a> {
     pub(super) worker: &'a WorkerConfig,
@@ -56,7 +54,7 @@ impl Clients<'_> {
         Ok(warnings)
     }
 
-    /// Returns the properties of a client. Fails if the connector overrides what it may not.
+    /// Returns a client's properties. Fails if the connector has a forbidden override.
     pub fn properties(&self, kind: ClientKind, client_id: &str) -> Result<Properties> {
         let overrides = self.overrides(kind);
         match overrides.iter().find_map(|(key, value)| self.override_denial_reason(key, value)) {
@@ -76,12 +74,12 @@ impl Clients<'_> {
             // Otherwise a retry could change the order of records.
             config = config.or_default("max.in.flight.requests.per.connection", "1").map_err(ConnectError::config)?;
         }
-        // Kafka's tasks wait for their brokers. Ours fail, which shows the reason, and restart.
+        // Kafka's tasks wait for unreachable brokers. By default ours fail visibly and restart.
         Ok(if self.worker.like_kafka() { config.with_lazy_connect() } else { config })
     }
 
-    /// Returns the clients for a source's own offsets, which are in the cluster that gets its
-    /// records. A client that would connect elsewhere takes the producer's address and login.
+    /// Returns the clients for a source's own offsets topic, which is in the producer's cluster.
+    /// Clients configured for another cluster get the producer's address and credentials.
     pub fn of_offsets(&self, client_id: &str) -> Result<LogClients> {
         let producer = self.properties(ClientKind::Producer, client_id)?;
         let beside_producer = |kind| {
@@ -159,7 +157,6 @@ impl Clients<'_> {
         defaults
     }
 
-    /// Returns why a connector may not set this property of a client.
     fn override_denial_reason(&self, key: &str, value: &str) -> Option<String> {
         let values = self.worker.values();
         let policy = values.string("connector.client.config.override.policy");
@@ -183,7 +180,7 @@ impl Clients<'_> {
         Some(format!("A connector cannot override {key}: {reason}."))
     }
 
-    /// Returns what is wrong with the connector's overrides.
+    /// Validates the connector's client overrides.
     pub(super) fn problems(&self) -> Vec<ConfigProblem> {
         let mut problems = Vec::new();
         for kind in KINDS {
@@ -204,17 +201,16 @@ impl Clients<'_> {
     }
 }
 
-/// Returns whether a client's property names a program or a source of secrets.
+/// Returns whether a client property runs a command or configures a secret source.
 pub(super) fn is_only_for_workers(key: &str) -> bool {
     key.ends_with(".command") || key.starts_with("config.providers")
 }
 
-/// Returns whether the client does not know a property, or ignores it.
 pub(super) fn is_ignored_property(kind: ClientKind, key: &str, value: &str) -> bool {
     if ottla_client::internal::properties(kind).iter().any(|(name, _)| *name == key) {
         return false;
     }
-    // Nothing connects to this address.
+    // A dummy address, used only to validate the property.
     let config = ClientConfig::builder(kind).flag("bootstrap.servers", "localhost:9092").property(key, value).build();
     config.is_ok_and(|config| !config.warnings().is_empty())
 }

@@ -23,14 +23,14 @@ pub struct NamedPlugin<T: ?Sized> {
     pub plugin: Box<T>,
 }
 
-/// A transform, and the predicate that must have this result for the transform to apply.
+/// A transform, with an optional predicate and the predicate result that enables it.
 pub type Transform = (NamedPlugin<dyn Transformation>, Option<(NamedPlugin<dyn Predicate>, bool)>);
 
 pub struct ConnectorConfig {
     pub worker: Arc<WorkerConfig>,
     plugins: Arc<Plugins>,
     pub plugin: PluginSpec,
-    /// The values of the keys that every source or every sink has.
+    /// The settings common to all sources or all sinks.
     pub values: Config,
     pub redactor: Redactor,
 }
@@ -43,7 +43,7 @@ impl ConnectorConfig {
         Ok(ConnectorConfig { worker: worker.clone(), plugins: plugins.clone(), plugin, values, redactor: resolved.redactor.clone() })
     }
 
-    /// Makes the worker's converters once, so that a mistake in them stops the worker at its start.
+    /// Instantiates the worker's converters, so that a bad converter config fails at startup.
     pub fn check_worker(worker: &WorkerConfig, plugins: &Plugins) -> Result<()> {
         for (key, ty) in CONVERTERS {
             let part = SubPlugin::converter(plugins, key, ty, worker.values().string(key));
@@ -69,8 +69,8 @@ impl ConnectorConfig {
         (self.plugin.config_def)().parse(&AdaptedConfig::new(&self.plugins, &self.plugin, task).properties)
     }
 
-    /// Returns the `topics` and the `topics.regex` of a sink's task. The connector's config may be
-    /// newer than the task's, which says where the records go, so it counts only if that has neither.
+    /// Returns a sink task's `topics` and `topics.regex`. Falls back to the connector config only
+    /// if the task has neither, because that config may be newer than the task's routing settings.
     pub fn subscription<'a>(&'a self, task: &'a Properties) -> (Vec<&'a str>, Option<&'a str>) {
         let of = |config: &'a Properties| {
             let regex = config.get("topics.regex").map(|regex| regex.trim()).filter(|regex| !regex.is_empty());
@@ -87,7 +87,7 @@ impl ConnectorConfig {
         Ok(creation.filter(|_| self.worker.values().boolean("topic.creation.enable")))
     }
 
-    /// A connector that names a converter gets none of the worker's settings for it, as in Java.
+    /// As in Java, a connector that sets its own converter inherits no worker settings for it.
     fn create_converter(&self, key: &str, ty: PluginType) -> Result<(&'static str, PluginInstance)> {
         let values = if self.values.is_set(key) { &self.values } else { self.worker.values() };
         instantiate_plugin(&SubPlugin::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))

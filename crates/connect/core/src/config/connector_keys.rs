@@ -1,4 +1,4 @@
-//! The keys that the worker reads from a connector's config, and how a form shows them.
+//! The connector config keys that the worker reads, and their UI layout.
 //!
 //! Source: `ConnectorConfig`, `SinkConnectorConfig`, `SourceConnectorConfig`.
 
@@ -14,7 +14,7 @@ use crate::plugins::{PLUGIN_VERSION, PluginType};
 #[derive(Clone, Copy)]
 pub(super) struct UiLayout(pub(super) &'static str, pub(super) i32, pub(super) &'static str, pub(super) &'static str);
 
-/// With the value `java`, a new connector runs in Java although this program has its classes.
+/// Set to `java` to run a new connector in Java even if a native implementation exists.
 pub const RUNTIME_KEY: &str = "connector.runtime";
 
 const ERROR_GROUP: &str = "Error Handling";
@@ -106,7 +106,7 @@ const SOURCE_KEYS: &[(ConfigKey, UiLayout)] = &[
         UiLayout("offsets.topic", 1, "LONG", "Offsets topic")),
 ];
 
-/// The keys that each transform has besides its own.
+/// Config keys common to all transforms.
 pub(super) const TRANSFORM_KEYS: &[ConfigKey] = &[
     key("predicate", Text, "The alias of the predicate that decides whether the transform applies."),
     key("negate", Boolean, "Whether the transform applies where the predicate does not hold.").default("false"),

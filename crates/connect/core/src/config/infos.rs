@@ -1,4 +1,4 @@
-//! The result of a validation, and the definitions of a plugin's keys, as REST prints them.
+//! Validation results and config key definitions, in the REST API's format.
 //!
 //! Source: `ConfigInfos`, `ConfigKeyInfo`, `ConfigValueInfo`.
 
@@ -70,7 +70,7 @@ pub struct ConfigInfos {
 }
 
 impl ConfigInfos {
-    /// Begins with a plugin's keys and, for a connector, those that the worker reads.
+    /// Creates entries for the plugin's keys and, for a connector, the common connector keys.
     pub(super) fn new(class: &str, plugin: &PluginSpec) -> ConfigInfos {
         let mut infos = IndexMap::new();
         let ty = PluginType::from_spec(plugin);
@@ -104,7 +104,7 @@ impl ConfigInfos {
 
     /// Adds the masked values, and redacts secrets in the errors.
     pub(super) fn finish(&mut self, shown: &Properties, redactor: &Redactor) {
-        // Programs compare the list with Kafka's, so it has our own keys only if they are set.
+        // Clients compare the list with Kafka's, so ottla-specific keys are listed only if set.
         self.infos.retain(|name, info| !name.starts_with("errors.restart.") || shown.contains_key(name) || !info.errors.is_empty());
         for (name, info) in &mut self.infos {
             // The value of an unknown key may be a password whose key is misspelt.
@@ -131,7 +131,7 @@ impl ConfigInfos {
 
     /// Returns the body of the response to a validation.
     ///
-    /// Differs: Java has no `warnings`. A key without any lacks the field.
+    /// Differs: adds a `warnings` field, which is omitted when empty.
     pub fn to_json(&self) -> Value {
         let groups: IndexSet<&str> = self.infos.values().filter_map(|info| Some(info.place.as_ref()?.0.as_str())).collect();
         let config = |(name, info): (&String, &KeyInfo)| {

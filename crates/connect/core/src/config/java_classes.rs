@@ -3,7 +3,6 @@
 
 use ottla_connect_api::{ConfigProblem, Properties};
 
-/// The suffixes of the keys that list classes.
 const CLASS_LIST_SUFFIXES: [&str; 2] = ["interceptor.classes", "rest.extension.classes"];
 
 /// Class name prefixes of monitoring-only interceptors and REST extensions.

@@ -1,4 +1,4 @@
-//! Hides the secrets of a connector that runs in Java, whose plugins this program cannot ask.
+//! Masks the secrets of connectors that run in Java, whose plugins cannot be queried directly.
 
 use std::collections::BTreeSet;
 
@@ -32,7 +32,7 @@ impl JavaSecrets<'_> {
         shown
     }
 
-    /// Puts back the secrets of `stored`, by the rules for this program's own connectors.
+    /// Restores masked secrets from `stored`, using the same rules as for native connectors.
     pub fn restore(&self, config: &mut Properties, stored: &Properties) {
         restore_hidden(config, stored, &self.hide(stored));
     }
@@ -42,7 +42,7 @@ impl JavaSecrets<'_> {
         let resolved = ResolvedConfig::new(worker, config).await?;
         let shown = self.hide(&resolved.properties);
         let ResolvedConfig { properties, mut redactor, .. } = resolved.redact_masked_values(&shown);
-        // Java's log comes line by line, and a private key has many.
+        // Java's log is redacted line by line, so split multi-line secrets such as private keys.
         let lines = properties.values().zip(shown.values()).filter(|(_, shown)| *shown == HIDDEN).flat_map(|(value, _)| value.lines());
         let is_distinct = |line: &&str| line.len() >= MIN_SUBSTRING_MATCH_LEN && !shown.values().any(|value| value.contains(line));
         lines.map(str::trim).filter(is_distinct).take(MAX_LINES).for_each(|line| redactor.add(line, HIDDEN));

@@ -40,7 +40,7 @@ impl<'a> SubPlugin<'a> {
         SubPlugin { ty, prefix, alias, class_key, plugin }
     }
 
-    /// Returns the part's keys without their prefix.
+    /// Returns this plugin's settings with the prefix removed.
     pub(super) fn settings(&self, config: &Properties) -> Properties {
         with_prefix_removed(config, &self.prefix)
     }

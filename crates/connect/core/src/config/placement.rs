@@ -28,8 +28,7 @@ pub fn requests_java_runtime(config: &Properties) -> bool {
     config.get(RUNTIME_KEY).is_some_and(|runtime| runtime.trim().eq_ignore_ascii_case("java"))
 }
 
-/// Returns the connector, converters, transforms and predicates that a config names and this
-/// program lacks, each with the prefix of its keys.
+/// Returns the configured plugins that have no native implementation, with their key prefixes.
 pub fn missing_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, String)> {
     let connector = config.get("connector.class").filter(|class| plugins.connector(class).is_err()).map(|class| (String::new(), class));
     let others = sub_plugins(plugins, config).into_iter().filter(|part| part.plugin.is_err());
@@ -37,7 +36,7 @@ pub fn missing_plugins(plugins: &Plugins, config: &Properties) -> Vec<(String, S
     all.map(|(prefix, class)| (prefix, class.trim().to_owned())).filter(|(_, class)| !class.is_empty() && !class.contains("${")).collect()
 }
 
-/// Returns whether this program rejects another class in a config, such as a partitioner.
+/// Returns whether the config uses an unsupported non-plugin class, such as a partitioner.
 pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> bool {
     let is_class = |text: &str| {
         let is_name = text.contains(char::is_uppercase) && text.chars().all(|it| it.is_alphanumeric() || "._$".contains(it));
@@ -54,7 +53,7 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
 fn validate_config_offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigInfos> {
     let (mut infos, plugin) = (validate_offline(worker, plugins, resolved)?, find_connector_plugin(plugins, &resolved.properties)?);
     let (definition, mut adapted) = ((plugin.config_def)(), AdaptedConfig::new(plugins, plugin, &resolved.properties).properties);
-    // A reference instead of a number must not keep the other keys from being checked.
+    // An unresolved reference in a numeric key must not prevent checking the other keys.
     let invalid: BTreeSet<String> = definition.problems(&adapted).into_iter().map(|problem| problem.key).collect_set();
     adapted.retain(|key, value| !(invalid.contains(key) && has_reference(value)));
     let problems = match (&plugin.factory, definition.parse(&adapted)) {
@@ -70,11 +69,11 @@ fn validate_config_offline(worker: &WorkerConfig, plugins: &Plugins, resolved: &
 pub fn old_names(plugins: &Plugins, config: &Properties) -> BTreeMap<String, String> {
     if let Ok(plugin) = find_connector_plugin(plugins, config) {
         let mut names = AdaptedConfig::new(plugins, plugin, config).old_names;
-        // Every Debezium passes this one on to its driver, although its validation does not list it.
+        // All Debezium versions pass this key to the driver, although their validation omits it.
         names.retain(|_, old| old != "database.ssl");
         return names;
     }
-    // A jar's connector may have transforms that this program knows.
+    // A Java-only connector may still use transforms that ottla has rules for.
     let mut all = BTreeMap::new();
     for part in sub_plugins(plugins, config) {
         let Ok(plugin) = part.plugin else { continue };
@@ -88,7 +87,6 @@ fn has_reference(value: &str) -> bool {
     providers_of(value).next().is_some()
 }
 
-/// Returns the names of the providers that the references in a config need.
 pub fn providers_in(config: &Properties) -> BTreeSet<&str> {
     config.values().flat_map(|value| providers_of(value)).collect_set()
 }
@@ -103,7 +101,7 @@ fn unresolved_config(config: &Properties) -> ResolvedConfig {
 }
 
 impl ResolvedConfig {
-    /// Returns the clients of a connector whose class this program may lack.
+    /// Returns a connector's client settings, even if it has no native implementation.
     pub fn clients<'a>(&'a self, worker: &'a WorkerConfig) -> Clients<'a> {
         Clients { worker, connector: &self.properties }
     }
@@ -141,7 +139,7 @@ fn find_compat_problems(worker: &WorkerConfig, plugins: &Plugins, resolved: &Res
     let (infos, config, mut fit) = (validate_config_offline(worker, plugins, resolved)?.to_json(), &resolved.properties, ConfigCompat::default());
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
-        // The value of a reference is unknown, but a key that does not exist is wrong with any.
+        // A reference's value cannot be checked, but an unknown key is always an error.
         let value = config.get(name).filter(|_| key["definition"].is_object() || is_override(name)).map_or("", |value| value.trim());
         if is_reference(value) {
             continue;

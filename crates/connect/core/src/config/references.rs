@@ -3,7 +3,7 @@
 //!
 //! Source: `WorkerConfigTransformer`.
 //!
-//! Differs: Java keeps a reference that its provider cannot resolve, which then serves as a password.
+//! Differs: Java leaves an unresolvable reference in place, and uses it as the literal password.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -18,9 +18,9 @@ use super::secrets::{hide_secrets, secrets_in};
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
-/// The names that people give their providers. Any other `${a:b}` may be a plugin's own syntax.
+/// Common config provider names. Any other `${a:b}` may be a plugin's own syntax.
 const COMMON_PROVIDER_NAMES: [&str; 7] = ["env", "file", "dir", "directory", "secrets", "vault", "secretsmanager"];
-/// A shorter secret counts only as a whole word, because it may be a part of any word.
+/// Shorter secrets are redacted only as whole words, to avoid matching inside other words.
 pub(super) const MIN_SUBSTRING_MATCH_LEN: usize = 8;
 /// Limits the cost of redacting messages. No real config has more secrets.
 const MAX_SECRETS: usize = 64;
@@ -34,7 +34,7 @@ impl Redactor {
     pub(super) fn add(&mut self, secret: &str, shown: &str) {
         let secret = secret.trim();
         if !secret.is_empty() && secret != shown.trim() && self.0.iter().all(|(known, _)| known != secret) {
-            // Of two secrets that begin alike, the longer one has to be found first.
+            // Sort longest first, in case one secret is a prefix of another.
             let place = self.0.partition_point(|(known, _)| known.len() > secret.len());
             self.0.insert(place, (secret.to_owned(), shown.to_owned()));
         }
@@ -87,21 +87,20 @@ impl ResolvedConfig {
         tokio::task::spawn_blocking(move || resolve(&providers, &names, raw)).await.map_err(ConnectError::failed)
     }
 
-    /// Makes the redactor hide the config's own passwords too, as another system may repeat them in
-    /// an error: plain, decoded, escaped in JSON, or with their user in a header.
+    /// Also redacts literal passwords, which external systems may echo in errors: plain, decoded,
+    /// JSON-escaped, or combined with the user name in a header.
     pub fn redact_passwords(self, plugins: &Plugins) -> ResolvedConfig {
         let shown = hide_secrets(plugins, &self.properties);
         self.redact_masked_values(&shown)
     }
 
-    /// Redacts the secrets that are masked in `shown`.
     pub(super) fn redact_masked_values(mut self, shown: &Properties) -> ResolvedConfig {
         let is_user = |key: &str| key.ends_with("user") || key.ends_with("username");
         let users: Vec<_> = self.properties.iter().filter(|(key, _)| is_user(key)).map(|(_, user)| user.trim()).take(MAX_USERS).collect();
         for secret in secrets_in(&self.properties, shown).into_iter().take(MAX_SECRETS) {
             let decoded = percent_decode_str(secret).decode_utf8_lossy().into_owned();
             let logins = users.iter().map(|user| format!("{user}:{secret}")).chain([secret.to_owned()]).map(|login| STANDARD.encode(login));
-            // Hiding a password that is also the user's name, or a word, would give it away.
+            // Redacting a password that equals the user name or a common word would reveal it.
             let is_distinct = |text: &String| text.len() >= MIN_SUBSTRING_MATCH_LEN && !shown.values().any(|value| value.contains(text));
             for text in [secret.to_owned(), decoded].into_iter().chain(logins).filter(is_distinct) {
                 [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text].iter().for_each(|text| self.redactor.add(text, HIDDEN));
@@ -110,14 +109,14 @@ impl ResolvedConfig {
         self
     }
 
-    /// Returns a number that changes when a secret does. It stays in this process.
+    /// Returns a hash for detecting changed secrets. It never leaves this process.
     pub fn fingerprint(&self) -> u64 {
         let mut hasher = DefaultHasher::new();
         self.properties.hash(&mut hasher);
         hasher.finish()
     }
 
-    /// Fails if a reference remains.
+    /// Fails if any reference is unresolved.
     pub fn complete(self) -> Result<ResolvedConfig> {
         match self.problems.first() {
             Some(problem) => Err(ConnectError::config(&problem.message)),
@@ -138,7 +137,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                 resolved.push_str(reference);
                 continue;
             }
-            // Aliases become the names of keys, which a validation shows.
+            // A secret used as an alias would leak through key names in validation output.
             let found = match key.as_str() {
                 "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; use a literal value")),
                 _ => resolve_reference(providers, reference),
@@ -154,7 +153,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
                 }
             }
         }
-        // Beside its references, a value may have a password of its own.
+        // A value may contain a literal password in addition to references.
         let has_own_secret = resolved != *value && is_named_as_secret(key) && !has_only_references(key, value);
         redactor.add(&resolved, &if has_own_secret { HIDDEN.to_owned() } else { mask_url_passwords(value) });
         *value = resolved;
@@ -172,7 +171,7 @@ fn resolve_reference(providers: &Properties, reference: &str) -> Result<String, 
     }
 }
 
-/// Reads any text as a value with references and URLs. There is no provider, so it opens no file.
+/// Fuzzes reference and URL parsing. No provider is configured, so no file is opened.
 pub fn fuzz(text: &str) {
     resolve(&Properties::new(), &[], Properties::from([(String::new(), text.to_owned())])).redactor.redact(text);
 }

@@ -1,4 +1,4 @@
-//! Hides the secrets of a connector's config from those who read it over REST.
+//! Masks secrets in connector configs returned by the REST API.
 //!
 //! Differs: Java shows a config as it was stored, with its passwords.
 
@@ -11,12 +11,11 @@ use super::layout::sub_plugins;
 use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
-/// Returns a connector or task config as shown in REST responses.
 pub fn config_for_display(worker: &WorkerConfig, plugins: &Plugins, config: &Properties) -> Properties {
     if worker.hides_passwords() { hide_secrets(plugins, config) } else { config.clone() }
 }
 
-/// Returns a connector's or a task's config without its secrets. References stay.
+/// Returns a connector or task config with secrets masked. References are not masked.
 pub(super) fn hide_secrets(plugins: &Plugins, config: &Properties) -> Properties {
     let connector = config.get("connector.class").and_then(|class| plugins.connector(class).ok());
     let parts = sub_plugins(plugins, config);
@@ -41,11 +40,11 @@ pub(super) fn secrets_in<'a>(config: &'a Properties, shown: &Properties) -> Vec<
     config.values().zip(shown.values()).flat_map(of_value).collect()
 }
 
-/// Puts back the secrets of `stored` that `config` has in their hidden form, so that a user can read
-/// a config, edit it and send it back. Validation rejects a value that is still hidden.
+/// Replaces masked values in `config` with the secrets from `stored`, so that users can edit and
+/// resubmit a config. Validation rejects values that remain masked.
 ///
-/// After a change of where or how the connector connects it puts back none. A typo, or a user who must
-/// not know a password, would otherwise send it to another server.
+/// Nothing is restored if the connection settings changed. Otherwise a typo or an unauthorized user
+/// could send the password to another server.
 pub fn restore_secrets(plugins: &Plugins, config: &mut Properties, stored: &Properties) {
     restore_hidden(config, stored, &hide_secrets(plugins, stored));
 }

@@ -22,7 +22,7 @@ pub struct TopicCreation {
 }
 
 impl TopicCreation {
-    /// Returns `None` for a config that leaves new topics to the brokers.
+    /// Returns `None` if the config has no topic creation settings.
     pub(super) fn parse(config: &Properties) -> Result<Option<TopicCreation>, ConfigProblem> {
         let mut names = list_values(config, "topic.creation.groups").filter(|name| *name != "default").peekable();
         if names.peek().is_none() && !config.keys().any(|key| key.starts_with("topic.creation.default.")) {
@@ -37,7 +37,6 @@ impl TopicCreation {
         Ok(Some(TopicCreation { groups, default }))
     }
 
-    /// Returns whether a key belongs to a group that exists.
     pub(super) fn is_group_key(config: &Properties, key: &str) -> bool {
         let Some(rest) = key.strip_prefix(PREFIX) else { return false };
         let mut groups = list_values(config, "topic.creation.groups").chain(["default"]);
@@ -58,7 +57,7 @@ fn pattern(config: &Properties, group: &str, setting: &str) -> Result<Pattern, C
     Pattern::whole(&regex).map_err(|error| ConfigProblem::new(&key, format!("Invalid value {regex} for configuration {key}: {error}")))
 }
 
-/// A group takes only its partitions and its replication factor from the default group.
+/// A group inherits only the partition count and replication factor from the default group.
 fn parse_topic_settings(config: &Properties, group: &str, default: Option<&NewTopic>) -> Result<NewTopic, ConfigProblem> {
     let prefix = format!("{PREFIX}{group}.");
     let count = |setting: &str, max: i32, inherited: Option<Option<i32>>| {

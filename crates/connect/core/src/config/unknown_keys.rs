@@ -16,10 +16,9 @@ use crate::plugins::{PluginType, Plugins};
 const MISPLACED_KEY_PREFIXES: [&str; 6] = ["schemas.enable", "schema.registry.", "internal.", "confluent.", "plugin.path", "_"];
 /// Prefixes of keys used as comments, which JSON lacks.
 const COMMENT_KEY_PREFIXES: [&str; 5] = ["comment", "_comment", "__comment", "#", "//"];
-/// Settings that people keep beside a converter that has no use for them.
+/// Settings often left over after switching to a converter that does not use them.
 const LEFTOVER_CONVERTER_KEYS: [&str; 5] = ["schemas.enable", "converter.type", "schema.registry.", "basic.auth.", "plugin.version"];
 
-/// The plugin that a config key belongs to.
 pub(super) struct KeyOwner<'a> {
     pub(super) config: &'a Properties,
     /// Empty for the connector.
@@ -80,13 +79,13 @@ pub(super) fn is_comment(key: &str) -> bool {
     COMMENT_KEY_PREFIXES.iter().any(|beginning| key.starts_with(beginning))
 }
 
-/// Returns whether a setting belongs to some converter. People change the class and keep these.
+/// Returns whether any converter defines this setting, as it may be left over from a class change.
 pub(super) fn is_converter_setting(plugins: &Plugins, setting: &str) -> bool {
     let mut converters = plugins.iter().filter(|plugin| PluginType::from_spec(plugin) == PluginType::Converter);
     LEFTOVER_CONVERTER_KEYS.iter().any(|leftover| setting.starts_with(leftover)) || converters.any(|plugin| (plugin.config_def)().has(setting))
 }
 
-/// Returns the remark on `connector.runtime` in a config that is to run natively.
+/// Returns the diagnostic for `connector.runtime` in a config that will run natively.
 pub(super) fn diagnose_runtime(value: &str) -> Diagnostic {
     let message = match value.to_ascii_lowercase().as_str() {
         "native" | "" => return Diagnostic::no_effect(RUNTIME_KEY, "a new connector runs natively wherever it can"),

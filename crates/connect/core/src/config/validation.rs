@@ -98,7 +98,7 @@ struct Validation<'a> {
 }
 
 impl<'a> Validation<'a> {
-    /// Returns the result, and the config as the plugins read it.
+    /// Returns the validation result and the adapted config.
     fn run(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig, age: ConfigOrigin) -> Result<(ConfigInfos, Properties)> {
         let given = &resolved.properties;
         if given.len() > MAX_KEYS {
@@ -254,7 +254,6 @@ impl<'a> Validation<'a> {
         }
     }
 
-    /// Checks a key that no definition has.
     fn check_undefined_key(&mut self, key: &str, ty: PluginType, owner: &KeyOwner<'_>) {
         let of_converter = CONVERTERS.iter().find_map(|(class, ty)| Some((*class, *ty, key.strip_prefix(class)?.strip_prefix('.')?)));
         let of_alias =
@@ -289,8 +288,8 @@ impl<'a> Validation<'a> {
         self.add_diagnostic(add_diagnostic);
     }
 
-    /// Returns whether the worker's converter does what a connector's setting for it says, or has no
-    /// use for the setting. Java ignores all such settings, and its users wonder why.
+    /// Returns whether a connector's converter setting matches, or is irrelevant to, the worker's
+    /// converter. Java silently ignores such settings, which confuses users.
     fn is_harmless(&self, class_key: &str, ty: PluginType, setting: &str) -> bool {
         let (values, key) = (self.worker.values(), format!("{class_key}.{setting}"));
         let definition = self.plugins.find(ty, values.string(class_key)).map(|plugin| (plugin.config_def)()).unwrap_or_default();
@@ -357,8 +356,8 @@ impl<'a> Validation<'a> {
     }
 }
 
-/// Returns the key that a form should mark for a plugin's error: one that the message names as a key,
-/// or else the only one that a transform or predicate requires.
+/// Returns the key to attach a plugin error to: a key named in the message, or else the only
+/// required key of a transform or predicate.
 fn find_key_for_error(definition: &ConfigDef, message: &str, is_aliased: bool) -> Option<&'static str> {
     let keys = || definition.keys().iter().map(ConfigKey::facts);
     let is_named = |name: &str| {

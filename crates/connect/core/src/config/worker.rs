@@ -1,4 +1,4 @@
-//! A worker's checked properties.
+//! The validated worker config.
 //!
 //! Source: `WorkerConfig`, `DistributedConfig`.
 
@@ -50,7 +50,7 @@ impl WorkerConfig {
         warnings.extend(properties.keys().filter(|key| !is_rest_key(key)).filter_map(|key| ignored_key_warning(&definition, key)));
         properties.retain(|key, _| is_rest_key(key) || ignored_key_reason(key).is_none());
         if mode == Mode::Distributed {
-            // It would count as a config of the topic of offsets.
+            // Otherwise this key would be treated as a topic config for the offsets topic.
             properties.remove(OFFSET_FILE);
         }
         // In commands and subject names, `${…}` is not a config provider reference.
@@ -112,12 +112,12 @@ impl WorkerConfig {
         self.values.boolean("rest.hide.passwords")
     }
 
-    /// Returns the names of all config providers that the properties list, also of those that ottla lacks.
+    /// Returns the names of all configured config providers, including unsupported ones.
     pub(super) fn provider_names(&self) -> Vec<String> {
         [self.values.list("config.providers"), &self.lacking_providers].concat()
     }
 
-    /// Returns the values of the keys of this mode. Its originals have all resolved properties.
+    /// Returns the parsed settings for this mode. `originals` includes all resolved properties.
     pub fn values(&self) -> &Config {
         &self.values
     }
@@ -126,12 +126,11 @@ impl WorkerConfig {
         self.mode == Mode::Distributed && self.values.string("exactly.once.source.support") == "enabled"
     }
 
-    /// Returns whether the leader writes configs in transactions.
     pub fn transactional_leader(&self) -> bool {
         self.mode == Mode::Distributed && self.values.string("exactly.once.source.support") != "disabled"
     }
 
-    /// Returns the properties of a client of the worker itself: the client keys without a prefix.
+    /// Returns the unprefixed client properties, used by the worker's own clients.
     pub fn client_properties(&self, kind: ClientKind) -> Properties {
         let known = ottla_client::internal::properties(kind);
         let belongs = |key: &str| is_security_key(key) || known.iter().any(|(name, _)| *name == key);

@@ -36,7 +36,7 @@ pub enum ConfigRecord {
     TargetState(String, Option<TargetState>),
     /// A task config. It takes effect only when a commit record follows.
     Task(String, u32, Properties),
-    /// The number of tasks whose configs precede it.
+    /// Commits the preceding task configs. Holds the task count.
     Commit(String, u32),
     /// The number of tasks whose producers may exist. Those of earlier tasks have been fenced.
     TaskCount(String, u32),

@@ -1,9 +1,8 @@
 //! The cluster's config state, built by replaying the config topic. It does no I/O.
 //!
-//! The configs of a connector's tasks change together, when a commit record follows them. If a
-//! leader dies before that record, compaction may remove part of the set that was committed before.
-//! A worker that reads such a topic sees a connector without tasks, until the connector's worker
-//! has stored them again: see [`ConfigState::needs_task_configs`].
+//! Task configs take effect atomically at a commit record. If the leader dies before writing it,
+//! compaction may remove part of the previously committed set. Readers then see a connector with no
+//! tasks until the configs are rewritten: see [`ConfigState::needs_task_configs`].
 //!
 //! Source: `KafkaConfigBackingStore`, `ClusterConfigState`.
 
@@ -17,14 +16,14 @@ use ottla_wire::internal::Collect;
 use super::config_record::{ConfigRecord, SessionKey};
 use super::job::{Job, Jobs};
 
-/// The offset after a record, which is how workers tell each other how far they have read.
+/// The offset after a config record. Workers exchange it to compare their read positions.
 pub type Revision = i64;
 
 #[derive(Clone, Default)]
 pub struct StoredConnector {
     pub config: Properties,
     pub revision: Revision,
-    /// Empty if the last commit lacks a config.
+    /// The task configs. Empty if the last committed set is incomplete.
     pub tasks: Vec<Properties>,
     /// The revision of the last task commit record, or zero.
     pub tasks_revision: Revision,
@@ -34,13 +33,12 @@ pub struct StoredConnector {
 }
 
 impl StoredConnector {
-    /// Returns the connector config from which the task configs were generated.
     pub fn config_of_tasks(&self) -> &Properties {
         self.earlier_config.as_ref().unwrap_or(&self.config)
     }
 
-    /// Returns whether the tasks were made for another config. A commit may arrive after the next
-    /// config, and then only the class in a task's config tells.
+    /// Returns whether the tasks were generated from an older connector config. If their commit
+    /// arrived after the new config, only the class in the task configs reveals this.
     pub fn has_outdated_tasks(&self) -> bool {
         let class = self.tasks.first().and_then(|task| task.get("connector.class"));
         self.earlier_config.as_ref().is_some_and(|earlier| *earlier != self.config)
@@ -52,7 +50,6 @@ impl StoredConnector {
     }
 }
 
-/// The last task count record of a connector.
 #[derive(Clone, Copy)]
 pub struct TaskCountRecord {
     pub tasks: u32,
@@ -67,9 +64,9 @@ pub struct ConfigState {
     pub rebalance_revision: Revision,
     pub connectors: BTreeMap<String, Arc<StoredConnector>>,
     pub session_key: Option<SessionKey>,
-    /// An entry outlives its connector, because the producers of its tasks may too.
+    /// Task counts by connector. Kept after deletion, because zombie producers may still exist.
     pub fenced: BTreeMap<String, TaskCountRecord>,
-    /// An entry may precede its connector.
+    /// A target state may be written before its connector's config.
     target_states: BTreeMap<String, TargetState>,
     uncommitted: BTreeMap<String, BTreeMap<u32, Properties>>,
 }
@@ -104,7 +101,7 @@ impl ConfigState {
     }
 
     fn commit(&mut self, name: &str, count: u32) {
-        // Compaction leaves the configs of tasks that an earlier commit had beyond this count.
+        // Compaction keeps stale task configs from an earlier commit that had more tasks.
         let mut written = self.uncommitted.remove(name).unwrap_or_default();
         let Some(connector) = self.connectors.get_mut(name).map(Arc::make_mut) else { return };
         let tasks: Option<Vec<_>> = (0..count).map(|task| written.remove(&task)).collect();
@@ -119,8 +116,8 @@ impl ConfigState {
         self.target_states.get(connector).copied().unwrap_or(TargetState::Started)
     }
 
-    /// Returns whether a connector that is created under this name would inherit a target state. A
-    /// leader that dies between two records leaves one behind.
+    /// Returns whether a target state is stored for this name. A leader crash can leave an orphaned
+    /// state, which a new connector would inherit.
     pub fn has_target_state(&self, connector: &str) -> bool {
         self.target_states.contains_key(connector)
     }
@@ -189,7 +186,7 @@ mod tests {
     }
 
     proptest! {
-        /// Each step writes a connector, or a set of task configs of which only a part may arrive.
+        /// Each step writes a connector config or a possibly incomplete set of task configs.
         #[test]
         fn compaction_never_mixes_task_config_sets_and_lost_sets_are_rewritten(
             steps in prop::collection::vec((any::<bool>(), 0..4_usize, 0..8_usize), 1..12),

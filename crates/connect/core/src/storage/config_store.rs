@@ -1,5 +1,4 @@
-//! Keeps the configs of connectors and tasks: in memory for a standalone worker, and in the config
-//! topic for a cluster.
+//! Stores connector and task configs in memory (standalone) or in the config topic (distributed).
 //!
 //! Invariant: only a record that was read back changes the state, so all workers see the same
 //! changes in the same order.
@@ -24,7 +23,7 @@ use super::topic::InternalTopic;
 /// A short timeout, because a killed leader's open transaction blocks workers reading to the end.
 const TXN_PRODUCER_CONFIG: &[(&str, &str)] = &[("acks", "all"), ("enable.idempotence", "true"), ("transaction.timeout.ms", "10000")];
 
-/// An event that the worker handles once. Records written before its start raise none.
+/// A one-time event for the worker. Records written before startup raise no events.
 pub enum ConfigEvent {
     Restart(RestartRequest),
     LogLevel {
@@ -63,7 +62,7 @@ impl Reader {
         }
         let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
         let value = record.value.as_deref().map_or(Ok(Value::Null), serde_json::from_slice);
-        // Java counts every record that is JSON, and the workers of a group must agree.
+        // Like Java, advance the revision for every valid JSON record, so that all workers agree.
         if value.is_ok() {
             state.revision = record.offset + 1;
         }
@@ -77,7 +76,7 @@ impl Reader {
 struct Topic {
     name: String,
     log: TopicLog,
-    /// The config of the leader's producer, if that writes in transactions.
+    /// The leader's producer config, if config writes are transactional.
     transactional: Option<ClientConfig>,
 }
 
@@ -96,8 +95,8 @@ impl ConfigStore {
         ConfigStore { reader, topic: None, claim: Arc::default() }
     }
 
-    /// Creates or checks the topic, and reads it to its end. With a transactional id, the leader
-    /// writes in transactions, and so fences the leaders before it.
+    /// Creates or validates the topic, and reads to the end. With a transactional id, the leader
+    /// uses transactions, which fences previous leaders.
     pub async fn open(
         topic: &InternalTopic,
         clients: &LogClients,
@@ -155,7 +154,6 @@ impl ConfigStore {
         self.refresh().await.map(drop)
     }
 
-    /// Acquires this worker's config write lock.
     pub async fn writer(self: &Arc<ConfigStore>) -> Writer {
         Writer { store: Arc::clone(self), claim: Arc::clone(&self.claim).lock_owned().await }
     }
@@ -182,15 +180,15 @@ impl Writer {
         self.store.refresh().await
     }
 
-    /// Writes each batch when the one before it is safe, and reads them back. It goes on if the
-    /// caller gives up, because an open transaction would block the readers of all workers.
+    /// Writes the batches sequentially, then reads them back. Continues if the caller is cancelled,
+    /// because an open transaction would block all workers' readers.
     pub async fn write(mut self, batches: Vec<Vec<ConfigRecord>>) -> Result<()> {
         let writing = tokio::spawn(async move {
             if let Some(Topic { name, transactional: Some(_), .. }) = &self.store.topic {
                 let (term, producer) = self.claim.take().ok_or_else(|| ConnectError::failed("this worker is not the leader"))?;
                 let written = write_in_transaction(&producer, name, &encode(&batches.concat())).await;
                 if let Err(error) = written {
-                    // This fails if the producer is fenced, and then the brokers have aborted.
+                    // If the producer is fenced, the brokers have already aborted.
                     let _ = producer.abort_transaction().await;
                     return Err(client_failure(format_args!("cannot write to the topic {name}"), &error));
                 }

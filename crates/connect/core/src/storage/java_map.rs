@@ -1,5 +1,5 @@
-//! A `HashMap<byte[], byte[]>` in Java's serialization, which is what a file of offsets holds. So a
-//! standalone worker takes over from Java's, and Java's from ours.
+//! The standalone offsets file format: a Java-serialized `HashMap<byte[], byte[]>`. It lets ottla
+//! and Java workers use each other's files.
 //!
 //! Source: `FileOffsetBackingStore`, and the grammar of Java's object streams.
 
@@ -10,7 +10,7 @@ pub type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 /// The stream's magic, the class of the map, and its load factor.
 const MAP_HEADER: &[u8] = b"\xac\xed\0\x05sr\0\x11java.util.HashMap\x05\x07\xda\xc1\xc3\x16\x60\xd1\x03\0\x02\
                      F\0\x0aloadFactorI\0\x09thresholdxp\x3f\x40\0\0";
-/// The eight bytes that the map writes itself follow: the numbers of its buckets and its entries.
+/// Precedes the map's 8 bytes of custom data: the bucket count and the entry count.
 const COUNTS_BLOCK_HEADER: &[u8] = b"\x77\x08";
 /// The first array describes its class, and the others refer to that description.
 const FIRST_ARRAY_HEADER: &[u8] = b"ur\0\x02[B\xac\xf3\x17\xf8\x06\x08\x54\xe0\x02\0\0xp";
@@ -53,7 +53,7 @@ fn read_byte_array<'a>(rest: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     Some(Some(array))
 }
 
-/// Reads any bytes as such a map, and checks that it would be written the same.
+/// Fuzzes the decoder, and checks that a decoded map round-trips.
 pub fn fuzz_map(bytes: &[u8]) -> Option<Entries> {
     let entries = decode(bytes)?;
     assert_eq!(decode(&encode(&entries)).as_ref(), Some(&entries));
@@ -71,7 +71,7 @@ mod tests {
 
     #[test]
     fn javas_bytes_are_read_and_written() {
-        // Java has written these for the map {"k": "v"}, and for one that also has a null value.
+        // Java's output for the map {"k": "v"}, and for a map that also has a null value.
         let [plain, with_null] = [
             "rO0ABXNyABFqYXZhLnV0aWwuSGFzaE1hcAUH2sHDFmDRAwACRgAKbG9hZEZhY3RvckkACXRocmVzaG9sZHhwP0AAAAAAAAx3CAAAABAAAAABdX\
              IAAltCrPMX+AYIVOACAAB4cAAAAAFrdXEAfgACAAAAAXZ4",

@@ -22,12 +22,12 @@ impl Job {
         Job { connector: connector.to_owned(), task: Some(task) }
     }
 
-    /// Returns the range of a connector and its tasks.
+    /// Returns the key range that covers a connector and all its tasks.
     pub fn connector_range(connector: &str) -> std::ops::RangeInclusive<Job> {
         Job::connector(connector)..=Job::task(connector, u32::MAX)
     }
 
-    /// Parses a task as the keys of records name it: `CONNECTOR-NUMBER`.
+    /// Parses a task id in the record key format `CONNECTOR-NUMBER`.
     pub(super) fn parse_task(text: &str) -> Option<Job> {
         let (connector, task) = text.rsplit_once('-')?;
         Some(Job::task(connector, task.parse::<i32>().ok()?.unsigned_abs()))

@@ -4,7 +4,7 @@
 
 use serde_json::{Value, json};
 
-/// Names an entry. Each task has its own, so that no two workers write one key.
+/// Identifies a ledger entry. Includes the task id, so that two workers never write the same key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntryKey {
     pub table: String,
@@ -16,7 +16,7 @@ pub struct EntryKey {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Occurrence {
-    /// `None` for a condition that a check has found.
+    /// `None` if the problem was found by a check rather than in a record.
     pub offset: Option<String>,
     /// Milliseconds since the epoch.
     pub timestamp: i64,
@@ -26,7 +26,7 @@ pub struct Occurrence {
 pub struct Entry {
     pub problem: String,
     pub suggested_fix: String,
-    /// Zero for a condition that a check has found.
+    /// The number of occurrences. Zero if the problem was found by a check rather than in a record.
     pub count: u64,
     pub first: Occurrence,
     pub last: Occurrence,
@@ -97,7 +97,6 @@ impl SnapshotState {
     }
 }
 
-/// The status of an ad hoc table snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Snapshot {
     pub table: String,
@@ -106,7 +105,7 @@ pub struct Snapshot {
     pub error: Option<String>,
     /// The time of the last update, in milliseconds since the epoch.
     pub timestamp: i64,
-    /// Whether the task got it as a signal, so that the worker only shows it.
+    /// Whether the snapshot was started by a signal. If so, the worker only displays its progress.
     pub is_signal: bool,
 }
 

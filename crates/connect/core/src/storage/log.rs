@@ -1,4 +1,4 @@
-//! A compacted topic that a worker follows from its first record, and appends to.
+//! A compacted topic that a worker tails from the beginning and appends to.
 //!
 //! Source: `KafkaBasedLog`.
 
@@ -46,8 +46,7 @@ const PRODUCER_CONFIG: &[(&str, &str)] =
 /// A key, and its value. `None` removes the key.
 pub(crate) type KeyValue = (Vec<u8>, Option<Vec<u8>>);
 
-/// The properties of a log's clients. The log adds what it depends on, such as `acks=all` and
-/// `isolation.level=read_committed`.
+/// The client properties for a topic log. Required settings such as `acks=all` are added later.
 #[derive(Clone)]
 pub struct LogClients {
     pub admin: Properties,
@@ -87,8 +86,8 @@ pub struct TopicLog {
 }
 
 impl TopicLog {
-    /// Creates or checks the topic, and starts to hand its committed records to `apply`. It does not
-    /// wait for them: [`TopicLog::read_to_end`] does.
+    /// Creates or validates the topic, and starts passing committed records to `apply` in the
+    /// background. Use [`TopicLog::read_to_end`] to wait for them.
     pub async fn open(topic: &InternalTopic, clients: &LogClients, apply: RecordCallback) -> Result<TopicLog> {
         let name = topic.name.clone();
         let failed = |error: ClientError| client_failure(format_args!("failed to open the topic {}", topic.name), &error);
@@ -104,7 +103,7 @@ impl TopicLog {
         };
         let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER_CONFIG)?;
         let consumer = Consumer::new(&consumer).await.map_err(|error| read_failure(&name, error))?;
-        // The consumer would log a line for each partition whose beginning it looks up.
+        // Use the admin client, because the consumer would log an offset reset for each partition.
         let positions = list_offsets(&admin, &partitions, OffsetSpec::Earliest).await.map_err(failed)?;
         consumer.assign(partitions.iter().cloned());
         for (partition, position) in partitions.iter().zip(&positions) {
@@ -125,8 +124,8 @@ impl TopicLog {
         !self.id.is_zero() && self.id == other.id
     }
 
-    /// Waits until `apply` has all that was written before this call. It also waits for the end of
-    /// transactions that are open now, so callers limit its time.
+    /// Waits until all records written before this call are applied. This includes waiting for open
+    /// transactions, so the caller must apply a timeout.
     pub async fn read_to_end(&self) -> Result<()> {
         let ends = list_offsets(&self.admin, &self.partitions, OffsetSpec::Latest).await;
         let ends = ends.map_err(|error| client_failure(format_args!("cannot find the end of the topic {}", self.name), &error))?;
@@ -139,7 +138,7 @@ impl TopicLog {
         }
     }
 
-    /// Writes keys and values in this order, and waits until the brokers have them all.
+    /// Writes the records in order, and waits until all are acknowledged.
     pub async fn write(&self, records: &[KeyValue]) -> Result<()> {
         let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} was opened read-only", self.name)))?;
         send_all(producer, &self.name, self.partitions.len(), records)
@@ -154,7 +153,7 @@ impl Drop for TopicLog {
     }
 }
 
-/// Returns the config of a client, in which `settings` replace what the properties say.
+/// Builds a client config in which `settings` override `properties`.
 pub(super) fn config_with(kind: ClientKind, properties: &Properties, settings: &[(&str, &str)]) -> Result<ClientConfig> {
     let builder = ClientConfig::builder(kind).file(properties.clone());
     settings.iter().fold(builder, |builder, (key, value)| builder.flag(*key, *value)).build().map_err(ConnectError::config)
@@ -183,7 +182,7 @@ pub(super) async fn send_all(producer: &Producer, topic: &str, partitions: usize
     Ok(())
 }
 
-/// Brokers learn of a new topic a moment after the controller.
+/// Retries, because a new topic's metadata takes a moment to reach the brokers.
 async fn id_and_partition_count(cluster: &Cluster, name: &str) -> Result<(Uuid, usize), ClientError> {
     let mut attempts = cluster.attempts("finding the topic");
     loop {
@@ -194,7 +193,7 @@ async fn id_and_partition_count(cluster: &Cluster, name: &str) -> Result<(Uuid, 
     }
 }
 
-/// The end includes open transactions, because records behind one may have been committed.
+/// End offsets include open transactions, because committed records may follow them.
 async fn list_offsets(admin: &Admin, partitions: &[TopicPartition], spec: OffsetSpec) -> Result<Vec<i64>, ClientError> {
     let wanted = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
     let mut listed = admin.list_offsets(&wanted, IsolationLevel::ReadUncommitted).await;

@@ -1,6 +1,6 @@
-//! The files of a standalone worker: that of its offsets, and that of its ledgers.
+//! A standalone worker's offsets file and ledger file.
 //!
-//! Invariant: the file always holds a whole map, and a write returns only when the disk has it.
+//! Invariant: writes are atomic, and are synced to disk before they return.
 //!
 //! Differs: Java rewrites the file in place, treats a torn one as empty, and lets two workers with
 //! one file erase each other's offsets. Here each write reads the file again under a lock.
@@ -35,7 +35,7 @@ impl MapFile {
     }
 
     fn new(path: PathBuf, role: &'static str, if_damaged: &'static str) -> MapFile {
-        // A rename would replace a link, and not the file behind it.
+        // Resolve symlinks, because a rename would replace the link instead of its target.
         MapFile { path: fs::canonicalize(&path).unwrap_or(path), role, if_damaged }
     }
 

@@ -10,7 +10,7 @@ use super::job::Job;
 use super::ledger_record::{Entry, EntryKey, Snapshot};
 use super::log::KeyValue;
 
-/// The last error or warning of a connector or task. It outlives a recovery.
+/// The last error or warning of a connector or task. It is kept after recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LastError {
     pub message: String,
@@ -62,7 +62,7 @@ pub struct TopicFirstUse {
     pub timestamp: i64,
 }
 
-/// `None` removes the entry.
+/// A status topic record. A `None` value is a tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatusRecord {
     Job(Job, Option<Status>),
@@ -72,7 +72,6 @@ pub enum StatusRecord {
         discovery: Option<TopicFirstUse>,
     },
     Entry(String, EntryKey, Option<Entry>),
-    /// A snapshot of a connector, with its id.
     Snapshot(String, String, Option<Snapshot>),
 }
 

@@ -1,6 +1,5 @@
-//! Keeps the statuses of connectors and tasks, the topics that they use, and their ledgers and
-//! snapshots. A cluster has all in the status topic. A standalone worker has the last two in a file,
-//! and the rest in memory.
+//! Stores statuses, active topics, ledgers and snapshot progress in the status topic. A standalone
+//! worker keeps ledgers and snapshots in a file, and the rest in memory.
 //!
 //! Invariant: `put` never waits. During a broker outage, the last value of each key is kept.
 //!
@@ -30,10 +29,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct Statuses {
     pub jobs: BTreeMap<Job, Status>,
-    /// The active topics of each connector.
     pub topics: BTreeMap<String, BTreeSet<String>>,
     pub ledgers: BTreeMap<String, BTreeMap<EntryKey, Entry>>,
-    /// The snapshots of each connector, by their ids.
+    /// Snapshots by connector name and snapshot id.
     pub snapshots: BTreeMap<String, BTreeMap<String, Snapshot>>,
 }
 
@@ -50,7 +48,7 @@ impl Statuses {
     fn apply(&mut self, record: StatusRecord) {
         match record {
             StatusRecord::Job(job, Some(status)) => {
-                // A worker may report that it has stopped a job after the next one has started it.
+                // A job's old worker may report it stopped after its new worker has started it.
                 let has_moved = |known: &Status| known.worker_id != status.worker_id && known.generation >= status.generation;
                 let known = self.jobs.get(&job).filter(|known| known.state == State::Running);
                 if !(status.state == State::Unassigned && known.is_some_and(has_moved)) {
@@ -110,7 +108,7 @@ pub struct StatusStore {
     statuses: watch::Sender<Statuses>,
     log: Option<TopicLog>,
     file: Option<MapFile>,
-    /// An entry stays until the brokers have it.
+    /// Status records that the brokers have not yet acknowledged.
     unwritten: watch::Sender<PendingWrites>,
 }
 
@@ -141,7 +139,7 @@ impl StatusStore {
         Ok(StatusStore { statuses, log: Some(log), file: None, unwritten: watch::Sender::default() })
     }
 
-    /// The caller must drop the result before it writes.
+    /// Returns a read guard, which must be dropped before writing to the store.
     pub fn read(&self) -> watch::Ref<'_, Statuses> {
         self.statuses.borrow()
     }
@@ -167,7 +165,7 @@ impl StatusStore {
             return log.read_to_end().await;
         }
         let Some(file) = self.file.as_ref().filter(|_| !records.is_empty()) else { return Ok(()) };
-        // The status shows the records also if the disk is full.
+        // Always update memory, so that the status is current even if the disk is full.
         self.statuses.send_modify(|statuses| records.iter().for_each(|record| statuses.apply(record.clone())));
         file.write(encoded).await
     }
@@ -182,7 +180,6 @@ impl StatusStore {
         let _ = self.unwritten.subscribe().wait_for(PendingWrites::is_empty).await;
     }
 
-    /// The background loop that writes pending records to the topic.
     pub async fn run_write_loop(self: Arc<StatusStore>) {
         let Some(log) = &self.log else { return };
         let (mut unwritten, mut last_error) = (self.unwritten.subscribe(), None);

@@ -32,7 +32,7 @@ impl TestLog {
         self.records.reverse();
     }
 
-    /// Applies at most `count` of the records that `state` lacks.
+    /// Applies up to `count` unread records to `state`.
     pub fn feed(&self, state: &mut ConfigState, count: usize) {
         let first = self.records.partition_point(|(revision, _)| *revision <= state.revision);
         for (revision, (key, value)) in self.records[first..].iter().take(count) {

@@ -1,4 +1,4 @@
-//! Creates a compacted topic of the workers, or checks one that exists.
+//! Creates or validates a compacted internal topic.
 //!
 //! Source: `KafkaTopicBasedBackingStore`, `TopicAdmin`.
 
@@ -12,10 +12,9 @@ use tracing::{info, warn};
 
 use super::failure::client_failure;
 
-/// Java's default, which needs three brokers there.
+/// Java's default replication factor.
 const DEFAULT_REPLICAS: usize = 3;
 
-/// A compacted internal topic, and the settings to create it with.
 #[derive(Clone, Debug)]
 pub struct InternalTopic {
     pub name: String,
@@ -25,15 +24,14 @@ pub struct InternalTopic {
     pub partitions: i32,
     /// -1 is the brokers' default. `None` means 3, capped at the number of brokers.
     pub replication_factor: Option<i16>,
-    /// Topic configs. `cleanup.policy`, `partitions`, `replication.factor` and `topic` do not count.
+    /// Topic configs. `cleanup.policy`, `partitions`, `replication.factor` and `topic` are ignored.
     pub configs: Properties,
     /// `internal.topics.automatic.creation.enable`.
     pub may_be_created: bool,
 }
 
 impl InternalTopic {
-    /// Creates the topic if it is missing, and returns whether it did. Refuses one whose records the
-    /// brokers would delete.
+    /// Creates the topic if missing, and returns whether it did. Rejects a `delete` cleanup policy.
     pub async fn ensure(&self, admin: &Admin) -> Result<bool> {
         match admin.cluster().topic(&self.name, AutoCreate::Never).await {
             Ok(_) => self.check(admin).await.map(|()| false),
@@ -60,8 +58,8 @@ impl InternalTopic {
         let mut configs = self.configs.clone();
         configs.retain(|key, _| !["partitions", "replication.factor", "topic"].contains(&key.as_str()));
         configs.insert("cleanup.policy".to_owned(), "compact".to_owned());
-        // No other replica would have a config after a power cut. Offsets are not synced, because
-        // they could then outlive the records before them.
+        // With one replica, flush configs so that they survive power loss. Offsets are not flushed,
+        // because they could then survive while their records are lost.
         if replicas == 1 && self.key == "config.storage.topic" {
             configs.entry("flush.messages".to_owned()).or_insert_with(|| "1".to_owned());
         }
@@ -121,7 +119,7 @@ impl InternalTopic {
                 Ok(entries) => {
                     return Ok(entries.into_iter().find(|it| it.name == "cleanup.policy").and_then(|it| it.value).unwrap_or_default());
                 }
-                // Brokers learn of a new topic a moment after the controller.
+                // Retry, because a new topic's metadata takes a moment to reach the brokers.
                 Err(error) => attempts.pause(error).await?,
             }
         }

@@ -22,7 +22,7 @@ pub(super) struct AppliedSecrets {
 }
 
 impl AppliedSecrets {
-    /// Forgets the connectors that are gone, and the tasks that have newer configs.
+    /// Drops the entries of deleted connectors and reconfigured tasks.
     pub(super) fn keep_current(&mut self, tasks_revision: impl Fn(&str) -> Option<Revision>) {
         self.of_tasks.retain(|name, noted| tasks_revision(name) == Some(noted.tasks_revision));
         self.of_connectors.retain(|name, _| tasks_revision(name).is_some());

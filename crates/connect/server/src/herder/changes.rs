@@ -21,12 +21,11 @@ use super::error::{HerderError, Result};
 use super::leader::{ConfigChange, rebalance_error};
 use super::leader_client::{LeaderCall, Signature};
 
-/// The group's protocol has 32,767 bytes for a name, and the ids of clients contain it.
+/// The group protocol limits strings to 32,767 bytes, and client ids include the connector name.
 const MAX_NAME_BYTES: usize = 10_000;
 /// How long a response waits for the change to appear in the statuses. The change applies anyway.
 const STATUS_WAIT: Duration = Duration::from_secs(1);
 
-/// Computes a connector's new config from its current one.
 type ConfigEditFn<'a> = &'a (dyn Fn(Option<&Properties>) -> Result<Properties> + Sync);
 
 impl Core {
@@ -119,7 +118,7 @@ impl Core {
         let change = self.begin_change("Only the leader can transition connectors to the STOPPED state.").await?;
         let connector = change.configs.connectors.get(name).ok_or_else(|| HerderError::NotFound(format!("Unknown connector {name}")))?;
         if change.configs.target_state(name) != TargetState::Stopped || !connector.tasks.is_empty() {
-            // A leader that dies between the two leaves a running connector, which gets tasks again.
+            // If the leader dies between these writes, the connector just regenerates its tasks.
             let stopped = ConfigRecord::TargetState(name.to_owned(), Some(TargetState::Stopped));
             change.write(vec![vec![ConfigRecord::Commit(name.to_owned(), 0)], vec![stopped]]).await?;
         } else {
@@ -143,8 +142,8 @@ impl Core {
 }
 
 impl Herder {
-    /// Restores hidden secrets, validates and stores a config, which has the key `name`. Returns
-    /// whether the connector is new.
+    /// Restores masked secrets, then validates and stores the config, which must include `name`.
+    /// Returns whether the connector was created.
     pub(crate) async fn put_connector_config(
         &self,
         name: &str,
@@ -177,7 +176,7 @@ impl Herder {
         if !change.configs.connectors.contains_key(name) {
             return Err(HerderError::connector_not_found(name));
         }
-        // In the other order a stopped connector would run for a moment.
+        // Delete the config before the target state, or a stopped connector would briefly run.
         change
             .write(vec![vec![ConfigRecord::Connector(name.to_owned(), None)], vec![ConfigRecord::TargetState(name.to_owned(), None)]])
             .await?;
@@ -190,7 +189,6 @@ impl Herder {
         Ok(())
     }
 
-    /// Pauses, resumes or stops a connector.
     pub(crate) async fn set_target_state(&self, name: &str, state: TargetState) -> Result<()> {
         let core = self.core().await?;
         if state == TargetState::Stopped {
@@ -211,11 +209,11 @@ impl Herder {
         Ok(())
     }
 
-    /// Alters these offsets, or with `None` resets all. Returns the message for the user.
+    /// Alters offsets, or resets them all if `offsets` is `None`. Returns the response message.
     pub(crate) async fn modify_offsets(&self, name: &str, offsets: Option<OffsetChanges>) -> Result<String> {
         let core = self.core().await?;
         let connector = core.stopped_connector(name).await?;
-        // A task stores its offsets when it stops, and would overwrite the user's.
+        // Wait for the tasks to stop, because their final commit would overwrite the new offsets.
         core.settle(&|job| job.connector == name).await;
         let (mut membership, tasks) = (core.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));
         let released = membership.wait_for(|group| group.owners.range(tasks.clone()).next().is_none());
@@ -231,7 +229,7 @@ impl Herder {
         core.worker.modify_offsets(name, &latest.config, offsets).await.map_err(HerderError::from_request_error)
     }
 
-    /// Makes every worker, this one too, set the level. The caller has checked it.
+    /// Sets a log level on all workers. The caller must have validated it.
     pub(crate) async fn set_cluster_log_level(&self, logger: &str, level: &str) -> Result<()> {
         self.core().await?.announce(ConfigRecord::LogLevel { logger: logger.to_owned(), level: level.to_owned() }).await
     }
@@ -245,7 +243,7 @@ impl Herder {
         if cluster.needs_signatures() {
             cluster.signing.verify(core.configs.snapshot().session_key.as_ref(), body, signature)?;
         }
-        // The sender asks again when it knows the new leader.
+        // Do not forward: the sender retries once it discovers the new leader.
         let refuse_to_forward = |error| match error {
             HerderError::Forward { reason, .. } => HerderError::RebalanceNeeded(reason.to_owned()),
             error => error,

@@ -34,7 +34,6 @@ pub(super) struct Core {
 }
 
 impl Core {
-    /// Reads to the end of the config topic and returns the configs.
     pub(super) async fn latest_configs(&self, limit: Duration) -> Result<Arc<ConfigState>> {
         Ok(timeout(limit, self.configs.refresh()).await.map_err(|_| timeout_error(limit))??)
     }

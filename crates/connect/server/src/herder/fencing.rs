@@ -1,8 +1,8 @@
-//! Keeps two generations of a source's tasks from writing at once, for exactly-once sources.
+//! Zombie fencing for exactly-once sources: stops two task generations from writing concurrently.
 //!
-//! A task fences the earlier task of its own number when it starts its producer. After new task
-//! configs that is not enough, because work may have moved between numbers. So the leader fences
-//! all earlier tasks first, and then records how many there are now.
+//! A task's producer fences the previous task with the same id. That is not enough after
+//! reconfiguration, because work may move between tasks. So the leader first fences all old tasks,
+//! then records the new task count.
 //!
 //! Source: `DistributedHerder.ZombieFencing`; KIP-618.
 
@@ -35,7 +35,7 @@ impl Core {
         self.worker.plugins().connector_type(&connector.config) == Some(PluginType::Source)
     }
 
-    /// Makes sure that no task from before the connector's last task configs can write.
+    /// Fences all tasks that predate the connector's latest task configs.
     pub(super) async fn fence_zombies(&self, name: &str) -> Result<()> {
         // A concurrent round would fence the tasks that the first round allowed to start.
         let round = self.fencing_lock(name).await;

@@ -17,7 +17,6 @@ impl Herder {
         self.core().await?.begin_change("Only the leader can change this connector.").await.map(drop)
     }
 
-    /// Returns the URL of the leader, if that is known to be another worker.
     pub(crate) fn remote_leader_url(&self) -> Option<String> {
         if let Leader::Other { url } = &self.started()?.membership.borrow().leader { Some(url.clone()) } else { None }
     }
@@ -39,7 +38,7 @@ impl Herder {
         Ok(self.core().await?.configs.snapshot().target_state(name))
     }
 
-    /// Stops a connector, and waits until no worker has a task of it. The caller sets the timeout.
+    /// Stops a connector and waits for its tasks on all workers. The caller must apply a timeout.
     pub(crate) async fn stop_everywhere(&self, name: &str) -> Result<()> {
         self.set_target_state(name, TargetState::Stopped).await?;
         let (mut membership, tasks) = (self.core().await?.membership.subscribe(), Job::task(name, 0)..=Job::task(name, u32::MAX));
@@ -52,12 +51,12 @@ impl Herder {
         Ok(self.core().await?.worker.offsets(name, config).await?)
     }
 
-    /// Returns whether this worker has the class and the secrets of a config.
+    /// Returns whether this worker has the connector's class and can resolve its secrets.
     pub(crate) async fn can_load_config(&self, config: &Properties) -> Result<bool> {
         Ok(self.core().await?.worker.resolve(config).await.is_ok())
     }
 
-    /// Returns what the worker's own store has for a source, whatever its config is.
+    /// Returns a source's offsets from the worker's global offset store, ignoring its config.
     pub(crate) async fn offsets_by_name(&self, name: &str) -> Result<Vec<(JsonMap, JsonMap)>> {
         Ok(self.core().await?.worker.offsets_by_name(name).await?)
     }

@@ -1,4 +1,4 @@
-//! The leader's writes to the config topic, and how the other workers ask for them.
+//! The leader's writes to the config topic, and followers' requests for such writes.
 //!
 //! Source: `DistributedHerder`.
 
@@ -71,7 +71,7 @@ impl Core {
         change.write(vec![tasks, vec![commit]]).await
     }
 
-    /// Asks the leader at `url`, and reads what it has written.
+    /// Sends a request to the leader at `url`, then catches up with the config topic.
     pub(super) async fn call_leader(&self, url: &str, call: LeaderCall, connector: &str, body: Bytes) -> Result<()> {
         let (Some(client), Some(cluster)) = (&self.context.leader_client, &self.cluster) else {
             let text = "this worker has no way to reach the leader; give MirrorMaker dedicated.mode.enable.internal.rest=true";

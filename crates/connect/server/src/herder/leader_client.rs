@@ -23,7 +23,7 @@ pub(crate) enum LeaderCall {
 }
 
 pub(crate) struct LeaderRequest<'a> {
-    /// What the leader advertises, such as `http://host:8083/`.
+    /// The leader's advertised URL, such as `http://host:8083/`.
     pub(crate) leader_url: &'a str,
     pub(crate) call: LeaderCall,
     pub(crate) connector: &'a str,
@@ -34,7 +34,6 @@ pub(crate) struct LeaderRequest<'a> {
 
 #[async_trait]
 pub(crate) trait LeaderClient: Send + Sync {
-    /// Sends the request once, within a timeout. Any status but 2xx is an error, whose text has
-    /// the leader's message.
+    /// Sends the request once, with a timeout. A non-2xx status fails with the leader's message.
     async fn send(&self, request: LeaderRequest<'_>) -> Result<(), String>;
 }

@@ -11,7 +11,6 @@ use super::Herder;
 use super::core::{Core, CONFIG_TIMEOUT};
 use super::error::{HerderError, Result};
 
-/// The maximum number of pending snapshots per connector.
 const MAX_OPEN_SNAPSHOTS: usize = 1000;
 const MAX_TABLE_BYTES: usize = 1000;
 

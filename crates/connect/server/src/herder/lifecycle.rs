@@ -33,9 +33,8 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 type ConfigEvents = mpsc::UnboundedReceiver<ConfigEvent>;
 
 impl Herder {
-    /// Starts the worker, and works until `stop` returns. Then it stops all connectors and tasks,
-    /// and leaves the group. It waits for brokers that are away, and fails for a wrong setting, such
-    /// as a config topic of two partitions.
+    /// Runs the worker until `stop` completes, then stops all jobs and leaves the group. Waits for
+    /// unreachable brokers, but fails on misconfiguration such as a multi-partition config topic.
     pub(crate) fn run<'a>(self: &'a Arc<Herder>, mut stop: BoxFuture<'a, ()>) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
             let started = tokio::select! {
@@ -164,7 +163,7 @@ impl Herder {
             self.halt(core).await;
             ended.unwrap_or_else(|| Err(anyhow!(member.refusal.unwrap_or_default())))
         };
-        // The lease lasts while the tasks stop, so that no other worker starts them before.
+        // Keep the lease while tasks stop, so that no other worker starts them too early.
         let result = tokio::select! {
             result = being_member => result,
             result = keeping => result,

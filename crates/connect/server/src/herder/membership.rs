@@ -1,4 +1,4 @@
-//! What a worker knows about its group. A standalone worker leads a group of one forever.
+//! A worker's view of its group. A standalone worker is always the leader.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Leader {
-    /// This worker is outside its group, for this reason.
+    /// This worker is not a group member. Holds the reason.
     Unknown(String),
-    /// The term differs each time that this worker becomes the leader.
+    /// This worker is the leader. The term changes with each election.
     This {
         term: u64,
     },
@@ -19,7 +19,7 @@ pub(super) enum Leader {
 }
 
 pub(super) struct Membership {
-    /// Unchanged during a rebalance.
+    /// The last known leader. Not updated until a rebalance completes.
     pub(super) leader: Leader,
     pub(super) is_rebalancing: bool,
     /// The member id and generation at the coordinator, which are newer during a rebalance.

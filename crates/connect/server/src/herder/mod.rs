@@ -1,8 +1,8 @@
 //! The herder keeps the configs and statuses of connectors, and decides what its worker runs.
 //!
-//! A request writes records to the config store. The [`schedule`] compares the stored configs and the
-//! jobs that the [`group`] has assigned with what runs, and starts and stops the difference. A
-//! standalone herder is the same with its stores in memory, and with all jobs assigned to it.
+//! Requests write to the config store. The [`schedule`] starts and stops jobs to match the stored
+//! configs and the [`group`] assignment. A standalone herder uses in-memory stores and owns all
+//! jobs.
 //!
 //! Source: `AbstractHerder`, `StandaloneHerder`, `DistributedHerder`.
 
@@ -53,8 +53,7 @@ enum Phase {
     Stopped,
 }
 
-/// Callers limit the time of a request, and may drop it at any moment. A request that comes before
-/// the herder is ready waits for that.
+/// Requests wait until the herder is ready. Callers apply timeouts, and may cancel at any time.
 pub(crate) struct Herder {
     config: Arc<WorkerConfig>,
     plugins: Arc<Plugins>,
@@ -65,12 +64,12 @@ pub(crate) struct Herder {
 }
 
 impl Herder {
-    /// Returns at once; [`Herder::run`] does the work.
+    /// Creates a standalone herder. Call [`Herder::run`] to start it.
     pub(crate) fn standalone(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext) -> Arc<Herder> {
         Herder::new(config, plugins, context, None)
     }
 
-    /// As [`Herder::standalone`]. It fails if the keys of the worker's config contradict each other.
+    /// Creates a distributed herder. Fails if the worker config is inconsistent.
     pub(crate) fn distributed(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext) -> anyhow::Result<Arc<Herder>> {
         let cluster = Arc::new(ClusterSettings::new(&config)?);
         Ok(Herder::new(config, plugins, context, Some(cluster)))
@@ -93,13 +92,12 @@ impl Herder {
         }
     }
 
-    /// Returns the core without waiting for it.
+    /// Returns the core, or `None` if the herder has not started yet.
     fn started(&self) -> Option<Arc<Core>> {
         if let Phase::Running(core) = &*self.phase.borrow() { Some(Arc::clone(core)) } else { None }
     }
 
-    /// Waits until the herder has started. A distributed one has then joined its group. It waits for
-    /// ever if [`Herder::run`] ends before.
+    /// Waits until the herder has started and joined its group. Hangs if `run` exits first.
     pub(crate) async fn ready(&self) {
         let Ok(core) = self.core().await else { return std::future::pending().await };
         let _ = core.membership.subscribe().wait_for(|group| group.is_member()).await;

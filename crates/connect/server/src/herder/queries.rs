@@ -20,8 +20,7 @@ use super::error::{HerderError, Result};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Core {
-    /// Returns the configs. It catches up first if they lack the connector, which a user may just
-    /// have created through another worker.
+    /// Returns the configs, catching up first if `name` is missing: it may just have been created.
     pub(super) async fn configs_including(&self, name: &str) -> Arc<ConfigState> {
         let known = self.configs.snapshot();
         if known.connectors.contains_key(name) { known } else { self.latest_configs(CATCH_UP_TIMEOUT).await.unwrap_or(known) }
@@ -35,8 +34,8 @@ impl Core {
         self.worker.plugins().connector_type(config).map_or("unknown", PluginType::name)
     }
 
-    /// The configs decide what exists, because a status is removed a moment after its job. The ledger
-    /// and the snapshots stay empty, because they may be long and few callers need them.
+    /// Checks existence in `configs`, because statuses are removed with a delay. Omits the ledger
+    /// and snapshots, which may be large and are rarely needed.
     pub(super) fn connector_status(&self, configs: &ConfigState, name: &str) -> Option<ConnectorStateInfo> {
         let (stored, statuses) = (configs.connectors.get(name)?, self.statuses.read());
         let connector = statuses.jobs.get(&Job::connector(name))?.clone();
@@ -84,8 +83,7 @@ impl Herder {
         info.ok_or_else(|| HerderError::NotFound(format!("No status found for connector {name}")))
     }
 
-    /// Returns the statuses of all connectors at once, and none while the herder starts. Only those
-    /// that this worker runs have their ledgers.
+    /// Returns all statuses, or none during startup. Only local connectors include ledgers.
     pub(crate) fn known_statuses(&self) -> Vec<ConnectorStateInfo> {
         let Some(core) = self.started() else { return Vec::new() };
         let configs = core.configs.snapshot();
@@ -112,7 +110,7 @@ impl Herder {
         status.ok_or_else(|| HerderError::NotFound(format!("No status found for task {job}")))
     }
 
-    /// As in Java, a connector that does not exist has none.
+    /// As in Java, returns an empty list for an unknown connector.
     pub(crate) async fn active_topics(&self, name: &str) -> Result<Vec<String>> {
         self.require_setting("topic.tracking.enable", "Topic tracking is disabled.")?;
         let core = self.core().await?;

@@ -174,7 +174,7 @@ impl Core {
         connectors.iter().for_each(|name| self.statuses.reset_topics(name));
     }
 
-    /// Removes what a task on another worker has stored after its connector was deleted.
+    /// Removes ledger entries that a remote task wrote after its connector was deleted.
     fn purge_late_ledger_entries(&self) {
         let (statuses, configs) = (self.statuses.read(), self.configs.snapshot());
         let deleted = statuses.ledgers.keys().chain(statuses.snapshots.keys()).filter(|name| !configs.connectors.contains_key(*name));

@@ -77,7 +77,6 @@ impl StatusReporter {
         self.statuses.put(StatusRecord::Job(job.clone(), Some(self.status(State::Restarting, None, None))));
     }
 
-    /// Shows a herder error in the status of a local job.
     pub(super) fn set_last_error(&self, job: &Job, message: String) {
         if let Some(status) = self.own.lock().get_mut(job) {
             status.last_error = Some(LastError { message, timestamp: SystemClock::new().now_ms() });

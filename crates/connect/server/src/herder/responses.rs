@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use ottla_connect_api::Properties;
 use ottla_connect_core::storage::{Entry, EntryKey, Snapshot, Status};
 
-/// A config is as the user gave it: it has references to secrets, and passwords in plain text.
+/// The config is unmodified: references are unresolved and passwords are unmasked.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectorInfo {
     pub(crate) name: String,
@@ -33,9 +33,9 @@ pub(crate) struct ConnectorStateInfo {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
-    /// 503. The text says what the worker waits for.
+    /// HTTP 503. The message describes what the worker is waiting for.
     Starting(String),
     Healthy,
-    /// 500. The text says why the worker cannot handle requests.
+    /// HTTP 500. The message explains why the worker cannot handle requests.
     Unhealthy(String),
 }

@@ -1,4 +1,4 @@
-//! Restarts of connectors and tasks that a user asks for.
+//! User-requested restarts of connectors and tasks.
 //!
 //! Source: `RestartRequest`, `RestartPlan`; KIP-745.
 
@@ -19,7 +19,7 @@ fn should_restart(request: &RestartRequest, is_task: bool, state: State) -> bool
 }
 
 impl Core {
-    /// Returns the jobs that a request is for, on whichever worker they are.
+    /// Returns the jobs to restart, across all workers.
     pub(super) fn restart_plan(&self, request: &RestartRequest) -> Vec<Job> {
         let statuses = self.statuses.read();
         let jobs = statuses.jobs.range(Job::connector_range(&request.connector));
@@ -58,7 +58,7 @@ impl Herder {
         self.core().await?.restart(Job::task(name, task)).await
     }
 
-    /// Tells all workers, and returns the status with `RESTARTING` for what they will restart.
+    /// Broadcasts the request, and returns the status with affected jobs marked `RESTARTING`.
     pub(crate) async fn restart_connector_and_tasks(
         &self,
         name: &str,

@@ -1,8 +1,8 @@
 //! Decides which jobs this worker starts and stops, from its configs and assignment. No I/O.
 //!
-//! Invariant: a task starts with new configs only after the connector's old tasks have stopped,
-//! because the new ones may divide the work differently. On this worker the schedule sees to that.
-//! On the others a rebalance does: a worker stops its outdated tasks before it joins.
+//! Invariant: a reconfigured task starts only after all the connector's old tasks have stopped,
+//! because the work may be split differently. The schedule enforces this locally. Across workers,
+//! each stops its outdated tasks before joining the rebalance.
 //!
 //! Invariant: a task neither starts nor resumes its work with a config that the user has replaced.
 //!
@@ -18,12 +18,11 @@ use ottla_connect_rest::bodies::TargetState;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum JobAction {
     Start(Job),
-    /// [`Schedule::stopped`] must follow.
+    /// Stop the job. The caller must then call [`Schedule::stopped`].
     Stop(Job),
     SetTargetState(Job, TargetState),
 }
 
-/// A job that the worker has been told to start.
 struct StartedJob {
     revision: Revision,
     target_state: TargetState,
@@ -86,12 +85,12 @@ impl Schedule {
         configs.rebalance_revision > self.assigned_at
     }
 
-    /// Returns whether the job runs here with the config of this revision, and is not told to stop.
+    /// Returns whether the job is running locally at this config revision and is not stopping.
     pub(super) fn runs(&self, job: &Job, revision: Option<Revision>) -> bool {
         self.slots.get(job).is_some_and(|slot| !slot.is_stopping && Some(slot.revision) == revision)
     }
 
-    /// Returns whether the job is this worker's. One that has not started yet needs no restart.
+    /// Requests a restart if the job has started. Returns whether this worker owns the job.
     pub(super) fn restart(&mut self, job: &Job) -> bool {
         if let Some(slot) = self.slots.get_mut(job) {
             slot.must_restart = true;
@@ -103,7 +102,7 @@ impl Schedule {
         self.slots.iter().filter(|(_, slot)| slot.is_stopping).map(|(job, _)| job)
     }
 
-    /// Returns whether the job was stopped for a restart that a user has asked for.
+    /// Marks a job as stopped. Returns whether the stop was part of a user-requested restart.
     pub(super) fn stopped(&mut self, job: &Job) -> bool {
         self.slots.remove(job).is_some_and(|slot| slot.must_restart)
     }
@@ -137,7 +136,6 @@ impl Schedule {
     }
 }
 
-/// Returns the target state for a job that is not running yet.
 fn initial_target_state(job: &Job, configs: &ConfigState, announced: &StartupConfigs) -> TargetState {
     let is_replaced =
         configs.connectors.get(&job.connector).filter(|_| job.task.is_some()).is_some_and(|stored| {

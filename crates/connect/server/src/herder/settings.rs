@@ -2,8 +2,8 @@
 //!
 //! Source: `DistributedConfig`.
 //!
-//! Differs: `scheduled.rebalance.max.delay.ms` is 0 by default, where Java has five minutes. A task
-//! starts here in milliseconds, so moving it twice costs less than having it stand still.
+//! Differs: `scheduled.rebalance.max.delay.ms` defaults to 0 instead of five minutes. Tasks start
+//! in milliseconds, so moving one twice is cheaper than leaving it idle.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,19 +17,18 @@ use super::leader_client::LeaderClient;
 use super::schedule::StartupConfigs;
 use super::signing::RequestSigner;
 
-/// What a worker without a port advertises, as in Java.
+/// The URL advertised by a worker with no REST listener, as in Java.
 pub(crate) const NO_URL: &str = "NOTUSED";
 
 pub(crate) type SetLogLevel = Arc<dyn Fn(&str, &str) + Send + Sync>;
 
-/// The dependencies that the host program supplies to a herder.
 pub(crate) struct HerderContext {
     /// The id shown in statuses, such as `host:8083`.
     pub(crate) worker_id: String,
     /// The URL that the worker advertises, such as `http://host:8083/`.
     pub(crate) url: String,
-    /// Without one, a follower cannot store task configs or fence tasks, so it gets no such work.
-    /// With one, no other worker of the group may have the same `worker_id`.
+    /// If `None`, a follower is assigned no jobs that need to store task configs or fence tasks. If
+    /// set, `worker_id` must be unique in the group.
     pub(crate) leader_client: Option<Arc<dyn LeaderClient>>,
     pub(crate) set_log_level: SetLogLevel,
     /// Configs from the startup files. Tasks with other configs wait for `Herder::withdraw`.

@@ -1,4 +1,4 @@
-//! Makes session keys, and signs and verifies the requests that workers send to their leader.
+//! Generates session keys, and signs and verifies requests to the leader.
 //!
 //! Source: `InternalRequestSignature`, `DistributedHerder.checkForKeyRotation`; KIP-507.
 
@@ -28,7 +28,7 @@ type Algorithm = &'static (&'static str, &'static hmac::Algorithm, usize);
 pub(super) struct RequestSigner {
     key_algorithm: Algorithm,
     key_bytes: usize,
-    /// Zero keeps a key forever.
+    /// Zero disables key rotation.
     key_ttl_ms: i64,
     signs_with: Algorithm,
     accepts: Vec<Algorithm>,

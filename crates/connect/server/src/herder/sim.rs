@@ -42,7 +42,6 @@ impl Node {
     }
 }
 
-/// Generates a connector's task configs.
 fn generate_task_configs(connector: &Properties) -> Vec<Properties> {
     vec![connector.clone(); connector["version"].parse::<usize>().unwrap() % 5]
 }
@@ -52,7 +51,7 @@ struct SimCluster {
     protocol: Protocol,
     max_delay: Duration,
     log: TestLog,
-    /// The first is the leader.
+    /// The first node is the leader.
     nodes: Vec<Node>,
     assignor: Assignor,
     is_rebalancing: bool,

@@ -1,5 +1,5 @@
-//! The key that protects the port of the Java worker. Only this process and that worker have it, and
-//! each accepts only the other. Java's REST server reads no PEM, so it gets the key as JKS.
+//! The key for mutual TLS between this process and the Java worker. It is written as JKS, because
+//! Java's REST server cannot read PEM.
 //!
 //! Source: the JDK's `JavaKeyStore` and `KeyProtector`.
 
@@ -24,7 +24,7 @@ const OCTET_STRING: u8 = 0x04;
 /// The algorithm 1.3.6.1.4.1.42.2.17.1.1 without parameters, in DER.
 const KEY_PROTECTOR: &[u8] = b"\x30\x0e\x06\x0a\x2b\x06\x01\x04\x01\x2a\x02\x11\x01\x01\x05\x00";
 const DIGEST_BYTES: usize = 20;
-/// A key lasts for one run of the worker, however long that is.
+/// Long, because the key is never rotated while the worker runs.
 const VALIDITY_DAYS: u32 = 20 * 365;
 
 /// Returns a new keystore for Java, also used as its truststore, and matching client TLS.

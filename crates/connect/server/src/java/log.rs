@@ -11,8 +11,8 @@ use tracing::{Level, debug, error, info, warn};
 const MAX_LINE_BYTES: u64 = 16 << 10;
 const MAX_CAUSE_CHARS: usize = 500;
 
-/// The files for Kafka 4's log4j and for Kafka 3's, each with the option that names it. Apache's own
-/// classes log hundreds of lines at each start, so only plugins keep the level INFO.
+/// The log4j configs for Kafka 4 and Kafka 3, each with its JVM option. Only plugins log at INFO,
+/// because Apache's own classes log hundreds of lines at startup.
 pub(super) const LOG4J_CONFIGS: [(&str, &str, &str); 2] = [
     (
         "log4j2.properties",
@@ -68,11 +68,10 @@ impl LogSecrets {
     }
 }
 
-/// The parser state for one output stream.
 struct LogLineParser {
-    /// A line without a level, as in a stack trace, has that of the line before.
+    /// The previous line's level, inherited by lines without one, such as stack traces.
     level: Level,
-    /// The last line that may say why the worker has ended.
+    /// The last line that may explain why the worker exited.
     cause: Option<String>,
 }
 
@@ -94,7 +93,7 @@ impl LogLineParser {
     }
 }
 
-/// Returns the last error at the end of the stream. Lines before the first level have `level`.
+/// Logs a stream until EOF, and returns its last error line. `level` is the initial log level.
 pub(super) async fn forward_output(output: impl AsyncRead + Unpin, level: Level, secrets: Arc<LogSecrets>) -> Option<String> {
     let (mut output, mut lines, mut bytes) = (BufReader::new(output), LogLineParser { level, cause: None }, Vec::new());
     while (&mut output).take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes).await.is_ok_and(|count| count > 0) {

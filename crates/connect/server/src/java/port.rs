@@ -33,8 +33,8 @@ impl Unavailable {
     }
 }
 
-/// Returns whether Java's REST API can address a connector by this name. Kafka 4 stores other ones too,
-/// and then rejects every request for them.
+/// Returns whether Java's REST API can address this connector name. Kafka 4 can create connectors
+/// that it then cannot address.
 pub(crate) fn is_addressable(name: &str) -> bool {
     trim(name) == name && !["", ".", ".."].contains(&name) && !name.contains(|it: char| it.is_control() || r"/\%".contains(it))
 }
@@ -69,7 +69,7 @@ impl JavaClient {
         self.first.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns the status and the JSON of the first worker that answers. `Null` stands for no body.
+    /// Returns the status and body from the first worker that responds. An empty body is `Null`.
     pub(super) async fn send(&self, method: &Method, target: &str, body: &Value) -> Result<(StatusCode, Value), Unavailable> {
         let mut reasons = Vec::new();
         let (later, sooner) = self.urls.split_at(self.first.load(Ordering::Relaxed) % self.urls.len());
@@ -115,8 +115,8 @@ impl JavaClient {
         }
     }
 
-    /// Returns a connector's config and tasks. Unlike the list of connectors, the answer comes only
-    /// after the worker has read its configs. The caller sets the timeout.
+    /// Returns a connector's config and tasks. Unlike the connector list, this waits until the
+    /// worker has read its configs. The caller must apply a timeout.
     pub(super) async fn info(&self, name: &str) -> Result<Option<Value>, Unavailable> {
         loop {
             match self.send(&Method::GET, &format!("/connectors/{}", encode_segment(name)), &Value::Null).await? {

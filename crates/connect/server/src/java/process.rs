@@ -1,7 +1,7 @@
-//! One run of Apache's worker, as a child of this process.
+//! Runs Apache's Java worker as a child process.
 //!
-//! Invariant: the child ends with this process, however that ends. Invariant: its port is on the
-//! loopback address, and admits only the holder of a key that is made for this run.
+//! Invariant: the child exits when this process does, even after a crash.
+//! Invariant: it listens only on loopback, and requires a key generated for this run.
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
@@ -24,8 +24,8 @@ use super::properties::to_properties_text;
 use super::settings::ChildSettings;
 
 const MAIN_CLASS: &str = "org.apache.kafka.connect.cli.ConnectDistributed";
-/// A shell leads the process group of the child. Its input ends when this process closes the pipe or
-/// dies, and then it removes the child's folder and kills the group.
+/// Run by a shell that leads the child's process group. When this process closes the pipe or dies,
+/// the shell removes the child's directory and kills the group.
 const WATCHDOG_SCRIPT: &str = r#"trap '' HUP INT TERM; read -r line; rm -rf -- "$1"; kill -s KILL 0"#;
 /// The environment variables of Kafka's scripts, with their defaults.
 const ENV_DEFAULTS: [(&str, &str); 5] = [
@@ -37,14 +37,14 @@ const ENV_DEFAULTS: [(&str, &str); 5] = [
 ];
 const LOG_VARIABLE: &str = "KAFKA_LOG4J_OPTS";
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-/// A process that has left the group may hold the pipes open.
+/// Limits the wait for EOF, as a process outside the process group may hold the pipes open.
 const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Dropping it kills the child.
 pub(super) struct Process {
     java: Child,
     guard: Child,
-    /// It is kept apart, because waiting for the guard would close it.
+    /// The watchdog's stdin. Stored separately, because `wait` would close it.
     guard_input: Option<ChildStdin>,
     /// The tasks that forward stdout and stderr.
     copiers: Vec<JoinHandle<Option<String>>>,
@@ -94,7 +94,7 @@ impl Process {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).process_group(group).kill_on_drop(true);
         let mut java = command.spawn().with_context(|| format!("cannot run {}", settings.java.display()))?;
         let mut copiers = Vec::new();
-        // The JVM itself reports on either stream why it cannot start.
+        // The JVM may print startup errors to either stdout or stderr.
         copiers.extend(java.stdout.take().map(|output| tokio::spawn(log::forward_output(output, Level::ERROR, Arc::clone(secrets)))));
         copiers.extend(java.stderr.take().map(|output| tokio::spawn(log::forward_output(output, Level::ERROR, Arc::clone(secrets)))));
         let port = Arc::new(JavaClient::new(vec![url], Some(tls), None));
@@ -113,7 +113,7 @@ impl Process {
         }
     }
 
-    /// Lets the child stop its tasks, which store their offsets.
+    /// Stops the child gracefully, so that its tasks commit their offsets.
     pub(super) async fn stop(mut self) {
         if let Some(pid) = self.java.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)) {
             let _ = kill_process(pid, Signal::TERM);
@@ -124,7 +124,7 @@ impl Process {
         self.kill().await;
     }
 
-    /// Kills what is left, and returns the last error in the child's output.
+    /// Kills any remaining processes, and returns the last error in the child's output.
     pub(super) async fn kill(mut self) -> Option<String> {
         let _ = self.java.kill().await;
         drop(self.guard_input);

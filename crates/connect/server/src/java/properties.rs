@@ -24,7 +24,7 @@ const RESERVED_KEY_PREFIXES: [&str; 11] = [
     "status.storage.",
 ];
 
-/// `given` has references instead of secrets, and Java resolves them.
+/// Secret references in `given` stay unresolved, for the Java worker to resolve.
 pub(super) fn child_properties(
     worker: &WorkerConfig,
     given: &Properties,
@@ -42,7 +42,7 @@ pub(super) fn child_properties(
     set("config.storage.topic", config_topic);
     set("status.storage.topic", status_topic);
     set("offset.flush.interval.ms", &values.integer("offset.flush.interval.ms").to_string());
-    // The group has one worker, so the tasks of a lost one have nobody to wait for.
+    // The group has only one worker, so delaying reassignment is pointless.
     set("scheduled.rebalance.max.delay.ms", "0");
     for store in ["config", "offset", "status"] {
         // The topics exist already, and Java's default would need three brokers.
@@ -68,7 +68,7 @@ fn share_credentials(child: &mut Properties) {
     }
 }
 
-/// Returns the text of a file, which Java reads as Latin-1.
+/// Serializes a properties file, which Java reads as Latin-1.
 pub(super) fn to_properties_text(properties: &Properties) -> String {
     properties.iter().map(|(key, value)| escape_property(key) + "=" + &escape_property(value) + "\n").collect()
 }

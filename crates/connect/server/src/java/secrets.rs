@@ -18,7 +18,7 @@ impl JavaWorkers {
     }
 
     async fn passwords_in(&self, plugins: &Plugins, config: &Properties) -> Option<BTreeSet<String>> {
-        // Java's connector may have more keys than one of the same name here.
+        // The Java connector may have more keys than the native connector of the same name.
         let mut all = self.passwords(config.get("connector.class")?).await?;
         for (prefix, class) in missing_plugins(plugins, config) {
             all.extend(self.passwords(&class).await?.iter().map(|key| format!("{prefix}{key}")));
@@ -34,7 +34,6 @@ impl JavaWorkers {
         Ok(())
     }
 
-    /// Registers the secrets of the child's properties and of all stored configs for redaction.
     pub(super) async fn register_stored_secrets(&self, worker: &WorkerConfig, plugins: &Plugins, child: &ChildSettings) -> Option<()> {
         let by_name = JavaSecrets { plugins, passwords: Some(BTreeSet::new()) };
         let mut stored = vec![by_name.redactor(worker, &child.properties).await.ok()?];

@@ -1,4 +1,4 @@
-//! The keys that begin with `java.`: which of Apache's workers run the connectors of jars.
+//! The `java.*` settings, which select the Java workers that run jar connectors.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -35,8 +35,7 @@ fn text<'a>(properties: &'a Properties, key: &str) -> Option<&'a str> {
     properties.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
 }
 
-/// Returns a worker's properties without those that only its child reads. They may refer to a
-/// provider of secrets that only Java has.
+/// Removes the properties meant only for the child JVM, which may use Java-only config providers.
 pub(crate) fn without_keys_of_child(given: &Properties) -> Properties {
     let mut own = given.clone();
     if text(given, LIBS_KEY).is_some() {
@@ -50,7 +49,7 @@ pub(crate) enum JavaSettings {
     Existing { port: Arc<JavaClient>, group: Option<String> },
 }
 
-/// The worker that the leader starts.
+/// The settings of the child Java worker that the leader starts.
 pub(crate) struct ChildSettings {
     pub(super) java: PathBuf,
     pub(super) class_path: OsString,
@@ -58,12 +57,12 @@ pub(crate) struct ChildSettings {
     pub(super) properties: Properties,
     pub(super) configs: InternalTopic,
     pub(super) statuses: InternalTopic,
-    /// The keys that `java.worker.*` sets.
+    /// The keys overridden by `java.worker.*`.
     pub(super) overridden: Vec<String>,
 }
 
 impl JavaSettings {
-    /// Returns `None` for a worker without jars. `given` are its properties as the user wrote them.
+    /// Returns `None` if Java support is not configured. `given` holds the raw worker properties.
     pub(crate) fn new(worker: &WorkerConfig, given: &Properties, is_rest_key: fn(&str) -> bool) -> anyhow::Result<Option<JavaSettings>> {
         let resolved = worker.values().originals();
         let (libs, urls) = (text(resolved, LIBS_KEY), text(resolved, URL));
@@ -123,7 +122,7 @@ pub(crate) fn topics_of_child(worker: &WorkerConfig) -> [InternalTopic; 2] {
     })
 }
 
-/// Takes the folder of the jars, or that of a whole distribution.
+/// `given` is a directory of jars, or the root of a Kafka distribution.
 fn class_path(given: &Path) -> anyhow::Result<OsString> {
     let libs = Some(given.join("libs")).filter(|libs| libs.is_dir()).unwrap_or_else(|| given.to_owned());
     let files = std::fs::read_dir(&libs).with_context(|| format!("{LIBS_KEY}: cannot read {}", libs.display()))?;

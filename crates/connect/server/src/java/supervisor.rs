@@ -1,7 +1,7 @@
-//! Runs Apache's worker while this worker leads its group, and starts it again when it ends.
+//! Runs the Java worker while this worker is the leader, and restarts it when it exits.
 //!
-//! Only the leader runs one. Java's workers call each other, so several would each need a port that
-//! other machines reach, beside the one that the user has secured.
+//! Only the leader runs a JVM. Multiple Java workers would call each other, so each would need an
+//! exposed port in addition to the one that the user has secured.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -29,12 +29,12 @@ const MAX_BACKOFF: Duration = Duration::from_secs(60);
 const BACKOFF_RESET_UPTIME: Duration = Duration::from_secs(120);
 const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// A reference may name a file whose read blocks.
+/// Limits secret resolution, because reading a referenced file may block.
 const SECRETS_TIMEOUT: Duration = Duration::from_secs(60);
-/// A child whose port is silent for this long is killed.
+/// A child that does not respond for this long is killed.
 const LIVENESS_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Returns after `stop`, when the child has ended.
+/// Runs until `stop` completes and the child has exited.
 pub(crate) async fn supervise(
     java: Arc<JavaWorkers>,
     worker: Arc<WorkerConfig>,
@@ -99,7 +99,7 @@ impl Supervisor<'_> {
         herder.ready().await;
         self.open_topics(settings).await;
         loop {
-            // A worker that has lost its brokers keeps its child, which finds them again too.
+            // Keep the child running during a broker outage, because it reconnects by itself.
             tokio::select! {
                 biased;
                 () = herder.wait_until_follower() => {}
@@ -185,7 +185,7 @@ impl Supervisor<'_> {
             Some(process) => process.kill().await,
             None => None,
         };
-        // A later error may be a connector's, with a secret that a status must not show.
+        // Show only startup errors. Later ones may come from a connector and contain secrets.
         match cause.filter(|_| !had_started) {
             Some(cause) => (format!("{what} at its start: {cause}"), false),
             None => (what, had_started),
@@ -198,7 +198,7 @@ async fn is_responsive(java: &JavaWorkers, port: &JavaClient) -> bool {
     java.poll().await.is_ok() || timeout(POLL_INTERVAL, port.get("/")).await.is_ok_and(|root| root.is_ok())
 }
 
-/// Also creates the topic of statuses, with as many replicas as this worker's own.
+/// Also creates the Java group's status topic, with the same replication factor as ours.
 async fn open_configs(worker: &WorkerConfig, settings: &ChildSettings) -> Result<ConfigStore> {
     let (admin, consumer) = (worker.client_properties(ClientKind::Admin), worker.client_properties(ClientKind::Consumer));
     let connected = Admin::connect(&client_config(ClientKind::Admin, &admin)?).await;

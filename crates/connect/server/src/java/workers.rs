@@ -57,14 +57,13 @@ impl JavaConnector {
     }
 }
 
-/// The latest responses of the Java workers.
 #[derive(Default)]
 struct CachedState {
     connectors: Option<Connectors>,
     plugins: Option<Value>,
     /// The password keys of each class.
     passwords: BTreeMap<String, BTreeSet<String>>,
-    /// A read has timed out. Further ones fail at once, until a poll is answered.
+    /// Set after a read times out. Further reads fail fast until a poll succeeds.
     is_silent: bool,
     failures: u64,
 }
@@ -93,7 +92,7 @@ impl JavaWorkers {
         if let JavaSettings::Child(child) = &self.settings { Some(child) } else { None }
     }
 
-    /// Returns whether the leader starts the worker. Its offsets are then this worker's.
+    /// Returns whether the Java worker is a child process, which shares our offsets topic.
     pub(crate) fn is_child(&self) -> bool {
         self.child().is_some()
     }
@@ -105,12 +104,11 @@ impl JavaWorkers {
         }
     }
 
-    /// Returns the child worker's own internal topics.
     pub(crate) fn topics(&self) -> Vec<String> {
         self.child().into_iter().flat_map(|child| [child.configs.name.clone(), child.statuses.name.clone()]).collect()
     }
 
-    /// Returns the keys of the converters that Java's workers may have other defaults for.
+    /// Returns the converter keys whose defaults may differ on the Java workers.
     pub(crate) fn uncertain_converters(&self) -> Vec<&'static str> {
         let Some(child) = self.child() else { return vec!["key.converter", "value.converter"] };
         let is_overridden = |converter: &&str| child.overridden.iter().any(|key| key.starts_with(converter));
@@ -121,14 +119,13 @@ impl JavaWorkers {
         self.child().and_then(|child| child.properties.get("config.providers")).into_iter().flat_map(|all| all.split(',')).map(str::trim)
     }
 
-    /// Returns the id that the running child has in statuses.
     pub(crate) fn child_id(&self) -> Option<String> {
         Some(self.port().ok().filter(|_| self.is_child())?.urls.first()?.trim_start_matches("https://").to_owned())
     }
 
     pub(super) fn set_link(&self, link: LinkState) {
         self.link.send_replace(link);
-        // The next run may have other jars.
+        // Clear cached plugin data, because the jars may change before the next start.
         let mut memory = self.memory.lock();
         memory.passwords.clear();
         memory.is_silent = false;
@@ -203,7 +200,7 @@ impl JavaWorkers {
     async fn fetch_connectors(&self) -> Result<()> {
         let port = self.port()?;
         let mut connectors = list_connectors(&port).await?;
-        // A worker that starts lists only what it has read so far.
+        // A starting worker lists only the connectors that it has read so far.
         let has_all = self.memory.lock().connectors.as_ref().is_some_and(|known| known.keys().all(|name| connectors.contains_key(name)));
         if !has_all {
             port.has_started().await?;
@@ -259,7 +256,6 @@ impl JavaWorkers {
         self.stored_connector(&store.snapshot(), name)
     }
 
-    /// Fetches a connector's current state.
     pub(crate) async fn find(&self, name: &str) -> Result<Option<JavaConnector>> {
         if self.is_child() {
             let refreshed = timeout(CHANGE_TIMEOUT, self.store().await?.refresh()).await.map_err(|_| config_topic_error())?;
@@ -288,11 +284,11 @@ impl JavaWorkers {
 
     pub(crate) async fn has_plugin(&self, class: &str) -> Result<bool> {
         let (status, _) = self.send(&Method::GET, &path_of_plugin(class), &Value::Null).await?;
-        // A plugin that fails to describe itself exists all the same.
+        // A server error means that the plugin exists but failed to describe itself.
         Ok(!status.is_client_error())
     }
 
-    /// Returns the keys that a plugin declares as passwords, or `None` if Java does not tell.
+    /// Returns a plugin's password keys, or `None` if the Java worker does not report them.
     pub(super) async fn passwords(&self, class: &str) -> Option<BTreeSet<String>> {
         if let Some(known) = self.memory.lock().passwords.get(class) {
             return Some(known.clone());

@@ -16,7 +16,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The largest `tasks.max` that a worker accepts.
 const MAX_TASKS: u32 = 10_000;
 
-/// The connector has been stopped in `group`, and had `task_count` tasks before. Callers limit the time.
+/// `group` is where the connector ran `task_count` tasks. The caller must apply a timeout.
 pub(crate) async fn exclude_old_tasks(
     worker: &WorkerConfig,
     plugins: &Plugins,
@@ -31,7 +31,7 @@ pub(crate) async fn exclude_old_tasks(
             wait_for_empty_group(clients, name).await?;
         }
         if kind != Some(PluginType::Sink) && worker.exactly_once() {
-            // A connector that was stopped before has no tasks to count.
+            // Also use `tasks.max`, because an already stopped connector reports no tasks.
             let most = config.get("tasks.max").and_then(|count| count.trim().parse::<u32>().ok()).unwrap_or(1).min(MAX_TASKS);
             let ids: Vec<String> = (0..task_count.max(most)).map(|task| format!("{group}-{name}-{task}")).collect();
             fence(clients, name, &ids).await?;

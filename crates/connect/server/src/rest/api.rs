@@ -30,12 +30,11 @@ use crate::java::JavaWorkers;
 
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The worker components behind the REST API.
 pub(crate) struct Backend {
     pub(crate) herder: Arc<Herder>,
     pub(crate) config: Arc<WorkerConfig>,
     pub(crate) plugins: Arc<Plugins>,
-    /// The workers for the connectors of jars.
+    /// The Java workers that run jar connectors.
     pub(crate) java: Option<Arc<JavaWorkers>>,
     pub(crate) worker_id: String,
     pub(crate) kafka_version: &'static str,
@@ -43,13 +42,12 @@ pub(crate) struct Backend {
     pub(crate) cluster_id: watch::Receiver<Option<String>>,
 }
 
-/// Which routes a listener serves.
 #[derive(Clone)]
 pub(crate) enum RouteScope {
     All(Arc<Backend>),
     WithoutAdmin(Arc<Backend>),
     Admin(Arc<Backend>),
-    /// Only the requests between workers, below `/SOURCE/TARGET`, as MirrorMaker needs them.
+    /// Only MirrorMaker's inter-worker routes, under `/SOURCE/TARGET`.
     Flows(Arc<BTreeMap<(String, String), Arc<Herder>>>),
 }
 
@@ -85,7 +83,7 @@ impl Rest {
             Err(RestError::Forward(url)) => self.peers.forward(&url, &call).await?,
             response => response?,
         };
-        // The client may not be able to reach the worker that has made the response.
+        // Rewrite `Location`, because the client may not be able to reach the responding worker.
         let location = response.headers_mut().remove(LOCATION).and_then(|location| Uri::try_from(location.as_bytes()).ok());
         let base = call.header("host").map(|host| format!("{}://{host}", self.scheme)).unwrap_or_default();
         let location = location.and_then(|location| HeaderValue::try_from(base + location.path()).ok());
@@ -188,13 +186,13 @@ impl Api for Rest {
     }
 
     fn rules(&self, method: &Method, path: &str) -> Option<Rules> {
-        // A request is routed by its decoded path, so its rules must be found by that too.
+        // Routing uses the decoded path, so the rule lookup must use it too.
         let path = decoded_segments(path).ok()?;
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         if self.backend().is_some() {
             return routes::find(method, &path).ok().map(|route| route.rules);
         }
-        // The flows have only requests between workers, and the usual probes.
+        // MirrorMaker flows serve only inter-worker requests and health probes.
         routes::find(method, path.get(2..)?).ok().filter(|route| matches!(route.handler, Route::Internal(_))).map(|route| route.rules)
     }
 }
@@ -213,7 +211,7 @@ impl MonitoredServer for Rest {
         })
     }
 
-    // A worker that has lost its brokers finds them again without a restart.
+    // A broker outage is not a liveness failure, because the worker reconnects by itself.
     fn unhealthy(&self) -> Option<&'static str> {
         None
     }

@@ -50,7 +50,7 @@ impl<'a> Call<'a> {
         self.query.iter().any(|(name, _)| !known.contains(&name.as_str()))
     }
 
-    /// Differs: Java reads every word but `true` as false, so `onlyFailed=1` restarts what is healthy.
+    /// Differs: Java treats anything but `true` as false, so `onlyFailed=1` restarts healthy tasks.
     pub(super) fn flag(&self, name: &str) -> Result<Option<bool>> {
         let invalid = |_| RestError::bad_request(format!("The parameter {name} takes true or false"));
         self.parameter(name).map(|value| value.to_ascii_lowercase().parse().map_err(invalid)).transpose()

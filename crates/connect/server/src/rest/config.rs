@@ -54,7 +54,6 @@ pub fn is_rest_key(key: &str) -> bool {
     KEYS.contains(&key) || is_for_tls(TLS_PREFIX) || is_for_tls(ADMIN_TLS_PREFIX)
 }
 
-/// A bound listener.
 pub(super) struct Endpoint {
     /// Without brackets. It is empty for all addresses.
     pub(super) host: String,
@@ -130,9 +129,9 @@ impl RestConfig<'_> {
         }
     }
 
-    /// Returns whether the TLS behind a prefix admits only clients with a certificate.
+    /// Returns whether the TLS settings under `prefix` require client certificates.
     ///
-    /// Differs: beside keys that have the prefix, Java ignores a plain `ssl.client.auth=required`.
+    /// Differs: Java ignores an unprefixed `ssl.client.auth=required` if prefixed keys exist.
     fn requires_certificates(&self, prefix: &str) -> anyhow::Result<bool> {
         let is_required = |key: &str| self.text(key).is_some_and(|value| value.eq_ignore_ascii_case("required"));
         let key = format!("{}{CLIENT_AUTH}", self.prefix_in_use(prefix));
@@ -160,7 +159,7 @@ impl RestConfig<'_> {
         default_urls(&default_host(KEY, self.text(KEY), is_direct), &DEFAULT_PORT.to_string()).join(",")
     }
 
-    /// Binds the ports of `admin.listeners`. Without that key, the usual ports have `/admin`.
+    /// Binds `admin.listeners`. If that key is unset, the regular listeners serve `/admin`.
     pub(super) async fn admin_listeners(&self) -> anyhow::Result<Option<Vec<Endpoint>>> {
         const KEY: &str = "admin.listeners";
         if self.0.contains_key(KEY) { Ok(Some(self.bind(KEY, self.list(KEY), ADMIN_TLS_PREFIX).await?)) } else { Ok(None) }
@@ -197,7 +196,7 @@ impl RestConfig<'_> {
         if self.0.keys().any(|key| key.starts_with(prefix)) { prefix } else { "" }
     }
 
-    /// Returns the `ssl.*` properties behind a prefix, or if there are none, those without it.
+    /// Returns the `ssl.*` properties under `prefix`, falling back to the unprefixed ones.
     fn tls_settings(&self, prefix: &str) -> Settings {
         let prefix = self.prefix_in_use(prefix);
         let own = self.0.iter().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
@@ -220,7 +219,7 @@ impl RestConfig<'_> {
             Some("https") => "https",
             Some(other) => bail!("rest.advertised.listener is {other:?}; it takes http or https"),
         };
-        // A proxy may add the TLS.
+        // No listener may have this scheme if a proxy terminates TLS.
         let own = with(scheme).unwrap_or(&endpoints[0]);
         let port = self.text("rest.advertised.port").map(|port| port.parse().map_err(|_| anyhow!("rest.advertised.port is not a port")));
         let host = match self.text("rest.advertised.host.name") {
@@ -257,7 +256,7 @@ impl RestConfig<'_> {
     }
 }
 
-/// Returns the file that the section `KafkaConnect` of the JAAS file names.
+/// Returns the password file path from the JAAS file's `KafkaConnect` section.
 fn password_file() -> anyhow::Result<String> {
     match &jaas_section(REALM)?[..] {
         [] => bail!(

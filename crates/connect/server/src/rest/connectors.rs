@@ -1,4 +1,4 @@
-//! The requests below `/connectors`.
+//! Handlers for the `/connectors` endpoints.
 //!
 //! Source: `ConnectorsResource`, `InternalClusterResource`.
 
@@ -40,7 +40,7 @@ impl Connectors<'_> {
         for name in names {
             match self.expand(&name, &expansions).await {
                 Ok(expanded) => _ = all.insert(name, expanded),
-                // It has just been deleted, or has no status yet.
+                // The connector was just deleted, or has no status yet.
                 Err(HerderError::NotFound(_)) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -108,12 +108,12 @@ impl Connectors<'_> {
                 let offsets = bodies::parse_offsets(self.call.body()?).map_err(RestError::bad_request)?;
                 ok(&json!({"message": herder.modify_offsets(name, Some(offsets)).await?}))
             }
-            // A user who meant PATCH would lose the offsets of all other partitions.
+            // Reject a body: a user who meant PATCH would lose the offsets of all other partitions.
             ConnectorRoute::ResetOffsets if !bodies::is_blank(self.call.request.body()) => {
                 return Err(RestError::bad_request("DELETE resets all offsets and takes no body; use PATCH for some of them"));
             }
             ConnectorRoute::ResetOffsets => ok(&json!({"message": herder.modify_offsets(name, None).await?})),
-            // A misspelt parameter would mean all tables.
+            // Reject unknown parameters, because ignoring a misspelled one would select all tables.
             ConnectorRoute::ClearLedger | ConnectorRoute::CancelSnapshots if self.call.has_other_parameters(&["table", "forward"]) => {
                 return Err(RestError::bad_request("This request accepts only the parameter table, repeated per table"));
             }

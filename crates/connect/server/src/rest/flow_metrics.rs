@@ -1,8 +1,7 @@
-//! The metrics and probes of MirrorMaker, on its internal port or on that of `metrics.listener`.
+//! MirrorMaker's metrics and health probes, served on its internal port or on `metrics.listener`.
 //!
-//! The metrics are those of each flow's worker, with the label `flow`. A flow that has stopped
-//! fails only `/ready`: a restart of the process would not fix it, and would interrupt the other
-//! flows.
+//! Each flow's worker metrics carry a `flow` label. A stopped flow fails only `/ready`, because
+//! restarting the process would not fix it and would interrupt the other flows.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use tracing::{debug, info, warn};
 use super::metrics::Samples;
 use crate::herder::{Health, Herder};
 
-/// The herders by the source and the target of their flows.
+/// Each flow's herder, keyed by (source, target).
 pub(crate) type Herders = BTreeMap<(String, String), Arc<Herder>>;
 
 /// Returns why a flow is unhealthy here. Omits task errors, as probes are unauthenticated.
@@ -54,7 +53,7 @@ pub(super) fn render_metrics(herders: &Herders, format: Format) -> String {
     out.into_text()
 }
 
-/// The port of `metrics.listener`, which is bound and not served yet.
+/// The `metrics.listener` socket, bound but not yet serving.
 pub(crate) struct MetricsPort {
     host: String,
     socket: TcpListener,

@@ -22,7 +22,6 @@ pub(super) const SIGNATURE_ALGORITHM: &str = "x-connect-request-signature-algori
 pub(crate) struct Peers {
     pub(super) client: HttpClient,
     pub(super) own_url: String,
-    /// The path prefix before `/connectors` in internal requests.
     pub(super) prefix: String,
 }
 
@@ -32,7 +31,7 @@ fn request(method: &Method, url: &str, target: &str) -> Builder {
 }
 
 impl Peers {
-    /// Forwards a request twice at most, because the next worker may have an older view.
+    /// Forwards a request. Allows up to two hops, because the next worker's view may be stale.
     pub(super) async fn forward(&self, url: &str, call: &Call<'_>) -> Result<Response<Bytes>> {
         let conflict = |message: String| RestError::Status(StatusCode::CONFLICT, message);
         let may_forward = call.flag("forward")?;
@@ -59,7 +58,7 @@ impl Peers {
         Ok(response)
     }
 
-    /// Rejects this worker's own URL, which workers on other hosts share if they use localhost.
+    /// Rejects forwarding to our own URL, which happens if several hosts advertise localhost.
     fn reject_own_url(&self, url: &str) -> std::result::Result<(), String> {
         if url != self.own_url {
             return Ok(());

@@ -1,4 +1,4 @@
-//! Adds to a worker's metrics those that its connectors and tasks report themselves.
+//! Exports the gauges reported by connectors and tasks as worker metrics.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::herder::Herder;
 
 type Samples = Vec<(Labels, f64)>;
 
-/// The help and the samples of each gauge, by its name.
+/// Help text and samples, keyed by gauge name.
 #[derive(Default)]
 pub(super) struct PluginGauges(BTreeMap<String, (&'static str, Samples)>);
 

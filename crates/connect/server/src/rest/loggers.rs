@@ -1,7 +1,7 @@
-//! The requests below `/admin/loggers`.
+//! Handlers for the `/admin/loggers` endpoints.
 //!
-//! Differs: the loggers are ottla's, such as `ottla::connect::worker`, and Java's names stand for
-//! them. Source: `LoggingResource`, `Loggers`; KIP-495, KIP-976.
+//! Differs: logger names are ottla's, such as `ottla::connect::worker`, and Java's names are
+//! aliases. Source: `LoggingResource`, `Loggers`; KIP-495, KIP-976.
 
 use std::collections::BTreeMap;
 use std::sync::MutexGuard;
@@ -50,7 +50,7 @@ fn list_logger_levels(known: &[&str]) -> Map<String, Value> {
     loggers().list(known).into_iter().map(entry).collect()
 }
 
-/// Returns the logger that a name stands for, if this process has one.
+/// Resolves a logger name or Java alias to a logger in this process.
 fn find(name: &str) -> Option<&str> {
     let contains = |package: &str| name.strip_prefix(package).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
     match name {
@@ -61,8 +61,8 @@ fn find(name: &str) -> Option<&str> {
     }
 }
 
-/// Sets the level of a logger and of all below it, and returns the names of those that had another.
-/// A level for the whole cluster may name a logger that only another worker has used so far.
+/// Sets the level of a logger and its descendants, and returns the names that changed. A
+/// cluster-wide request may name a logger that this worker has not used yet.
 pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     let Some(logger) = find(logger).or(logger.starts_with("ottla::").then_some(logger)) else { return Vec::new() };
     let level = if level == "ALL" { "TRACE" } else { level };
@@ -72,7 +72,7 @@ pub(crate) fn set_level(logger: &str, level: &str) -> Vec<String> {
     let (mut modified, now) = (level_change_times(), SystemClock::shared().now_ms());
     let mut affected = Vec::new();
     for (name, before) in loggers().list(&known).into_iter().filter(|(name, _)| is_below(name)) {
-        // This fails only if the process has no log.
+        // This fails only if logging is not initialized.
         let _ = loggers().set_level(&name, Some(level).filter(|_| name == logger));
         if before != level {
             modified.insert(name.clone(), now);

@@ -1,6 +1,6 @@
-//! The metrics of a worker. Their names follow the groups and attributes of Java's.
+//! Worker metrics, named after Java's JMX groups and attributes.
 //!
-//! Invariant: a worker reports only the connectors and tasks that it runs, so sums over all are right.
+//! Invariant: a worker reports only its own jobs, so sums across workers are correct.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ const MAX_PARTITIONS: usize = 100;
 const SOURCE: Option<&str> = Some("source");
 const SINK: Option<&str> = Some("sink");
 
-/// The name and help of each counter, and the type of connector that has it if not all do.
+/// Each counter's name, help text, value, and connector type (`None` for both types).
 const COUNTERS: [(&str, &str, Count, Option<&str>); 7] = [
     ("kafka_connect_source_task_source_record_poll", "The records that a source task has returned.", Count::Records, SOURCE),
     ("kafka_connect_source_task_source_record_write", "The records that the brokers have acknowledged.", Count::Written, SOURCE),
@@ -30,7 +30,6 @@ const COUNTERS: [(&str, &str, Count, Option<&str>); 7] = [
     ("kafka_connect_task_failures", "How often a task has failed.", Count::Failures, None),
 ];
 
-/// Returns a gauge's value if it is known.
 type GaugeFn = fn(&ProgressSnapshot) -> Option<f64>;
 
 const GAUGES: [(&str, &str, GaugeFn, Option<&str>); 8] = [
@@ -116,7 +115,8 @@ impl Samples {
             }
             for (number, status) in info.tasks.iter().filter(|(_, status)| status.worker_id == worker_id) {
                 let own_counts = counts.remove(&TaskId::new(&info.name, *number));
-                // A worker that has lost its brokers stops its tasks, and cannot store that status.
+                // A worker disconnected from the brokers stops its tasks, but cannot update their
+                // statuses.
                 let state = if own_counts.is_none() && status.state == State::Running { State::Unassigned } else { status.state };
                 let (task, state) = (number.to_string(), state.name().to_ascii_lowercase());
                 let task = ("task", task.as_str());

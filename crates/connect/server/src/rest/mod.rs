@@ -46,12 +46,11 @@ use crate::herder::LeaderClient;
 /// Listeners that are bound but not yet serving, because a herder needs their URL first.
 pub(crate) struct BoundListeners {
     usual: ListenerGroup,
-    /// `None` if the usual ports have `/admin`.
+    /// `None` if the regular listeners serve `/admin`.
     admin: Option<ListenerGroup>,
     peers: Peers,
 }
 
-/// Listeners that serve the same routes.
 struct ListenerGroup {
     endpoints: Vec<Endpoint>,
     options: Options,
@@ -79,7 +78,6 @@ impl BoundListeners {
         Ok(BoundListeners { usual, admin, peers })
     }
 
-    /// Returns the listener URLs, comma-separated.
     pub(crate) fn urls(&self) -> String {
         self.usual.endpoints.iter().map(Endpoint::url).collect::<Vec<_>>().join(",")
     }
@@ -89,7 +87,7 @@ impl BoundListeners {
         &self.peers.own_url
     }
 
-    /// Returns the client of a herder. `namespace` is empty, or the source and target of its flow.
+    /// Returns a client for leader requests. `namespace` is a flow's source and target, or empty.
     pub(crate) fn leader_client(&self, namespace: &[&str]) -> Arc<dyn LeaderClient> {
         let prefix = namespace.iter().map(|name| format!("/{}", encode_segment(name))).collect();
         Arc::new(Peers { prefix, ..self.peers.clone() })
@@ -139,7 +137,7 @@ impl RestServer {
         if response.status().is_success() { Ok(()) } else { Err((response.status(), error::error_message(&response))) }
     }
 
-    /// Closes the ports, and lets the requests in progress end.
+    /// Closes the listeners, and lets in-flight requests finish.
     pub(crate) async fn stop(mut self) {
         drop(self.stop);
         while self.servers.join_next().await.is_some() {}

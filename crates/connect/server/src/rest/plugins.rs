@@ -1,4 +1,4 @@
-//! The requests below `/connector-plugins`.
+//! Handlers for the `/connector-plugins` endpoints.
 //!
 //! Source: `ConnectorPluginsResource`.
 
@@ -40,7 +40,7 @@ pub(super) async fn validate(worker: &WorkerConfig, plugins: &Plugins, herder: &
             return Err(RestError::bad_request(format!("Included connector type {class} does not match request type {name}")));
         }
     }
-    // A console validates the config that it has read before it saves it.
+    // Restore masked secrets, because UIs validate a fetched config before saving it.
     if let Some(connector) = config.get("name").filter(|_| herder.health() == Health::Healthy).cloned()
         && let Ok(stored) = herder.connector_info(&connector).await
     {

@@ -1,7 +1,7 @@
 //! `GET /progress`: the progress counters of every task in the cluster.
 //!
-//! The numbers change too often for the status topic, so the worker that gets the request asks the
-//! others. It leaves out the tasks of one that does not answer in time, or is Apache's.
+//! The counters change too often for the status topic, so the handler queries the other workers.
+//! Tasks on Java workers or unresponsive workers are omitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -14,7 +14,7 @@ pub(super) enum Route {
     List,
     Create,
     Connector(ConnectorRoute),
-    /// Only other workers send these.
+    /// An inter-worker request.
     Internal(LeaderCall),
     Plugins,
     PluginConfig,
@@ -56,7 +56,7 @@ const READ_CONFIG: Rules = READS.with_required_acl(AclOperation::DescribeConfigs
 /// A connector accesses files and topics as the worker, so changing one requires Alter on the
 /// cluster. Such a user can grant themselves any ACL anyway.
 const ALTER_RULES: Rules = CHANGES.with_required_acl(AclOperation::Alter);
-/// A validation opens the files and hosts that its config names.
+/// Validation also requires Alter, because it accesses the files and hosts in the config.
 const VALIDATE_RULES: Rules = MAY_CHANGE.with_required_acl(AclOperation::Alter);
 /// Internal requests are authenticated by their signature, which the herder checks.
 const SIGNED: Rules = CHANGES.open();

@@ -66,7 +66,7 @@ fn reject_growing_names(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
 }
 
 fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
-    // Each expression stands for the topics that it selects.
+    // Use each `topics` pattern as a sample topic name.
     for topic in edges.iter().flat_map(|edge| edge.flow.config.list("topics")).collect_set() {
         let has = |flow: &Flow, key| flow.config.list(key).contains(topic);
         let carries = |flow: &Flow| flow.selects_topic(topic) || (has(flow, "topics") && !has(flow, "topics.exclude"));
@@ -82,8 +82,8 @@ fn reject_hidden_origins(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Rejects opposite flows of which neither knows the prefix that the other adds. Each round would
-/// make one more topic in both clusters.
+/// Rejects bidirectional flows that do not recognize each other's topic prefix. Each round trip
+/// would create another topic in both clusters.
 fn reject_unknown_prefixes(edges: &[FlowEdge<'_>]) -> anyhow::Result<()> {
     for FlowEdge { source, target, flow } in edges {
         let Some(back) = edges.iter().find(|it| it.source == *target && it.target == *source) else { continue };

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::error;
 
-/// A released logger name, which users' level settings refer to.
+/// This logger name must not change, because users' log level settings refer to it.
 const LOGGER: &str = "ottla_connector_mirror::maker::logins";
 
 /// A source that times out may be down only temporarily, so its flows still start.
@@ -53,7 +53,7 @@ fn is_enabled(config: &Properties) -> bool {
     config.get("enabled").is_none_or(|enabled| !enabled.trim().eq_ignore_ascii_case("false"))
 }
 
-/// Returns `None` for a config with a mistake, which its validation reports.
+/// Returns `None` for an invalid config. Connector validation reports the error later.
 fn source_client(config: &Properties, worker: &Properties) -> Option<ClientConfig> {
     let mut config = config.clone();
     let is_of_providers = |key: &String| key.starts_with("config.providers");

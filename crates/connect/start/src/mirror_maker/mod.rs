@@ -1,8 +1,7 @@
 //! `ottla mirror-maker`. `plan` parses the properties file, including its `old_keys`. The other
 //! modules reject replication cycles and verify credentials.
 //!
-//! Standard output gets one line, when all flows have started. If they cannot start, standard error
-//! gets the reason in one line.
+//! Prints one line to stdout once all flows have started, or one line to stderr on failure.
 //!
 //! Source: `MirrorMaker`.
 
@@ -31,7 +30,7 @@ use tracing::{info, warn};
 
 use self::plan::Plan;
 
-/// A released logger name, which users' level settings refer to.
+/// This logger name must not change, because users' log level settings refer to it.
 const LOGGER: &str = "ottla_connector_mirror::maker";
 
 pub fn command() -> Command {
@@ -107,7 +106,7 @@ async fn serve(
     let work = async {
         flows.ready().await?;
         let _ = writeln!(std::io::stdout(), "mirror-maker ready for {}", names.join(", "));
-        // Programs that start and stop MirrorMaker wait for these lines of Kafka's.
+        // Startup and shutdown scripts wait for these Kafka log lines.
         info!(target: LOGGER, "Kafka MirrorMaker started");
         Err(flows.failed().await)
     };

@@ -6,7 +6,7 @@ use ottla_connect::renamed_keys;
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::keys::SOURCE_CLASS;
 
-/// Each old key with the reason why it changes nothing.
+/// Removed keys, each with the reason why it has no effect.
 pub(super) const REMOVED: [(&str, &str); 3] = [
     ("use.incremental.alter.configs", "configs are always altered incrementally, as since Kafka 4.0"),
     ("add.source.alias.to.metrics", "the metrics always have the label source, as since Kafka 4.0"),

@@ -2,8 +2,8 @@
 //!
 //! Source: `MirrorMakerConfig`.
 //!
-//! Differs: Java also starts a worker for each flow that is not enabled, to write heartbeats, and
-//! so creates four more topics in a cluster that is only read. Here the file has to ask for that.
+//! Differs: Java also starts a heartbeat worker for each disabled flow, which creates four topics
+//! in a read-only source cluster. Here that is opt-in.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ struct Mm2Properties<'a> {
 }
 
 impl Plan {
-    /// Without `targets`, the plan has the flows to all clusters.
+    /// If `targets` is empty, the plan includes the flows to all clusters.
     pub(super) fn new(properties: &Properties, targets: &[&str], like_kafka: bool) -> anyhow::Result<Plan> {
         let file = Mm2Properties::new(properties, like_kafka)?;
         if let Some(unknown) = targets.iter().find(|target| !file.clusters.contains(*target)) {
@@ -169,7 +169,7 @@ impl<'a> Mm2Properties<'a> {
         Ok(Some(address))
     }
 
-    /// Returns what the connectors of a flow share. References to secrets stay references.
+    /// Returns the config shared by a flow's connectors. Secret references stay unresolved.
     fn connector(&self, source: &str, target: &str) -> Properties {
         let mut config = self.select(&is_shared_connector_key);
         for (side, alias) in [("source", source), ("target", target)] {
@@ -233,7 +233,6 @@ impl<'a> Mm2Properties<'a> {
         Some(similar.unwrap_or_else(|| "client and worker keys need a cluster alias as their prefix".to_owned()))
     }
 
-    /// Returns the warning about a key that has a new name.
     fn deprecation_warning(&self, key: &str) -> Option<String> {
         let own = match key.split_once("->") {
             Some((_, rest)) => self.split_alias(rest)?.1,
@@ -247,7 +246,7 @@ impl<'a> Mm2Properties<'a> {
         })
     }
 
-    /// Splits a key after the longest alias with which it begins.
+    /// Splits a key into its longest matching cluster alias and the remainder.
     fn split_alias<'k>(&self, key: &'k str) -> Option<(&'a str, &'k str)> {
         self.clusters.iter().rev().find_map(|alias| Some((*alias, key.strip_prefix(alias)?.strip_prefix('.')?)))
     }
@@ -264,7 +263,7 @@ impl<'a> Mm2Properties<'a> {
     }
 }
 
-/// Returns whether a key without a prefix is for the connectors of all flows.
+/// Returns whether an unprefixed key applies to the connectors of all flows.
 fn is_shared_connector_key(key: &str) -> bool {
     is_connector_key(key)
         || old_keys::replacement_key(key).is_some()

@@ -1,4 +1,4 @@
-//! Reads and changes the offsets of a sink, which are those of its consumer group.
+//! Reads and alters a sink's consumer group offsets.
 //!
 //! Source: `Worker.modifySinkConnectorOffsets`, `SinkUtils`.
 
@@ -23,7 +23,7 @@ pub(crate) async fn sink_offsets(admin: &Admin, group: &str) -> Result<Vec<(Json
     Ok(offsets)
 }
 
-/// `None` removes the group with all its offsets.
+/// If `changes` is `None`, deletes the group and all its offsets.
 pub(crate) async fn modify_sink_offsets(admin: &Admin, group: &str, changes: Option<OffsetChanges>) -> Result<()> {
     let check = |result: Result<(), ClientError>| match result {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => Ok(()),

@@ -1,4 +1,4 @@
-//! Where the offsets of sources are kept, and how users read and change those of any connector.
+//! Source offset storage, and the operations that read and alter any connector's offsets.
 
 mod consumer_group;
 mod records;

@@ -1,7 +1,7 @@
-//! An offset as a key and a value: `["connector",{partition}]` and `{offset}`.
+//! The offset record format: key `["connector",{partition}]`, value `{offset}`.
 //!
-//! Java finds an offset by the bytes of its key, and compaction does too. So the fields of a
-//! partition stand in the order of a `HashMap`, unless the store has the partition in another order.
+//! Java and compaction both compare keys byte by byte. So partition fields are written in Java's
+//! `HashMap` order, unless the partition is already stored in a different order.
 //!
 //! Source: `OffsetStorageWriter`, `OffsetUtils`.
 
@@ -20,14 +20,14 @@ pub type OffsetChanges = Vec<(JsonMap, Option<JsonMap>)>;
 /// A key and its new value. `None` removes the key.
 pub(super) type Change = (Vec<u8>, Option<Vec<u8>>);
 
-/// Returns the connector and the partition of a key, unless something else has written it.
+/// Parses a key into connector name and source partition. Returns `None` for other formats.
 pub(super) fn parse_key(key: &[u8]) -> Option<(String, JsonMap)> {
     serde_json::from_slice(key).ok()
 }
 
 fn to_java_map_order(map: &JsonMap) -> Value {
     let mut fields: Vec<(&String, &Value)> = map.iter().collect();
-    // Fields of one bucket keep their order, which must not depend on the order of `map`.
+    // Sort first, so that the order within a hash bucket does not depend on the order of `map`.
     fields.shared_sort_by_key(|(name, _)| *name);
     sort_as_map(&mut fields, |(name, _)| name.as_str());
     Value::Object(fields.into_iter().map(|(name, value)| (name.clone(), value.clone())).collect())
@@ -47,12 +47,12 @@ pub(super) struct StoredOffsets {
 struct Row {
     partition: JsonMap,
     value: Vec<u8>,
-    /// The keys that the partition has in the stores.
+    /// The serialized keys under which this partition is stored.
     keys: Vec<Vec<u8>>,
 }
 
 impl StoredOffsets {
-    /// Adds the entries of a store. They replace those of a store that was added earlier.
+    /// Adds a store's entries, overriding entries from stores added earlier.
     pub(super) fn add(&mut self, connector: &str, entries: Entries) {
         for (key, value) in entries {
             let Some((_, partition)) = parse_key(&key).filter(|(name, _)| name == connector) else { continue };
@@ -75,7 +75,8 @@ impl StoredOffsets {
                 Ok(Some(offset)) => offsets.insert(partition.clone(), offset),
                 Ok(None) => {}
                 Err(_) => {
-                    // `ottla restore` stores a string where the offset would skip records.
+                    // `ottla restore` replaces an offset with a message if resuming from it would
+                    // skip records.
                     let text = serde_json::from_slice::<String>(value).map(|text| format!(" but says '{text}'")).unwrap_or_default();
                     let reason = format!("is not a JSON object{text}; stop the connector, and change or reset its offsets");
                     return Err(ConnectError::failed(format!("the stored offset of {} {reason}", json!(partition))));
@@ -85,7 +86,7 @@ impl StoredOffsets {
         Ok(offsets)
     }
 
-    /// Appends the records that give a partition an offset, or remove it.
+    /// Appends the records that set or delete a partition's offset.
     pub(super) fn change(&self, connector: &str, partition: &JsonMap, offset: Option<&JsonMap>, changes: &mut Vec<Change>) {
         let (key, value) = (canonical_key(connector, partition), offset.map(|offset| to_java_map_order(offset).to_string().into_bytes()));
         match self.partitions.get(&key) {
@@ -95,7 +96,7 @@ impl StoredOffsets {
     }
 }
 
-/// Reads any bytes as a file of offsets.
+/// Fuzzes the offsets file parser.
 pub fn fuzz(bytes: &[u8]) {
     let mut stored = StoredOffsets::default();
     stored.add("c", fuzz_map(bytes).unwrap_or_default());

@@ -1,7 +1,7 @@
-//! The offsets of sources: in the worker's file or topic, and in a topic of a connector's own.
+//! Stores source offsets in the worker's file or topic, and in optional per-connector topics.
 //!
-//! A connector with its own topic starts from the worker's offsets where it has none. The worker's
-//! topic gets a copy of each offset, so that the connector can go back to it.
+//! A connector with its own topic falls back to the worker's offsets. Offsets are also mirrored to
+//! the worker's topic, so that the connector can switch back.
 //!
 //! Source: `KafkaOffsetBackingStore`, `ConnectorOffsetBackingStore`.
 
@@ -18,8 +18,8 @@ use tokio::time::timeout;
 
 use super::records::{Change, OffsetChanges, StoredOffsets, parse_key};
 
-/// How long a read, or a user's change, may take. A read waits for open transactions, which end
-/// after a minute unless a connector has another timeout.
+/// The timeout for reading or altering offsets. Reads wait for open transactions, whose default
+/// timeout is one minute.
 const TIMEOUT: Duration = Duration::from_secs(80);
 
 type EntriesByConnector = Arc<Mutex<HashMap<String, Entries>>>;
@@ -29,9 +29,10 @@ type EntriesByConnector = Arc<Mutex<HashMap<String, Entries>>>;
 struct LatestRecords(HashMap<Vec<u8>, (i32, i64)>);
 
 impl LatestRecords {
-    /// A key moves when its topic gets more partitions. Only the timestamps then order its records.
+    /// Adding partitions can move a key, so records in different partitions are ordered by
+    /// timestamp.
     ///
-    /// Differs: Java takes the one that it happens to read last.
+    /// Differs: Java uses whichever record it reads last.
     fn is_newest(&mut self, key: &[u8], partition: i32, timestamp: i64) -> bool {
         match self.0.get_mut(key) {
             Some(last) if last.0 != partition && last.1 > timestamp => return false,
@@ -68,7 +69,7 @@ impl OffsetBackend {
         Ok(OffsetBackend::Topic { name: topic.name.clone(), log: Box::new(TopicLog::open(topic, clients, Box::new(apply)).await?), table })
     }
 
-    /// Returns at least the entries of this connector.
+    /// Returns this connector's entries, possibly along with other connectors' entries.
     async fn read(&self, connector: &str) -> Result<Entries> {
         match self {
             OffsetBackend::File(file) => file.read().await,
@@ -92,7 +93,6 @@ impl OffsetBackend {
     }
 }
 
-/// The worker's global offset store.
 pub(crate) struct OffsetStore(OffsetBackend);
 
 impl OffsetStore {
@@ -115,14 +115,14 @@ impl OffsetStore {
         OffsetBackend::topic(&config.internal_topic("offset"), &clients).await.map(OffsetStore)
     }
 
-    /// Leaves out a connector's own topic, and so needs no config.
+    /// Reads a connector's offsets from the global store only, which needs no config.
     pub(crate) async fn by_name(&self, connector: &str) -> Result<Offsets> {
         let mut stored = StoredOffsets::default();
         stored.add(connector, self.0.read(connector).await?);
         stored.offsets()
     }
 
-    /// Returns the stores of a source, and creates its own topic if it has one.
+    /// Opens a source's offset stores, creating its own offsets topic if configured.
     pub(crate) async fn of(&self, config: &ConnectorConfig, client_id: &str) -> Result<ConnectorOffsets<'_>> {
         let mut own = None;
         if let OffsetBackend::Topic { name, .. } = &self.0 {
@@ -175,7 +175,7 @@ impl ConnectorOffsets<'_> {
         self.stored.offsets()
     }
 
-    /// Fails if the file cannot be written, before a task writes records that it would write again.
+    /// Fails early if the offsets file is not writable, which would cause duplicates on restart.
     pub(crate) async fn check_writable(&self) -> Result<()> {
         if let OffsetBackend::File(file) = self.primary() { file.write(Vec::new()).await } else { Ok(()) }
     }
@@ -194,7 +194,7 @@ impl ConnectorOffsets<'_> {
     /// address. Mirror writes are not fenced, so a zombie could then overwrite its successor's
     /// offset.
     ///
-    /// Differs: Java compares the addresses, and then makes such copies.
+    /// Differs: Java compares broker addresses, so it may mirror a topic into itself.
     pub(crate) async fn copy_to_worker(&self, offsets: &Offsets) -> Result<()> {
         match (&self.own, self.of_worker) {
             (Some(OffsetBackend::Topic { log: own, .. }), OffsetBackend::Topic { log, .. }) if !own.is_same_topic(log) => {
@@ -204,7 +204,7 @@ impl ConnectorOffsets<'_> {
         }
     }
 
-    /// Reads the stores, and returns a user's changes or, for a reset, the removal of all offsets.
+    /// Reads the stores, and returns `changes`, or deletions for all offsets if it is `None`.
     pub(crate) async fn plan(&mut self, changes: Option<OffsetChanges>) -> Result<OffsetChanges> {
         self.load().await?;
         Ok(changes.unwrap_or_else(|| self.stored.partitions().map(|partition| (partition.clone(), None)).collect()))
@@ -213,8 +213,8 @@ impl ConnectorOffsets<'_> {
     pub(crate) async fn modify(&self, offsets: &OffsetChanges) -> Result<()> {
         let mut changes = Vec::new();
         offsets.iter().for_each(|(partition, offset)| self.stored.change(&self.connector, partition, offset.as_ref(), &mut changes));
-        // The worker's store comes first. Otherwise a failure in between would bring back its copy
-        // of an offset that the connector's topic has lost.
+        // Write the global store first. Otherwise a failure between the writes could resurrect an
+        // offset that was deleted from the connector's topic.
         self.of_worker.write(changes.clone(), TIMEOUT).await?;
         if let Some(own) = &self.own { own.write(changes, TIMEOUT).await } else { Ok(()) }
     }

@@ -13,7 +13,7 @@ use ottla_schema::avro::binary::{write_bytes, write_long};
 
 use super::store::Content;
 
-/// A block ends with the record that reaches this size.
+/// A block is closed once it reaches this size.
 const BLOCK_BYTES: usize = 64_000;
 const MARKER_BYTES: usize = 16;
 
@@ -26,7 +26,7 @@ pub(super) fn write_record(writer: &AvroWriter, value: &Value, out: &mut Vec<u8>
     Ok(())
 }
 
-/// Returns the file for the records of an open object, and the length of its header.
+/// Builds an Avro container file from buffered records. Also returns its header length.
 pub(super) fn build_container_file(writer: &AvroWriter, codec: &'static str, records: Content) -> (Content, usize) {
     let mut header = b"Obj\x01".to_vec();
     write_long(&mut header, 2);
@@ -50,7 +50,7 @@ struct Blocks {
 }
 
 impl Blocks {
-    /// Returns no bytes after the last block.
+    /// Returns an empty vector after the last block.
     fn next_block(&mut self) -> io::Result<Vec<u8>> {
         let (mut out, mut data, mut count) = (Vec::new(), Vec::new(), 0);
         while data.len() < BLOCK_BYTES && !self.records.fill_buf()?.is_empty() {

@@ -1,4 +1,4 @@
-//! Turns records into the bytes of an object.
+//! Serializes records in the configured object format.
 
 use flate2::Compression;
 use flate2::read::{GzDecoder, GzEncoder};
@@ -62,7 +62,7 @@ impl Format {
         let (kind, extension) = match simple_name(config.string("format.class")) {
             "JsonFormat" => (Kind::Json { has_numeric_decimals: config.string("json.decimal.format") == "NUMERIC" }, ".json"),
             "ByteArrayFormat" => {
-                // Parsing would trim a line break away.
+                // Read the raw value, because config parsing would trim a newline separator.
                 let given = config.originals().get("format.bytearray.separator").map_or("\n", String::as_str);
                 let separator = given.replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t");
                 (Kind::Bytes { separator }, config.string("format.bytearray.extension"))
@@ -78,7 +78,6 @@ impl Format {
         Ok(Format { kind, gzip, extension: format!("{extension}{}", if gzip.is_some() { ".gz" } else { "" }) })
     }
 
-    /// Appends a record to an open object.
     pub(super) fn write(&mut self, data: &Data, out: &mut Vec<u8>) -> Result<()> {
         match &mut self.kind {
             Kind::Json { has_numeric_decimals } => json::write(data, *has_numeric_decimals, out).map(|()| out.push(b'\n')),

@@ -1,5 +1,4 @@
-//! Names the folder of each record, and the objects in it:
-//! `TOPICS.DIR/TOPIC/FOLDER/TOPIC+PARTITION+OFFSET.EXTENSION`.
+//! Builds object names: `TOPICS.DIR/TOPIC/FOLDER/TOPIC+PARTITION+OFFSET.EXTENSION`.
 //!
 //! Invariant: text from a record never spans more than one path segment.
 
@@ -76,7 +75,7 @@ impl Layout {
         };
         let zone = config.optional("timezone").map_or(Ok(TimeZone::UTC), TimeZone::get);
         let delimiter = config.string("file.delim").to_owned();
-        // Without a delimiter, partition 11 of the topic a would have the names of partition 1 of a1.
+        // Without a delimiter, topic `a` partition 11 would collide with topic `a1` partition 1.
         if delimiter.is_empty() || delimiter.contains(|character: char| character == '/' || character.is_ascii_digit()) {
             return Err(problem("file.delim", "expected text without digits and slashes"));
         }
@@ -126,7 +125,6 @@ impl Layout {
         text.parse::<Timestamp>().ok().or_else(local).map(Timestamp::as_millisecond)
     }
 
-    /// Returns the folder of a record whose time is `time_ms`.
     pub(super) fn folder(&self, given: &SinkRecord, time_ms: i64) -> Result<String> {
         let mut folder = format!("{}/{}", self.topics_dir, escape_segment(&given.record.topic));
         match &self.partitioner {
@@ -156,7 +154,7 @@ impl Layout {
         Ok(if self.topics_dir.is_empty() { folder.split_off(1) } else { folder })
     }
 
-    /// Returns the beginning of the period in which a time lies, on the zone's clock.
+    /// Returns the start of the period that contains `time_ms`, in the configured time zone.
     fn period(&self, time_ms: i64, duration_ms: i64) -> Option<jiff::Zoned> {
         let time = Timestamp::from_millisecond(time_ms).ok()?;
         let local_ms = time_ms + i64::from(self.zone.to_offset(time).seconds()) * 1000;
@@ -202,7 +200,7 @@ fn escape_segment(text: &str) -> String {
     escaped
 }
 
-/// Returns a path of the config without its empty segments.
+/// Removes empty segments from a configured path.
 fn normalize_path(path: &str) -> Result<String, &'static str> {
     let segments: Vec<&str> = path.split('/').filter(|segment| !segment.is_empty()).collect();
     if segments.iter().any(|segment| matches!(*segment, "." | "..")) { Err("a path must not have . or ..") } else { Ok(segments.join("/")) }

@@ -1,6 +1,6 @@
-//! Holds the open objects of a partition: in memory, and in a temporary file when that is full.
+//! Buffers a partition's open objects in memory, spilling to a temporary file.
 //!
-//! The file has no name, so nothing is left of it when the worker is killed.
+//! The file is unlinked, so a killed worker leaves nothing behind.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::File;

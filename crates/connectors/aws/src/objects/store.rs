@@ -10,10 +10,9 @@ use ottla_connect_api::{ConnectError, Result};
 /// The bytes of an object. Reading them blocks.
 pub(crate) type Content = Box<dyn Read + Send>;
 
-/// A name consists of segments between slashes, none of which is empty, `.` or `..`.
+/// An object store. Names are slash-separated paths with no empty, `.` or `..` segments.
 #[async_trait]
 pub(crate) trait Store: Send + Sync {
-    /// Returns an object's name for use in messages.
     fn describe(&self, name: &str) -> String;
 
     /// Returns the directory to which buffered records spill.
@@ -31,7 +30,6 @@ pub(crate) trait Store: Send + Sync {
     async fn write(&mut self, name: &str, content: Content) -> Result<()>;
 }
 
-/// Runs file I/O on a blocking thread.
 pub(crate) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(ConnectError::failed)?.map_err(ConnectError::failed)
 }

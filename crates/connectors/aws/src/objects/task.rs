@@ -21,7 +21,7 @@ use super::layout::Layout;
 use super::spool::Spool;
 use super::store::{Content, Store, run_blocking};
 
-/// The memory of all open objects of a task. What exceeds it goes to temporary files.
+/// The memory limit for all of a task's open objects. The excess spills to temporary files.
 const MAX_MEMORY_BYTES: usize = 16 << 20;
 /// Forces a rotation at this size, to stay far below S3's limit of 10,000 parts.
 const MAX_OPEN_BYTES: u64 = 4 << 30;
@@ -159,8 +159,8 @@ impl ObjectTask {
         Ok(())
     }
 
-    /// Writes the open objects of a partition. After an error the records are gone from the task, so
-    /// it must fail, and its successor reads them again.
+    /// Writes a partition's open objects. An error loses the buffered records, so the task must
+    /// fail and re-read them after a restart.
     async fn rotate(&mut self, partition: &TopicPartition) -> Result<()> {
         let Some(OpenPartition { spool, schema, .. }) = self.open.remove(partition) else { return Ok(()) };
         self.memory_bytes -= spool.memory_bytes();

@@ -1,4 +1,4 @@
-//! Interleaves chunk reads with streaming. A chunk is emitted once the stream passes its mark.
+//! Interleaves chunk reads with streaming. A chunk is emitted once the stream catches up with it.
 //!
 //! The stream never waits for a query. An error fails one snapshot at most, and never the task.
 
@@ -20,7 +20,6 @@ use crate::table::Table;
 use crate::window::RereadReason;
 
 const CHUNK_SIZE: &str = "incremental.snapshot.chunk.size";
-/// The poll interval for snapshot requests and signals.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// How long a snapshot may stall before the status shows the reason.
@@ -60,7 +59,6 @@ pub struct ConvertedRows {
 
 pub struct Chunks<R: Reader> {
     snapshots: Snapshots,
-    /// The reader, while it is idle.
     reader: Option<R>,
     stage: Stage<R>,
     active: Option<ActiveTable>,
@@ -68,7 +66,7 @@ pub struct Chunks<R: Reader> {
     next_poll: Instant,
     /// When the current stage began.
     since: Instant,
-    /// The failures since the last success, and when the next attempt may begin.
+    /// The number of consecutive failures.
     failures: u32,
     not_before: Instant,
 }
@@ -135,8 +133,8 @@ impl<R: Reader> Chunks<R> {
             }
     }
 
-    /// Returns how long an idle stream may wait for its server, if a query is under way. Nothing
-    /// wakes the stream when that ends, so the waits grow with its age.
+    /// Returns the maximum time the stream may block while a chunk query runs. Query completion
+    /// does not wake the stream, so it polls with a growing interval.
     pub fn longest_wait(&self, now: Instant) -> Option<Duration> {
         let wait = (now.saturating_duration_since(self.since) / 4).max(Duration::from_millis(1));
         (matches!(self.stage, Stage::Listing(..) | Stage::Reading(_)) && wait < POLL_INTERVAL).then_some(wait)
@@ -220,7 +218,7 @@ impl<R: Reader> Chunks<R> {
         }
     }
 
-    /// Takes the result of a query that has ended.
+    /// Collects the result of a finished query.
     fn collect(&mut self, log: &mut impl Log<Reader = R>, now: Instant) {
         let error = match &mut self.stage {
             Stage::Idle | Stage::Waiting(_) => return,

@@ -1,4 +1,4 @@
-//! The keys of signals and incremental snapshots.
+//! Config keys for signals and incremental snapshots.
 //!
 //! Source: `CommonConnectorConfig`, `KafkaSignalChannel`.
 

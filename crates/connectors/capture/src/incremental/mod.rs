@@ -1,33 +1,29 @@
-//! Incremental snapshots: reads a table again, in chunks by key, while the stream goes on.
-//! `docs/connect/connectors/snapshots.md` is the manual.
+//! Incremental snapshots: re-reads a table in key-ordered chunks while streaming continues. See
+//! `docs/connect/connectors/snapshots.md`.
 //!
-//! Requests and `signals` (also from a `topic`) fill the `queue`, which is stored in the offset.
-//! `snapshots` shares it between the worker's `task` and the stream. `chunks` has a [`Reader`]
-//! `read` by a `plan` in the background, while the `window` tracks concurrent changes.
+//! Requests and `signals` fill the `queue`, which is stored in the offset. `chunks` reads each
+//! chunk in the background with a [`Reader`], while the `window` tracks concurrent changes.
 //!
 //! # Why it needs no watermark
 //!
-//! Debezium writes a row before and after each query, and finds both in the log. Here each chunk
-//! takes these steps instead:
+//! Debezium writes watermark rows around each query. Here each chunk follows these steps instead:
 //!
-//! 1. The window opens between two transactions of the stream.
-//! 2. The reader waits until queries see all that the stream had sent by then. Both servers put a
-//!    commit into the log first, and show it only later: under synchronous replication, after a
-//!    replica has answered. Each database's reader says how it knows.
-//! 3. It reads the rows, and then asks for the end of the log. That is the chunk's mark.
-//! 4. When the stream has passed the mark, the rows go out that the window has not seen change.
+//! 1. The window opens between two streamed transactions.
+//! 2. The reader waits until everything streamed so far is visible to queries. Both databases log a
+//!    commit before it becomes visible, notably under synchronous replication.
+//! 3. It reads the rows, then queries the end of the log. That position is the chunk's mark.
+//! 4. Once the stream passes the mark, the rows that did not change in the window are emitted.
 //!
-//! By step 2, no row is older than a change before the window. By steps 3 and 4, no row is newer
-//! than the stream. So a row that no change in the window has touched is exactly as the table had
-//! it at the place where it goes out, and any other has just had its event.
+//! Step 2 ensures that rows reflect all changes before the window. Steps 3 and 4 ensure that no row
+//! is ahead of the stream. So an unchanged row is current when it is emitted, and a changed row is
+//! covered by its change event.
 //!
-//! That event must have the table's present columns, which it may not if the stream lags behind a
-//! migration. So a chunk counts only if an earlier read has found the same definition, and the
-//! stream has passed that read's mark. The first read of a table therefore takes no rows. This also
-//! keeps windows short, and lets a new task first repeat whatever its predecessor may have sent.
+//! A change event may have outdated columns if the stream lags behind a migration. So a chunk is
+//! accepted only if an earlier read saw the same table definition and the stream has passed that
+//! read's mark. A table's first read therefore fetches no rows. This also keeps windows short, and
+//! lets a restarted task finish replaying first.
 //!
-//! Invariant: a chunk's rows and the queue after them are in one batch, so a task that starts from
-//! an offset goes on with the next chunk.
+//! Invariant: a chunk and its updated queue share one batch, so a restart resumes after it.
 //!
 //! Source: `AbstractIncrementalSnapshotChangeEventSource`, and Andreakis and Papapanagiotou,
 //! "DBLog".

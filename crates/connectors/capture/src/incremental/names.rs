@@ -13,13 +13,14 @@ const MAX_LISTED_TABLES: usize = 20;
 
 pub struct CapturedTable {
     pub id: TableId,
-    /// The tables under whose names its changes come: itself, its partitions, or their root.
+    /// The tables under which this table's changes are streamed: itself, its partitions, or their
+    /// root.
     pub parts: Vec<TableId>,
-    /// Whether the stream has its changes at all.
+    /// Whether the change stream includes this table.
     pub is_streamed: bool,
 }
 
-/// A table's name in a signal: a plain one, whose parts may be quoted, or a regular expression.
+/// A table name in a signal: either a literal, optionally quoted name or a regular expression.
 pub(super) struct TableNamePattern {
     plain: String,
     pattern: Option<Pattern>,
@@ -79,7 +80,7 @@ pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> Re
             resolved.jobs.push(Job { id, name, parts, condition, surrogate_key, ..Job::default() });
         }
     }
-    // The signal would otherwise send the rows that its condition is to leave out.
+    // Reject a condition that matches no table, or the snapshot would emit unfiltered rows.
     if let Some((_, idle)) = conditions.iter().find(|(tables, _)| !names.iter().any(|name| tables.matches(name))) {
         let problem = format!("the signal has a condition for {}, which is none of its tables: use the qualified name", idle.tables);
         resolved.failures.extend(resolved.jobs.drain(..).map(|job| (job.request(), problem.clone())));
@@ -126,7 +127,7 @@ mod tests {
     use super::super::queue::Queue;
     use super::*;
 
-    /// Returns each job as its parts and its condition, and each failure as its reason.
+    /// Formats each resolved job as its tables and condition, and each failure as its reason.
     fn describe_resolution(order: &SnapshotCommand) -> Vec<String> {
         let id = |name: &str| name.split_once('.').map(|(namespace, name)| TableId::new(namespace, name)).unwrap();
         let tables = [("a.t", "a.t"), ("b.t", "b.t"), ("a.log", "a.log1 a.log2"), ("a.log1", "a.log1"), ("a.log2", "a.log2")];

@@ -12,7 +12,7 @@ pub struct Definition {
     pub columns: Vec<SortColumn>,
     /// The primary key, or else a unique index.
     pub key: Vec<usize>,
-    /// The columns that the log has for each changed row, if they are unique.
+    /// The replica identity: the columns logged for every changed row, if they are unique.
     pub identity: Vec<usize>,
     /// A version stamp that changes with each schema change that the stream does not report.
     pub stamp: String,
@@ -24,7 +24,7 @@ pub struct SortColumn {
     /// Everything that affects the column's sort order, such as its type and collation.
     pub sorting: String,
     pub is_required: bool,
-    /// Whether it has a unique index of its own.
+    /// Whether the column has a single-column unique index.
     pub is_unique: bool,
 }
 
@@ -35,7 +35,7 @@ pub(super) struct Plan {
     pub(super) columns: Vec<usize>,
     /// The sort columns. If empty, the table is read in a single query.
     pub(super) order: Vec<usize>,
-    /// Whether an index makes sure that no two rows are equal in that order.
+    /// Whether a unique index covers the sort columns.
     pub(super) is_unique: bool,
     pub(super) identity: Vec<usize>,
 }

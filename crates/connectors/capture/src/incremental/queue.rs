@@ -12,13 +12,13 @@ use crate::filter::TableId;
 /// The queue's key in the offset. Its value is a JSON string, because offsets must be flat.
 const OFFSET_KEY: &str = "incremental_snapshots";
 const DEBEZIUM_OFFSET_KEY: &str = "incremental_snapshot_collections";
-/// The offset has to fit into a record, also with its quotation marks escaped.
+/// The size limit, so that the offset fits in a record even after JSON escaping.
 const MAX_BYTES: usize = 400_000;
 
 /// A row's sort key, as strings that the database's reader turns into SQL.
 pub type Key = Vec<String>;
 
-/// The next offset in each partition of the topic of signals.
+/// The next offset to read in each partition of the signal topic.
 pub(super) type SignalOffsets = BTreeMap<i32, i64>;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -26,7 +26,7 @@ pub(super) type SignalOffsets = BTreeMap<i32, i64>;
 pub(super) struct Queue {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) orders: Vec<SnapshotCommand>,
-    /// A finished job stays until the worker knows of it, or a new task would restart it.
+    /// Finished jobs are kept until the worker records them, or a new task would rerun them.
     pub(super) jobs: Vec<Job>,
     #[serde(rename = "paused")]
     pub(super) is_paused: bool,
@@ -54,7 +54,6 @@ pub(super) struct Condition {
     pub(super) filter: String,
 }
 
-/// The snapshot of one table.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Job {
@@ -77,7 +76,7 @@ pub(super) struct Cursor {
     /// The sort columns with types and collations. The keys are valid only for this order.
     pub(super) order: String,
     pub(super) after: Key,
-    /// The greatest key at the beginning. Later rows come through the stream.
+    /// The maximum key when the snapshot started. Rows added later arrive through the stream.
     pub(super) last: Key,
 }
 
@@ -132,7 +131,7 @@ impl Queue {
         Some(queue)
     }
 
-    /// Returns the entry for an offset, unless there is nothing to keep.
+    /// Serializes the queue as an offset entry, or returns `None` if it is empty.
     pub(super) fn to_entry(&self) -> Option<(String, Json)> {
         let is_empty = self.orders.is_empty() && self.jobs.is_empty() && self.signals.is_empty();
         (!is_empty).then(|| (OFFSET_KEY.to_owned(), self.text().into()))

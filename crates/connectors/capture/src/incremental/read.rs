@@ -9,12 +9,10 @@ use super::plan::{Definition, Plan};
 use super::queue::{Cursor, Job, Key};
 use crate::filter::TableId;
 
-/// A chunk ends with the row that takes it beyond this size.
+/// A chunk is closed once it exceeds this size.
 const CHUNK_BYTES: usize = 4 << 20;
-/// The memory overhead per row and per value.
 const ROW_OVERHEAD_BYTES: usize = 128;
 const CELL_OVERHEAD_BYTES: usize = 16;
-/// The maximum number of rows in a table without a key.
 const MAX_KEYLESS_ROWS: usize = 10_000;
 
 /// A dedicated read-only database session. It is dropped after an error.
@@ -30,7 +28,7 @@ pub trait Reader: Send + 'static {
 
     async fn tables(&mut self) -> Result<Vec<CapturedTable>>;
 
-    /// Waits until queries see all of `floor`, and keeps the table from changing its definition.
+    /// Waits until commits up to `floor` are visible, and locks the table against schema changes.
     async fn open(&mut self, table: &TableId, floor: Self::Floor) -> Result<(Definition, Self::Described)>;
 
     /// Returns whether a row of the open table has null in one of these columns.
@@ -99,7 +97,7 @@ pub(super) struct ChunkRead<R: Reader> {
 }
 
 pub(super) enum ReadResult<Row> {
-    /// There was no plan for this definition, so no row has been read.
+    /// The table definition is new or has changed, so no rows were read.
     Definition(Definition),
     Chunk(Chunk<Row>),
 }
@@ -108,7 +106,7 @@ pub(super) struct Chunk<Row> {
     pub(super) rows: Vec<Row>,
     /// `None` for the table's last chunk.
     pub(super) cursor: Option<Cursor>,
-    /// How many rows the next query should ask for at most.
+    /// The row limit for the next query.
     pub(super) room: usize,
 }
 
@@ -161,8 +159,8 @@ async fn read_next_chunk<R: Reader>(reader: &mut R, job: &Job, plan: &Plan, limi
     Ok(Chunk { rows: piece.rows, cursor: has_more.then_some(Cursor { order, after: piece.key, last }), room })
 }
 
-/// Rejects a sort key with nulls, which no comparison matches, or duplicates, which a chunk
-/// boundary could lose. Rows that get such values later have their own events.
+/// Rejects a sort key with nulls or duplicates, because range queries could skip those rows. Rows
+/// that get such values later are covered by change events.
 async fn check_sort_key<R: Reader>(reader: &mut R, plan: &Plan) -> Result<()> {
     let optional: Vec<usize> = plan.order.iter().copied().filter(|&column| !plan.definition.columns[column].is_required).collect();
     let flaw = if !optional.is_empty() && reader.has_nulls(&optional).await? {

@@ -28,7 +28,7 @@ pub(super) enum Action {
     Pause,
     Resume,
     Log(String),
-    /// One of the watermarks that Debezium writes for itself.
+    /// A Debezium watermark signal, which is ignored.
     Nothing,
 }
 

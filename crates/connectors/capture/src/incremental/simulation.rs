@@ -38,7 +38,7 @@ struct Database {
     /// The table and its migration count at each log position.
     states: Vec<(Rows, usize)>,
     visible: usize,
-    /// The request, until its end is reported.
+    /// The snapshot request, until it is reported as finished.
     request: Option<SnapshotRequest>,
     outcome: Option<SnapshotProgress>,
 }
@@ -83,7 +83,7 @@ impl SharedDatabase {
         self.0.lock()
     }
 
-    /// Lets some of the simulation's steps pass, and sometimes fails.
+    /// Waits a few simulation steps, and sometimes injects a failure.
     async fn delay(&self) -> Result<()> {
         while !self.lock().random.one_in(2) {
             tokio::task::yield_now().await;
@@ -273,7 +273,7 @@ fn row_of(record: &Record) -> (i64, (i64, String)) {
     (field("id").as_i64().unwrap(), (field("version").as_i64().unwrap(), field("text").to_string()))
 }
 
-/// Returns the table of a sink that keeps its value where an event has the placeholder.
+/// Replays the topic into a table, keeping the old value wherever an event has the placeholder.
 fn replay_into_sink(topic: &[Record]) -> Rows {
     let mut rows = Rows::new();
     for record in topic {
@@ -310,8 +310,8 @@ async fn simulate(seed: u64) {
     let keys = keys.into_iter().chain([("skipped.operations", if skips_updates { "u" } else { "none" })]);
     let config = config_def().parse(&keys.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()).unwrap();
 
-    // A new task does nothing before the real time of its start. This clock is far ahead of that,
-    // so a slow machine plays the same history.
+    // A new task idles until its real start time. Running the simulated clock far ahead of that
+    // keeps the test deterministic on slow machines.
     let mut now = Instant::now() + Duration::from_secs(86_400);
     let (mut stored, mut committed, mut topic) = (Offsets::default(), 0, Vec::new());
     stored.insert(partition(), JsonMap::from_iter([("pos".to_owned(), 0.into())]));

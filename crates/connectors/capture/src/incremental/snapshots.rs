@@ -15,7 +15,7 @@ use super::queue::{Cursor, Job, SnapshotCommand, SignalOffsets, Queue};
 use super::signals::{Action, Signal};
 use crate::filter::{TableId, signal_table};
 
-/// The incremental snapshots of a task. Its clones share them.
+/// A shared handle to a task's incremental snapshots.
 #[derive(Clone)]
 pub struct Snapshots(Arc<Shared>);
 
@@ -23,7 +23,7 @@ struct Shared {
     config: Config,
     context: Context,
     partition: JsonMap,
-    /// The source partition whose offset says how far the topic of signals has been read.
+    /// The source partition that stores the signal topic's read position.
     signals_partition: JsonMap,
     signal_table: Option<TableId>,
     state: Mutex<State>,
@@ -32,11 +32,11 @@ struct Shared {
 #[derive(Default)]
 struct State {
     queue: Queue,
-    /// What the last batch has added to its offset.
+    /// The queue entry that was added to the last batch's offset.
     entry: Option<(String, Json)>,
     /// Whether the queue has changed since the last batch.
     is_dirty: bool,
-    /// The snapshots whose end has been reported.
+    /// The snapshots already reported as finished.
     ended: HashSet<String>,
     /// The signal positions covered by a stored queue. Only these may be stored as consumed,
     /// because a crash can occur between the two offset writes.
@@ -68,7 +68,7 @@ impl Snapshots {
         Ok(snapshots)
     }
 
-    /// Validates the snapshot state in a user's offset. Returns true for the signal topic's.
+    /// Validates a user-supplied offset's snapshot state. Returns true if it is the signal offset.
     pub fn check_offset(config: &Config, partition: &JsonMap, offset: &JsonMap) -> Result<bool> {
         match *partition == signals_partition(config) {
             true => parse_signal_offsets(offset).map(|_| true),
@@ -154,7 +154,7 @@ impl Snapshots {
         }
     }
 
-    /// Takes the new requests, and forgets the snapshots that the worker knows to be over.
+    /// Accepts new requests, and drops snapshots that the worker has recorded as finished.
     pub(super) fn take_requests(&self) {
         self.stop_cancelled_jobs();
         let mut guard = self.lock();

@@ -17,7 +17,7 @@ use super::snapshots::Snapshots;
 /// The retry backoff, and the interval for discovering new partitions.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// Runs until its task ends. The stream does not depend on it, so a failure is only reported.
+/// Consumes signals until the task stops. Failures are only reported, as streaming can continue.
 pub(super) async fn listen(snapshots: Snapshots) {
     let mut listener = Listener { topic: signal_topic(snapshots.config()), snapshots, has_seen_other_key: false };
     let mut last = String::new();
@@ -86,7 +86,7 @@ impl Listener {
         if key == Some(prefix.as_bytes()) {
             return Some(Signal::from_topic_message(value, place, record.timestamp.max(0)));
         }
-        // Connectors may share the topic, so warn only once about signals for another.
+        // Connectors may share the topic, so warn only once about another connector's signals.
         let is_mistake = key.is_none_or(|key| key == self.snapshots.context().connector.as_bytes());
         if is_mistake || !std::mem::replace(&mut self.has_seen_other_key, true) {
             self.snapshots.warn(&format!("the signal {place} has no effect here: this connector's signals have the key {prefix}"));

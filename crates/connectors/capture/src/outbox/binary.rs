@@ -34,7 +34,7 @@ fn delegate(class: &str, config: &Config, is_key: bool) -> Result<Box<dyn Conver
         return Err(ConnectError::config(format!("{DELEGATE} names no converter. The classes are: {classes}")));
     };
     let (definition, settings) = (config_def(), config.with_prefix(DELEGATE_PREFIX));
-    // As the worker does, this tolerates the keys that people keep when they change the class.
+    // Like the worker, tolerate keys left over from a different converter class.
     if let Some(key) = settings.keys().find(|key| !converters().any(|plugin| (plugin.config_def)().has(key))) {
         return Err(ConnectError::config(definition.unknown(key).message).context(DELEGATE));
     }

@@ -1,4 +1,4 @@
-//! Finds the columns of an outbox table that a config names, and reads their values.
+//! Locates the configured columns of an outbox table, and reads their values.
 
 use ottla_connect_api::{Config, ConnectError, Data, Field, Result, Schema, Struct, Type, Value};
 
@@ -45,7 +45,6 @@ impl AdditionalField {
     }
 }
 
-/// The column indexes for one row schema.
 pub(super) struct Layout {
     pub(super) id: usize,
     pub(super) key: Option<usize>,
@@ -133,7 +132,6 @@ fn is_integer(schema: &Schema) -> bool {
     matches!(schema.ty, Type::Int8 | Type::Int16 | Type::Int32 | Type::Int64) && schema.logical().is_none()
 }
 
-/// The representation of a timestamp column.
 enum TimestampUnit {
     PerMilli(i64),
     Text,
@@ -151,7 +149,7 @@ impl TimestampUnit {
     }
 }
 
-/// A row of the outbox. Its table's name is for messages.
+/// An outbox row, with its table name for error messages.
 pub(super) struct Row<'a> {
     pub(super) fields: &'a Struct,
     pub(super) table: &'a str,
@@ -177,7 +175,7 @@ impl Row<'_> {
         self.fields.values()[place].as_str().ok_or_else(|| self.column_error(place, "is null, so the row has no topic"))
     }
 
-    /// Returns a partition or a version.
+    /// Reads an integer column, such as the partition or the schema version.
     pub(super) fn number(&self, place: Option<usize>) -> Result<Option<i32>> {
         let Some((place, number)) = place.and_then(|place| Some((place, self.fields.values()[place].as_i64()?))) else { return Ok(None) };
         let number = i32::try_from(number).ok().filter(|number| *number >= 0);

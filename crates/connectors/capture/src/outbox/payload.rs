@@ -2,8 +2,8 @@
 //!
 //! Source: `JsonSchemaData`.
 //!
-//! Differs: the items of an array get one schema that holds them all. Debezium rejects `[1, 2.5]`,
-//! and drops the inner fields that only some items have. An array may be the whole payload.
+//! Differs: array items get a merged schema, and the payload itself may be an array. Debezium
+//! rejects `[1, 2.5]`, and drops fields that only some items have.
 
 use std::collections::{BTreeSet, HashSet};
 
@@ -18,13 +18,12 @@ use crate::names::NameAdjustment;
 pub(super) const NULL_BEHAVIOR_KEY: &str = "table.json.payload.null.behavior";
 pub(super) const EMPTY_ARRAYS: &str = "table.json.payload.empty.array.behavior";
 
-/// The converters read no deeper JSON, and they add levels of their own.
+/// Limits nesting to stay within the converters' depth limit, including the levels they add.
 const DIALECT: Dialect = Dialect { max_depth: 50, ..Dialect::STANDARD };
 
 /// Why a payload cannot be expanded. It completes a sentence that begins with "because".
 pub(super) type ExpandError = &'static str;
 
-/// Information lost when a JSON payload is expanded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ExpansionLoss {
     Digits,
@@ -64,7 +63,7 @@ impl NumberWidth {
 }
 
 impl<'a> InferredType<'a> {
-    /// Widens the shape until it holds this value too.
+    /// Widens the inferred type to also fit `json`.
     fn add(&mut self, json: &'a Json<'_>) -> Result<(), ExpandError> {
         if matches!(self, InferredType::Unseen | InferredType::Null) {
             *self = match json {
@@ -140,7 +139,7 @@ impl Expansion {
         Ok(())
     }
 
-    /// Returns the schema of a shape, from which it removes the fields that are to be left out.
+    /// Builds the schema for an inferred type, and removes the omitted fields from `shape`.
     fn schema(&mut self, shape: &mut InferredType<'_>, name: Option<&str>) -> Result<SchemaRef, ExpandError> {
         let ty = match shape {
             InferredType::Null => Type::Bytes,

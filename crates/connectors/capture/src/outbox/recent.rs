@@ -7,7 +7,7 @@ use ottla_connect_api::{Schema, SchemaRef, Type};
 const MAX_SCHEMAS: usize = 64;
 const MAX_SCHEMA_BYTES: usize = 256 << 10;
 
-/// The schemas that were used last, the newest first.
+/// Recently used schemas, newest first.
 #[derive(Default)]
 pub struct RecentSchemas(VecDeque<SchemaRef>);
 

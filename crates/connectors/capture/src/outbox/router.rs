@@ -2,9 +2,9 @@
 //!
 //! Source: `EventRouterDelegate`, `EventRouterConfigDefinition`.
 //!
-//! Differs: a truncate is dropped like a delete, where Debezium fails. A null stays null in a column
-//! with a default. An envelope's schema is named after its own route, not after the first one seen.
-//! The rows of an incremental snapshot are dropped, unless the config asks for them.
+//! Differs: truncates are dropped like deletes instead of failing. Nulls are not replaced by column
+//! defaults. Envelope schemas are named after their own route, not the first route seen.
+//! Incremental snapshot rows are dropped by default.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -59,7 +59,7 @@ pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(KEYS)
 }
 
-/// The topic of each value of `route.by.field`.
+/// Maps values of `route.by.field` to topics.
 struct Topics {
     pattern: Pattern,
     replacement: Replacement,
@@ -139,7 +139,7 @@ impl ValueBuilder {
     }
 }
 
-/// Puts the route before the last word of the row's name, as in `db.public.outbox.order.Value`.
+/// Inserts the route into the row's schema name, as in `db.public.outbox.order.Value`.
 fn envelope_name(row: &Schema, route: &str) -> String {
     match row.name.as_deref().map(|name| name.rsplit_once('.').ok_or(name)) {
         Some(Ok((namespace, last))) => format!("{namespace}.{route}.{last}"),

@@ -49,7 +49,7 @@ fn struct_data(name: &str, fields: Vec<(&str, Data)>) -> Data {
     Data::new(schema.clone(), Struct::new(schema, fields.into_iter().map(|(_, data)| data.value).collect()))
 }
 
-/// Returns an event of the usual outbox table. `columns` replace or follow the usual ones.
+/// Builds an event for the default outbox table. `columns` override or extend its columns.
 fn event(op: &str, columns: Vec<(&str, Data)>) -> Record {
     event_of("false", op, columns)
 }
@@ -273,7 +273,7 @@ fn bytes_pass_the_converter_and_other_data_needs_its_delegate() {
     }
 }
 
-/// Returns compact JSON whose arrays repeat one item, so that a struct holds it exactly.
+/// Generates compact JSON with homogeneous arrays, so that it converts to a struct losslessly.
 fn documents() -> impl Strategy<Value = String> {
     let leaves = prop_oneof!["null|true|false|0\\.[1-9]{1,12}|\"[a-zé]{0,4}\"", any::<i64>().prop_map(|number| number.to_string())];
     leaves.prop_recursive(4, 30, 4, |inner| {

@@ -10,7 +10,7 @@ pub(super) fn now_ms() -> i64 {
     SystemClock::new().now_ms()
 }
 
-/// Returns once the lines are on standard output, so that no offset gets ahead of them.
+/// Waits until the lines are written to stdout, so that offsets are never committed before them.
 pub(super) async fn print(events: &[Json]) -> Result<()> {
     if events.is_empty() {
         return Ok(());

@@ -1,6 +1,6 @@
 //! The connectors that Apache's system tests use to verify a worker.
 //!
-//! Kafka's releases lack them too, so a worker has them only if [`ENABLE_ENV_VAR`] is 1.
+//! Kafka releases do not ship them either, so they are enabled only if [`ENABLE_ENV_VAR`] is 1.
 //!
 //! Source: `org.apache.kafka.connect.tools` in `connect/test-plugins`.
 

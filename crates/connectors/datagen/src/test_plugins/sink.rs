@@ -36,7 +36,7 @@ struct Task {
 }
 
 impl Task {
-    /// The verifiable source writes the number of its task as the key, and its count as the value.
+    /// The verifiable source uses its task id as the key, and a sequence number as the value.
     fn event(&self, SinkRecord { record, origin }: &SinkRecord) -> Result<Json> {
         Ok(json!({
             "name": self.context.connector,

@@ -71,7 +71,7 @@ struct Task {
     started: Instant,
     first: i64,
     next: i64,
-    /// The events of the records that the worker has yet to report as written.
+    /// The events of records that are not acknowledged yet.
     in_flight: VecDeque<Json>,
 }
 

@@ -1,6 +1,6 @@
 //! Redacts request secrets that a response echoes back.
 //!
-//! The body of an error reaches the log, the task's status and the headers of dead letters.
+//! Error response bodies end up in the log, the task status and dead letter headers.
 
 use std::cmp::Reverse;
 
@@ -14,13 +14,13 @@ const MIN_SECRET_BYTES: usize = 8;
 /// A shorter path segment is more likely a word, such as `notifications`, than a token.
 const MIN_SEGMENT_BYTES: usize = 16;
 
-/// Returns a string as it was sent, decoded, and as the JSON writers of PHP and Gson escape it.
+/// Returns a string as sent, URL-decoded, and JSON-escaped in the styles of PHP and Gson.
 fn encoded_variants(sent: &str) -> impl Iterator<Item = String> + use<> {
     let decoded = percent_decode_str(sent).decode_utf8_lossy().into_owned();
     [sent.to_owned(), decoded].into_iter().flat_map(|text| [text.replace('/', r"\/"), text.replace('=', r"\u003d"), text])
 }
 
-/// Returns a body without the request's path and the values of its parameters and headers.
+/// Redacts the request's path, query values and header values in a response body.
 pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> String {
     let target = url.match_indices('/').nth(2).map_or("", |(at, _)| &url[at..]);
     let path = target.split('?').next().unwrap_or_default();
@@ -30,7 +30,7 @@ pub(super) fn redact_request(body: String, url: &str, headers: &HeaderMap) -> St
     secrets.extend(path.split('/').filter(|segment| segment.len() >= MIN_SEGMENT_BYTES));
     for (name, value) in headers {
         if *name != ACCEPT && *name != CONTENT_TYPE {
-            // A server may name a token without the scheme before it.
+            // A server may echo a token without its scheme, such as `Bearer`.
             let value = value.to_str().unwrap_or_default();
             secrets.extend([value, value.rsplit(' ').next().unwrap_or_default()]);
         }

@@ -20,7 +20,7 @@ use ottla_data::java_text::exact_text;
 
 use self::settings::{Format, Settings};
 
-/// A batch ends at this size, even if it could take more records.
+/// The batch size limit, which applies in addition to the record count limit.
 const MAX_BATCH_BYTES: usize = 16 << 20;
 
 pub(crate) fn plugins() -> Vec<Plugin> {

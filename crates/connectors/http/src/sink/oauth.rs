@@ -44,7 +44,6 @@ impl Oauth {
         Ok(Oauth { url: url.to_owned(), headers, form: url::form(&fields), property: config.string(keys.property).to_owned(), held: None })
     }
 
-    /// Drops a token that a server has rejected.
     pub(super) fn forget(&mut self) {
         self.held = None;
     }
@@ -56,7 +55,7 @@ impl Oauth {
         let reply = client.send(Method::POST, &self.url, self.headers.clone(), self.form.clone().into()).await?;
         let json = reply.json();
         if !reply.status.is_success() {
-            // The rest of the body may repeat the request, with the secret.
+            // Report only `error`, because the rest of the body may echo the client secret.
             return Err(reply.error(json["error"].as_str().unwrap_or_default(), "oauth2.client.id and oauth2.client.secret"));
         }
         let missing = || ConnectError::failed(format!("the response of {} has no string {}", reply.server, self.property));

@@ -89,7 +89,7 @@ pub(super) fn aiven_keys() -> ConfigDef {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Format {
-    /// A struct is sent as Java prints it.
+    /// Structs are sent in the format of Java's `toString`.
     Text,
     Json,
     /// A string is sent as it is, and a struct as JSON.
@@ -108,7 +108,7 @@ pub(super) struct Settings {
     pub(super) has_numeric_decimals: bool,
     pub(super) batch_size: usize,
     pub(super) batch_key: Option<Template>,
-    /// The texts before, between and after the records of a request.
+    /// The prefix, record separator and suffix of a request body.
     pub(super) framing: [String; 3],
     pub(super) on_null: String,
     pub(super) on_error: OnBadRecord,
@@ -209,7 +209,7 @@ impl Settings {
     }
 }
 
-/// Reads the values as they were given, because parsing trims a line break away.
+/// Reads the raw values, because config parsing would trim newlines.
 fn batch_delimiters(config: &Config, [prefix, separator, suffix]: [&str; 3]) -> [String; 3] {
     [("batch.prefix", prefix), ("batch.separator", separator), ("batch.suffix", suffix)]
         .map(|(key, default)| config.originals().get(key).map_or(default, String::as_str).to_owned())

@@ -33,13 +33,13 @@ impl Template {
         Ok(template)
     }
 
-    /// Returns whether two records of a topic can give different texts.
+    /// Returns whether the template uses record data other than the topic name.
     pub(super) fn depends_on_record(&self) -> bool {
         self.0.iter().skip(1).step_by(2).any(|name| name != "topic")
     }
 
-    /// Returns the URL of a deletion. One that names no record gets the key as its last segment, or
-    /// else a tombstone would delete the whole collection.
+    /// Returns the URL template for deletes. Appends the key if the URL does not identify a record,
+    /// because a tombstone would otherwise delete the whole collection.
     pub(super) fn to_delete_template(&self) -> Template {
         let mut parts = self.0.clone();
         if !self.depends_on_record() {

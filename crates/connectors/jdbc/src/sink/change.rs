@@ -1,8 +1,8 @@
-//! Finds the fields of a record that become a row, and those of its primary key.
+//! Extracts the row and primary key fields from a sink record.
 //!
 //! Source: `FieldsMetadata`.
 //!
-//! Differs: Java needs a schema. Here an object without one can go into a table that exists.
+//! Differs: Java requires a schema. Here a schemaless object can be written to an existing table.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;
@@ -21,7 +21,7 @@ pub(super) struct Entry<'a> {
     pub(super) name: &'a str,
     pub(super) schema: Option<&'a Schema>,
     pub(super) value: Cow<'a, Value>,
-    /// Whether the value is the schema's default, instead of a null.
+    /// Whether the value was null and has been replaced by the schema's default.
     pub(super) was_null: bool,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Change<'a> {
     pub(super) is_captured: bool,
     /// Whether the row is a whole document, so that columns without a field must be cleared.
     pub(super) is_whole: bool,
-    /// Whether the document has a field `id` of its own, whose column the key takes.
+    /// Whether the document's own `id` field is shadowed by the key's `id` column.
     pub(super) hides_id: bool,
     pub(super) origin: &'a Origin,
 }
@@ -94,7 +94,7 @@ impl<'a> Change<'a> {
     }
 }
 
-/// `ExtractNewDocumentState` calls the key's field `id`, and many documents have that name too.
+/// Detects a clash between a document's `id` field and `ExtractNewDocumentState`'s key field `id`.
 fn have_different_ids(keys: &[Entry], fields: &[Entry]) -> bool {
     fn id_of(entries: &[Entry]) -> Option<String> {
         entries.iter().find(|it| it.name == "id" && !it.value.is_null()).map(|it| exact_text(&it.value))

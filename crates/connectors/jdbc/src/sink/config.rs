@@ -12,7 +12,6 @@ use crate::database::{Database, Drivers, table_kinds};
 use crate::dialect::Dialect;
 use crate::driver::TableKind;
 
-/// Which Java connector's config keys are in use.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Flavor {
     Confluent,
@@ -88,12 +87,11 @@ impl FieldFilter {
         self.admits(topic, |name| name == field)
     }
 
-    /// A column may have its field's name in another letter case.
+    /// Matches case-insensitively, because a column's case may differ from its field's.
     pub(super) fn includes_column(&self, topic: &str, column: &str) -> bool {
         self.admits(topic, |name| name.eq_ignore_ascii_case(column))
     }
 
-    /// Returns whether the config names each field that is written.
     pub(super) fn has_include_list(&self) -> bool {
         !self.listed.is_empty() && !self.are_excluded
     }
@@ -118,7 +116,7 @@ pub(super) struct Settings {
     pub(super) creates: bool,
     pub(super) evolves: bool,
     pub(super) uses_defaults: bool,
-    /// The column for a value that is one string.
+    /// The column that stores a plain string record value.
     pub(super) string_column: Option<String>,
     pub(super) batch_rows: usize,
     pub(super) retries: usize,
@@ -145,7 +143,7 @@ pub(super) fn read(drivers: Drivers, config: &Config, original: Flavor) -> Resul
     Ok((database, settings))
 }
 
-/// Returns the older name of a key if the config has only that.
+/// Returns `old` if only the legacy key is set, otherwise `new`.
 fn new_or_legacy_key(config: &Config, new: &'static str, old: &'static str) -> &'static str {
     if config.is_set(old) && !config.is_set(new) { old } else { new }
 }

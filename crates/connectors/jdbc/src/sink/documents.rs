@@ -1,6 +1,7 @@
 //! Rules for writing whole documents, whose fields and types vary between records.
 //!
-//! A column without a field is cleared only if documents use it, as it may be the user's own.
+//! A column missing from a document is cleared only if other documents use it. Otherwise it may be
+//! a user-managed column.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +13,7 @@ use super::truncates::MAX_TABLES;
 use crate::dialect::TableId;
 use crate::driver::{SqlType, Table, find_column};
 
-/// Per table, the columns that some document has had a field for since the task started.
+/// Per table, the columns that have appeared in any document since the task started.
 #[derive(Default)]
 pub(super) struct DocumentColumns(BTreeMap<TableId, BTreeSet<String>>);
 
@@ -30,7 +31,7 @@ impl DocumentColumns {
     }
 }
 
-/// Returns the data loss from storing a value in a column typed after another document.
+/// Detects data loss when a column's type was inferred from a different document.
 pub(super) fn detect_loss(value: &Value, ty: &SqlType, is_key: bool) -> Option<Loss> {
     let is_number_column = matches!(ty, SqlType::Integer(_) | SqlType::Unsigned | SqlType::Float32 | SqlType::Float64 | SqlType::Boolean);
     let has_other_type = match value {

@@ -33,7 +33,7 @@ impl<'a> Event<'a> {
     pub(super) fn from_record(sunk: &'a SinkRecord, original: Flavor) -> Result<Event<'a>> {
         let record = &sunk.record;
         let (value, schema) = (&record.value.value, record.value.schema.as_deref());
-        // Protobuf's converter usually leaves a name's namespace out.
+        // The Protobuf converter usually omits the namespace from schema names.
         let is_named = |schema: Option<&Schema>, end: &str| {
             schema.and_then(|schema| schema.name.as_deref()).is_some_and(|name| name.ends_with(end) || end.strip_prefix('.') == Some(name))
         };
@@ -82,7 +82,7 @@ fn is_unwrapped_cdc_row(SinkRecord { record, origin, .. }: &SinkRecord) -> bool 
         |stem: &str| topic.matches('.').count() >= 2 && stem.len() == topic.len() && stem.chars().zip(topic.chars()).all(is_adjusted);
     [(&record.value, ".Value"), (&record.key, ".Key")].into_iter().any(|(data, end)| {
         let Some(schema) = data.schema.as_deref() else { return false };
-        // Protobuf's converter usually leaves a name's namespace out.
+        // The Protobuf converter usually omits the namespace from schema names.
         let is_bare = schema.name.as_deref() == end.strip_prefix('.');
         schema.name.as_deref().and_then(|name| name.strip_suffix(end)).or(is_bare.then_some("")).is_some_and(|stem| {
             is_topic(stem)

@@ -46,11 +46,11 @@ pub(super) struct ValueConverter<'a> {
 }
 
 impl ValueConverter<'_> {
-    /// Converts a field to a cell, with any data loss. `is_in_utc` describes MySQL's session.
+    /// Converts a field to a cell, with any loss. `is_in_utc` describes MySQL's session zone.
     pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), ConvertError> {
         let (schema, value) = (entry.schema, &*entry.value);
         let cell = match (&column.ty, value) {
-            // The server may store the current time instead.
+            // Reject the null, because MySQL may store the current time instead.
             (SqlType::SessionTimestamp { .. }, Value::Null) if !column.nullable => return Err(ConvertError::Value("is null")),
             (_, Value::Null) => return Ok((Cell::Null, None)),
             (SqlType::Unsigned, Value::Int64(number @ ..0)) if is_captured => {
@@ -83,7 +83,7 @@ impl ValueConverter<'_> {
     }
 
     pub(super) fn cell(&self, schema: Option<&Schema>, value: &Value, ty: &SqlType) -> Result<Cell, ConvertError> {
-        // A table that Java's sink has created keeps Debezium's times as plain numbers.
+        // Tables created by the Java sink store Debezium's temporal types as plain numbers.
         match (value.as_i64(), ty) {
             _ if value.is_null() => return Ok(Cell::Null),
             (Some(number), SqlType::Integer(_) | SqlType::Any | SqlType::Numeric) | (Some(number @ 0..), SqlType::Unsigned) => {
@@ -270,7 +270,7 @@ impl ValueConverter<'_> {
         Ok(if self.dialect == Dialect::Postgres { with_era(text, local.year()) } else { text })
     }
 
-    /// Only PostgreSQL has years beyond 9999, and no zone but UTC has rules for them.
+    /// Years beyond 9999 are supported only in PostgreSQL, and only in UTC.
     fn convert_extended_year(&self, since: SignedDuration, ty: &SqlType) -> Result<String, ConvertError> {
         if self.dialect != Dialect::Postgres || since.is_negative() || *self.zone != TimeZone::UTC {
             return Err(OUT_OF_RANGE);
@@ -327,7 +327,7 @@ impl ValueConverter<'_> {
         Ok(format!("{open}{}{close}", parts?.join(",")))
     }
 
-    /// Writes an array as PostgreSQL reads it.
+    /// Formats a PostgreSQL array literal.
     fn array(&self, schema: Option<&Schema>, items: &[Value], element: &SqlType) -> Result<String, ConvertError> {
         let inner = inner_schema(schema);
         let part = |item: &Value| match item {
@@ -375,7 +375,7 @@ fn boolean(datum: &Datum) -> Result<Cell, ConvertError> {
     }
 }
 
-/// Returns the number that a value stands for. MySQL's booleans are the numbers 0 and 1.
+/// Converts a value to an exact decimal. MySQL booleans become 0 and 1.
 fn to_exact_decimal<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, ConvertError> {
     let parse = |text: &str| if text.len() > MAX_DIGITS { Err(OUT_OF_RANGE) } else { text.trim().parse().map_err(|_| NOT_A_NUMBER) };
     let number: Cow<BigDecimal> = match datum {
@@ -393,7 +393,7 @@ fn to_exact_decimal<'a>(datum: &'a Datum) -> Result<Cow<'a, BigDecimal>, Convert
     if is_huge { Err(OUT_OF_RANGE) } else { Ok(number) }
 }
 
-/// Returns the float that prints as this number, if one does.
+/// Converts a decimal to a float. Fails if the value does not round-trip.
 fn nearest_float(number: &BigDecimal, is_single: bool) -> Result<f64, ConvertError> {
     let text = number.to_scientific_notation();
     let (float, shortest) = if is_single {

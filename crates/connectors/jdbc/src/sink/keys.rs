@@ -1,4 +1,4 @@
-//! The keys of Confluent's sink and of Debezium's.
+//! The config keys of Confluent's and Debezium's JDBC sinks.
 
 use ottla_connect_api::ConfigType::{Boolean, Int, List, Long, String as Text};
 use ottla_connect_api::{ConfigDef, ConfigKey};

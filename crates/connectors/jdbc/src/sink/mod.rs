@@ -2,8 +2,8 @@
 //!
 //! Source: `JdbcSinkTask`, `JdbcDbWriter`, `BufferedRecords`; Debezium's `JdbcChangeEventSink`.
 //!
-//! Differs: Java remembers a table's columns. This sink reads them at each `put`, because it checks
-//! values against them, and a stale column would make it reject good records or round others.
+//! Differs: Java caches table definitions. This sink re-reads them on each `put`, because
+//! validating against stale columns could reject or round valid values.
 
 mod change;
 mod config;
@@ -78,7 +78,7 @@ struct Task {
     connection: Option<Connection>,
     truncates: Truncates,
     documents: DocumentColumns,
-    /// The partitions whose last record was a delete, if the events name the tables.
+    /// Partitions whose last record was a delete. Used only if table names come from the events.
     after_delete: BTreeSet<Arc<TopicPartition>>,
 }
 
@@ -97,7 +97,7 @@ impl SinkTask for Task {
             };
             match error.kind() {
                 ErrorKind::Retriable if retries < self.settings.retries => retries += 1,
-                // A commit whose answer was lost may have happened, so the worker must not repeat it.
+                // Do not retry: the commit may have succeeded and its response been lost.
                 ErrorKind::Retriable => return Err(ConnectError::failed(error)),
                 ErrorKind::Data => {
                     // If the rollback fails, closing the connection has the same effect.
@@ -219,7 +219,7 @@ impl<'a> TransactionPlan<'a> {
     }
 
     async fn commit(mut self, connection: &mut Connection) -> Result<()> {
-        // SQLite waits for another writer only if the transaction asks for the lock at its start.
+        // SQLite waits for other writers only if the write lock is taken at `BEGIN`.
         connection.command(if self.settings.dialect == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" }).await?;
         for run in &mut self.runs {
             run.write(connection, &mut self.losses).await.map_err(|error| add_table_context(run.table(), error))?;

@@ -2,7 +2,7 @@
 //!
 //! Source: `DefaultCollectionNamingStrategy`.
 //!
-//! Differs: a dot in a field of an event's `source` stays a part of its name.
+//! Differs: a dot inside a `source` field's value is not treated as a name separator.
 
 use ottla_connect_api::{ConnectError, Result, Value};
 
@@ -22,7 +22,7 @@ pub(super) struct Naming {
     rule: Rule,
     dialect: Dialect,
     folds_case: bool,
-    /// Whether the name has fields of an event's `source`, and so does not follow from the topic.
+    /// Whether the table name depends on the event's `source` fields, not just on the topic.
     pub(super) uses_source: bool,
 }
 
@@ -63,7 +63,7 @@ impl Naming {
         Ok(id)
     }
 
-    /// Returns the advice for a table whose topic has a dot.
+    /// Returns the hint shown when a topic name contains a dot.
     pub(super) fn advice_for_dots(&self) -> String {
         let keys = match self.rule {
             Rule::Confluent { .. } => "table.name.format or table.name.normalize",

@@ -16,7 +16,6 @@ use crate::database::{Connection, to_fatal_error};
 use crate::dialect::TableId;
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
 
-/// The maximum number of pipelined statements under one timeout.
 const MAX_PIPELINED_STATEMENTS: usize = 100;
 const WIDEN_COLUMN_HINT: &str = "; documents differ in their types, so use a wider column type, such as DOUBLE PRECISION or TEXT";
 
@@ -26,12 +25,12 @@ pub(super) struct ChangeRun<'a> {
     layout: StatementLayout<'a>,
     /// Whether MySQL's session uses UTC for this run, since DST makes local times ambiguous.
     is_in_utc: bool,
-    /// A view's triggers may write rows that its statements do not count.
+    /// Row counts are unreliable for views, whose triggers do the writing.
     is_view: bool,
     is_whole: bool,
-    /// The columns that need a value and for which the records' schema has no field.
+    /// Required columns that have no field in the records' schema.
     unfilled: Vec<String>,
-    /// The columns that the documents lack, and that may be the user's own.
+    /// Columns missing from the documents that are left unchanged, as they may be user-managed.
     kept: Vec<String>,
     rows: Vec<Row>,
     origins: Vec<&'a Origin>,
@@ -53,8 +52,7 @@ impl<'a> ChangeRun<'a> {
         };
         let targets: Vec<TargetColumn> = change.entries.iter().enumerate().filter_map(target).collect();
         let has_schema = change.entries.iter().all(|entry| entry.schema.is_some());
-        // Fields that differ only in letter case may have one column. SQLite would drop a value,
-        // which may be the record's key.
+        // Fields that differ only in case may map to one column, and SQLite would drop one value.
         let mut columns = HashSet::new();
         if let Some(TargetColumn { column, .. }) = targets.iter().find(|it| !columns.insert(&it.column.name)) {
             let message = format!("two fields map to the column {}; rename one with ReplaceField", column.name);
@@ -113,7 +111,8 @@ impl<'a> ChangeRun<'a> {
                 ConvertError::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}{advice}", column.name)),
                 ConvertError::Type(noun) => {
                     let message = format!("the type of the column {} cannot hold {noun}{advice}", column.name);
-                    // With a schema, the next records have that type too, unless they are documents.
+                    // Fatal if there is a schema, as later records will have the same type.
+                    // Documents can vary.
                     if entry.schema.is_some() && !change.is_whole { ConnectError::failed(message) } else { ConnectError::data(message) }
                 }
             })?;
@@ -133,9 +132,10 @@ impl<'a> ChangeRun<'a> {
         Ok(())
     }
 
-    /// Returns a new row's cell for an unavailable value: the placeholder only if required.
+    /// Returns the cell to insert for an unavailable value. Only required columns get the
+    /// placeholder.
     fn unavailable(&self, entry: &Entry, column: &Column, fitter: &ValueConverter) -> Cell {
-        // MariaDB's JSON is a text with a check, so the schema counts too.
+        // Check the schema too, because MariaDB's JSON type is text with a CHECK constraint.
         let is_json = column.ty == SqlType::Json || entry.schema.and_then(debezium_name) == Some("data.Json");
         let text = self.settings.placeholder.text();
         match &*entry.value {
@@ -169,7 +169,7 @@ impl<'a> ChangeRun<'a> {
         let updates = |rows: &[Row], clears_labels| rows.iter().map(|row| layout.update(row, clears_labels)).collect::<Vec<_>>();
         let clearing = if with_role(ColumnRole::NoLabel).next().is_some() { updates(&rows, true) } else { Vec::new() };
         let mut origins = self.origins.clone();
-        // An upsert would have to offer a value for a placeholder, and the table's checks would see it.
+        // Avoid an upsert: it needs a value for each placeholder, which could violate constraints.
         let has_placeholder = with_role(ColumnRole::Unavailable).next().is_some();
         if layout.can_update() && (self.operation == Operation::Update || self.operation == Operation::Upsert && has_placeholder) {
             let counts = execute(connection, updates(&rows, false)).await?;
@@ -243,7 +243,7 @@ fn column_role(change: &Change, at: usize, column: &Column, settings: &Settings)
     }
 }
 
-/// Returns whether a `TIMESTAMP` of MySQL gets a string with an offset.
+/// Returns whether a string with a UTC offset is written to a MySQL `TIMESTAMP` column.
 fn has_instant(targets: &[TargetColumn], change: &Change) -> bool {
     let is_instant = |entry: &Entry| match entry.schema.and_then(debezium_name) {
         Some(name) => name == "time.ZonedTimestamp",
@@ -253,7 +253,6 @@ fn has_instant(targets: &[TargetColumn], change: &Change) -> bool {
     targets.iter().zip(&change.entries).any(|(target, entry)| is_timestamp(target) && is_instant(entry))
 }
 
-/// Executes statements and returns their row counts.
 async fn execute(connection: &mut Connection, statements: Vec<Statement>) -> Result<Vec<u64>> {
     let (mut counts, mut statements) = (Vec::new(), statements.into_iter().peekable());
     while statements.peek().is_some() {

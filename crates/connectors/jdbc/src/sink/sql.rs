@@ -1,4 +1,4 @@
-//! The statements that write rows into the columns of one table.
+//! Builds the SQL statements that write rows to one table.
 
 use std::collections::HashSet;
 use std::fmt::Write;
@@ -7,8 +7,8 @@ use super::config::Operation;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, Statement};
 
-/// The limits of a statement with several rows. The databases allow at least 32,766 parameters and,
-/// by default, 4 MB. SQLite allows 1,000 terms in a condition.
+/// Limits for multi-row statements. All databases allow 32,766 parameters and, by default, 4 MB.
+/// SQLite allows 1,000 terms in a condition.
 const MAX_PARAMETERS: usize = 10_000;
 const MAX_BYTES: usize = 1 << 20;
 const MAX_DELETES: usize = 500;
@@ -16,7 +16,7 @@ const MAX_DELETES: usize = 500;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ColumnRole {
     Given,
-    /// The event has a placeholder, so a row that exists keeps its value.
+    /// The event has a placeholder, so an existing row keeps its value.
     Unavailable,
     /// MySQL's empty `ENUM` value for an invalid label, which strict mode rejects.
     NoLabel,
@@ -76,12 +76,11 @@ impl StatementLayout<'_> {
         self.non_key_columns().iter().map(|it| &it.column).filter(|column| column.is_identity)
     }
 
-    /// Returns whether an update would have a column to set.
     pub(super) fn can_update(&self) -> bool {
         !self.cleared.is_empty() || self.non_key_columns().iter().any(|it| it.is_assigned() || it.role == ColumnRole::Unavailable)
     }
 
-    /// `TRUNCATE` would commit on MySQL, and PostgreSQL refuses it for a table that others refer to.
+    /// Uses `DELETE`: `TRUNCATE` commits implicitly on MySQL, and fails on PostgreSQL foreign keys.
     pub(super) fn truncate(&self) -> Statement {
         Statement { sql: format!("DELETE FROM {}", self.table.quoted(self.dialect)), parameters: Vec::new() }
     }
@@ -106,7 +105,7 @@ impl StatementLayout<'_> {
         let is_delete = operation == Operation::Delete;
         let most = (MAX_PARAMETERS / self.targets.len()).clamp(1, if is_delete { batch_rows.min(MAX_DELETES) } else { batch_rows });
         let statement = |rows| if is_delete { self.delete(rows) } else { self.insert(rows, operation == Operation::Upsert) };
-        // PostgreSQL rejects an upsert that has a key twice.
+        // PostgreSQL rejects an upsert that contains the same key twice.
         let needs_distinct = self.dialect == Dialect::Postgres && operation == Operation::Upsert;
         let (mut statements, mut batch, mut keys, mut size_bytes) = (Vec::new(), Vec::new(), HashSet::new(), 0);
         for row in rows {
@@ -155,8 +154,8 @@ impl StatementLayout<'_> {
     fn on_conflict(&self) -> String {
         let changed = self.non_key_columns().iter().filter(|it| it.is_assigned()).map(|it| self.name(it));
         if self.dialect == Dialect::Mysql {
-            // MySQL also updates a row with another key if it collides on some unique index. It has
-            // no function that raises an error, so the largest integer overflows in that case.
+            // MySQL's upsert also overwrites a different row that collides on any unique index. No
+            // SQL function raises an error, so force an integer overflow in that case.
             let keys = self.keys().iter().filter(|it| !it.column.is_computed).map(|it| self.name(it));
             let guards = keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
             let assignments: Vec<String> =
@@ -176,8 +175,8 @@ impl StatementLayout<'_> {
         text
     }
 
-    /// Returns the statement that updates a row, which needs [`StatementLayout::can_update`]. With
-    /// `clears_labels` it repeats a write that the server has checked, and adds what it would refuse.
+    /// Builds an `UPDATE`. Requires [`StatementLayout::can_update`]. With `clears_labels` it
+    /// repeats a validated write, and also sets the empty `ENUM` values that strict mode rejects.
     pub(super) fn update(&self, row: &Row, clears_labels: bool) -> Statement {
         let cells = || self.targets.iter().zip(row).enumerate();
         let assigned = || cells().filter(|(at, (it, _))| *at >= self.key_count && it.is_assigned()).map(|(_, pair)| pair);

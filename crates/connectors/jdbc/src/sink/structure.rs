@@ -1,4 +1,4 @@
-//! Makes sure that a table can take a change, and creates or extends it if the config allows that.
+//! Checks that a table fits a change, and creates or alters it if the config allows.
 //!
 //! Source: `DbStructure`, and `getSqlType` of the dialects.
 //!
@@ -30,8 +30,8 @@ pub(super) struct SchemaEvolver<'a> {
 }
 
 impl SchemaEvolver<'_> {
-    /// Brings `table` up to what the change needs. It stays `None` for a delete from a table that the
-    /// sink has yet to create, because a key alone does not say which columns it will have.
+    /// Creates or alters `table` to fit the change. It stays `None` for a delete from a missing
+    /// table, because a key alone does not define the columns.
     pub(super) async fn prepare(mut self, table: &mut Option<Table>, change: &Change<'_>) -> Result<()> {
         let (settings, KeyNames { create, pk_fields, .. }) = (self.settings, self.settings.words);
         let table = match table {
@@ -95,7 +95,8 @@ impl SchemaEvolver<'_> {
             }
             Some(schema) => schema,
         };
-        // A row that actually holds the zero shows that it is a real default, not a function.
+        // If the row itself holds the zero value, the default is real and not a function
+        // placeholder.
         let is_real = |default: &Value| !change.is_captured || !is_placeholder_default(schema, default) || !entry.was_null && *entry.value == *default;
         let has_default = schema.default.as_ref().is_some_and(is_real);
         let definition = self.definition(entry, !change.is_captured, has_default)?;
@@ -122,7 +123,7 @@ impl SchemaEvolver<'_> {
         }
     }
 
-    /// Runs a statement that creates the table or a column. It may fail if another task was faster.
+    /// Runs DDL that creates the table or a column. Another task may win the race to create it.
     async fn alter(&mut self, sql: &str, column: Option<&str>) -> Result<Table> {
         tracing::info!("running {sql}");
         let result = self.connection.command(sql).await.map_err(to_fatal_error);
@@ -140,7 +141,7 @@ impl SchemaEvolver<'_> {
         self.settings.dialect.quote(&self.settings.naming.fold_case(entry.name))
     }
 
-    /// Returns the type of a new column, and its name and type in SQL.
+    /// Returns a new column's type, and its `name type` SQL fragment.
     fn column(&self, entry: &Entry, is_key: bool) -> Result<(SqlType, String)> {
         let Some(schema) = entry.schema else {
             let reason = format!("{} takes the types of columns from a schema, and the record has none", self.settings.words.create);
@@ -151,7 +152,7 @@ impl SchemaEvolver<'_> {
         Ok((ty, format!("{} {type_name}", self.quoted(entry))))
     }
 
-    /// Defines a column outside the primary key. The flags say what it takes from its schema.
+    /// Defines a non-key column. The flags choose whether it inherits `NOT NULL` and the default.
     fn definition(&self, entry: &Entry, takes_not_null: bool, takes_default: bool) -> Result<String> {
         let (dialect, (ty, mut sql)) = (self.settings.dialect, self.column(entry, false)?);
         if takes_not_null && entry.schema.is_some_and(|schema| !schema.optional) {
@@ -168,13 +169,13 @@ impl SchemaEvolver<'_> {
             Cell::Bytes(bytes) if dialect == Dialect::Postgres => dialect.string(&format!("\\x{}", hex::encode(&bytes))),
             Cell::Bytes(bytes) => format!("X'{}'", hex::encode(&bytes)),
         };
-        // MySQL takes the default of a long type only as an expression.
+        // MySQL accepts defaults for large types such as TEXT and JSON only as expressions.
         let is_expression = dialect == Dialect::Mysql && matches!(ty, SqlType::Text(_) | SqlType::Json | SqlType::Bytes);
         Ok(if is_expression { format!("{sql} DEFAULT ({literal})") } else { format!("{sql} DEFAULT {literal}") })
     }
 }
 
-/// Returns whether a default is the zero that Debezium's schemas also have for a function.
+/// Returns whether a default is the zero value that Debezium reports for function defaults.
 fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
     match Datum::from_value(Some(schema), default) {
         Some(Datum::Boolean(value)) => !value,
@@ -209,7 +210,7 @@ async fn key_collation(connection: &mut Connection, dialect: Dialect) -> Result<
     Ok(format!(" COLLATE {name}"))
 }
 
-/// Returns the type of a new column, and its name in SQL.
+/// Returns a new column's type and its SQL type name.
 fn column_type(schema: &Schema, is_key: bool, dialect: Dialect) -> (SqlType, String) {
     let is_mysql = dialect == Dialect::Mysql;
     let (ty, [postgres, mysql, sqlite]) = match (schema.logical(), debezium_name(schema).unwrap_or_default(), &schema.ty) {

@@ -1,12 +1,10 @@
 //! Decides whether a truncate may empty its table.
 //!
-//! Kafka keeps the order of records only within a partition. So a truncate is safe only if all rows
-//! of the table come through its own partition, from its own source. A replay then also repeats all
-//! that followed it.
+//! Kafka orders records only within a partition. So a truncate is safe only if all the table's rows
+//! come from the same partition and source table. A replay then also restores the later rows.
 //!
-//! The records do not show that, because a task that has just started has seen no other rows, and
-//! those of other tasks it never sees. So either the config rules other sources out, or the user
-//! names the table as one with a single source.
+//! A task cannot verify this, because it sees neither earlier records nor other tasks' records. So
+//! the config must rule out other sources, or the user must declare the table single-source.
 //!
 //! Differs: Debezium always truncates, losing rows from other partitions and sources.
 
@@ -27,7 +25,7 @@ use crate::driver::find_column;
 
 /// Bounds memory when table names keep changing, as with daily tables.
 pub(super) const MAX_TABLES: usize = 10_000;
-/// The field with which `ByLogicalTableRouter` keeps the keys of its tables apart.
+/// The key field that `ByLogicalTableRouter` adds to distinguish merged tables.
 const ROUTER_KEY_FIELD: &str = "__dbz__physicalTableIdentifier";
 
 /// The origin of events: topic, connector, database, schema and table.
@@ -42,7 +40,7 @@ struct TableHistory {
 pub(super) struct Truncates {
     topics: Vec<String>,
     pattern: Option<Pattern>,
-    /// A transform may give the records of any topic any name.
+    /// Transforms may route records from any topic to any table.
     has_transforms: bool,
     single_source: Vec<Pattern>,
     seen: BTreeMap<TableId, TableHistory>,
@@ -82,7 +80,6 @@ impl Truncates {
         }
     }
 
-    /// Returns why a truncate must be skipped, if it must.
     pub(super) async fn skip_reason(
         &self,
         table: &TableId,
@@ -130,8 +127,8 @@ impl Truncates {
     }
 }
 
-/// Returns whether a router in the source may send other tables into a truncate's topic. Debezium's
-/// own sources set no header, but its router leaves a column.
+/// Returns whether the source may route other tables to the truncate's topic. Java's Debezium sets
+/// no header for this, so its router is detected by the column that it adds.
 pub(super) async fn may_be_merged(connection: &mut Connection, table: &TableId, truncate: &Record) -> Result<bool> {
     if truncate.headers.iter().any(|header| header.key == SHARED_TOPIC_HEADER) {
         return Ok(true);
@@ -139,8 +136,7 @@ pub(super) async fn may_be_merged(connection: &mut Connection, table: &TableId, 
     Ok(connection.describe(table).await?.is_some_and(|table| find_column(&table.columns, ROUTER_KEY_FIELD).is_some()))
 }
 
-/// Returns whether deleting a table's rows would delete or change those of another table, whose own
-/// events may be ahead.
+/// Returns whether deletes cascade to another table, which may already have newer rows.
 pub(super) async fn has_cascade(connection: &mut Connection, table: &TableId, dialect: Dialect) -> Result<bool> {
     let (name, actions) = (dialect.string(table.name()), "('CASCADE', 'SET NULL', 'SET DEFAULT')");
     let query = match dialect {

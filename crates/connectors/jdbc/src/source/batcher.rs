@@ -1,7 +1,7 @@
 //! Splits the rows of a query into batches.
 //!
-//! Invariant: a batch has a position only if it ends with the last row at that position. A query
-//! that starts after the position then neither loses nor repeats a row.
+//! Invariant: a batch carries an offset only if it includes the last row with that offset, so
+//! resuming neither loses nor duplicates rows.
 
 use ottla_connect_api::Record;
 
@@ -16,7 +16,7 @@ pub(super) struct Batcher {
     records: Vec<Record>,
     size_bytes: usize,
     last: Option<Position>,
-    /// The count, size and position of the records before those that share the last position.
+    /// The count, size and position of the buffered rows, excluding those at the newest position.
     finished: Option<(usize, usize, Position)>,
 }
 
@@ -42,7 +42,6 @@ impl Batcher {
         cut
     }
 
-    /// Returns the last batch of a query that had rows.
     pub(super) fn finish(self) -> Option<RowBatch> {
         self.last.map(|last| (self.records, Some(last)))
     }

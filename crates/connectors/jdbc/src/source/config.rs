@@ -1,4 +1,4 @@
-//! The keys of the source.
+//! The JDBC source's config keys.
 
 use std::time::Duration;
 

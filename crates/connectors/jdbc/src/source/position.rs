@@ -1,4 +1,4 @@
-//! How far a table has been read, and the offsets in which Java's connector stores that.
+//! A table's read position, and its encoding as Java-compatible offsets.
 //!
 //! Source: `TimestampIncrementingOffset`, `OffsetProtocols`.
 
@@ -48,7 +48,6 @@ fn object(pairs: &[(&str, &str)]) -> JsonMap {
     pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).into())).collect()
 }
 
-/// Returns the source partition of a table, or of the query.
 pub(super) fn partition(table: Option<&TableId>) -> JsonMap {
     match table {
         Some(id) => object(&[("protocol", "1"), ("table", &id.to_string())]),
@@ -56,8 +55,7 @@ pub(super) fn partition(table: Option<&TableId>) -> JsonMap {
     }
 }
 
-/// Also finds the offset under the name with the database in front, which newer versions of
-/// PostgreSQL's Java driver give a table, and under the bare name of the first protocol.
+/// Also tries the database-qualified name (newer pgjdbc) and the bare name (old offset protocol).
 pub(super) fn find_stored_offset<'a>(offsets: &'a Offsets, table: Option<&TableId>) -> Option<&'a JsonMap> {
     offsets.get(&partition(table)).or_else(|| {
         let id = table?;

@@ -15,7 +15,7 @@ use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, find_column};
 
-/// Where a table without an offset starts. It lies after MySQL's zero date and `-infinity`.
+/// The start position without a stored offset. It is after MySQL's zero date and `-infinity`.
 const MIN_TIMESTAMP: Moment = Moment::Local(date(1, 1, 2).at(0, 0, 0, 0));
 /// The start of the year 10000. Larger values use a finer unit, and no poll would reach them.
 const YEAR_10000_MS: i64 = 253_402_300_800_000;
@@ -39,7 +39,7 @@ impl Query {
         connection: &mut Connection,
     ) -> Result<Query> {
         let (dialect, query) = (settings.dialect, settings.query.as_deref().unwrap_or_default());
-        // The line break ends a comment at the end of the query.
+        // The newline terminates any trailing SQL comment in the query.
         let from = table.map_or_else(|| format!("({query}\n) t"), |id| format!("{} t", id.quoted(dialect)));
         let declared = match table {
             Some(id) => connection.describe(id).await?.ok_or_else(|| ConnectError::failed("the table does not exist"))?.columns,
@@ -78,7 +78,6 @@ impl Query {
         Ok(Query { sql, declared, has_timestamp, has_id, dialect })
     }
 
-    /// Returns the number of columns that the query adds.
     pub(super) fn added(&self) -> usize {
         usize::from(self.has_timestamp) + usize::from(self.has_id)
     }
@@ -89,7 +88,7 @@ impl Query {
         if self.has_id {
             let id = match row.pop() {
                 Some(Cell::Integer(id)) => Some(id),
-                // For SQLite a text is greater than any number, so each poll would read the row again.
+                // SQLite sorts text after all numbers, so every poll would re-read such a row.
                 Some(Cell::Text(text)) if self.dialect != Dialect::Sqlite => text.parse().ok(),
                 _ => None,
             };
@@ -179,8 +178,8 @@ pub(super) async fn now(connection: &mut Connection, dialect: Dialect) -> Result
     parse_timestamp(last)
 }
 
-/// A poll ends at a whole second, because a column that keeps only seconds may still get rows with
-/// the current one. For the same reason it ends at midnight if a column keeps only dates.
+/// Rounds down to a whole second, because a second-precision column may still get rows for the
+/// current second. Likewise rounds down to midnight for date columns.
 async fn poll_upper_bound(connection: &mut Connection, settings: &Settings, has_date: bool) -> Result<Moment> {
     let now = now(connection, settings.dialect).await?.instant(&settings.zone);
     let delay = SignedDuration::try_from(settings.delay).unwrap_or(SignedDuration::MAX);
@@ -188,8 +187,8 @@ async fn poll_upper_bound(connection: &mut Connection, settings: &Settings, has_
     Ok(end.local(&settings.zone).filter(|_| has_date).map_or(end, |local| Moment::Local(local.date().at(0, 0, 0, 0))))
 }
 
-/// Returns a WHERE suffix for SQLite tables that store epoch seconds. Read as milliseconds they lie
-/// in the 1970s and would escape the poll's upper bound. Larger values rule seconds out.
+/// Returns a WHERE suffix for SQLite columns that hold epoch seconds, which would otherwise look
+/// like 1970s milliseconds and bypass the upper bound. Larger values imply milliseconds.
 fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings) -> String {
     if settings.dialect != Dialect::Sqlite {
         return String::new();

@@ -23,13 +23,12 @@ use crate::driver::Cell;
 /// How long a query stays open while the task is not polled. It holds locks and row versions.
 const IDLE_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The polling state of a table or of the custom query.
 pub(super) struct PollTarget {
     table: Option<TableId>,
     topic: Arc<str>,
-    /// The position after the rows that the worker has got.
+    /// The position after the rows delivered to the worker.
     position: Position,
-    /// Whether the worker has got only some of the rows at the next position.
+    /// Whether only some of the rows at the next position have been delivered.
     is_midway: bool,
     starts_now: bool,
     due: Instant,
@@ -61,7 +60,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Runs until the task ends, or sends it the error that fails it.
+    /// Polls until the task stops. A fatal error is sent to the task.
     pub(super) async fn run(self, mut inputs: Vec<PollTarget>) {
         let mut connection = None;
         // Initial offsets are stored immediately only if they precede all rows, so they go first.
@@ -104,7 +103,7 @@ impl Reader {
         Ok(connection)
     }
 
-    /// Leaves the connection in `idle` if its query has ended.
+    /// Returns the connection to `idle` if the query ran to completion.
     async fn poll(&self, input: &mut PollTarget, idle: &mut Option<Connection>) -> Result<()> {
         let settings = &self.settings;
         let mut connection = match Connection::reuse(idle).await {
@@ -164,7 +163,7 @@ impl Reader {
             // The worker ends a transaction only after a batch that has an offset.
             batch.offsets.insert(partition, input.position.to_offset(&self.settings.zone));
         }
-        // This fails only if the task has ended, and then it aborts the reader.
+        // This fails only if the task has stopped, which also aborts this reader.
         let _ = self.batches.send(Ok(batch)).await;
     }
 }

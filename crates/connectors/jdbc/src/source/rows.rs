@@ -2,7 +2,7 @@
 //!
 //! Source: `SchemaMapping`, and `addFieldToSchema` of the dialects.
 //!
-//! Differs: Java leaves out a column of a type that it does not know. Here it becomes a string.
+//! Differs: Java omits columns of unknown types. Here they become strings.
 
 use bigdecimal::{BigDecimal, ToPrimitive};
 use jiff::SignedDuration;
@@ -14,7 +14,7 @@ use ottla_connector_datum::time::{INFINITY, MINUS_INFINITY, Moment, to_units};
 use super::config::Settings;
 use crate::driver::{Cell, Column, Row, SqlType};
 
-/// The scale that Java gives a decimal whose column has none.
+/// The scale that Java uses for decimal columns without a declared scale.
 const UNSPECIFIED_SCALE: i32 = 127;
 
 const DAY_NS: i128 = 86_400_000_000_000;
@@ -52,7 +52,7 @@ impl<'a> RowReader<'a> {
         Ok(Data::new(self.schema.clone(), Struct::new(self.schema.clone(), values)))
     }
 
-    /// Gives each column of SQLite that has no type the type of its value in this row.
+    /// Infers the types of untyped SQLite columns from this row's values.
     fn infer_untyped_columns(&mut self, row: &Row) {
         for (at, (cell, _)) in
             row.iter().zip(&self.columns).enumerate().filter(|(_, (_, column))| matches!(column.ty, SqlType::Any | SqlType::Numeric))
@@ -173,7 +173,7 @@ fn text(cell: Cell) -> Option<String> {
     }
 }
 
-/// No database prints a decimal with an exponent, and a large one would take long to expand.
+/// Rejects exponents: databases never emit them, and a large one would be slow to expand.
 fn decimal(cell: &Cell) -> Option<BigDecimal> {
     text(cell.clone()).filter(|text| !text.contains(['e', 'E']))?.parse().ok()
 }

@@ -2,8 +2,8 @@
 //!
 //! Source: `TableMonitorThread`.
 //!
-//! Differs: with MySQL, Java searches every database. This source keeps to that of the URL, unless
-//! `catalog.pattern` or a list names another.
+//! Differs: on MySQL, Java searches all databases. This source uses only the URL's database, unless
+//! `catalog.pattern` or a table list specifies another.
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Result};
 use ottla_wire::common::pattern::Pattern;
@@ -32,7 +32,7 @@ impl TableFilter {
         let names = |key| config.list(key).iter().map(|text| TableId::parse(text)).collect();
         Ok(TableFilter {
             kinds: table_kinds(config)?,
-            // As in Java, a database ignores the level that it lacks.
+            // As in Java, ignore the pattern if the database has no catalogs or schemas.
             catalog: like("catalog.pattern")?.filter(|_| dialect != Dialect::Sqlite),
             schema: like("schema.pattern")?.filter(|_| dialect == Dialect::Postgres),
             whitelist: names("table.whitelist"),

@@ -1,4 +1,4 @@
-//! Commits translated offsets for a group of the target.
+//! Commits translated offsets to a consumer group in the target cluster.
 //!
 //! Source: `MirrorCheckpointTask.syncGroupOffset`.
 
@@ -9,7 +9,7 @@ use ottla_client::{Admin, ClientError, ErrorCode};
 
 use crate::formats::Checkpoint;
 
-/// Moves a group forwards to its checkpoints, unless it has members.
+/// Advances a group's offsets to its checkpoints, unless the group has active members.
 pub(super) async fn commit(target: &Admin, group: &str, checkpoints: &[Checkpoint]) -> Result<(), ClientError> {
     // A member that leaves between the two requests below could have committed a later offset.
     match target.describe_consumer_groups(&[group.to_owned()]).await.remove(group) {

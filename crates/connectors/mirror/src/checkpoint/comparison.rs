@@ -1,8 +1,8 @@
 //! Translates an offset that no offset sync covers, by comparing both logs from a known pair.
 //!
-//! That is needed among the records that Java has copied, and where syncs were lost or forgotten.
-//! It is safe because it passes a record of the target only if it equals the next one that the
-//! group has read in the source. At the first difference it stops, which leaves the group behind.
+//! This is needed for records that Java mirrored, and where syncs were lost or evicted. It skips a
+//! target record only if it equals the next source record that the group has consumed. It stops at
+//! the first mismatch, so the group may re-read records but never misses any.
 
 use std::time::Duration;
 

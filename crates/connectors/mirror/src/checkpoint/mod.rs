@@ -1,6 +1,6 @@
-//! `MirrorCheckpointConnector`, which divides the source's groups among its tasks. A task works in
-//! `rounds`: it reads the offset syncs with a `reader`, translates by them or by a `comparison` of
-//! records, and gives the target's groups the `commits`. `progress` has the metrics.
+//! `MirrorCheckpointConnector`, which splits the source's consumer groups among its tasks. In
+//! periodic `rounds`, a task translates offsets using offset syncs or a log `comparison`, and
+//! `commits` them to the target.
 //!
 //! Source: `MirrorCheckpointConnector`, `MirrorCheckpointTask`.
 
@@ -68,7 +68,7 @@ impl Connector for MirrorCheckpoint {
         let names: BTreeSet<String> = listed.groups.into_iter().filter(is_chosen).map(|group| group.group_id).collect_set();
         let mut groups = Vec::new();
         for group in names {
-            // After an error the group stays, and its task reports what is wrong.
+            // Keep the group on error, so that its task reports the problem.
             let offsets = source.list_group_offsets(&group, None, false).await;
             if offsets.is_ok_and(|offsets| !offsets.keys().any(|partition| flow.selects_topic(&partition.topic))) {
                 continue;
@@ -120,7 +120,7 @@ struct Task {
 impl SourceTask for Task {
     async fn poll(&mut self) -> Result<SourceBatch> {
         let mut batch = SourceBatch::default();
-        // The worker reports what is written only between polls, which would add to the latency.
+        // Poll briefly while records are in flight, because acks are reported only between polls.
         let longest = if self.in_flight.is_empty() { MAX_POLL_WAIT } else { MAX_POLL_WAIT / 10 };
         let Ok(received) = timeout(longest, self.checkpoints.recv()).await else { return Ok(batch) };
         let Some(checkpoints) = received else {

@@ -1,4 +1,4 @@
-//! The metrics of the groups whose offsets a task translates.
+//! Checkpoint metrics for each consumer group.
 //!
 //! Source: `MirrorCheckpointMetrics`.
 

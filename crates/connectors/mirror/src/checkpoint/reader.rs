@@ -9,7 +9,7 @@ use ottla_connect_api::{Result, TopicPartition};
 
 use crate::flow::{Flow, Side};
 
-/// The poll timeout, and so the delay in noticing that only transaction markers remain.
+/// Short, because the reader must wait this long to see that only transaction markers remain.
 const POLL_TIMEOUT: Duration = Duration::from_millis(20);
 
 pub(super) struct Reader {
@@ -34,14 +34,13 @@ impl Reader {
         }
     }
 
-    /// Returns the last stable offset.
     pub(super) async fn last_stable_offset(&self) -> Result<i64, ConsumerError> {
         let (admin, latest) = (Admin::new(self.consumer.cluster().clone()), [(self.partition.clone(), OffsetSpec::Latest)].into());
         let listed = admin.list_offsets(&latest, IsolationLevel::ReadCommitted).await.remove(&self.partition);
         Ok(listed.transpose()?.map_or(0, |listed| listed.offset))
     }
 
-    /// Returns the next record, unless none is left before `end`. The caller limits the time.
+    /// Returns the next record before `end`, if any. The caller must apply a timeout.
     pub(super) async fn next(&mut self, end: i64) -> Result<Option<ConsumerRecord>, ConsumerError> {
         loop {
             match self.fetched.as_slice().first() {

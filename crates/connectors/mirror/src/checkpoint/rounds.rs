@@ -28,10 +28,9 @@ use crate::runs::{OffsetPair, OffsetRuns, Translation};
 
 /// The maximum number of offset runs across all partitions, at 32 bytes each.
 const MAX_RUNS: usize = 500_000;
-/// After this time, a round leaves further comparisons to the next one.
+/// The time budget for log comparisons in one round. The rest wait for the next round.
 const COMPARISON_BUDGET: Duration = Duration::from_secs(10);
 
-/// The progress of a log comparison for an offset that no sync covers.
 #[derive(Clone, Copy)]
 struct ComparisonState {
     start: OffsetPair,
@@ -39,7 +38,6 @@ struct ComparisonState {
     is_over: bool,
 }
 
-/// The offsets that a group has committed in the source.
 type CommittedOffsets = BTreeMap<TopicPartition, OffsetAndMetadata>;
 
 #[derive(Default)]
@@ -58,11 +56,11 @@ pub(super) struct CheckpointLoop {
     target: Admin,
     syncs: Reader,
     runs: HashMap<TopicPartition, OffsetRuns>,
-    /// The start of the latest task that has written a sync for each partition.
+    /// Per partition, the start marker of the newest task that has written a sync.
     starts: HashMap<TopicPartition, TaskStart>,
     /// The last checkpoint of each group for each partition of the target.
     written: HashMap<(String, TopicPartition), OffsetPair>,
-    /// The searches of the current and of the previous round.
+    /// The log comparison states of the current and the previous round.
     searches: [HashMap<(TopicPartition, i64), ComparisonState>; 2],
     /// Kept for one round only.
     comparison: Option<LogComparer>,
@@ -91,7 +89,7 @@ impl CheckpointLoop {
         })
     }
 
-    /// Returns when the task has ended, or the offset syncs cannot be read.
+    /// Runs until the task stops, or reading the offset syncs fails.
     pub(super) async fn run(mut self, sender: mpsc::Sender<Vec<Checkpoint>>, progress: Arc<Progress>) -> Result<()> {
         let Some(interval) = self.flow.interval("emit.checkpoints") else { return Ok(()) };
         if let Err(error) = self.read_checkpoints().await {
@@ -145,8 +143,8 @@ impl CheckpointLoop {
                 return;
             }
             let Some((partition, new)) = read_sync(key, value, &record.headers) else { return };
-            // Ignore a zombie task's syncs. It rewrites only its buffered records, and a group
-            // moved to those would skip the successor's copies of all later ones.
+            // Ignore a zombie task's syncs. They point at late duplicates, so translating with them
+            // would skip records that the new task has already mirrored.
             if is_from_zombie(&record.headers, record.offset, self.starts.entry(partition.clone()).or_default()) {
                 return;
             }
@@ -161,7 +159,7 @@ impl CheckpointLoop {
         .await
     }
 
-    /// Leaves out the groups whose offsets cannot be read.
+    /// Runs one translation round, skipping groups whose offsets cannot be read.
     async fn round(&mut self) -> Result<Vec<(String, GroupResult)>> {
         let positions = self.positions().await;
         // The syncs are read after the offsets, so that they cover as many of them as possible.
@@ -201,7 +199,7 @@ impl CheckpointLoop {
                 None => continue,
             };
             let last = self.written.get(&(group.to_owned(), partition.clone())).copied();
-            // An offset after the end belongs to a copy that has been deleted.
+            // An offset past the log end refers to a remote topic that has since been deleted.
             let translated = self.translate(group, [&original, &partition], offset).await.filter(|it| *it <= copy.end);
             let source_start = originals.get(&original).and_then(|extent| Some(extent.as_ref().ok()?.start));
             match target_offset(translated, offset, source_start, copy, last) {
@@ -239,7 +237,7 @@ impl CheckpointLoop {
             Translation::Exact(downstream) => return Some(downstream),
             Translation::Between { before, after } => (before, after),
         };
-        // The group's last checkpoint outlives the syncs that compaction has removed.
+        // The last checkpoint remains usable after compaction has removed its syncs.
         let last = self.written.get(&(group.to_owned(), partitions[1].clone())).copied();
         let last = last.filter(|last| last.upstream <= offset && after.is_some_and(|after| last.downstream <= after));
         let start = before.or(last)?;
@@ -265,7 +263,7 @@ impl CheckpointLoop {
             None => LogComparer::connect(&self.flow).await?,
         };
         let result = comparison.advance(partitions, pair, offset).await;
-        // After an error, its consumers may hold another one that would hit the next partition.
+        // Discard the comparer on error, as a pending consumer error could hit the next partition.
         self.comparison = result.is_ok().then_some(comparison);
         result.map_err(|error| self.flow.failure(Side::Target, &format!("compare {} with its original", partitions[1]), &error))
     }
@@ -273,11 +271,11 @@ impl CheckpointLoop {
 
 /// Returns a group's target offset, given the target's range `copy` and its `last` checkpoint.
 ///
-/// Without a translation, the target's start is safe but may repeat much. It is used only if that
-/// repeats nothing, or if the group has read none of the records that the source has.
+/// Without a translation, the target's log start is safe but may cause many duplicates. It is used
+/// only if it causes none, or if the group has consumed none of the source's current records.
 fn target_offset(translated: Option<i64>, offset: i64, source_start: Option<i64>, copy: &Range<i64>, last: Option<OffsetPair>) -> Option<i64> {
     if let Some(downstream) = translated {
-        // An offset that retention has passed would send a consumer to the end by default.
+        // Clamp to the log start, because an out-of-range offset resets to the end by default.
         return Some(downstream.max(copy.start));
     }
     let is_last_better = last.is_some_and(|last| last.upstream <= offset && copy.start < last.downstream && last.downstream <= copy.end);
@@ -313,7 +311,7 @@ mod tests {
     #[test]
     fn untranslated_offsets_fall_back_to_the_log_start_unless_much_is_reread() {
         let last = |upstream, downstream| Some(OffsetPair { upstream, downstream });
-        // The copy is empty: it is new, retention has emptied it, or it was re-created.
+        // The remote topic is empty: it is new, expired by retention, or re-created.
         assert_eq!(target_offset(None, 0, Some(0), &(0..0), None), Some(0));
         assert_eq!(target_offset(None, 50, None, &(7..7), None), Some(7));
         assert_eq!(target_offset(None, 50, Some(0), &(0..0), last(50, 50)), Some(0));

@@ -2,8 +2,8 @@
 //!
 //! Source: `MirrorSourceConnector.targetConfig`, `DefaultConfigPropertyFilter`.
 //!
-//! Differs: Java never touches a config that the source takes from its broker's file. So a retention
-//! that is removed from such a topic stays on its copy forever.
+//! Differs: Java ignores configs that come from the source's static broker config. So removing a
+//! retention override from such a topic never reaches the remote topic.
 //!
 //! Differs: tiering is never disabled on a remote topic, as that would delete tiered records.
 
@@ -19,7 +19,7 @@ pub(super) type DesiredConfigs = BTreeMap<String, Option<String>>;
 /// Per-topic history, which distinguishes synced config values from those set by a user.
 #[derive(Default)]
 pub(super) struct ConfigHistory {
-    /// The last value that the source had for each config, unless its broker's file gave it.
+    /// The last source value of each config, excluding values from the static broker config.
     values: BTreeMap<String, String>,
     /// The configs that [`ConfigHistory::divergent_configs`] has already reported.
     reported: BTreeSet<String>,
@@ -33,7 +33,6 @@ pub(super) struct DivergentConfig {
     pub(super) of_source: String,
 }
 
-/// Returns a config that is set on the topic itself.
 pub(super) fn topic_level_value<'a>(entries: &'a [ConfigEntry], name: &str) -> Option<&'a str> {
     entries.iter().find(|it| it.name == name && it.source == ConfigSource::DynamicTopicConfig)?.value.as_deref()
 }
@@ -55,7 +54,7 @@ fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option
 }
 
 impl ConfigHistory {
-    /// `copy` is `None` if its configs are unknown.
+    /// `copy` holds the remote topic's current configs, if known.
     pub(super) fn wanted(&mut self, flow: &Flow, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) -> DesiredConfigs {
         let copies_defaults = flow.config.string("use.defaults.from") == "source";
         let mut wanted = DesiredConfigs::new();
@@ -77,7 +76,7 @@ impl ConfigHistory {
         wanted
     }
 
-    /// Returns, once each, the remote topic's configs that are kept as their origin is unknown.
+    /// Returns newly found remote configs that are left unchanged because their origin is unknown.
     pub(super) fn divergent_configs(&mut self, flow: &Flow, source: &[ConfigEntry], copy: &[ConfigEntry]) -> Vec<DivergentConfig> {
         let mut divergent_configs = Vec::new();
         for entry in mirrored_configs(flow, source).filter(|it| it.source == ConfigSource::StaticBrokerConfig) {

@@ -36,7 +36,7 @@ pub(crate) struct MirrorSource {
     /// The topics being mirrored. `None` before the first refresh.
     topics: Option<PartitionCounts>,
     memory: ConfigHistories,
-    /// When each activity last began.
+    /// When each periodic activity, such as the topic refresh, last started.
     began: BTreeMap<&'static str, Instant>,
 }
 

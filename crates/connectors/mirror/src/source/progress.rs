@@ -53,12 +53,12 @@ pub(super) struct PartitionMetrics {
     pub(super) latency: Window,
     pub(super) lost: i64,
     pub(super) last_commit_ms: Option<i64>,
-    /// The target has the copies of all records before this offset of the source.
+    /// All source records before this offset have been replicated.
     copied: Option<i64>,
     end: Option<i64>,
     /// The source end offsets not yet replicated, each with the time it was observed.
     unreached: VecDeque<(Instant, i64)>,
-    /// The target has everything that the source had at this time. Initially the task's start.
+    /// The target is up to date as of this time. Initially the task's start time.
     complete_at: Instant,
     /// The age of the first records read, until an end offset is reached. Each new topic restarts
     /// the tasks, which must not make a lagging partition look fresh.
@@ -87,7 +87,7 @@ impl PartitionMetrics {
         }
     }
 
-    /// Records a read that starts at the offset `first`.
+    /// Updates the metrics for a fetch that starts at offset `first`.
     pub(super) fn note_read(&mut self, first: i64, ages: &Stats, now: Instant) {
         self.age.add(ages, now);
         self.copied.get_or_insert(first);
@@ -110,7 +110,7 @@ impl PartitionMetrics {
 
     fn record_end_offset(&mut self, end: i64, seen_at: Instant) {
         self.end = Some(end);
-        // A newer sample of the same end supersedes the old, and a higher end was truncated.
+        // Drop earlier samples that are equal (superseded) or higher (the log was truncated).
         self.unreached.retain(|(_, earlier)| *earlier < end);
         if self.unreached.len() >= MAX_TRACKED_END_OFFSETS {
             let mut index = 0..;
@@ -137,7 +137,7 @@ impl PartitionMetrics {
     }
 }
 
-/// The partitions of one task, in the order of its config.
+/// Replication progress for each of a task's partitions, in config order.
 pub(super) struct Progress {
     aliases: [String; 2],
     lanes: Mutex<Vec<PartitionMetrics>>,
@@ -145,7 +145,7 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// Returns the task's metrics, and watches the source until the worker drops them.
+    /// Returns the task's metrics, and polls source end offsets until the metrics are dropped.
     pub(super) fn watch(flow: &Flow, context: &Context, partitions: &[TopicPartition]) -> Result<Arc<Progress>> {
         let lane = |id: &TopicPartition| PartitionMetrics::new(flow.remote_topic(&id.topic), id.partition, Instant::now());
         let progress = context.gauges(|| Progress {
@@ -176,7 +176,7 @@ async fn poll_end_offsets(progress: Weak<Progress>, client: ClientConfig, partit
     let latest: BTreeMap<_, _> = partitions.iter().map(|partition| (partition.clone(), OffsetSpec::Latest)).collect_map();
     loop {
         let asked_at = Instant::now();
-        // The records that wait behind an open transaction are missing from the copy too.
+        // Use `read_uncommitted`, so that records blocked by an open transaction count as lag.
         let ends = source.list_offsets(&latest, IsolationLevel::ReadUncommitted).await;
         let Some(progress) = progress.upgrade() else { return };
         for (lane, partition) in progress.lanes().iter_mut().zip(&partitions) {
@@ -216,7 +216,6 @@ impl Gauges for Progress {
     }
 }
 
-/// The connector-level metrics: unmirrored topics and stalled topic refreshes.
 pub(super) struct ConnectorMetrics {
     aliases: [String; 2],
     uncopied: AtomicUsize,
@@ -229,7 +228,6 @@ impl ConnectorMetrics {
         ConnectorMetrics { aliases, uncopied: AtomicUsize::new(0), stalls_at: Mutex::new(None) }
     }
 
-    /// Records a successful topic refresh.
     pub(super) fn set(flow: &Flow, context: &Context, uncopied: usize) {
         let coverage = context.gauges(|| ConnectorMetrics::new(flow.aliases()));
         coverage.uncopied.store(uncopied, Ordering::Relaxed);

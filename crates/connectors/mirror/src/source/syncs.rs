@@ -1,6 +1,6 @@
 //! Writes offset syncs, which map source offsets to target offsets.
 //!
-//! A sync that is lost only makes groups fall behind, so the records never wait long for one.
+//! A lost sync only makes translated offsets lag, so replication never waits long for one.
 //!
 //! Source: `OffsetSyncWriter`.
 
@@ -24,15 +24,15 @@ const MAX_RUNS: usize = 1000;
 /// The timeout for fetching the offset-syncs topic's end offset at startup.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long syncs are left out after the producer has rejected one.
+/// How long to skip offset syncs after the producer rejects one.
 const BACKOFF: Duration = Duration::from_secs(10);
 
 struct Partition {
     key: Vec<u8>,
-    /// The last run of the last sync, and those after it. Each sync repeats that run from its
-    /// start, so it outlives the compaction of the earlier syncs.
+    /// The last synced run and all later runs. Each sync repeats that run in full, so that it
+    /// survives compaction of earlier syncs.
     runs: Vec<OffsetRun>,
-    /// The records that no sync covers yet.
+    /// The number of records not yet covered by a sync.
     unsynced: i64,
 }
 
@@ -76,10 +76,10 @@ impl OffsetSyncWriter {
         })
     }
 
-    /// Records a copied record, and returns whether [`OffsetSyncWriter::send`] is due for its partition.
+    /// Tracks a mirrored record. Returns whether its partition is due for an offset sync.
     pub(super) fn note(&mut self, index: usize, copy: OffsetRun) -> bool {
         let partition = &mut self.partitions[index];
-        // Java translates no offset before the first sync.
+        // Sync the first record at once: Java cannot translate offsets before the first sync.
         let is_first = partition.runs.is_empty();
         if !partition.runs.last_mut().is_some_and(|last| last.from <= copy.from && last.extend(&copy)) {
             partition.runs.push(copy);

@@ -1,4 +1,4 @@
-//! Selects the topics of the source, and gives the target their partitions, configs and ACLs.
+//! Selects source topics, and syncs their partition counts, configs and ACLs to the target.
 //!
 //! Source: `MirrorSourceConnector`.
 
@@ -19,7 +19,7 @@ use super::progress::ConnectorMetrics;
 use crate::flow::{Flow, Side, cluster_id};
 use crate::topics::{topic_creation_error, replicas};
 
-/// The number of partitions of each topic, by its name in the source.
+/// Partition counts, keyed by source topic name.
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
 
 /// Keyed by source topic name.
@@ -36,7 +36,7 @@ impl<'a> Clusters<'a> {
         Ok(Clusters { flow, source: flow.admin(Side::Source).await?, target: flow.admin(Side::Target).await? })
     }
 
-    /// Rejects a worker that would write the records to another cluster than the target.
+    /// Fails if the worker's producer would write to a cluster other than the target.
     pub(super) async fn check_worker(&self, context: &Context) -> Result<()> {
         let is_redirected = self.flow.config.is_set("producer.override.bootstrap.servers");
         let config = ClientConfig::builder(ClientKind::Admin).file(context.admin.clone()).build();
@@ -56,7 +56,8 @@ impl<'a> Clusters<'a> {
         admin.list_topics().await.map_err(|error| self.flow.failure(side, "list the topics", &error))
     }
 
-    /// Returns the topics to copy. Its error has the kind `Config` if the flow would feed itself.
+    /// Returns the topics to mirror. Fails with a `Config` error if the flow would re-read its
+    /// output.
     pub(super) async fn selected_topics(&self) -> Result<Vec<String>> {
         let (flow, all) = (self.flow, self.list(Side::Source).await?);
         let mut names: Vec<_> = all.iter().filter(|it| !it.is_internal && flow.copies(&it.name)).map(|it| it.name.clone()).collect();
@@ -81,8 +82,8 @@ impl<'a> Clusters<'a> {
         }
     }
 
-    /// Creates what the target lacks, and returns the partitions that both have. A topic that
-    /// cannot be created does not hold up the others.
+    /// Creates missing remote topics and partitions, and returns those present in both clusters.
+    /// One topic's failure does not block the others.
     pub(super) async fn prepare(&self, names: &[String], memory: &mut ConfigHistories, context: &Context) -> Result<PartitionCounts> {
         let flow = self.flow;
         let mut counts = self.partition_counts(Side::Source, names, context).await?;
@@ -107,7 +108,7 @@ impl<'a> Clusters<'a> {
         Ok(counts)
     }
 
-    /// Leaves out the topics that do not exist, or that this user may not see.
+    /// Omits topics that do not exist or that the user is not authorized to describe.
     async fn partition_counts(&self, side: Side, names: &[String], context: &Context) -> Result<PartitionCounts> {
         let (admin, mut counts) = (if side == Side::Source { &self.source } else { &self.target }, PartitionCounts::new());
         if names.is_empty() {
@@ -130,7 +131,7 @@ impl<'a> Clusters<'a> {
         let (flow, key) = (self.flow, "replication.factor");
         let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
         for (resource, entries) in describe_topic_configs(&self.source, names.to_vec()).await {
-            // With the target's defaults, a copy could delete records that the source keeps.
+            // Skip topics with unreadable configs: the target's defaults could delete records.
             let Some(entries) = self.readable(Side::Source, &resource, entries, context) else { continue };
             let name = flow.remote_topic(&resource.name);
             let wanted = memory.entry(resource.name.clone()).or_default().wanted(flow, &entries, None);
@@ -240,7 +241,7 @@ async fn describe_topic_configs(admin: &Admin, names: Vec<String>) -> Results<Co
 fn translate_acl(flow: &Flow, mut binding: AclBinding) -> Option<AclBinding> {
     match (binding.entry.permission_type, binding.entry.operation) {
         _ if !flow.copies(&binding.pattern.name) => return None,
-        // Under the identity policy it would open all topics of the target, not only the copies.
+        // Under the identity policy, a wildcard ACL would also grant access to non-mirrored topics.
         (AclPermissionType::Allow, _) if binding.pattern.name == "*" => return None,
         (AclPermissionType::Allow, AclOperation::Write) => return None,
         (AclPermissionType::Allow, AclOperation::All) => binding.entry.operation = AclOperation::Read,

@@ -43,17 +43,17 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 struct Partition {
     id: TopicPartition,
     remote_topic: Arc<str>,
-    /// `None` if the brokers have no ids, or the topic is missing.
+    /// `None` if the brokers do not support topic ids, or the topic does not exist.
     topic_id: Option<String>,
     /// The offset after the last record that was read, or where reading began.
     next: i64,
-    /// The last position after `next` that needs no further offset stored.
+    /// The furthest position after `next` for which no new offset needs to be stored.
     passed: i64,
-    /// Whether reading began at the end of the log, and no copy has been noted since.
+    /// Whether reading started at the log end, and no record has been mirrored since.
     skips_old: bool,
 }
 
-/// Records of one partition that have consecutive offsets, and are on their way to the target.
+/// A range of consecutive source records from one partition, not yet acknowledged by the target.
 struct InFlightRange {
     index: usize,
     /// See [`OffsetRun::from`].
@@ -126,7 +126,7 @@ impl Task {
         Ok(task)
     }
 
-    /// Seeks to the stored offsets. Returns the partitions without one that start at the beginning.
+    /// Seeks to the stored offsets. Returns the partitions that start from the beginning instead.
     async fn seek_to_stored(&mut self, offsets: &Offsets) -> Result<Vec<TopicPartition>, ConsumerError> {
         let mut new = Vec::new();
         for index in 0..self.partitions.len() {
@@ -223,7 +223,7 @@ impl Task {
                 }
                 result
             }
-            // A topic that this user may not read must not hold up the others.
+            // An unauthorized topic must not block the other topics.
             ConsumerError::Client(cause) if cause.authentication().is_none() => {
                 if self.last_error.as_ref().is_none_or(|(last, said)| *last != error || said.elapsed() >= ERROR_LOG_INTERVAL) {
                     self.context.warn(&self.flow.failure(Side::Source, "read", &error).to_string());
@@ -290,7 +290,7 @@ impl Task {
         let (mut lanes, now, now_ms) = (self.progress.lanes(), Instant::now(), SystemClock::new().now_ms());
         for span in spans {
             let own = records.split_off(..span.count).unwrap_or_default();
-            // A record that was filtered or skipped is not a copy.
+            // Filtered and skipped records do not count as mirrored.
             let Some(last) = own.iter().rposition(Option::is_some) else { continue };
             lanes[span.index].count(own.iter().flatten().count(), span.value_bytes, &span.timestamps.ages(now_ms), now);
             lanes[span.index].advance(span.upstream + last as i64 + 1, now);
@@ -304,7 +304,7 @@ impl Task {
         let busy: BTreeSet<usize> = self.in_flight.iter().flatten().map(|span| span.index).collect_set();
         for index in 0..self.partitions.len() {
             let id = &self.partitions[index].id;
-            // A partition that has a lag also has a position, so this does not wait.
+            // A partition with a known lag also has a known position, so this does not block.
             if !busy.contains(&index)
                 && self.consumer.current_lag(id).is_some()
                 && let Ok(position) = timeout(Duration::ZERO, self.consumer.position(id)).await
@@ -320,8 +320,8 @@ impl Task {
     }
 }
 
-/// Warns if records are about to be copied after those of a flow whose offsets this one lacks. It
-/// cannot reject, because a task that was killed before its first commit looks the same.
+/// Warns if remote topics already have records but this flow has no offsets for them. It is not an
+/// error, because a task killed before its first commit looks the same.
 async fn warn_of_earlier_copies(flow: &Flow, context: &Context, partitions: &[TopicPartition], offsets: &Offsets) {
     let Ok(target) = flow.admin(Side::Target).await else { return };
     let mut copies = fetch_offset_ranges(&target, partitions.iter().map(|id| flow.remote_partition(id)).collect()).await;

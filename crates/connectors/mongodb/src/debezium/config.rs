@@ -1,4 +1,4 @@
-//! The keys of Debezium's connector, and the connection that they describe.
+//! The config keys and connection setup of Debezium's MongoDB connector.
 //!
 //! Source: `MongoDbConnectorConfig`, `DefaultMongoDbClientFactory`.
 
@@ -30,7 +30,7 @@ const NO_SIGNALS: &str = "signals are not read; ottla connect snapshot reads a c
 const NO_JAVA_REASON: &str = "Java classes do not run here";
 const HISTORY_KEY_DOC: &str = "Has no effect, as in Debezium.";
 
-/// The keys that mean the same as for relational databases.
+/// Keys shared with Debezium's relational connectors.
 const SHARED_CDC_KEYS: [&str; 22] = [
     "topic.prefix",
     "topic.delimiter",
@@ -141,7 +141,7 @@ pub(crate) fn config_def() -> ConfigDef {
     ConfigDef::new(&shared).with_keys(KEYS).with_prefix(OVERRIDE)
 }
 
-/// Returns the config with the defaults of the relational keys, which the shared events read.
+/// Adds defaults for the relational connectors' keys, which the shared event builder reads.
 pub(super) fn with_relational_defaults(config: &Config) -> Result<Config> {
     let unused = ["database.hostname", "database.user"].map(|name| ConfigKey::new(name, Text, "Not used."));
     ottla_connector_capture::config_def().with_keys(&unused).with_keys(KEYS).parse(config.originals())
@@ -177,7 +177,7 @@ pub(super) fn scope(config: &Config) -> Result<Scope, &'static str> {
     }
 }
 
-/// Returns the filters of the snapshot, by their collections.
+/// Returns the snapshot filter of each collection.
 pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Document>, String> {
     let (listed, given) = (config.list(OVERRIDES), config.with_prefix(OVERRIDE));
     if let Some(name) = given.keys().find(|name| !listed.contains(name)) {
@@ -191,7 +191,6 @@ pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Doc
     listed.iter().filter(|name| !name.is_empty()).map(entry).collect()
 }
 
-/// Validates the constraints between keys.
 pub(super) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     let mut add = |key: &str, message: Option<String>| problems.extend(message.map(|message| ConfigProblem::new(key, message)));

@@ -35,7 +35,6 @@ fn structure(schema: &SchemaRef, values: Vec<Value>) -> Value {
     Struct::new(schema.clone(), values).into()
 }
 
-/// The schemas that all collections share.
 struct Schemas {
     source: SchemaRef,
     update: SchemaRef,
@@ -80,7 +79,7 @@ struct Collection {
     fields: FieldRules,
 }
 
-/// The values of an envelope that tell what has changed.
+/// The envelope fields that describe the change.
 #[derive(Default)]
 struct Change {
     before: Value,
@@ -97,7 +96,7 @@ pub(super) struct EnvelopeBuilder {
     rules: Vec<Rule>,
     snapshot: Patterns,
     overrides: HashMap<Namespace, Document>,
-    /// It has `None` for a collection that is not captured.
+    /// Cached per-collection state. `None` marks a collection that is not captured.
     collections: HashMap<Namespace, Option<Arc<Collection>>>,
     /// The first collection that has used each topic.
     topics: HashMap<Arc<str>, String>,
@@ -190,7 +189,7 @@ impl EnvelopeBuilder {
         written.text.into()
     }
 
-    /// Takes a whole document out of an event.
+    /// Extracts the pre- or post-image `name` from a change event.
     fn image(&self, event: &mut Document, name: &str, collection: &Collection) -> Result<Value> {
         let Some(Bson::Document(document)) = event.get_mut(name).map(std::mem::take) else { return Ok(Value::Null) };
         Ok(self.json(Formatter::DEBEZIUM, &collection.fields.document(document)?, collection, event))
@@ -236,7 +235,7 @@ impl EnvelopeBuilder {
         }
     }
 
-    /// Returns whether a snapshot of a collection may send what `cursor.pipeline` leaves out.
+    /// Returns whether a snapshot could emit data that `cursor.pipeline` filters out.
     fn bypasses_pipeline(&self, namespace: &Namespace) -> bool {
         config::has_pipeline(&self.config) && !self.overrides.contains_key(namespace)
     }
@@ -310,7 +309,8 @@ impl Format for EnvelopeBuilder {
         if let Some(filter) = self.overrides.get(namespace) {
             return Ok(vec![doc! {"$match": filter}]);
         }
-        // The lists ignore case, so a name in another case would be captured without its filter.
+        // Include lists ignore case, so a filter whose name differs in case would be silently
+        // skipped.
         match self.overrides.keys().find(|listed| listed.to_string().eq_ignore_ascii_case(&namespace.to_string())) {
             Some(listed) => Err(ConnectError::config(format!("{} has {listed}: write the name as {namespace}", config::OVERRIDES))),
             None => Ok(Vec::new()),

@@ -2,9 +2,8 @@
 //!
 //! Source: `FieldSelector`.
 //!
-//! Differs: Debezium applies a rule only to the first of an update's paths that leads to the field,
-//! and not in an array's arrays, so an excluded value can reach the topic. It also cannot name a
-//! collection that has a dot.
+//! Differs: Debezium applies a rule only to the first matching path of an update, and not inside
+//! nested arrays, so excluded values can leak. It also cannot match collection names with dots.
 
 use mongodb::bson::{Bson, Document};
 use ottla_connect_api::{ConnectError, Result};
@@ -14,19 +13,19 @@ use crate::scope::Namespace;
 
 pub(super) const EXCLUDES: &str = "field.exclude.list";
 pub(super) const RENAMES: &str = "field.renames";
-/// An entry that is written as a regular expression would match nothing, and so hide nothing.
+/// Used to reject entries written as regular expressions, which would silently exclude nothing.
 const REGEX_METACHARS: [char; 11] = ['\\', '(', ')', '[', ']', '{', '}', '|', '+', '?', '^'];
 
 #[derive(Clone)]
 pub(super) struct Rule {
     namespaces: Pattern,
-    /// The names that lead to the field. It is never empty.
+    /// The field's path segments. Never empty.
     path: Vec<String>,
     /// `None` excludes the field.
     new_name: Option<String>,
     entry: String,
-    /// Whether this rule is the entry's reading without a database name. A document that has this
-    /// field is then an error, because the entry as written would not hide it.
+    /// Whether this rule interprets the entry as lacking its database name. A match is then an
+    /// error, because the entry as written would not exclude the field.
     lacks_database: bool,
 }
 
@@ -55,7 +54,8 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
             let path = parts[field_start..].iter().map(|part| (*part).to_owned()).collect();
             Ok(Rule { namespaces, path, new_name: new_name.clone(), entry: entry.to_owned(), lacks_database })
         };
-        // A name such as `fs.files` has dots, so any later part can begin an excluded field.
+        // Collection names such as `fs.files` contain dots, so the field may start at any later
+        // segment.
         let last_start = if renames || parts[1].contains('*') { 2 } else { parts.len() - 1 };
         let misread = (1..parts.len()).filter(|_| !name.contains('*')).map(|start| rule(start, true));
         (2..=last_start).map(|start| rule(start, false)).chain(misread).collect()
@@ -149,7 +149,6 @@ fn insert_renamed(document: &mut Document, name: &str, value: Bson) -> Result<()
     }
 }
 
-/// The rules of one collection.
 pub(super) struct FieldRules(Vec<Rule>);
 
 impl FieldRules {
@@ -175,7 +174,7 @@ impl FieldRules {
         self.0.iter().try_fold(updated, |updated, rule| rule.apply_to_update(updated))
     }
 
-    /// Returns the path under which a removed field or a truncated array is reported, if it is.
+    /// Applies the rules to the path of a removed field or truncated array. `None` if excluded.
     pub(super) fn path(&self, dotted: &str) -> Option<String> {
         self.0.iter().filter(|rule| !rule.lacks_database).try_fold(dotted.to_owned(), |dotted, rule| match rule.match_path(&dotted) {
             PathMatch::Changed(name) => name,

@@ -1,4 +1,4 @@
-//! Chooses collections and operations, both in the server and here.
+//! Filters collections and operations, both on the server and in the connector.
 //!
 //! Source: `Filters`, `ChangeStreamPipelineFactory`.
 //!
@@ -15,7 +15,7 @@ use crate::scope::Namespace;
 
 const INCLUDES: &str = "collection.include.list";
 pub(super) const SNAPSHOT_LIST: &str = "snapshot.include.collection.list";
-/// The lists whose names are `DATABASE.COLLECTION`.
+/// The list settings whose entries have the form `DATABASE.COLLECTION`.
 const COLLECTION_LISTS: [&str; 3] = [INCLUDES, "collection.exclude.list", SNAPSHOT_LIST];
 
 /// The types of the events that become records, with Debezium's codes for them.
@@ -43,19 +43,18 @@ impl NamePattern {
     }
 }
 
-/// A list of databases or collections.
 pub(super) struct NamePatterns(Vec<NamePattern>);
 
 impl NamePatterns {
     pub(super) fn from_config(config: &Config, key: &str) -> Result<NamePatterns> {
         let is_literal = config.string("filters.match.mode") == "literal" && key != SNAPSHOT_LIST;
         let compile = |entry: String| {
-            // An escape or a class may stand for the dot.
+            // The separating dot may be written as an escape or a character class.
             if COLLECTION_LISTS.contains(&key) && !entry.contains(['.', '\\', '[']) {
                 return Err(ConnectError::config(format!("{key} has {entry}, which matches nothing: write it as DATABASE.{entry}")));
             }
             let body = if is_literal { regex::escape(&entry) } else { entry.clone() };
-            // Debezium streams only exact names, but ignores case when it excludes one.
+            // Debezium matches literal includes case-sensitively, but ignores case for excludes.
             let expression = if is_literal && key.ends_with("include.list") { body } else { format!("(?i){body}") };
             let pattern = Pattern::whole(&expression).map_err(|error| ConnectError::config(format!("{key} has {entry}: {error}")))?;
             Ok(NamePattern { written: entry, expression, pattern })
@@ -98,7 +97,7 @@ impl Selection {
     }
 }
 
-/// Returns whether MongoDB fills a collection only to rename it, which would bypass filters.
+/// Detects MongoDB's temporary collections, which are later renamed and would bypass filters.
 fn is_temporary(collection: &str) -> bool {
     let purpose = collection.strip_prefix("tmp").and_then(|rest| rest.get(5..)).unwrap_or_default();
     collection.starts_with("tmp.agg_out.") || purpose == ".renameCollection" || purpose.starts_with(".convertToCapped.")
@@ -136,7 +135,7 @@ impl UnmatchedEntries {
         Ok(misses)
     }
 
-    /// Reports the views that an entry names, other than by an open pattern like `shop\..*`.
+    /// Reports views that an entry names explicitly, rather than by a wildcard like `shop\..*`.
     fn add_views(&mut self, name: &NamePattern, views: &[Namespace]) -> Result<bool> {
         let start = self.found.len();
         for view in views {
@@ -174,12 +173,12 @@ impl Filter {
         self.databases.includes(name)
     }
 
-    /// Returns the code for an event's type, unless it makes no record.
+    /// Returns Debezium's `op` code for an event type, or `None` if it produces no record.
     pub(super) fn operation(&self, kind: &str) -> Option<&'static str> {
         self.operations.iter().find(|(own, _)| *own == kind).map(|(_, code)| *code)
     }
 
-    /// Returns the stage that keeps the server from sending what would be dropped here.
+    /// Returns the pipeline stage that applies this filter on the server.
     pub(super) fn stage(&self) -> Document {
         let is_among = |kinds: Vec<&str>| doc! {"$in": ["$operationType", kinds]};
         let is_captured = doc! {"$and": [

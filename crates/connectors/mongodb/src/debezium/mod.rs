@@ -1,4 +1,4 @@
-//! The source with the keys, records and offsets of Debezium's connector.
+//! The MongoDB source that is compatible with Debezium's config, records and offsets.
 //!
 //! Source: `MongoDbConnector`, `MongoDbConnectorTask`, `ChangeStreamPipelineFactory` of Debezium 3.6.1.
 
@@ -86,7 +86,7 @@ fn takes_snapshots(config: &Config) -> bool {
     !matches!(config.string(SNAPSHOT), "no_data" | "never")
 }
 
-/// Reads `capture.start.op.time`, which has a timestamp's two halves in one number.
+/// Parses `capture.start.op.time`, a BSON timestamp packed into one 64-bit number.
 fn start_time(config: &Config) -> Option<Timestamp> {
     u64::try_from(config.integer(START_TIME)).ok().map(|both| Timestamp { time: (both >> 32) as u32, increment: both as u32 })
 }

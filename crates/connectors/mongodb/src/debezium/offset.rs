@@ -36,7 +36,7 @@ impl Position {
     }
 }
 
-/// Reads a token's BSON in Base64, or only its `_data`, which older releases have stored.
+/// Parses a resume token: Base64-encoded BSON, or the bare `_data` stored by older releases.
 fn parse_resume_token(json: &Json) -> Result<Document> {
     let text = json.as_str().unwrap_or_default();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {

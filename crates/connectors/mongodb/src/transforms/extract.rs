@@ -47,7 +47,7 @@ pub(super) struct ExtractNewDocumentState {
     /// `Flatten`, and its delimiter.
     flatten: Option<(Box<dyn Transformation>, String)>,
     schemas: RecentSchemas,
-    /// For each collection, whether its first id that gives 24 hex digits was an ObjectId.
+    /// Per collection, whether the first id that formats as 24 hex digits was an ObjectId.
     has_object_ids: HashMap<String, bool>,
     discrepancies: Vec<Discrepancy>,
 }
@@ -75,7 +75,7 @@ impl ExtractNewDocumentState {
         })
     }
 
-    /// Returns the document that the record gets, or `None` for a null value.
+    /// Returns the document for the output record, or `None` for a null value.
     fn state(&mut self, event: &Value, is_delete: bool, id: &Bson, table: &str) -> Result<Option<Document>> {
         let mut state = match document(event.get(if is_delete { "before" } else { "after" }))? {
             _ if is_delete && self.deletes != DeleteMode::Rewrite => return Ok(None),
@@ -125,7 +125,7 @@ impl ExtractNewDocumentState {
 
     fn key(&mut self, id: Bson, table: &str) -> Result<Data> {
         self.check_id(&id, table);
-        // Debezium's key has no name, which Java writes as null into the names of inner structs.
+        // Debezium's key schema is unnamed, so Java prefixes nested struct names with "null".
         let (fields, values) = self.structs.convert(doc! {"id": id}, "null", table, &mut self.discrepancies)?;
         Ok(self.data(Schema::structure(fields), values))
     }
@@ -153,7 +153,6 @@ impl ExtractNewDocumentState {
     }
 }
 
-/// Returns the text of the `_id` in a change event's key.
 fn id_text(key: &Value) -> Option<&str> {
     let is_key = matches!(key, Value::Struct(key) if key.schema().name.as_ref().is_some_and(|name| name.ends_with(".Key")));
     key.get("id").filter(|_| is_key)?.as_str()

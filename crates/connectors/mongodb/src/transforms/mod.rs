@@ -23,7 +23,6 @@ pub(crate) fn plugins() -> [Plugin; 2] {
     ]
 }
 
-/// Instantiates another transform to delegate to.
 fn delegate(plugins: &[Plugin], class: &str, properties: &Properties) -> Result<Box<dyn Transformation>> {
     match plugins.iter().map(Plugin::facts).find(|plugin| plugin.class == class).map(|plugin| (plugin.config_def, &plugin.factory)) {
         Some((config_def, Factory::Transformation(make))) => make(&config_def().parse(properties)?),
@@ -31,7 +30,7 @@ fn delegate(plugins: &[Plugin], class: &str, properties: &Properties) -> Result<
     }
 }
 
-/// Reads the document in a field of an event, unless that is null.
+/// Parses the JSON document in an event field. Returns `None` if the field is null.
 fn document(field: Option<&Value>) -> Result<Option<Document>> {
     match field {
         None | Some(Value::Null) => Ok(None),
@@ -43,7 +42,7 @@ fn document(field: Option<&Value>) -> Result<Option<Document>> {
     }
 }
 
-/// Returns the collection that an event names, or else the topic.
+/// Returns an event's collection name, falling back to the topic name.
 fn collection_of(event: &Value, topic: &str) -> String {
     let name = |field: &str| event.get("source")?.get(field)?.as_str();
     name("db").zip(name("collection")).map_or_else(|| topic.to_owned(), |(database, collection)| format!("{database}.{collection}"))

@@ -21,7 +21,7 @@ const PAYLOAD: &str = "collection.field.event.payload";
 const TIMESTAMP: &str = "collection.field.event.timestamp";
 const EXPAND: &str = "collection.expand.json.payload";
 
-/// JavaScript stores `Date.now()` as a double. A smaller one, from before 1973, counts seconds.
+/// Doubles treated as epoch milliseconds, as from `Date.now()`. Smaller values are seconds.
 const EPOCH_MILLIS_RANGE: Range<f64> = 1e11..1e14;
 
 const KEYS: &[ConfigKey] = &[
@@ -51,7 +51,7 @@ pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(KEYS).with_keys(&shared)
 }
 
-/// Puts the names of this transform's keys into a message of `EventRouter`.
+/// Rewrites an `EventRouter` error message to use this transform's key names.
 fn rename_keys_in_error(error: &ConnectError) -> String {
     error.to_string().replace("table.field", "collection.field")
 }
@@ -92,7 +92,7 @@ impl MongoEventRouter {
         {
             *payload = Formatter::DEBEZIUM_PAYLOAD.text(own).into();
         }
-        // Debezium's row keeps the name that `after` had as text.
+        // As in Debezium, the struct keeps the schema name of the original `after` string.
         let (structs, name) = (StructConverter { numbers_items: false, adjustment: NameAdjustment::None }, "io.debezium.data.Json");
         let (fields, values) = structs.convert(document, name, table, &mut self.discrepancies)?;
         let schema = self.schemas.share(Schema::structure(fields).with_name(name).into());
@@ -123,7 +123,7 @@ impl Transformation for MongoEventRouter {
             Value::Struct(event) if is_new && is_envelope(event.schema()) => record.value = self.with_row(event, &table)?,
             other => record.value.value = other,
         }
-        // The documents of a collection differ, so one that lacks a field is only a bad record.
+        // Documents vary within a collection, so a missing field is a data error, not a fatal one.
         let routed = self.router.apply(record, origin).map_err(|error| ConnectError::data(rename_keys_in_error(&error)));
         self.discrepancies.extend(self.router.take_discrepancies().into_iter().map(|found| Discrepancy { table: table.clone(), ..found }));
         routed

@@ -52,7 +52,7 @@ impl StructConverter {
         Ok((fields.into_iter().map(|(name, schema)| Field::new(name, schema)).collect(), values))
     }
 
-    /// Leaves only the types that a [`InferredType`] has, and adjusts the names.
+    /// Converts a value to the types that [`InferredType`] supports, and adjusts field names.
     fn plain(self, value: Bson, lose: &mut dyn FnMut(&'static str, &str)) -> Result<Bson> {
         Ok(match value {
             Bson::ObjectId(id) => id.to_hex().into(),
@@ -130,7 +130,6 @@ impl InferredType {
         }
     }
 
-    /// Widens the type to fit `value` too.
     fn widen(&mut self, value: &Bson) -> Result<()> {
         if matches!((&*self, value), (InferredType::Null, _) | (InferredType::Scalar(Type::Int32), Bson::Int64(_) | Bson::Double(_))) {
             *self = InferredType::from_bson(value);

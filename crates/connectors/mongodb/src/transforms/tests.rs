@@ -1,4 +1,4 @@
-//! Tests both transforms on events as a converter would give them.
+//! Tests both transforms on deserialized change events.
 
 use ottla_connect_api::{Data, ErrorKind, Field, Record, Schema, SchemaRef, Struct, Transformation, Type, Value};
 use ottla_connector_datum::WHOLE_DOCUMENT;

@@ -13,12 +13,10 @@ use super::binlog::{Decoded, Images, Operation, TableMap, checks_foreign_keys, o
 use super::catalog::Catalog;
 use super::definition::{ForeignKey, FkAction, has_name, same_name};
 
-/// A foreign key with a cascading action.
 pub(super) struct CascadingKey {
     child: TableId,
     is_captured: bool,
     key: ForeignKey,
-    /// The columns of the child's own key.
     child_key: Vec<String>,
     /// The indexes of the referenced columns in the parent's rows, if known.
     parent_indexes: Option<Vec<usize>>,
@@ -43,7 +41,7 @@ impl Cascade {
     }
 }
 
-/// The links of each parent that lead to a captured table, in one step or several.
+/// Per parent table, the foreign keys that cascade directly or transitively to a captured table.
 #[derive(Default)]
 pub(super) struct Cascades(HashMap<TableId, Vec<Arc<CascadingKey>>>);
 
@@ -95,7 +93,6 @@ impl Cascades {
         cascades.filter(|cascade| cascade.reaction() != FkAction::Nothing)
     }
 
-    /// Returns the cascades triggered by a row event of `parent`.
     pub(super) fn triggered_by(&self, parent: &TableId, map: &TableMap, event_type: u8, event: &[u8]) -> Vec<Cascade> {
         let is_delete = match operation(event_type) {
             Some(operation @ (Operation::Update | Operation::Delete)) if checks_foreign_keys(event) => operation == Operation::Delete,
@@ -154,7 +151,6 @@ impl Cascades {
     }
 }
 
-/// Returns for each column whether an update has changed it in any row.
 fn changed_columns(map: &TableMap, event_type: u8, event: &[u8]) -> Decoded<Vec<bool>> {
     let bytes = row_bytes(event_type, event, map)?;
     let (mut images, mut changed) = (Images::new(event_type, &bytes, map), vec![false; map.columns.len()]);

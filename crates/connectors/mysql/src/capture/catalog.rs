@@ -1,8 +1,7 @@
 //! The definitions of all tables at one binlog position, and how DDL statements change them.
 //!
-//! Invariant: a definition is right or unknown. A statement that does not fit what is known makes
-//! its table unknown. A table that the catalog lacks may still exist, so it stays in the catalog as
-//! unknown once a statement has shown that it does.
+//! Invariant: a definition is either correct or marked unknown. A statement that contradicts a
+//! known definition, or that reveals an uncataloged table, marks that table unknown.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +12,7 @@ use super::ddl::{CreateTableBody, Changes, NewColumn, CreateOutcome, Parsed, Pla
 use super::definition::{ColumnDefinition, ForeignKey, Kind, PRIMARY, TableDefinition, has_name, same_encoding, same_name};
 
 const NOT_IN_HISTORY: &str = "the schema history does not have it";
-/// Older releases wrongly treated such a statement's definition as the table's.
+/// Older releases wrongly took the table definition from a no-op CREATE TABLE IF NOT EXISTS.
 pub(super) const NOOP_CREATE_REASON: &str = "the schema history has only a no-op CREATE TABLE IF NOT EXISTS for it";
 
 /// A definition, or why it is unknown.
@@ -48,7 +47,7 @@ impl Catalog {
         self.databases.get(name)?.as_deref()
     }
 
-    /// `server_charset` is that of the statement's session, if the binlog has told it.
+    /// `server_charset` is the session's `character_set_server`, if the binlog recorded it.
     pub(super) fn apply(&mut self, statement: &Statement, server_charset: Option<&str>) {
         let server_charset = server_charset.or(self.server_charset.as_deref()).map(str::to_owned);
         let or_server = |charset: &Option<String>| charset.clone().filter(|it| it != "default").or(server_charset);
@@ -155,7 +154,6 @@ impl Catalog {
         }
     }
 
-    /// Returns the foreign keys that refer to a table.
     fn foreign_keys_to<'a>(&'a mut self, parent: &'a TableId) -> impl Iterator<Item = &'a mut ForeignKey> {
         let children = self.tables.values_mut().flatten().filter(|table| table.foreign_keys.iter().any(|key| key.parent == *parent));
         children.flat_map(|table| &mut Arc::make_mut(table).foreign_keys).filter(|key| key.parent == *parent)
@@ -189,7 +187,7 @@ impl Catalog {
                 _ => column.charset.clone().or_else(|| table.charset.clone()),
             };
             let charset = charset.ok_or("the character set of its database is unknown")?;
-            // The server keeps the bytes of the labels, which then spell something else.
+            // The server does not convert ENUM and SET labels, so their bytes decode differently.
             let is_recoded = |old: &String| !same_encoding(old, &charset);
             if column.charset.as_ref().is_some_and(is_recoded) && !column.labels.iter().all(|label| label.is_ascii()) {
                 return Err(format!("a statement converts the values of {} to another character set", column.name));
@@ -209,7 +207,7 @@ impl Catalog {
     }
 }
 
-/// Tracks added and former columns, in which older rows may differ from their copies.
+/// Tracks added and removed columns, where older rows may differ from their downstream copies.
 fn remember_columns(old: &TableDefinition, table: &mut TableDefinition) {
     if old.columns.is_empty() {
         return;
@@ -245,8 +243,8 @@ fn change_foreign_keys(id: &TableId, old: &TableDefinition, changes: &Changes, n
     }
 }
 
-/// As on the server, all clauses name the old columns, so two may swap their names. Only AFTER
-/// names a new one. Returns the new name of each old column that remains.
+/// Applies column changes, and returns each remaining column's new name. As on the server, clauses
+/// other than AFTER refer to the old names, so two columns can swap names.
 fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDefinition) -> Parsed<Vec<Option<String>>> {
     let missing = |name: &str| format!("a statement names the column {name}, which the schema history lacks");
     if let Some((name, _)) = changes.dropped.iter().find(|(name, is_conditional)| !is_conditional && old.column_index(name).is_none()) {
@@ -303,8 +301,8 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
         if let Some((_, name)) = changes.renamed_indexes.iter().find(|(name, _)| same_name(name, &index.name)) {
             index.name = name.clone();
         }
-        // An index stays with a column that is dropped and added again. It does not pass to an old
-        // column that takes the name.
+        // An index survives dropping and re-adding its column, but not renaming another column to
+        // it.
         let is_added = |name: &String| table.column_index(name).is_some() && !new_names.iter().flatten().any(|kept| same_name(kept, name));
         let new_name = |name: &String| new_names[old.column_index(name)?].clone().or_else(|| is_added(name).then(|| name.clone()));
         index.columns = index.columns.iter().filter_map(new_name).collect();
@@ -313,7 +311,7 @@ fn change_indexes(old: &TableDefinition, changes: &Changes, new_names: &[Option<
         }
     }
     for mut index in changes.indexes.iter().cloned() {
-        // The server silently drops the index of a foreign key when another one can serve that.
+        // The server silently drops a foreign key's index once another index can replace it.
         if index.is_unique && !changes.has_conditional_index {
             table.indexes.retain(|other| other.is_unique || !same_name(&other.name, &index.name));
         }

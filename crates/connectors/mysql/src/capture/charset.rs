@@ -9,7 +9,7 @@ pub(super) enum Charset {
     Ascii,
     Utf8,
     Utf32,
-    /// The WHATWG's variant of this ISO 8859 has letters where the server has control characters.
+    /// An ISO 8859 charset whose WHATWG variant maps the server's control characters to letters.
     Iso(&'static Encoding),
     Other(&'static Encoding),
     /// An encoding with the code ranges that the server maps differently.
@@ -73,7 +73,7 @@ impl Charset {
         }
     }
 
-    /// Bytes that are not a character become U+FFFD.
+    /// Invalid byte sequences become U+FFFD.
     pub(super) fn decode(self, bytes: &[u8]) -> String {
         match self {
             Charset::Ascii | Charset::Utf8 => {
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn decoding_matches_the_server() {
         let decoded = |name, bytes: &[u8]| Charset::from_name(name).unwrap().decode(bytes);
-        // The second character ends with the byte with which the wave dash begins.
+        // The last byte of the second character equals the first byte of the wave dash.
         assert_eq!(decoded("sjis", b"\xb1\x82\x81\x60\x81\x60a"), "ｱａ`\u{301c}a");
         assert_eq!(decoded("cp932", b"\x81\x60"), "\u{ff5e}");
         assert_eq!(decoded("ujis", b"\xf5\xa1\x8f\xfe\xfe\x8f"), "\u{e000}\u{e757}\u{fffd}");

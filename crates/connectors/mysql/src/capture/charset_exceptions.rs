@@ -2,7 +2,7 @@
 //!
 //! Source: what `CONVERT(… USING utf8mb4)` returns for each code.
 
-/// A code, its character, and how many codes from there on have consecutive characters.
+/// (first code, first character, count) for a range that maps to consecutive characters.
 pub(super) type CodeRange = (u32, u16, u8);
 
 #[rustfmt::skip]

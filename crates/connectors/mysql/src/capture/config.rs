@@ -1,4 +1,4 @@
-//! The connector's keys, and the settings that they give.
+//! The MySQL connector's config keys and parsed settings.
 //!
 //! Source: `BinlogConnectorConfig`, `MySqlConnectorConfig`, `KafkaSchemaHistory`.
 
@@ -114,7 +114,7 @@ pub(super) fn config_def() -> ConfigDef {
 pub(super) struct Settings {
     pub(super) config: Config,
     pub(super) context: Context,
-    /// `mysql` or `mariadb`, as the class says. Either class reads either server.
+    /// `mysql` or `mariadb`, from the connector class. Both classes work with both servers.
     pub(super) connector: &'static str,
     pub(super) options: Options,
     pub(super) filter: Filter,
@@ -156,7 +156,6 @@ impl Settings {
         Ok(!is_system_database(&table.namespace) && self.filter.includes(table)?)
     }
 
-    /// Returns whether the schema history tracks a database.
     pub(super) fn tracks_database(&self, name: &str) -> Result<bool> {
         Ok(!is_system_database(name) && (self.tracks_all_tables() || self.filter.includes_namespace(name)?))
     }
@@ -166,7 +165,7 @@ impl Settings {
         if self.tracks_only_captured() { self.captures(table) } else { self.tracks_database(&table.namespace) }
     }
 
-    /// Returns whether the history has all databases and tables that the user may see.
+    /// Returns whether the schema history covers every table visible to the user.
     pub(super) fn tracks_all_tables(&self) -> bool {
         !self.tracks_only_captured() && !self.config.boolean("schema.history.internal.store.only.captured.databases.ddl")
     }
@@ -189,7 +188,7 @@ pub(super) fn is_system_database(database: &str) -> bool {
     SYSTEM_DATABASES.iter().any(|name| name.eq_ignore_ascii_case(database))
 }
 
-/// Returns the settings of a config that has these keys besides the required ones.
+/// Builds settings from the required keys plus `keys`.
 #[cfg(test)]
 pub(super) fn test_settings(keys: &[(&str, &str)]) -> Settings {
     let required = [("topic.prefix", "p"), ("database.hostname", "h"), ("database.user", "u")];

@@ -23,7 +23,7 @@ pub(super) fn evaluate_default(column: &ColumnDefinition) -> Option<Cell<'static
         }
         (Literal::Bytes(bytes), _) => Some(Cell::Bytes(bytes.clone().into())),
         (Literal::Number(number), _) => from_number(column, number),
-        // MariaDB shows bytes as they are, so those that are not UTF-8 have been lost.
+        // MariaDB prints binary defaults raw, so any non-UTF-8 bytes were lost in decoding.
         (Literal::Text(text), _) if text.contains(char::REPLACEMENT_CHARACTER) => None,
         (Literal::Text(text), _) => from_text(column, text),
     }
@@ -94,7 +94,7 @@ fn parse_decimal(text: &str) -> Option<BigDecimal> {
     types::decimal(text).ok().or_else(rounded)
 }
 
-/// Returns the bits of the nearest integer, which may be unsigned.
+/// Rounds to the nearest integer. Unsigned values are returned as their `i64` bit pattern.
 fn integer(text: &str) -> Option<i64> {
     let number: BigInt = parse_decimal(text)?.with_scale_round(0, RoundingMode::HalfUp).into_bigint_and_exponent().0;
     Some(number.to_i128()? as i64)
@@ -112,7 +112,7 @@ pub(super) fn big_endian(bytes: &[u8]) -> i64 {
     bytes.iter().fold(0, |number, byte| number << 8 | i64::from(*byte))
 }
 
-/// Reads `Y-M-D` with an optional time of day, or the same digits without signs between them.
+/// Parses `Y-M-D` with an optional time of day, with or without separators.
 fn parse_datetime(text: &str, digits: u32) -> Option<Moment> {
     if text == "0" {
         return Some(ZERO);

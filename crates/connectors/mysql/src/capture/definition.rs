@@ -1,4 +1,4 @@
-//! The definition of a table, as far as its events depend on it.
+//! The parts of a table definition that affect change events.
 
 use ottla_connector_capture::TableId;
 
@@ -15,7 +15,7 @@ pub(super) enum Kind {
     /// Stored as TINYINT. Only the original DDL statement says BOOLEAN.
     Boolean,
     Float,
-    /// A DOUBLE to the server. In the mode REAL_AS_FLOAT, that word makes a `Float`.
+    /// REAL, a synonym for DOUBLE. In REAL_AS_FLOAT mode it is parsed as `Float` instead.
     Real,
     Double,
     Decimal,
@@ -47,7 +47,6 @@ impl Kind {
         matches!(self, Kind::Char | Kind::VarChar | Kind::Text | Kind::Enum | Kind::Set)
     }
 
-    /// Returns the bit width of an integer type.
     pub(super) fn integer_bits(self) -> Option<u32> {
         match self {
             Kind::TinyInt | Kind::Boolean => Some(8),
@@ -65,10 +64,10 @@ impl Kind {
 pub(super) enum Literal {
     Text(String),
     Number(String),
-    /// A hexadecimal literal, or one of bits.
+    /// A hexadecimal or bit literal.
     Bytes(Vec<u8>),
     Now,
-    /// Only the server knows its value.
+    /// An expression that only the server can evaluate.
     Expression,
 }
 
@@ -79,7 +78,7 @@ pub(super) struct ColumnDefinition {
     /// In capitals, such as `INT UNSIGNED`.
     pub(super) type_name: String,
     pub(super) is_unsigned: bool,
-    /// The first number after the type. For a time it is the digits after the seconds.
+    /// The type's first parameter. For temporal types, the fractional-second precision.
     pub(super) length: Option<u32>,
     pub(super) scale: Option<u32>,
     pub(super) charset: Option<String>,
@@ -87,16 +86,15 @@ pub(super) struct ColumnDefinition {
     pub(super) labels: Vec<String>,
     /// The indexes and bytes of labels to decode once the character set is known.
     pub(super) undecoded_labels: Vec<(usize, Vec<u8>)>,
-    /// Whether the binlog has given the labels with the rows.
+    /// Whether the labels came from the binlog's row metadata.
     pub(super) has_exact_labels: bool,
     pub(super) is_optional: bool,
     /// Whether the server fills it, by AUTO_INCREMENT or ON UPDATE.
     pub(super) is_automatic: bool,
     pub(super) is_auto_increment: bool,
-    /// Whether its values are those of an expression.
     pub(super) is_generated: bool,
     pub(super) default: Option<Literal>,
-    /// How many seconds the zone of a TIMESTAMP's default is ahead of UTC, if that is known.
+    /// The UTC offset in seconds in which a TIMESTAMP default was written, if known.
     pub(super) default_zone: Option<i64>,
 }
 
@@ -127,12 +125,11 @@ impl ColumnDefinition {
         !self.has_exact_labels && self.has_full_unicode() && self.labels.iter().any(|label| label.contains('?'))
     }
 
-    /// Returns whether its character set has all of Unicode.
     pub(super) fn has_full_unicode(&self) -> bool {
         matches!(self.charset.as_deref(), Some("utf8mb4" | "utf16" | "utf16le" | "utf32" | "gb18030"))
     }
 
-    /// As on the server, text in the character set `binary` is bytes.
+    /// As on the server, the `binary` charset turns a text type into a binary type.
     pub(super) fn set_charset(&mut self, charset: &str) {
         for (place, bytes) in self.undecoded_labels.drain(..) {
             self.labels[place] = Charset::from_name(charset).unwrap_or(Charset::Utf8).decode(&bytes).trim_end_matches(' ').to_owned();
@@ -156,7 +153,6 @@ pub(super) struct Index {
 
 pub(super) const PRIMARY: &str = "PRIMARY";
 
-/// A foreign key's ON DELETE or ON UPDATE action.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum FkAction {
     #[default]
@@ -185,14 +181,15 @@ pub(super) struct TableDefinition {
     /// The primary key comes first.
     pub(super) indexes: Vec<Index>,
     pub(super) foreign_keys: Vec<ForeignKey>,
-    /// The columns that were added later and still have the default that the older rows got.
+    /// Added columns whose current default is still the value that existing rows received.
     pub(super) added_columns: Vec<String>,
-    /// The names that columns have had, under which a copy may still have values.
+    /// Former column names, which a downstream copy may still have values for.
     pub(super) former_columns: Vec<String>,
     pub(super) charset: Option<String>,
     /// MariaDB logs a sequence as if it were a table.
     pub(super) is_sequence: bool,
-    /// MariaDB logs a delete from such a table as an update, and adds rows of its own.
+    /// Whether the table is system-versioned. MariaDB then logs deletes as updates, plus history
+    /// rows.
     pub(super) is_versioned: bool,
 }
 
@@ -211,7 +208,7 @@ impl TableDefinition {
     }
 }
 
-/// Returns whether two character sets give the same bytes the same meaning.
+/// Returns whether two character sets decode the same bytes identically.
 pub(super) fn same_encoding(one: &str, other: &str) -> bool {
     one == other || one.starts_with("utf8") && other.starts_with("utf8")
 }

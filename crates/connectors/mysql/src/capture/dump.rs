@@ -18,7 +18,6 @@ use super::server::{ServerInfo, Server};
 use super::transactions::{Action, Step, Transactions};
 use crate::connection::{classify, code, with_timeout};
 
-/// The timeout of a single wait for an event.
 const EVENT_WAIT: Duration = Duration::from_millis(250);
 const CANNOT_SEND_BINLOG: u16 = 1236;
 const DUPLICATE_SERVER_ID: u16 = 4052;
@@ -26,7 +25,7 @@ const DUPLICATE_SERVER_ID: u16 = 4052;
 #[derive(Clone)]
 pub(super) struct StartPosition {
     pub(super) offset: Offset,
-    /// Whether to locate the position by GTIDs. The file may then be another server's.
+    /// Whether to resume by GTID. If so, the stored file name may come from another server.
     pub(super) by_gtids: bool,
 }
 
@@ -51,7 +50,7 @@ pub(super) enum NextEvent {
 pub(super) struct Dump {
     stream: BinlogStream,
     transactions: Transactions,
-    /// How long this reader has waited since the last event or heartbeat. A pause does not count.
+    /// Time spent waiting since the last event or heartbeat, excluding time spent paused.
     silence: Duration,
     limit: Duration,
 }
@@ -91,7 +90,7 @@ impl Dump {
         self.transactions.watch(cascades);
     }
 
-    /// With `waits`, it waits a moment for the server. Otherwise it only takes what has arrived.
+    /// If `waits` is set, waits briefly for an event. Otherwise returns only buffered events.
     pub(super) async fn next(&mut self, waits: bool) -> Result<NextEvent> {
         loop {
             if let Some(step) = self.transactions.steps.pop_front() {
@@ -152,7 +151,7 @@ impl Dump {
     }
 }
 
-/// Returns the creation time of the starting binlog file, or the server's reason to reject.
+/// Returns the creation time of the starting binlog file, or the server's rejection message.
 pub(super) async fn probe(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, start: &StartPosition) -> Result<Result<u64, String>> {
     let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
     loop {
@@ -171,7 +170,7 @@ pub(super) struct DdlChanges {
     tables: BTreeSet<TableId>,
     pub(super) databases: BTreeSet<String>,
     dropped_databases: BTreeSet<String>,
-    /// Whether a statement could not be read.
+    /// Whether any statement failed to parse.
     has_unknown: bool,
 }
 
@@ -184,20 +183,20 @@ impl DdlChanges {
         self.has_unknown || self.tables.iter().any(matters)
     }
 
-    /// Reads from `start` to the present end of the binlog. A definition that the server gave
-    /// before this call, of a table that no statement has changed, is therefore the one at `start`
-    /// too.
+    /// Scans from `start` to the end of the binlog. If no DDL touched a table, a definition fetched
+    /// before this call is also valid at `start`.
     pub(super) async fn since(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, server: &mut Server, start: &StartPosition) -> Result<DdlChanges> {
         let (end, mut file, mut changed) = (server.end(facts).await?.place(), 0, DdlChanges::default());
         let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
         loop {
-            // A server that shuts down also ends a scan, and then this query fails.
+            // A server shutdown also ends the scan, so check that the server is still up.
             let Some(step) = dump.scan().await? else { return server.query("SELECT 1").await.map(|_| changed) };
             match step.action {
                 Action::File(name) => file = file_number(&name),
                 Action::Close if (file, step.pos) >= end => return Ok(changed),
                 Action::Statement(statement) => match &statement.1 {
-                    // It does not change an existing table, and a new table has no earlier rows.
+                    // CREATE IF NOT EXISTS never changes an existing table, and a new table has no
+                    // earlier rows.
                     Ok(statement) if statement.may_be_noop() => {}
                     Ok(statement) => {
                         changed.tables.extend(statement.tables().into_iter().cloned());
@@ -214,8 +213,7 @@ impl DdlChanges {
     }
 }
 
-/// Finds the XA transactions that were prepared and not finished at `place`. It reads file after
-/// file backwards, until it has found `xid` or no file is left.
+/// Finds the XA transactions still prepared at `place`, scanning files backwards until `xid`.
 pub(super) async fn find_prepared_xa(
     settings: &Arc<Settings>,
     facts: &Arc<ServerInfo>,
@@ -240,7 +238,7 @@ pub(super) async fn find_prepared_xa(
             }
         }
         let mut prepared = dump.transactions.prepared;
-        // An older file may also have transactions that a later file has finished.
+        // Transactions prepared in an older file may have been completed in a later file.
         if end == u64::MAX {
             prepared.retain(|other, _| other == xid);
         }

@@ -5,7 +5,7 @@ use super::catalog::Catalog;
 use super::ddl::{Sql, parse};
 use super::history::Entry;
 
-/// Reads the bytes as statements, as an entry of the history, and as a table's map with its rows.
+/// Fuzzes the parsers for SQL statements, history entries, table maps and row events.
 pub fn fuzz(bytes: &[u8]) {
     let mut catalog = Catalog::default();
     for text in String::from_utf8_lossy(bytes).split(';') {

@@ -1,4 +1,4 @@
-//! Global transaction ids, which name a transaction on every server that has it.
+//! Global transaction ids (GTIDs), which identify a transaction across replicas.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};

@@ -14,8 +14,8 @@ use super::lists::TableLists;
 use super::offset::Offset;
 
 pub(super) struct Entry {
-    /// Where the statement's transaction begins. `is_in_snapshot` marks a definition that was read
-    /// from the server, and that holds from here on.
+    /// The start of the statement's transaction. With `is_in_snapshot`, the position from which a
+    /// definition read from the server is valid.
     pub(super) place: Offset,
     pub(super) sql: Sql,
     /// Whether Debezium wrote the entry, which then has the position after the statement.
@@ -52,7 +52,7 @@ impl Entry {
         Entry { lists: Some(lists), ..Entry::new(place, true, Sql::default()) }
     }
 
-    /// Returns nothing for the entry of another `topic.prefix`.
+    /// Returns `None` for an entry with a different `topic.prefix`.
     pub(super) fn parse(bytes: &[u8], server: &str) -> Result<Option<Entry>, String> {
         let entry: Value = serde_json::from_slice(bytes).map_err(|_| "it is not JSON")?;
         if entry["source"]["server"].as_str().ok_or("it has no source")? != server {
@@ -88,7 +88,7 @@ pub(super) struct Replay<'a> {
 pub(super) enum ReplayAction {
     Skip,
     Apply,
-    /// A snapshot begins, which replaces all that is known.
+    /// A new snapshot starts, which replaces all known definitions.
     Restart,
 }
 
@@ -97,7 +97,7 @@ impl Replay<'_> {
         Replay { offset, last: None, seen: HashSet::new() }
     }
 
-    /// A task that starts from an older offset stores statements again. Each must count only once.
+    /// Skips duplicates, which a task writes when it restarts from an older offset.
     pub(super) fn classify(&mut self, entry: &Entry) -> ReplayAction {
         let restarts = entry.place.is_in_snapshot && entry.sql.text.starts_with("SET character_set_server");
         if !entry.is_reached(self.offset) || !restarts && self.last.as_ref().is_some_and(|last| entry.place.is_before(last, false)) {

@@ -1,7 +1,7 @@
-//! Gives the cells of a table's rows their names and types.
+//! Maps the cells of binlog rows to column names and types.
 //!
-//! Invariant: names come from the binlog if it has them. Otherwise they come from the schema
-//! history, and only if its types are those that the binlog shows.
+//! Invariant: column names come from the binlog if available. The schema history is used only if
+//! its column types match the binlog's.
 
 use ottla_connect_api::{ConnectError, Result, Value};
 use ottla_connector_capture::{Column, Events, Table, TableId};
@@ -44,7 +44,7 @@ impl Layout {
         }
     }
 
-    /// Cells after the last column are those of hidden columns.
+    /// Extra trailing cells belong to hidden columns.
     pub(super) fn row(&self, cells: Vec<Cell<'_>>, events: &mut Events) -> Result<Vec<Value>> {
         let mut row = Vec::with_capacity(self.converters.len());
         for (place, (cell, converter)) in cells.into_iter().zip(&self.converters).enumerate() {
@@ -90,8 +90,8 @@ pub(super) fn check_against_table_map(known: &TableDefinition, map: &TableMap, f
     Ok(table)
 }
 
-/// Returns the definition that a map with names has. The history adds what a map lacks, such as
-/// defaults, to the columns on which both agree.
+/// Builds a definition from a table map with column names. Matching columns get missing details,
+/// such as defaults, from the schema history.
 pub(super) fn definition_from_table_map(known: Option<&TableDefinition>, map: &TableMap, facts: &ServerInfo) -> TableDefinition {
     let is_hash = |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == StorageType::Integer(8);
     let visible = &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
@@ -115,7 +115,7 @@ pub(super) fn definition_from_table_map(known: Option<&TableDefinition>, map: &T
             None => ColumnDefinition { has_exact_labels: true, ..plain },
         });
     }
-    // The server also calls a unique index primary if all its columns are required.
+    // The server may also report a unique index on NOT NULL columns as the primary key.
     let key = map.primary_key.iter().map(|place| map.columns[*place].name.clone()).collect::<Vec<_>>();
     table.indexes.extend((!key.is_empty()).then(|| Index { name: PRIMARY.to_owned(), columns: key, is_unique: true }));
     // Prefix and hash indexes are not reported as primary, but snapshots use them as the key.
@@ -192,7 +192,7 @@ fn matches_storage_type(column: &ColumnDefinition, stored: StorageType) -> bool 
         | (Kind::Json, StorageType::Json(_))
         | (Kind::Point | Kind::Geometry, StorageType::Geometry(_))
         | (Kind::Vector, StorageType::Vector(_)) => true,
-        // The server makes a TEXT of a VARCHAR that has more than 65,535 bytes.
+        // The server converts a VARCHAR longer than 65,535 bytes to TEXT.
         (Kind::VarChar | Kind::VarBinary, StorageType::Blob(_)) => length > 16_383,
         _ => false,
     }

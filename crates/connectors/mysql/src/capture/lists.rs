@@ -25,7 +25,6 @@ impl TableLists {
         KEYS.into_iter().zip(self.0.clone()).collect()
     }
 
-    /// Returns those of the tables that the lists leave out.
     pub(super) fn excluded_tables(&self, tables: Vec<TableId>) -> Result<Vec<TableId>> {
         let lists = self.0.iter().map(|list| Patterns::parse(list).map_err(ConnectError::config)).collect::<Result<Vec<_>>>()?;
         let admits = |pair: &[Patterns], name: &str| Result::Ok((pair[0].is_empty() || pair[0].matches(name)?) && !pair[1].matches(name)?);

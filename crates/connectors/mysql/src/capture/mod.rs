@@ -1,11 +1,9 @@
 //! Change capture for MySQL and MariaDB, in Debezium's format.
 //!
-//! The `task` takes a `snapshot`, or finds its `offset` again by `resume`. Then the `stream`
-//! follows the binlog: `dump` reads it, `binlog` decodes it, and `transactions` holds back what is
-//! not final. The binlog does not name a row's columns by default, so `ddl` reads each statement,
-//! the `catalog` applies it, and the `history` keeps it for the next task. `layout` and `values`
-//! make a row's fields. What the binlog does not show goes into the ledger: `unseen` finds it in
-//! statements, `cascades` in foreign keys, and `watch` in the server's settings.
+//! The `task` takes a `snapshot` or resumes from its `offset`, then `stream` tails the binlog. The
+//! binlog has no column names by default, so `ddl` parses each statement into the `catalog`, and
+//! `history` persists it. `unseen`, `cascades` and `watch` record changes that the binlog omits in
+//! the ledger.
 //!
 //! Invariant: every change yields a record, a ledger entry or an error.
 
@@ -112,8 +110,7 @@ impl SourceConnector for CdcConnector {
         true
     }
 
-    /// A snapshot of MySQL without a lock may have changes that the binlog then repeats, and the
-    /// mode `always` repeats every row.
+    /// False for lock-free MySQL snapshots and for `always` mode, which both emit duplicates.
     fn supports_exactly_once(&self, config: &Config) -> bool {
         let has_no_rows = matches!(config.string("snapshot.mode"), "no_data" | "schema_only");
         let is_exact = self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none";

@@ -2,7 +2,7 @@
 //!
 //! Source: `BinlogOffsetContext`.
 //!
-//! Differs: `origin` and `file_created` tell whether a file of that name is still the same file.
+//! Differs: adds `origin` and `file_created`, to detect a different file with the same name.
 
 use std::cmp::Ordering;
 use std::fmt::{self, Display};
@@ -24,7 +24,7 @@ pub(super) struct Offset {
     pub(super) event: u64,
     /// How many rows of the next event have been read.
     pub(super) row: u64,
-    /// The transactions before `pos`.
+    /// The GTIDs of the transactions before `pos`.
     pub(super) gtids: Option<GtidSet>,
     /// Whether the snapshot at this position is unfinished.
     pub(super) is_in_snapshot: bool,
@@ -37,7 +37,6 @@ pub(super) struct Offset {
     pub(super) server_id: u64,
 }
 
-/// Returns a binlog file's sequence number.
 pub(super) fn file_number(file: &str) -> u64 {
     file.rsplit('.').next().and_then(|number| number.parse().ok()).unwrap_or(0)
 }
@@ -86,11 +85,11 @@ impl Offset {
         (file_number(&self.file), self.pos)
     }
 
-    /// Returns whether the transaction that begins here has been read when a reader is at `other`.
-    /// With `or_equal`, it returns whether the reader has come this far.
+    /// Returns whether a reader at `other` has read the transaction that starts at this offset.
+    /// With `or_equal`, reaching its start is enough.
     pub(super) fn is_before(&self, other: &Offset, or_equal: bool) -> bool {
-        // MariaDB's GTIDs need not ascend, so the files of one binlog are the better guide. After a
-        // reset, a file with a lower number can be the younger one.
+        // Prefer file order, because MariaDB's GTIDs need not ascend. Compare creation times too,
+        // because file numbers restart after a binlog reset.
         let times = self.file_created.zip(other.file_created).filter(|_| self.origin == other.origin);
         let is_same_binlog = times.is_some_and(|(own, others)| match file_number(&self.file).cmp(&file_number(&other.file)) {
             Ordering::Less => own <= others,

@@ -1,4 +1,4 @@
-//! Collects records, and hands them to the task in batches with the offset that follows them.
+//! Batches records, and sends each batch to the task with the offset after it.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -39,10 +39,10 @@ pub(super) struct Output {
     pub(super) forms: ValueModes,
     schema_changes: Option<SchemaChanges>,
     pub(super) records: Vec<Record>,
-    /// About how many bytes the records' rows had.
+    /// The approximate size of the buffered records' rows.
     pub(super) bytes: usize,
     max_records: usize,
-    /// The last offset that was handed over, or else the stored one.
+    /// The last offset sent to the task, initially the stored offset.
     pub(super) offset: Option<Offset>,
     pub(super) snapshots: Snapshots,
     sent_at: Instant,
@@ -129,7 +129,7 @@ impl Output {
         self.records.len() >= self.max_records || self.bytes >= BATCH_BYTES
     }
 
-    /// Hands over the records, or from time to time an offset that has moved without any.
+    /// Sends the buffered records. If there are none, periodically sends just the new offset.
     pub(super) async fn flush(&mut self, offset: Option<&Offset>) -> Result<()> {
         if self.records.is_empty() && (offset.is_none() || self.sent_at.elapsed() < OFFSET_INTERVAL || offset == self.offset.as_ref()) {
             self.bytes = 0;

@@ -9,7 +9,7 @@ use super::dump::{StartPosition, probe};
 use super::offset::{Offset, file_number};
 use super::server::{ServerInfo, Server};
 
-/// Returns where to begin, or why the binlog does not continue at the offset.
+/// Returns the start position, or the reason why the binlog cannot be resumed at the offset.
 pub(super) async fn locate(
     settings: &Arc<Settings>,
     facts: &Arc<ServerInfo>,
@@ -38,7 +38,7 @@ pub(super) async fn locate(
         return Ok(Err("its binlog ends before the offset, so it is another server or has been reset".to_owned()));
     }
     if other.is_some() && offset.event > 0 {
-        // The other server may have put the transaction's rows into other events.
+        // A different server may have split the transaction's rows into different events.
         let problem = format!("another server answers, and the offset {offset} is in the middle of a transaction");
         if settings.context.exactly_once {
             return Err(ConnectError::failed(format!("{problem}: remove event and row from the offset to repeat that transaction")));

@@ -1,4 +1,4 @@
-//! Tells whether a column keeps its values when ALTER TABLE gives it another definition.
+//! Determines whether ALTER TABLE preserves a column's values when it redefines the column.
 //!
 //! Invariant: when in doubt, the values are assumed to change.
 
@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use super::ddl::Changes;
 use super::definition::{ColumnDefinition, Kind, same_encoding};
 
-/// Returns whether each row has the value that it had. A strict session fails at a value that is
-/// too large or has no character, but even that one rounds and pads.
+/// Returns whether all values are preserved. Strict mode rejects oversized or unconvertible values,
+/// but still rounds and pads.
 pub(super) fn keeps_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: &Changes) -> bool {
     // The server replaces a null TIMESTAMP with the current time.
     let replaces_nulls = old.is_optional && !new.is_optional && (!changes.is_strict || new.kind == Kind::Timestamp);
@@ -50,7 +50,7 @@ fn can_hold_old_values(old: &ColumnDefinition, new: &ColumnDefinition, changes: 
         (Binary | VarBinary | Blob, VarBinary | Blob) => is_long_enough,
         (Enum, Enum) => new.labels.starts_with(&old.labels) || keeps_characters && is_subset(&old.labels, &new.labels),
         (Set, Set) => {
-            // A value lists its labels in the order of the definition.
+            // A SET value lists its labels in definition order, so reordering them changes values.
             let mut rest = new.labels.iter();
             old.labels.iter().all(|label| rest.any(|other| other == label))
         }

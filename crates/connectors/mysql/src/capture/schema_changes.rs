@@ -1,4 +1,4 @@
-//! The records of `include.schema.changes`.
+//! Builds the schema change records for `include.schema.changes`.
 //!
 //! Source: `ConnectTableChangeSerializer`, `SchemaFactory`.
 
@@ -123,7 +123,7 @@ impl SchemaChanges {
     }
 }
 
-/// Returns the number in `java.sql.Types`.
+/// Returns the column's `java.sql.Types` code.
 fn jdbc_type(column: &ColumnDefinition) -> i32 {
     match column.kind {
         Kind::TinyInt | Kind::SmallInt => 5,

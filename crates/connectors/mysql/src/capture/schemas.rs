@@ -25,19 +25,18 @@ pub(super) struct Schemas {
     pub(super) catalog: Catalog,
     /// Whether the history begins with a snapshot.
     has_snapshot: bool,
-    /// The lists with which the binlog has been read up to the offset, if the history has them.
+    /// The table filters in effect at the stored offset, if the history recorded them.
     lists: Option<TableLists>,
     lookups: LookupState,
 }
 
-/// Applies a statement that the server has given or that has been applied before.
+/// Applies a statement from SHOW CREATE or from the schema history.
 pub(super) fn replay(catalog: &mut Catalog, sql: &Sql, facts: &ServerInfo) {
     if let Ok(statement) = parse(sql, facts.folds, facts.is_mariadb) {
         catalog.apply(&statement, sql.charset.as_deref());
     }
 }
 
-/// Parses the output of `SHOW CREATE TABLE`.
 pub(super) fn parse_show_create(table: &TableId, sql: &Sql, facts: &ServerInfo) -> super::catalog::MaybeDefinition {
     let mut catalog = Catalog::default();
     replay(&mut catalog, sql, facts);
@@ -51,7 +50,8 @@ impl Schemas {
         let (mut choice, mut problem) = (offset.map(Replay::new), None);
         let (mut has_snapshot, mut lists) = (false, None);
         let mut take = |bytes: &[u8]| match (Entry::parse(bytes, settings.config.string("topic.prefix")), &mut choice) {
-            // New lists count once a later offset is stored, as the ledger is then stored too.
+            // New table filters apply only once a later offset is stored, which also persists the
+            // ledger.
             (Ok(Some(Entry { lists: Some(stored), place, .. })), _) => {
                 if offset.is_some_and(|offset| place.is_before(offset, lists.is_none())) {
                     lists = Some(stored);
@@ -80,14 +80,14 @@ impl Schemas {
         self.store.append(entries).await
     }
 
-    /// Stores and applies definitions that hold at `place`.
+    /// Stores and applies table definitions that are valid at `place`.
     pub(super) async fn define(&mut self, place: &Offset, statements: &[Sql]) -> Result<()> {
         self.store(statements.iter().map(|sql| Entry::new(place, true, sql.clone()))).await?;
         statements.iter().for_each(|sql| replay(&mut self.catalog, sql, &self.facts));
         Ok(())
     }
 
-    /// Stores the config's lists, with which the binlog is read from `place` on.
+    /// Stores the configured table filters, which apply from `place` onwards.
     pub(super) async fn store_table_lists(&mut self, place: &Offset) -> Result<()> {
         let lists = TableLists::from_config(&self.settings.config);
         self.store([Entry::from_table_lists(place, lists.clone())].into_iter()).await?;

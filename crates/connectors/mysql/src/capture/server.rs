@@ -19,7 +19,6 @@ use crate::connection::{classify, code, quote, timed_out, with_timeout};
 /// The error codes for an object that was dropped or that the user may not see.
 const NOT_FOUND_CODES: &[u16] = &[1044, 1049, 1142, 1143, 1146, 1932];
 
-/// The server properties that a binlog reader needs.
 pub(super) struct ServerInfo {
     pub(super) is_mariadb: bool,
     /// See [`Offset::origin`].
@@ -37,7 +36,7 @@ impl ServerInfo {
         self.variables.get(name).map_or("", String::as_str)
     }
 
-    /// Returns whether the server's `version` begins with at least this number.
+    /// Returns whether the server's major version is at least `major`.
     pub(super) fn is_at_least(&self, major: u32) -> bool {
         self.variable("version").split('.').next().and_then(|number| number.parse().ok()) >= Some(major)
     }
@@ -70,7 +69,7 @@ impl ServerInfo {
 }
 
 pub(super) struct Server {
-    /// It is only absent after [`Server::into_connection`] or [`Server::close`].
+    /// `None` only after [`Server::into_connection`] or [`Server::close`].
     connection: Option<Conn>,
     pub(super) timeout: Duration,
 }
@@ -93,7 +92,7 @@ impl Server {
         let _ = with_timeout(Duration::from_secs(1), self.into_connection().disconnect()).await;
     }
 
-    /// Returns the rows as text, or nothing after one of the `expected` errors.
+    /// Returns the rows as text, or `None` if the query fails with an `expected` error code.
     pub(super) async fn try_query(&mut self, sql: &str, expected: &[u16]) -> Result<Option<Vec<Vec<String>>>> {
         let text = |value| if let Value::Bytes(bytes) = value { String::from_utf8_lossy(&bytes).into_owned() } else { String::new() };
         let limit = self.timeout;
@@ -147,7 +146,7 @@ impl Server {
         self.query(if is_renamed { "SHOW BINARY LOG STATUS" } else { "SHOW MASTER STATUS" }).await
     }
 
-    /// Returns the end of the binlog. MySQL's GTIDs fit the position only while nothing commits.
+    /// Returns the binlog's end. MySQL's GTID set may not match it under concurrent commits.
     pub(super) async fn end(&mut self, facts: &ServerInfo) -> Result<Offset> {
         let rows = self.status(facts).await?;
         let [file, pos, rest @ ..] = rows.first().map_or(&[][..], Vec::as_slice) else {
@@ -208,8 +207,8 @@ impl Server {
     }
 }
 
-/// Within a runtime, the driver would first read the rest of a result, which may be a whole table,
-/// and keep the session's locks until then. Outside of one it closes the socket.
+/// Drops the connection outside the runtime, which closes the socket. Inside a runtime the driver
+/// would first drain the result, possibly a whole table, while holding the session's locks.
 impl Drop for Server {
     fn drop(&mut self) {
         if let Some(connection) = self.connection.take() {

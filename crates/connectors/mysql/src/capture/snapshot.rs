@@ -28,7 +28,7 @@ use super::schemas::parse_show_create;
 use super::server::{ServerInfo, Server, quoted};
 use crate::connection::{quote, with_timeout};
 
-/// How often a snapshot begins again because a table has changed meanwhile.
+/// The maximum snapshot attempts when tables are altered concurrently.
 const MAX_ATTEMPTS: usize = 5;
 /// The assumed delay from binlog write to commit, when it cannot be observed.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
@@ -37,9 +37,9 @@ const ACCESS_DENIED_CODES: &[u16] = &[1044, 1045, 1142, 1227];
 pub(super) struct Snapshot {
     settings: Arc<Settings>,
     facts: Arc<ServerInfo>,
-    /// Its transaction sees the tables as they were at `start`.
+    /// The session whose transaction sees the tables as of `start`.
     server: Server,
-    /// The session that has a lock.
+    /// The session that holds the snapshot lock, if any.
     lock: Option<Server>,
     pub(super) start: StartPosition,
     /// The CREATE statements of all tracked databases and tables.
@@ -81,7 +81,7 @@ impl Snapshot {
         if let Some(session) = lock.take_if(|_| settings.config.string("snapshot.locking.mode") != "extended") {
             session.close().await;
         }
-        // While others commit, MySQL's position may be ahead of its tables, but its GTIDs never are.
+        // Under concurrent commits, MySQL's position can be ahead of the data, unlike GTIDs.
         let by_gtids = !facts.is_mariadb && !is_global && offset.gtids.is_some();
         let mut start = StartPosition { offset, by_gtids };
 
@@ -119,7 +119,7 @@ impl Snapshot {
             if changed.has_any(|table| settings.captures(table).unwrap_or(true)) || captured.iter().any(|(table, _)| changed.has(table)) {
                 return Ok(None);
             }
-            // Whatever else has changed meanwhile stays unknown.
+            // Other tables that changed in the meantime remain unknown.
             let is_stale = |it: Statement| {
                 it.tables().into_iter().any(|table| changed.has(table))
                     || it.database().is_some_and(|name| changed.databases.contains(name))
@@ -142,7 +142,6 @@ impl Snapshot {
         Provenance { micros: now_nanos() / 1000, snapshot, server_id: 0, gtid: None, file, pos, row: 0, thread: None, query: None }
     }
 
-    /// Emits the definitions as schema change events.
     pub(super) async fn describe(&self, output: &mut Output) -> Result<()> {
         let mut catalog = Catalog::default();
         for sql in &self.statements {
@@ -156,7 +155,7 @@ impl Snapshot {
         Ok(())
     }
 
-    /// Reads the rows. Each full batch has `offset`, and the last rows stay in `output`.
+    /// Reads all rows. Full batches are sent with `offset`, and the remainder stays in `output`.
     pub(super) async fn read(mut self, output: &mut Output, offset: Option<&Offset>) -> Result<()> {
         let (mut waiting, has_rows) = (None, self.settings.snapshot_mode() != "no_data");
         output.events.place = ChangePosition::Snapshot;
@@ -168,7 +167,7 @@ impl Snapshot {
                 continue;
             }
             let layout = Arc::new(Layout::new(&table, &definition, output.forms, &mut output.events)?);
-            // From its first query until the rollback, the table cannot change.
+            // Take the metadata lock, which blocks DDL on the table until the rollback.
             let is_there = self.server.try_query(&format!("SELECT 1 FROM {} LIMIT 1", quoted(&table)), &[1146, 1412]).await?.is_some();
             let present = self.server.definition(&table).await?.and_then(|sql| parse_show_create(&table, &sql, &self.facts).ok());
             if !is_there || present.is_none_or(|present| present.columns != definition.columns) {
@@ -263,8 +262,8 @@ fn cell(value: Raw, kind: Kind) -> Cell<'static> {
     }
 }
 
-/// Debezium's snapshot leaves out the last zeros of a TIMESTAMP. In a key, that would name another
-/// row than the stream does.
+/// Converts a query value to its binlog form. Debezium's snapshot trims a TIMESTAMP's trailing
+/// zeros, which would give the row a different key than in the stream.
 pub(super) fn to_binlog_cell(value: Raw, kind: Kind) -> Cell<'static> {
     match cell(value, kind) {
         Cell::Moment(moment) if kind == Kind::Timestamp && moment.month == 0 => Cell::Micros(0),
@@ -279,8 +278,7 @@ fn lock_seconds(settings: &Settings) -> u64 {
     settings.config.millis("snapshot.lock.timeout.ms").as_secs().max(1)
 }
 
-/// Stops the writers of the captured tables. Returns the session that has the lock, and whether
-/// that stops all commits.
+/// Blocks writes to captured tables. Returns the locking session, and whether the lock is global.
 async fn lock(settings: &Settings, facts: &ServerInfo, server: &mut Server) -> Result<(Option<Server>, bool)> {
     let mode = settings.config.string("snapshot.locking.mode");
     // MariaDB reports each snapshot transaction's binlog position, so no lock is needed.

@@ -20,7 +20,7 @@ pub(super) enum Store {
         name: String,
         producer: Producer,
         reader: Box<CompactedTopic>,
-        /// Whether the events about changes of schemas go to this topic too.
+        /// Whether schema change events are written to the same topic.
         has_events: bool,
     },
     File(PathBuf),
@@ -46,7 +46,7 @@ fn client_config(settings: &Settings, kind: ClientKind, timeout: &str) -> Result
         .map_err(|error| ConnectError::config(error).context(format!("the history's {client}")))
 }
 
-/// Returns the properties of the history's clients that would have no effect.
+/// Reports schema history client properties that would be ignored.
 pub(super) fn client_problems(config: &Config) -> Vec<ConfigProblem> {
     let mut problems = Vec::new();
     for (kind, prefix) in
@@ -106,7 +106,7 @@ impl Store {
         Ok(Store::Topic { name: name.to_owned(), producer, reader, has_events: name == settings.config.string("topic.prefix") })
     }
 
-    /// Hands each entry to `take`, from the oldest.
+    /// Calls `take` for each entry, oldest first.
     pub(super) async fn read(&self, take: &mut (dyn FnMut(&[u8]) + Send)) -> Result<()> {
         let doing = || format!("cannot read the schema history {self}");
         match self {

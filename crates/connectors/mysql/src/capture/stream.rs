@@ -40,7 +40,7 @@ struct Transaction {
     micros: Option<i64>,
     thread: Option<u32>,
     is_begun: bool,
-    /// Whether it was read from another server before.
+    /// Whether this transaction was already read from another server.
     is_known: bool,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct Stream<'a> {
     /// The name of the file that is being read, and the time of its creation.
     file: (Arc<str>, u64),
     transaction: Transaction,
-    /// A table whose rows are left out has no layout.
+    /// Cached row layouts. `None` for a table whose rows are skipped.
     layouts: HashMap<TableId, (Arc<MappedTable>, Option<Arc<Layout>>)>,
     unseen: UnloggedChanges,
     cascades: Arc<Cascades>,
@@ -66,7 +66,7 @@ pub(super) struct Stream<'a> {
 }
 
 impl Stream<'_> {
-    /// Returns only with an error, after it has handed over all that precedes the error.
+    /// Streams until an error occurs, and emits all earlier records before returning it.
     pub(super) async fn run(
         settings: &Arc<Settings>,
         facts: &Arc<ServerInfo>,
@@ -109,7 +109,7 @@ impl Stream<'_> {
                 NextEvent::Step(step) => {
                     let is_close = matches!(step.action, Action::Close);
                     self.step(step, dump).await?;
-                    // The offset cannot stand between a single statement and its end.
+                    // An offset cannot point between a standalone statement and its end marker.
                     (is_close || self.transaction.is_begun) && (self.output.is_full() || flushed.elapsed() > LINGER)
                 }
                 NextEvent::Idle => true,
@@ -163,12 +163,12 @@ impl Stream<'_> {
     fn provenance<'a>(&'a self, step: &Step, row: u64, query: Option<&'a str>) -> Provenance<'a> {
         let (gtid, thread) = (self.transaction.gtid.as_ref().map(|(_, text)| text.as_str()), self.transaction.thread);
         let (micros, server_id, pos) = (self.micros(step), step.server_id, step.pos);
-        // Debezium gives a statement only milliseconds.
+        // Debezium's statement timestamps have only millisecond precision.
         let micros = if matches!(step.action, Action::Rows(_)) { micros } else { micros / 1000 * 1000 };
         Provenance { micros, snapshot: Snapshot::False, server_id, gtid, file: &self.file.0, pos, row, thread, query }
     }
 
-    /// Returns whether no earlier task has emitted this step's records.
+    /// Returns false if a previous task already emitted this step's records.
     fn is_new(&self, step: &Step) -> bool {
         !self.transaction.is_begun || step.index >= self.offset.event
     }
@@ -268,14 +268,14 @@ impl Stream<'_> {
             gtids.add(gtid);
         }
         (self.offset.ts_sec, self.offset.server_id) = (step.seconds.into(), step.server_id.into());
-        // Positions wrap at 4 GiB. A file ends after such a transaction, which moves the offset on.
+        // Positions wrap at 4 GiB. The next file rotation then advances the offset.
         if step.pos >= self.offset.pos && step.pos > 0 {
             (self.offset.pos, self.offset.event, self.offset.row) = (step.pos, 0, 0);
         }
         self.transaction = Transaction::default();
     }
 
-    /// Fails, unless the mode in `key` allows to go on.
+    /// Fails unless the failure handling mode in `key` allows continuing.
     fn fail_unless_tolerated(&self, key: &str, problem: &str, suggested_fix: &str) -> Result<()> {
         if self.settings.config.string(key) == "fail" {
             return Err(ConnectError::failed(escape::line(&format!("{problem}. {suggested_fix}, or set {key}=warn to skip it"))));
@@ -337,7 +337,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// Deals with a statement that has changed rows which the binlog does not have.
+    /// Handles a statement-based write, whose row changes are not in the binlog.
     fn write(&mut self, tables: &[TableId], step: &Step) -> Result<()> {
         for table in tables {
             if self.schemas.catalog.has_table(table) && self.settings.captures(table)? {
@@ -417,7 +417,7 @@ impl Stream<'_> {
     }
 
     async fn rows(&mut self, rows: &Rows, step: &Step) -> Result<()> {
-        // The metadata of a transaction also counts the rows that an earlier task has read.
+        // Transaction metadata must also count the rows that a previous task already emitted.
         if !self.is_new(step) && !self.output.events.has_transactions() {
             self.unseen.mark_has_rows(&rows.table.id);
             return Ok(());

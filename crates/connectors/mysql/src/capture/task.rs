@@ -64,7 +64,7 @@ impl Drop for Task {
 struct Reader {
     settings: Arc<Settings>,
     output: Output,
-    /// Whether a snapshot is due whatever the offset says.
+    /// Whether to take a snapshot regardless of the stored offset.
     wants_snapshot: bool,
     is_in_snapshot: bool,
     is_streaming: bool,
@@ -76,8 +76,8 @@ impl Reader {
             let (began, before) = (Instant::now(), self.output.offset.clone());
             let Err(error) = self.attempt().await else { return sender.closed().await };
             self.output.records.clear();
-            // Only a new task aborts the transaction that has the first rows of a snapshot, and the
-            // worker waits longer before one that repeats them.
+            // An unfinished snapshot needs a task restart, which aborts its open transaction and
+            // backs off longer before emitting duplicates.
             let is_unfinished = self.is_in_snapshot;
             let error = match error.kind() {
                 ErrorKind::Retriable if !is_unfinished => error,
@@ -93,7 +93,7 @@ impl Reader {
         }
     }
 
-    /// Returns without an error only if nothing is left to do.
+    /// Runs one connection attempt. Returns `Ok` only if the task has finished its work.
     async fn attempt(&mut self) -> Result<()> {
         let (settings, stored) = (self.settings.clone(), self.output.offset.clone().filter(|_| !self.wants_snapshot));
         let mode = settings.snapshot_mode();
@@ -173,7 +173,8 @@ impl Reader {
                 snapshot.start.clone()
             }
         };
-        // Without offsets the whole snapshot is one transaction, so a kill leaves none of its rows.
+        // Without offsets the snapshot is a single transaction, so a crash leaves no partial
+        // snapshot.
         let unfinished = (!self.settings.context.exactly_once).then(|| Offset { is_in_snapshot: true, ..start.offset.clone() });
         if unfinished.is_some() {
             // The worker stores an initial offset immediately only if it comes without records.
@@ -183,7 +184,8 @@ impl Reader {
         }
         snapshot.read(&mut self.output, unfinished.as_ref()).await?;
         if unfinished.is_none() {
-            // This is then the initial offset. With no_data, no snapshot would repair its loss.
+            // Store the initial offset at once: with `no_data`, no snapshot could make up for
+            // losing it.
             self.output.flush(None).await?;
         }
         start.offset.is_in_snapshot = false;

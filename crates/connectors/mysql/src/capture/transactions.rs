@@ -5,7 +5,7 @@
 //! MariaDB also logs a rolled-back transaction that created or dropped a temporary table. Only its
 //! last event shows that, so on MariaDB every transaction is buffered.
 //!
-//! Differs: Debezium passes on all these rows.
+//! Differs: Debezium emits these rolled-back rows.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -47,7 +47,7 @@ pub(super) struct Rows {
 }
 
 pub(super) enum Action {
-    /// A file continues at `pos`. The step's time is that of its creation.
+    /// Reading continues in this file at `pos`. The step's time is the file's creation time.
     File(String),
     /// A transaction or a single statement follows.
     Open(GroupStart),
@@ -56,11 +56,11 @@ pub(super) enum Action {
     Statement(Box<(Sql, Parsed<Statement>)>),
     Rows(Rows),
     Cascade(Cascade),
-    /// An XA transaction commits that was prepared before this reader began.
+    /// The commit of an XA transaction that was prepared before this reader started.
     CommitXa(String),
     /// The open transaction or statement ends at `pos`.
     Close,
-    /// Changes are missing or wrong. The text follows "the event".
+    /// Changes are missing or incorrect. The text completes the sentence "the event …".
     Gap(&'static str),
 }
 
@@ -77,16 +77,15 @@ pub(super) struct Step {
 struct OpenTransaction {
     is_begun: bool,
     is_void: bool,
-    /// Whether its steps wait because it may end with ROLLBACK.
+    /// Whether steps are buffered because the transaction may end with ROLLBACK.
     is_undecided: bool,
     next_index: u64,
     /// The id of an XA transaction, which is empty before XA END.
     xid: Option<String>,
-    /// The index of each savepoint.
     savepoints: HashMap<String, u64>,
     held: Vec<Step>,
     held_bytes: usize,
-    /// The index of the last rows that were passed on.
+    /// The index of the last row event that was emitted.
     last_released: Option<u64>,
     query: Option<Arc<str>>,
     /// The cascades triggered in this transaction, without duplicates.
@@ -103,7 +102,6 @@ impl OpenTransaction {
 pub(super) struct Transactions {
     settings: Arc<Settings>,
     facts: Arc<ServerInfo>,
-    /// Whether the caller wants the rows, or only the statements.
     wants_rows: bool,
     cascades: Arc<Cascades>,
     /// By table id: the raw table map event, and the table if its rows are needed.
@@ -111,7 +109,7 @@ pub(super) struct Transactions {
     file: String,
     /// The start and the end of the last event that had a position. Compressed ones have none.
     range: (u64, u64),
-    /// The time and the server of the current event.
+    /// The current event's timestamp and server id.
     stamp: (u32, u32),
     index: u64,
     open: Option<OpenTransaction>,
@@ -189,7 +187,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Returns the end of the last event, unless a transaction is open or a step waits.
+    /// Returns the last event's end position, or `None` in a transaction or with steps pending.
     pub(super) fn place(&self) -> Option<(&str, u64)> {
         (self.open.is_none() && self.steps.is_empty()).then_some((&self.file, self.range.1))
     }
@@ -258,7 +256,7 @@ impl Transactions {
 
     fn roll_back_to(&mut self, index: u64) {
         let Some(open) = &mut self.open else { return };
-        // A statement may outlive the rollback, as the DROP of a failed CREATE OR REPLACE does.
+        // Keep statements: some survive a rollback, like the DROP in a failed CREATE OR REPLACE.
         open.held.retain(|step| step.index <= index || !matches!(step.action, Action::Rows(_)));
         if open.last_released.is_some_and(|released| released > index) {
             self.emit_or_buffer(Action::Gap("rolls back rows that have been passed on already"));
@@ -266,16 +264,17 @@ impl Transactions {
     }
 
     fn query(&mut self, query: Query) {
-        // Old servers have no event before BEGIN, and Debezium's offsets point behind it.
+        // BEGIN may come first: old servers have no GTID event, and Debezium's offsets point after
+        // it.
         if self.open.is_none() {
             self.open(GroupStart::default());
         }
         let charset = |place: usize| query.collations.and_then(|numbers| self.facts.charsets.get(&numbers[place]));
         let text = charset(0).and_then(|name| Charset::from_name(name)).unwrap_or(Charset::Utf8).decode(&query.text);
-        // CREATE TABLE … SELECT is complete, and stands in a transaction.
+        // CREATE TABLE … SELECT is logged as a full definition inside a transaction.
         let is_alone = self.open.as_ref().is_some_and(|open| !open.is_begun);
-        // A procedure's own statements have the flag too, once it has used a temporary table. The
-        // statement for a copy is the server's, which lays it out as SHOW CREATE TABLE does.
+        // The flag is also set in procedures that used a temporary table. A server-generated copy
+        // statement is recognized by its SHOW CREATE TABLE formatting.
         let is_generated = text.contains(" (\n  ") && text.contains("\n)");
         let may_copy_temporary = self.facts.is_mariadb && query.is_thread_specific && is_alone && is_generated;
         let is_utc = |zone: &str| zone == "UTC" || zone == "SYSTEM" && self.facts.variable("system_time_zone") == "UTC";

@@ -1,6 +1,6 @@
 //! Detects DDL statements that add, remove or change captured rows without row events.
 //!
-//! The binlog has no row counts, so each is reported unless the table is known to be empty.
+//! The binlog has no row counts, so such DDL is reported unless the table is known to be empty.
 
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
@@ -16,18 +16,17 @@ use super::definition::{ColumnDefinition, Kind, TableDefinition, has_name, same_
 use super::rewrites::keeps_values;
 use super::values::{Converter, ValueModes};
 
-/// Tracks what the reader knows of captured tables. A new reader knows less, so reports more.
+/// Tracks which captured tables are empty or altered. After a restart it may over-report.
 pub(super) struct UnloggedChanges {
     settings: Arc<Settings>,
     /// Whether the server gives TIMESTAMP columns an implicit NOT NULL and default.
     has_implicit_defaults: bool,
     /// The tables that have had no rows since their creation.
     empty: HashSet<TableId>,
-    /// The tables that have had an event since they last got a column.
+    /// The tables that have emitted an event since their last ADD COLUMN.
     announced: HashSet<TableId>,
 }
 
-/// Collects the discrepancies of one statement.
 struct DiscrepancyCollector<'a> {
     unseen: &'a UnloggedChanges,
     /// The tables before the statement.
@@ -50,7 +49,6 @@ impl UnloggedChanges {
         self.announced.insert(table.clone());
     }
 
-    /// Forgets which tables are empty, because rows may have been missed.
     pub(super) fn forget_empty_tables(&mut self) {
         self.empty.clear();
     }
@@ -140,7 +138,7 @@ impl DiscrepancyCollector<'_> {
         }
     }
 
-    /// Reports that all rows under a name have gone, or that others have come, or both.
+    /// Reports that a table lost all its rows, gained new rows, or both.
     fn replaced(&mut self, table: &TableId, loses_rows: bool, gains_rows: bool) -> Result<()> {
         let (kind, problem, suggested_fix) = match (loses_rows, gains_rows) {
             _ if !self.captures(table)? => return Ok(()),
@@ -156,7 +154,7 @@ impl DiscrepancyCollector<'_> {
         Ok(())
     }
 
-    /// Only the result of all renames counts, since a name may be used only for a moment.
+    /// Considers only the net effect of the renames, because some names may be temporary.
     fn renamed<'t>(&mut self, pairs: impl Iterator<Item = (&'t TableId, &'t TableId)>) -> Result<()> {
         let mut origins = BTreeMap::new();
         for (old, new) in pairs {
@@ -209,7 +207,7 @@ impl DiscrepancyCollector<'_> {
             };
             problems.push(problem);
         }
-        // An expression may depend on any column that has changed.
+        // A generated column may depend on any rewritten column.
         let is_rewritten = problems.contains(&Some(COLUMN_REWRITTEN));
         let mut changes_keys = key(old) != new_key;
         for (column, problem) in new.columns.iter().zip(problems) {

@@ -1,11 +1,11 @@
 //! Maps MySQL column types to schemas, and cells to values.
 //!
-//! Invariant: a value is the one that the server shows, or it comes with its `Loss`.
+//! Invariant: a converted value either equals the server's value, or is reported with a `Loss`.
 //!
 //! Source: `BinlogValueConverters`, `BinlogDefaultValueConverter`.
 //!
-//! Differs: a REAL keeps all digits, a FLOAT(M,D) has only its D, and an optional column has no
-//! default in place of the current time.
+//! Differs: REAL keeps full precision, FLOAT(M,D) is rounded to D digits, and an optional column
+//! that defaults to the current time has no schema default.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
@@ -22,7 +22,6 @@ use super::loss::Loss;
 const TYPE_MISMATCH: &str = "does not fit its column's type";
 const EPOCH: Moment = Moment { year: 1970, month: 1, day: 1, micros: 0 };
 
-/// The config settings that control value conversion.
 #[derive(Clone, Copy)]
 pub(super) struct ValueModes {
     modes: Modes,
@@ -40,7 +39,7 @@ impl ValueModes {
 pub(super) struct Converter {
     pub(super) column: ColumnDefinition,
     pub(super) schema: SchemaRef,
-    /// It is absent if the column's character set is not supported.
+    /// `None` if the column's character set is unsupported.
     pub(super) charset: Option<Charset>,
     forms: ValueModes,
 }
@@ -90,8 +89,8 @@ impl Converter {
         converter
     }
 
-    /// Sets `loss` if the value is not the cell's. A zero date gives null, which a required field
-    /// replaces by its default or the epoch.
+    /// Converts a cell, setting `loss` if the result is inexact. A zero date becomes null, or the
+    /// default or epoch in a required field.
     pub(super) fn value(&self, cell: Cell<'_>, loss: &mut Option<Loss>) -> ConversionResult {
         let (column, modes) = (&self.column, self.forms.modes);
         Ok(match (cell, column.kind) {
@@ -148,7 +147,7 @@ impl Converter {
         }
         match column.kind {
             Kind::Date => Ok(time.date(days as i32)),
-            // Debezium leaves out the last zeros of a fraction, except in the stream.
+            // Debezium trims trailing fractional zeros, except when streaming.
             Kind::Timestamp => Ok(zoned_timestamp(days * DAY_MICROS + moment.micros, 0).into()),
             _ => time.timestamp(days * DAY_MICROS + moment.micros, fractional_digits(column)),
         }
@@ -183,7 +182,7 @@ impl Converter {
             }
             (_, Kind::Enum | Kind::Set) => {
                 let text = match column.kind {
-                    // Without a strict mode, the server stores 0 for a value that the ENUM lacks.
+                    // Outside strict mode, the server stores an invalid ENUM value as 0.
                     Kind::Enum => (number as usize).checked_sub(1).map_or(Ok(""), label)?.to_owned(),
                     _ => (0..64).filter(|bit| number >> bit & 1 == 1).map(label).collect::<Result<Vec<_>, _>>()?.join(","),
                 };
@@ -197,7 +196,7 @@ impl Converter {
     }
 
     fn bytes(&self, bytes: &[u8], loss: &mut Option<Loss>) -> ConversionResult {
-        // The binlog leaves out the zeros at the end of a value whose length is fixed.
+        // The binlog omits the trailing zero bytes of fixed-length values.
         let padded = |length: usize| bytes.iter().copied().chain(std::iter::repeat(0)).take(length.max(bytes.len())).collect::<Vec<_>>();
         let sixteen = || <[u8; 16]>::try_from(padded(16)).map_err(|_| TYPE_MISMATCH);
         Ok(match self.column.kind {
@@ -232,7 +231,7 @@ impl Converter {
         })
     }
 
-    /// Returns the column's default, if that is a constant which the field holds as it is.
+    /// Returns the column's default, if it is a constant that converts losslessly.
     pub(super) fn exact_default(&self) -> Option<Value> {
         let cell = match defaults::evaluate_default(&self.column)? {
             Cell::Moment(Moment { year, month: month @ 1..=12, day: day @ 1.., micros }) if self.column.kind == Kind::Timestamp => {
@@ -246,8 +245,8 @@ impl Converter {
         matches!(loss, None | Some(Loss::LostLabel)).then_some(value)
     }
 
-    /// As in Debezium, the epoch stands for the current time and for a zero date in a required
-    /// field. In an optional one, a converter would put it instead of each null.
+    /// As in Debezium, a required field uses the epoch for a current-time or zero-date default.
+    /// Optional fields do not, because converters would replace nulls with it.
     fn default(&self) -> Option<Value> {
         let column = &self.column;
         let is_zero = || matches!(defaults::evaluate_default(column), Some(Cell::Moment(Moment { month: 0, .. } | Moment { day: 0, .. })));

@@ -1,4 +1,4 @@
-//! Checks the server's settings, at the start and then while the binlog is read.
+//! Checks the server's settings at startup, and periodically while streaming.
 
 use std::convert::Infallible;
 use std::time::Duration;

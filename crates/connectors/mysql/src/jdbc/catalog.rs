@@ -3,10 +3,10 @@
 use mysql_async::consts::{ColumnFlags, ColumnType};
 use ottla_connector_jdbc::{Column, Dialect, SqlType, Table, TableEntry, TableId, TableKind};
 
-/// A row of these queries, in which a null is empty.
+/// A catalog query row. Nulls are empty strings.
 pub(super) type TextRow = Vec<String>;
 
-/// The character set of bytes that are not text.
+/// The id of the `binary` character set.
 const BINARY: u16 = 63;
 
 pub(super) const TABLES: &str = "
@@ -115,7 +115,6 @@ fn labels(definition: &str) -> Vec<String> {
     labels
 }
 
-/// Returns the type of a column of a query's result.
 pub(super) fn result_type(column: &mysql_async::Column) -> SqlType {
     use ColumnType::*;
     let is_unsigned = column.flags().contains(ColumnFlags::UNSIGNED_FLAG);

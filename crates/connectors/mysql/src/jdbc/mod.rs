@@ -1,4 +1,4 @@
-//! The driver of MySQL and MariaDB for the JDBC source and sink.
+//! The MySQL and MariaDB driver for the JDBC source and sink.
 
 mod catalog;
 mod url;
@@ -33,7 +33,7 @@ impl Driver for MysqlDriver {
 
     async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let (mut options, nulls_zero_dates) = url::options(&login.url).map_err(ConnectError::config)?;
-        // A server that waits for a lock does not notice that its client has left.
+        // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let seconds = (login.limit.as_secs() * 9 / 10).max(1);
         let limits = format!("SET autocommit = 1, lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}");
         options.init = vec![SQL_MODE.to_owned(), limits];
@@ -133,11 +133,11 @@ fn value(cell: Cell) -> Value {
 
 fn to_connect_error(error: Error) -> ConnectError {
     match code(&error) {
-        // A missing partition, which all the next rows lack too.
+        // No table partition fits the row. Fatal, because later rows would fail too.
         Some(1526) => ConnectError::failed(classify(&error)),
         // A character that the column's character set lacks.
         Some(3988) => ConnectError::data(classify(&error)),
-        // The library and the server report this in several forms, one of them an error of I/O.
+        // Match by message, because this arrives as several error types, including I/O.
         _ if error.to_string().contains("max_allowed_packet") => {
             ConnectError::data("the row is larger than the server's max_allowed_packet")
         }

@@ -7,8 +7,8 @@ use ottla_connector_jdbc::Url;
 
 use crate::connection::{Options, TlsMode};
 
-/// What only tunes Java's drivers, or asks for what this one always does: it reconnects, speaks
-/// UTF-8, fetches the server's key and keeps to the URL's database. `db.timezone` decides the zone.
+/// Parameters that only tune Java's drivers, or request this driver's fixed behavior (reconnecting,
+/// UTF-8, public key retrieval, using the URL's database). `db.timezone` sets the time zone.
 const IGNORED_PARAMETERS: &[&str] = &[
     "allowMultiQueries",
     "allowPublicKeyRetrieval",

@@ -1,7 +1,7 @@
 //! The last known catalog state of the captured tables, used to detect changes without events. It
 //! is stored, when it changes, as the offset of a separate source partition.
 //!
-//! Names of columns and labels are digests here, which keeps the offset small.
+//! Column names and enum labels are stored as hashes, to keep the offset small.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -15,7 +15,6 @@ use super::config::Settings;
 use super::coverage::PublicationView;
 use super::session::Session;
 
-/// How many former names of columns a table keeps.
 const MAX_FORMER_COLUMN_NAMES: usize = 64;
 const TABLE_LIST_KEYS: [&str; 4] = ["schema.include.list", "schema.exclude.list", "table.include.list", "table.exclude.list"];
 const COLUMN_LISTS: [&str; 2] = ["column.include.list", "column.exclude.list"];
@@ -24,7 +23,7 @@ pub(super) fn partition(prefix: &str) -> JsonMap {
     JsonMap::from_iter([("tables_of".to_owned(), prefix.into())])
 }
 
-/// Never returns 0.
+/// Returns a nonzero 16-bit hash.
 pub(super) fn digest(text: &str) -> u16 {
     let bytes = Md5::digest(text);
     u16::from_be_bytes([bytes[0], bytes[1]]).max(1)
@@ -35,7 +34,7 @@ pub(super) struct Baseline {
     /// A digest of the table include and exclude lists.
     pub(super) lists: u16,
     pub(super) publication: (i64, i64),
-    /// The tables that hold captured rows themselves.
+    /// The captured leaf tables, by OID.
     pub(super) tables: BTreeMap<i64, TableState>,
     /// A digest of each label of each enum.
     pub(super) enums: BTreeMap<i64, Vec<i64>>,
@@ -43,10 +42,10 @@ pub(super) struct Baseline {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct TableState {
-    /// The table under whose name the rows are captured, and that name.
+    /// The OID of the table under whose name the rows are captured.
     pub(super) carrier: i64,
     pub(super) name: TableId,
-    /// The OID of a catalog row that publishes the table, or 0 if its changes do not arrive.
+    /// The OID of a catalog row that publishes the table, or 0 if its changes are not streamed.
     pub(super) membership: i64,
     /// The id of the transaction that attached the table as a partition.
     pub(super) link: i64,
@@ -57,7 +56,7 @@ pub(super) struct TableState {
     pub(super) shape: i64,
     /// Indexed by column number, including dropped columns.
     pub(super) columns: Vec<ColumnState>,
-    /// The names that its columns have had. A copy may still have values under them.
+    /// Hashes of former column names, which a downstream copy may still have values for.
     pub(super) former: Vec<u16>,
 }
 
@@ -65,17 +64,16 @@ pub(super) struct TableState {
 pub(super) struct ColumnState {
     /// A digest of the name, or 0 for a dropped column.
     pub(super) name: u16,
-    /// The low bits of the transaction that has altered it last.
+    /// The low bits of the id of the transaction that last altered the column.
     pub(super) version: u16,
     /// Whether the column was added to already copied rows, and no event has its default yet.
     pub(super) is_unsent: bool,
-    /// Whether the config keeps it out of the events.
+    /// Whether the config excludes the column from events.
     pub(super) is_left_out: bool,
 }
 
 #[derive(Default)]
 pub(super) struct TableDetails {
-    /// The transaction that has created the table.
     pub(super) created_xid: i64,
     pub(super) columns: Vec<ColumnDetail>,
 }
@@ -84,7 +82,7 @@ pub(super) struct ColumnDetail {
     pub(super) name: String,
     pub(super) is_dropped: bool,
     pub(super) is_key: bool,
-    /// The transaction that has altered it last.
+    /// The id of the transaction that last altered the column.
     pub(super) xid: i64,
     /// The value in rows that predate the column, unless null or materialized by a rewrite.
     pub(super) missing: Option<String>,
@@ -134,7 +132,7 @@ impl Baseline {
         Ok((now, details))
     }
 
-    /// The values of an offset cannot nest, so each is the text of a JSON array.
+    /// Offsets must be flat, so each value is a JSON array serialized as a string.
     pub(super) fn to_offset(&self) -> JsonMap {
         let own = ("publication".to_owned(), json!([self.lists, self.publication]));
         let enums = self.enums.iter().map(|(oid, labels)| (format!("enum {oid}"), json!(labels)));
@@ -158,7 +156,7 @@ impl Baseline {
 }
 
 async fn fetch_table_details(session: &mut Session, tables: &[i64]) -> Result<HashMap<i64, TableDetails>> {
-    // Nothing alters the row of the system's column -1 after the table's creation.
+    // The catalog row of system column -1 never changes, so it identifies the creating transaction.
     let query = format!(
         "SELECT attrelid, attnum, attname, a.xmin, attisdropped, attnum = ANY (indkey), atthasmissing, array_to_string(attmissingval, '')
          FROM pg_attribute a LEFT JOIN pg_index ON indrelid = attrelid AND indisprimary
@@ -195,7 +193,6 @@ impl TableState {
         self.former.drain(..self.former.len().saturating_sub(MAX_FORMER_COLUMN_NAMES));
     }
 
-    /// Returns whether a column has or has had a name.
     pub(super) fn has_or_had_column(&self, name: u16) -> bool {
         self.former.contains(&name) || self.columns.iter().any(|column| column.name == name)
     }

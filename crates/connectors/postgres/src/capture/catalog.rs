@@ -16,21 +16,22 @@ pub(super) struct PgTable {
     pub(super) is_captured: bool,
     /// The root of the table's partition tree, or the table itself.
     pub(super) root: i64,
-    /// The table of which it is a partition, or else 0.
+    /// The parent table's OID if this is a partition, otherwise 0.
     pub(super) parent: i64,
     /// The id of the transaction that attached the table as a partition.
     pub(super) link: i64,
     pub(super) namespace: i64,
-    /// A partitioned table has no rows and no file of its own.
+    /// False for a partitioned table, which has no storage of its own.
     pub(super) holds_rows: bool,
     pub(super) file: i64,
     /// Whether the table can be published. PostgreSQL 12 cannot publish partitioned tables.
     pub(super) is_logged: bool,
     pub(super) has_deferrable_key: bool,
-    /// Without a replica identity, a published table rejects updates and deletes. A partitioned one
-    /// without partitions counts too, because they will inherit nothing but a primary key.
+    /// Whether the table has no replica identity, so publishing it would block updates and deletes.
+    /// Includes partitioned tables without partitions, as new partitions inherit only a primary
+    /// key.
     pub(super) lacks_identity: bool,
-    /// The words after `REPLICA IDENTITY`.
+    /// The `REPLICA IDENTITY` setting, such as `FULL`.
     pub(super) identity: String,
     /// Since PostgreSQL 18: `s` (stored) or `v` (virtual) per generated identity column.
     pub(super) generated_identity: String,
@@ -117,7 +118,7 @@ pub(super) async fn tables(session: &mut Session, settings: &Settings) -> Result
     Ok(tables)
 }
 
-/// As in Debezium, PostGIS's table of coordinate systems counts as the system's.
+/// As in Debezium, PostGIS's `spatial_ref_sys` is treated as a system table.
 pub(super) fn is_captured(settings: &Settings, id: &TableId) -> Result<bool> {
     Ok(id.name != "spatial_ref_sys" && settings.filter.includes(id)?)
 }
@@ -128,11 +129,11 @@ pub(super) struct Attribute {
     pub(super) type_oid: u32,
     pub(super) modifier: i32,
     pub(super) is_required: bool,
-    /// The expression of the default, or nothing.
+    /// The default expression, or an empty string.
     pub(super) default: String,
     /// The position in the primary key, or else in the best unique index.
     pub(super) key_position: Option<i64>,
-    /// Whether the log has the column for a deleted row.
+    /// Whether the column is part of the replica identity.
     pub(super) in_identity: bool,
     pub(super) is_generated: bool,
 }
@@ -153,8 +154,8 @@ pub(super) async fn attributes_by_name(session: &mut Session, id: &TableId) -> R
     attributes(session, row.number(0)).await
 }
 
-/// Returns the columns of a table as it is now. A dropped one has none. `pg_get_expr` is not told the
-/// table, because it would wait for its lock.
+/// Returns a table's current columns, or none if it was dropped. The table OID is not passed to
+/// `pg_get_expr`, which would wait for the table's lock.
 pub(super) async fn attributes(session: &mut Session, oid: i64) -> Result<Vec<Attribute>> {
     let query = format!(
         "SELECT attname, atttypid, atttypmod, attnotnull OR typnotnull, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, 0) END,
@@ -185,7 +186,7 @@ pub(super) struct PgType {
 
 #[derive(Clone, Debug)]
 pub(super) enum TypeKind {
-    /// A type of the system or of an extension, which its name identifies.
+    /// A built-in or extension type, identified by its name.
     Base,
     /// The underlying type and its modifier.
     Domain(u32, i32),
@@ -200,7 +201,7 @@ pub(super) enum TypeKind {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Types {
     pub(super) by_oid: HashMap<u32, PgType>,
-    /// The digits that `lc_monetary` puts after the point.
+    /// The number of decimal places under the server's `lc_monetary`.
     pub(super) money_scale: i64,
 }
 

@@ -1,7 +1,7 @@
 //! Converts replication messages to records, and tracks the stream position.
 //!
-//! After a restart the server sends an unfinished transaction again from its beginning. Its changes
-//! up to the stored one are converted and then dropped, so that the transaction's counts are right.
+//! After a restart, the server resends a partly processed transaction in full. Already emitted
+//! changes are converted and discarded, to keep the transaction's event counts correct.
 //!
 //! Source: `PostgresStreamingChangeEventSource`, `PostgresChangeRecordEmitter`,
 //! `LogicalDecodingMessageMonitor`.
@@ -25,7 +25,7 @@ pub(super) struct Changes {
     pub(super) events: Events,
     pub(super) forms: ValueModes,
     pub(super) position: Position,
-    /// The tables that the stream has described. Those that are not captured have `None`.
+    /// The tables from Relation messages, by OID. `None` marks a table that is not captured.
     pub(super) tables: HashMap<u32, Option<TableVersion>>,
     pub(super) doubts: UnverifiedValues,
     provenance: Provenance,
@@ -35,7 +35,7 @@ pub(super) struct Changes {
     seen: (Lsn, u64),
     prefixes: IncludeExcludeList,
     message_topic: Arc<str>,
-    /// The schemas of a logical message's key, of its value, and of the `message` in that.
+    /// The schemas of a logical decoding message's key, value, and nested `message` field.
     message_schemas: [SchemaRef; 3],
 }
 
@@ -71,7 +71,6 @@ impl Changes {
         })
     }
 
-    /// Continues from a stored position.
     pub(super) fn resume(&mut self, position: Position) {
         (self.position, self.provenance.last_commit) = (position, Some(position.commit));
     }
@@ -91,7 +90,7 @@ impl Changes {
         }
     }
 
-    /// Appends the records of a message. After an error, the position and `out` are as they were.
+    /// Appends a message's records. On error, the position and `out` are unchanged.
     pub(super) fn apply(&mut self, lsn: Lsn, message: Message<'_>, out: &mut Vec<Record>) -> Result<()> {
         let start = out.len();
         self.events.place = ChangePosition::Lsn(lsn.0);
@@ -136,7 +135,8 @@ impl Changes {
                 out.truncate(start);
                 return Ok(());
             }
-            // Debezium gives all records of a change one offset, so only the first is surely sent.
+            // Debezium uses one offset for all records of a change, so only the first is known to
+            // be sent.
             if sent.count.is_none() && lsn == sent.lsn && out.len() > start {
                 out.remove(start);
             }
@@ -187,7 +187,7 @@ impl Changes {
             let problem = "its key is not in its replica identity, so deletes lack it, and a change of it removes no row";
             let suggested_fix = format!("run {}; then {}", captured.full_identity_sql(), events.refill_advice(&captured.table.id));
             let discrepancy = Discrepancy::new("unlogged-key", &captured.table.id, problem, suggested_fix);
-            // Nothing shows whether an update has changed the key.
+            // For an update, it is unknown whether the key changed, so it is not counted.
             if kind == "DELETE" { events.record(&discrepancy) } else { events.note(&discrepancy) }
         }
         let change = match change {
@@ -199,14 +199,14 @@ impl Changes {
                         *new = *old;
                     }
                 }
-                // A key that the old row lacks would look like a change from the key 0.
+                // A key missing from the old row would look like a key change from 0.
                 if old.is_partial {
                     unlogged_keys.for_each(|index| old.cells[index] = new.cells[index]);
                 }
                 Change::Update(Some(captured.values(&old.cells, forms, events)?), captured.values(&new.cells, forms, events)?)
             }
             RowChange::Delete(old) => {
-                // A zero or a default would stand for the missing column, and name another row.
+                // Filling a missing key column with zero or a default would identify the wrong row.
                 let is_invented = |index: usize| {
                     let schema = captured.table.columns[index].schema.as_ref();
                     old.cells[index] == Cell::Null && schema.is_some_and(|schema| !schema.optional || schema.default.is_some())

@@ -126,7 +126,7 @@ fn warnings(coverage: &PublicationView, settings: &Settings) -> Vec<String> {
     warnings.into_iter().flatten().collect()
 }
 
-/// Returns the first names of some tables, unless there are none.
+/// Formats the first few table names, or returns `None` if there are no tables.
 pub(super) fn format_table_names<'a>(tables: impl Iterator<Item = &'a PgTable>) -> Option<String> {
     let mut names: Vec<String> = tables.take(MAX_NAMES + 1).map(|table| table.id.to_string()).collect();
     if names.len() > MAX_NAMES {

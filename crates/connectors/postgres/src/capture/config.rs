@@ -101,7 +101,7 @@ fn check_slot(name: &str) -> Result<(), String> {
     if is_legal { check_length(name) } else { Err("a slot's name has only lower-case letters, digits and '_'".to_owned()) }
 }
 
-/// Reads `replica.identity.autoset.values` as tables, and the words after `REPLICA IDENTITY`.
+/// Parses `replica.identity.autoset.values` into (table pattern, replica identity) pairs.
 pub(super) fn parse_replica_identities(text: &str) -> Result<Vec<(Patterns, String)>, String> {
     let entry = |entry: &str| {
         let (tables, identity) = entry.rsplit_once(':').unwrap_or_default();
@@ -120,7 +120,7 @@ pub(super) struct Settings {
     pub(super) config: Config,
     pub(super) filter: Filter,
     options: Options,
-    /// How long the server may stay silent.
+    /// The timeout for server responses.
     pub(super) limit: Duration,
 }
 
@@ -163,7 +163,7 @@ impl Settings {
         self.config.string("publication.autocreate.mode") == "filtered"
     }
 
-    /// Returns whether `skipped.operations` lacks a code.
+    /// Returns whether the operation `code` is not listed in `skipped.operations`.
     pub(super) fn emits_operation(&self, code: &str) -> bool {
         !self.config.list("skipped.operations").iter().any(|skipped| skipped == code)
     }
@@ -173,7 +173,7 @@ impl Settings {
     }
 }
 
-/// Returns the settings of a config with these further `KEY=VALUE` pairs.
+/// Builds settings from the required keys plus these `KEY=VALUE` pairs.
 #[cfg(test)]
 pub(super) fn test_settings(pairs: &str) -> Settings {
     let required = ["topic.prefix", "database.hostname", "database.user", "database.dbname"].map(|key| (key, "x"));

@@ -20,9 +20,9 @@ pub(super) struct Publication {
     pub(super) operations: [bool; 4],
     pub(super) is_for_all: bool,
     pub(super) is_via_root: bool,
-    /// Whether it has stored generated columns, as PostgreSQL 18 allows.
+    /// Whether stored generated columns are published (PostgreSQL 18 and later).
     pub(super) has_generated: bool,
-    /// The transaction that has altered it last, and a digest of its options.
+    /// The id of the transaction that last altered the publication, and a hash of its options.
     pub(super) version: (i64, i64),
 }
 
@@ -61,7 +61,7 @@ impl Publication {
     }
 }
 
-/// A table that the publication names.
+/// A table that is explicitly listed in the publication.
 pub(super) struct PublishedTable {
     /// The OID of the membership, which changes with each `ADD TABLE`.
     pub(super) oid: i64,
@@ -86,7 +86,7 @@ impl PublicationView {
         PublicationView { publication, tables, places, members: HashMap::new(), schemas: HashMap::new(), inheritors: Vec::new() }
     }
 
-    /// Returns nothing if the publication does not exist. It locks no table.
+    /// Returns `None` if the publication does not exist. Takes no table locks.
     pub(super) async fn read(session: &mut Session, settings: &Settings) -> Result<Option<PublicationView>> {
         let Some(publication) = Publication::look_up(session, settings).await? else { return Ok(None) };
         let oid = publication.oid;
@@ -112,7 +112,7 @@ impl PublicationView {
         self.places.get(&oid).map(|&place| &self.tables[place])
     }
 
-    /// Returns the tables that hold rows themselves.
+    /// Returns the leaf tables: ordinary tables and partitions that store rows.
     pub(super) fn leaves(&self) -> impl Iterator<Item = &PgTable> {
         self.tables.iter().filter(|table| table.holds_rows)
     }
@@ -149,8 +149,7 @@ impl PublicationView {
         self.receiver(leaf).or_else(|| self.self_and_ancestors(leaf).find(|table| table.is_captured))
     }
 
-    /// Maps each captured table that is published only under other captured names (those of its
-    /// root or of its partitions) to those tables.
+    /// Maps each captured table to the captured root or partitions that are published in its place.
     pub(super) fn routed_elsewhere(&self) -> HashMap<i64, Vec<&PgTable>> {
         let (mut receivers, mut needed) = (HashMap::<i64, Vec<&PgTable>>::new(), Vec::new());
         for leaf in self.leaves() {
@@ -174,7 +173,7 @@ impl PublicationView {
 mod tests {
     use super::*;
 
-    /// The table 1 has the partitions 2 and 3, and 3 has the partition 4.
+    /// Table 1 has partitions 2 and 3, and table 3 has partition 4.
     fn partition_tree(captured: &[i64], published: &[i64], is_via_root: bool) -> PublicationView {
         let table =
             |(oid, parent, holds_rows)| PgTable { oid, parent, holds_rows, is_captured: captured.contains(&oid), ..PgTable::example() };

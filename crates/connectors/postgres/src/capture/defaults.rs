@@ -1,13 +1,13 @@
-//! Finds the default that a column has in the schema of its events.
+//! Computes a column's default value for its event schema.
 //!
 //! Constants are evaluated here, and not by the server: a default may call any function of the
 //! table's owner, which must not run with the connector's privileges.
 //!
 //! Source: `PostgresDefaultValueConverter`.
 //!
-//! Differs: Debezium knows only the literals of some types, and gives every column whose default
-//! is a function the type's zero. Here only a required column gets that zero or any other constant,
-//! because a converter puts the default instead of each null.
+//! Differs: Debezium parses only some literal types, and uses the type's zero for function
+//! defaults. Here only required columns get such extra defaults, because converters replace nulls
+//! with them.
 
 use bigdecimal::BigDecimal;
 use ottla_connect_api::{SchemaRef, Value};
@@ -16,7 +16,7 @@ use ottla_connector_capture::types::decimal;
 use super::kinds::{ValueModes, Kind};
 use super::values::convert_literal;
 
-/// A real default does not nest deeper than this.
+/// A recursion limit, well above any realistic default expression.
 const MAX_DEPTH: usize = 32;
 const INTEGER_TYPES: [&str; 3] = ["smallint", "integer", "bigint"];
 const FRACTIONAL_TYPES: [&str; 3] = ["numeric", "real", "double precision"];
@@ -61,7 +61,7 @@ fn is_call(expression: &str) -> bool {
     inside.starts_with(|it: char| it.is_ascii_alphabetic() || it == '_') && !inside.starts_with("NULL")
 }
 
-/// Returns the text of a literal, or of sums, products and concatenations of literals.
+/// Evaluates a literal, or a sum, product or concatenation of literals, to its text form.
 pub(super) fn evaluate(expression: &str) -> Option<String> {
     let mut parser = Parser { rest: expression };
     parser.term(0).filter(|_| parser.rest.is_empty()).map(|term| term.text)
@@ -120,7 +120,7 @@ impl<'a> Parser<'a> {
         Some(term)
     }
 
-    /// Reads what stands in brackets. The server puts them around each operator.
+    /// Parses a parenthesized expression. The server parenthesizes every operation.
     fn operation(&mut self, depth: usize) -> Option<Term<'a>> {
         let numeric = |number: BigDecimal| Term { text: number.to_plain_string(), type_name: "numeric" };
         if self.eat("- ") {

@@ -1,7 +1,7 @@
 //! Compares the captured tables with their baseline to find row changes that had no event.
 //!
-//! The catalog does not say what a migration has done to the values. So a rewrite counts as a
-//! change, unless a `VACUUM FULL` or a truncate in the stream explains it.
+//! The catalog does not record whether a migration changed values. So a table rewrite counts as a
+//! change, unless `VACUUM FULL` or a streamed truncate explains it.
 
 use std::collections::{HashMap, HashSet};
 
@@ -18,10 +18,10 @@ use super::probes;
 use super::session::Session;
 use super::tables::has_default;
 
-/// What the stream has shown of the tables since the last comparison.
+/// The table metadata seen in the stream since the last comparison.
 #[derive(Default)]
 pub(super) struct StreamObservations {
-    /// The digests of the names of columns, by table.
+    /// Column name hashes, by table OID.
     pub(super) columns: HashMap<i64, HashSet<u16>>,
     /// The tables that the stream described under a different name than the baseline's.
     pub(super) other_names: HashSet<i64>,
@@ -38,7 +38,7 @@ pub(super) struct Comparison<'a> {
     pub(super) events: &'a mut Events,
     pub(super) forms: &'a ValueModes,
     pub(super) evidence: &'a StreamObservations,
-    /// How far the stream has come.
+    /// The stream's current LSN.
     pub(super) reached: Lsn,
     /// SQL for a transaction id below which the previous comparison has seen everything.
     pub(super) horizon: &'a str,
@@ -48,7 +48,7 @@ pub(super) struct Comparison<'a> {
 #[derive(Default)]
 pub(super) struct Drift {
     pub(super) found: Vec<Discrepancy>,
-    /// The suspects of the next comparison.
+    /// Rewritten tables to check again in the next comparison.
     pub(super) suspects: HashMap<i64, Lsn>,
 }
 
@@ -90,7 +90,6 @@ impl Comparison<'_> {
         Ok(self.drift)
     }
 
-    /// Reports rows that are missing or stale in the topic.
     fn report_stale_rows(&mut self, kind: &'static str, name: &TableId, problem: &str) {
         self.drift.found.push(Discrepancy::new(kind, name, problem, self.events.read_again(name)));
     }
@@ -108,7 +107,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Reports a leaf table that has left the table under whose name it was captured.
+    /// Reports a leaf table that was dropped or detached from its captured table.
     fn table_removed(&mut self, oid: i64, old: &TableState) {
         let coverage = self.coverage;
         let is_partition = |leaf| coverage.self_and_ancestors(leaf).any(|table| table.oid == old.carrier);
@@ -178,21 +177,21 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// The server does not send the truncate of one partition under its table's name.
+    /// The server does not publish a single partition's truncate under the parent table's name.
     fn sends_truncates(&self, leaf: &PgTable, known: &TableState) -> bool {
         self.coverage.publication.has_truncates() && known.carrier == leaf.oid
     }
 
-    /// The server rejects SET UNLOGGED for a table that a publication names, so only a column's
-    /// migration changes its rows without an event. A new table's columns do not show one from the
-    /// transaction that has created it, so such a table remains a suspect.
+    /// Explicitly published tables cannot be SET UNLOGGED, so only column migrations change their
+    /// rows without events. New tables are not protected, because a migration in the creating
+    /// transaction leaves no trace in the columns.
     fn is_protected(&self, leaf: &PgTable, known: &TableState) -> bool {
         let is_named = self.coverage.members.contains_key(&leaf.oid);
         is_named && self.sends_truncates(leaf, known) && !self.evidence.suspects.contains_key(&leaf.oid)
     }
 
-    /// Returns the transaction of the last rewrite, if that has changed no row without an event. The
-    /// rows show that only until all of them have been updated.
+    /// Returns the last rewrite's transaction id, if it changed no rows without events. This is
+    /// detectable only until all rows have been updated.
     async fn harmless_rewrite(&mut self, leaf: &PgTable, known: &TableState) -> Result<Option<i64>> {
         match probes::last_vacuum_full_xid(self.session, leaf).await? {
             None if self.sends_truncates(leaf, known) => probes::vacuum_or_truncate_xid(self.session, leaf).await,
@@ -200,9 +199,9 @@ impl Comparison<'_> {
         }
     }
 
-    /// Returns whether a harmless rewrite may have followed one that has changed the rows.
+    /// Returns whether a harmless rewrite may be hiding an earlier rewrite that changed rows.
     async fn may_hide_other_rewrite(&mut self, leaf: &PgTable, known: &TableState) -> Result<bool> {
-        // The rewrite that made the table a suspect is already older than the horizon.
+        // The suspicious rewrite is already older than the horizon.
         if self.evidence.suspects.contains_key(&leaf.oid) {
             return Ok(true);
         }
@@ -212,11 +211,11 @@ impl Comparison<'_> {
         Ok(!probes::has_old_row(self.session, leaf, self.horizon).await?)
     }
 
-    /// Returns whether a column explains the rewrite, if there was one.
+    /// Compares a table's columns. Returns whether a column change explains any rewrite.
     async fn columns(&mut self, old: &TableState, known: &mut TableState, details: &TableDetails, vacuum: Option<i64>) -> Result<bool> {
         let (is_rewritten, mut is_explained) = (old.file != known.file, false);
         let sent = self.evidence.columns.get(&known.carrier);
-        // A column may have come and gone, or have been renamed, between two comparisons.
+        // A column may have been added and dropped, or renamed, between two comparisons.
         let has_unseen_past = details.columns.iter().skip(old.columns.len()).any(|detail| detail.is_dropped)
             || sent.is_some_and(|sent| sent.iter().any(|name| !old.has_or_had_column(*name) && !known.has_or_had_column(*name)));
         for (index, detail) in details.columns.iter().enumerate().filter(|(_, detail)| !detail.is_dropped) {
@@ -279,8 +278,7 @@ impl Comparison<'_> {
         Ok(())
     }
 
-    /// Looks at a table that the baseline lacks. If it was created since, and nothing else has
-    /// happened to it, the stream has all its rows.
+    /// Checks a table missing from the baseline. If it is new and unaltered, no rows were missed.
     async fn check_new_table(&mut self, leaf: &PgTable, known: &mut TableState, details: Option<&TableDetails>, has_other_lists: bool) -> Result<()> {
         let coverage = self.coverage;
         let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else { return Ok(()) };
@@ -310,7 +308,7 @@ impl Comparison<'_> {
                 self.report_stale_column("altered-column", &known.name, &detail.name, detail.is_key, problem)?;
             }
         }
-        // A new table has no old rows that would show that its rewrites were all harmless.
+        // A new table has no old rows that could prove its rewrites harmless.
         if is_rewritten && !is_explained {
             self.rewrite(leaf, leaf.oid, known).await?;
         }

@@ -10,12 +10,11 @@ use ottla_connector_datum::Placeholder;
 use self::Kind::*;
 use super::catalog::{TypeKind, Types};
 
-/// The length that the JDBC driver gives to a type that has none.
+/// The length that the JDBC driver reports for unbounded types.
 const UNLIMITED: i64 = i32::MAX as i64;
 /// Domains and arrays do not nest deeper than this in a real database.
 const MAX_DEPTH: usize = 32;
 
-/// The config settings that control value conversion.
 #[derive(Clone, Debug)]
 pub(super) struct ValueModes {
     pub(super) modes: Modes,
@@ -43,7 +42,7 @@ impl ValueModes {
         })
     }
 
-    /// Returns when the config wants a column's value to be read from the table.
+    /// Returns the conditions under which a column's value is re-read from the table.
     pub(super) fn reselect(&self, table: &TableId, column: &str) -> Result<Reselect> {
         if self.reselectors.is_empty() {
             return Ok(Reselect { if_unavailable: !self.wants_placeholder, ..Reselect::default() });
@@ -63,7 +62,7 @@ pub(super) enum Kind {
     Float64,
     /// The precision and the scale, if the column has them.
     Numeric(Option<(i64, i32)>),
-    /// The scale of the server's text.
+    /// The number of decimal places in the server's text output.
     Money(i64),
     /// The name of the logical type, if there is one.
     Text(Option<&'static str>),
@@ -83,10 +82,10 @@ pub(super) enum Kind {
     /// pgvector's types, with the kind of their elements.
     Vector(Box<Kind>),
     Array(Box<Kind>, char),
-    /// A geometric type other than a point, of which events have the text.
+    /// A geometric type other than `point`, emitted as text.
     Figure,
     Unknown,
-    /// An array that Debezium leaves out whatever the config says.
+    /// An array type that Debezium always omits.
     Omitted,
 }
 
@@ -103,7 +102,7 @@ pub(super) fn resolve(types: &Types, oid: u32, modifier: i32) -> ResolvedType {
 
 fn resolve_at_depth(types: &Types, oid: u32, modifier: i32, depth: usize) -> ResolvedType {
     let plain = |kind| ResolvedType { kind, size: (UNLIMITED, 0) };
-    // A type that has been dropped since the change still has its text.
+    // If the type has been dropped since the change, fall back to its text value.
     let Some(found) = types.by_oid.get(&oid).filter(|_| depth < MAX_DEPTH) else { return plain(Text(None)) };
     match &found.shape {
         TypeKind::Base => resolve_base_type(&found.name, modifier, types.money_scale),
@@ -132,7 +131,7 @@ fn resolve_base_type(name: &str, modifier: i32, money_scale: i64) -> ResolvedTyp
         "float8" => (Float64, (17, 17)),
         "numeric" if modifier < 4 => (Numeric(None), (131_089, 0)),
         "numeric" => {
-            // The scale has eleven bits and a sign.
+            // The scale is an 11-bit signed integer.
             let size = (length(4) >> 16, (((modifier - 4) & 0x7ff) ^ 1024) - 1024);
             (Numeric(Some(size)), size)
         }
@@ -173,7 +172,7 @@ fn unsized_kind(name: &str, money_scale: i64) -> Kind {
 }
 
 impl Kind {
-    /// Returns a required schema without a default, or none if events leave the kind out.
+    /// Returns a required schema without a default, or `None` if this type is omitted from events.
     pub(super) fn schema(&self, forms: &ValueModes) -> Option<Schema> {
         let Modes { decimal, time, binary } = forms.modes;
         Some(match self {

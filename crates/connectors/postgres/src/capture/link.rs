@@ -15,8 +15,7 @@ use super::session::{READ_BYTES, Session, literal};
 use super::slot;
 use crate::connection::{has_code, quoted};
 
-/// The server writes each message by itself. A pause after a short read lets them gather, which
-/// saves most system calls and makes larger batches.
+/// The server sends each message separately. Lingering after a short read saves most system calls.
 const READ_LINGER: Duration = Duration::from_millis(5);
 /// The minimum query timeout, however short the server's `wal_sender_timeout` is.
 pub(super) const MIN_QUERY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,7 +24,7 @@ pub(super) struct ReplicationLink {
     pub(super) session: Session,
     /// The process id of the WAL sender.
     pid: i64,
-    /// How far the server has sent.
+    /// The highest LSN received from the server.
     pub(super) received: Lsn,
     confirmed: Lsn,
     interval: Duration,
@@ -36,8 +35,7 @@ pub(super) struct ReplicationLink {
 }
 
 impl ReplicationLink {
-    /// Starts to stream the transactions that were committed from `from` on. With 0, that is all
-    /// that the slot has. `catalog` is an ordinary session.
+    /// Starts streaming commits at `from` (0 for the slot's start). `catalog` is a regular session.
     pub(super) async fn open(settings: &Settings, catalog: &mut Session, from: Lsn) -> Result<ReplicationLink> {
         slot::wait_until_inactive(catalog, settings).await?;
         let mut session = settings.connect_to_replicate().await?;
@@ -79,8 +77,8 @@ impl ReplicationLink {
         self.send_status(self.confirmed, true).await
     }
 
-    /// Replies to a keepalive without a flush LSN. A server that shuts down waits until everything
-    /// is confirmed, or else is received by a client that reports no flush LSN.
+    /// Replies to a keepalive without a flush LSN. Otherwise a server that is shutting down would
+    /// wait until we have confirmed everything that it sent.
     pub(super) async fn answer(&mut self) -> Result<()> {
         self.send_status(Lsn(0), false).await
     }
@@ -123,7 +121,7 @@ impl ReplicationLink {
         let question = timeout(MIN_QUERY_TIMEOUT, is_sender_busy(settings, self.pid));
         match self.run_with_keepalive(outlet, question).await? {
             Ok(Ok(true)) => tracing::info!("the server is decoding a large transaction, and has sent nothing for {:?}", self.limit),
-            // A server without a free connection is alive, and would not take a new stream.
+            // "Too many connections" proves that the server is alive, and reconnecting would fail.
             Ok(Err(error)) if has_code(&error, "53300") => {}
             // The WAL sender may have just finished decoding.
             _ => {
@@ -134,7 +132,6 @@ impl ReplicationLink {
         Ok(())
     }
 
-    /// Awaits `work`, and keeps sending status updates meanwhile.
     pub(super) async fn run_with_keepalive<T>(&mut self, outlet: &mut BatchSender, work: impl Future<Output = T>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         loop {
@@ -190,8 +187,8 @@ async fn is_sender_busy(settings: &Settings, pid: i64) -> Result<bool> {
     Ok(!rows.is_empty())
 }
 
-/// A server does not shut down before we have read all that it has sent, and while the worker is
-/// paused we read nothing. Only a new connection attempt reveals the shutdown.
+/// A server cannot shut down until we read everything that it sent, which a paused task never does.
+/// Only a new connection attempt reveals the pending shutdown.
 async fn check_not_shutting_down(settings: &Settings, limit: Duration) -> Result<()> {
     match timeout(limit, settings.connect()).await {
         Ok(Ok(session)) => session.close().await,

@@ -1,5 +1,5 @@
-//! Finds the values of which an event has only an approximation, because Debezium's form of their
-//! type cannot hold them. Values that it cannot hold at all are errors of `values::convert`.
+//! Detects values that Debezium's types can only approximate. Values that cannot be represented at
+//! all are errors in `values::convert`.
 
 use ottla_connect_api::BigDecimal;
 use ottla_connector_capture::types::{DAY_MICROS, DecimalMode, TimeMode, decimal};

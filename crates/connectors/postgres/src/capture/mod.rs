@@ -1,9 +1,8 @@
 //! Change capture in Debezium's format: a snapshot of the tables, and then their changes from a
 //! replication slot. `docs/connect/connectors/postgres.md` is the manual.
 //!
-//! `plan` decides where a `task` begins. `snapshot` and `stream` read rows as text through a
-//! `session`, `tables` and `values` convert them, and `changes` keeps the `position`. A `survey`
-//! of the catalog finds what happens to the tables without an event.
+//! `plan` decides where a `task` starts. `snapshot` and `stream` read rows, `tables` and `values`
+//! convert them, and `survey` checks the catalog for changes that have no events.
 //!
 //! Invariant: the slot is never confirmed beyond an offset that the worker has stored, and a task
 //! never starts beyond its offset unless the config allows that.
@@ -100,7 +99,7 @@ impl SourceConnector for PostgresConnector {
         true
     }
 
-    /// With `always`, each new task reads all rows again.
+    /// Not with `snapshot.mode=always`, which re-reads all rows at every task start.
     fn supports_exactly_once(&self, config: &Config) -> bool {
         config.string("snapshot.mode") != "always"
     }

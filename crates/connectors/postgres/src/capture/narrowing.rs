@@ -11,15 +11,15 @@ use super::session::{Session, literal};
 pub(super) struct PublicationFilter {
     /// The condition after `WHERE`.
     pub(super) filter: Option<String>,
-    /// Without a list, all columns are published.
+    /// The published columns. Empty means all columns.
     columns: Vec<String>,
     /// The columns of `REPLICA IDENTITY USING INDEX`.
     identity: Vec<String>,
 }
 
 impl PublicationFilter {
-    /// `oid` is the table under whose name the changes come. The server ignores the limits of its
-    /// partitions and of its parents, and those of a table whose whole schema is published.
+    /// `oid` is the table that changes are published under. The server ignores filters on its
+    /// partitions and parents, and on tables whose whole schema is published.
     pub(super) async fn read(session: &mut Session, settings: &Settings, oid: i64) -> Result<PublicationFilter> {
         if settings.config.string("snapshot.mode") == "initial_only" || catalog::version(session).await? < 150_000 {
             return Ok(PublicationFilter::default());

@@ -12,20 +12,20 @@ use super::position::{LOSS_REASON_KEY, Lsn, Position};
 const BATCH_BYTES: usize = 1 << 20;
 
 pub(super) struct BatchSender {
-    /// It holds one batch, so a worker that does not poll makes the capture wait.
+    /// A channel with capacity 1, which applies backpressure when the worker does not poll.
     pub(super) batches: mpsc::Sender<Result<SourceBatch>>,
-    /// The commit of the offset that the worker has stored last.
+    /// The commit LSN of the last stored offset.
     pub(super) stored: watch::Receiver<Lsn>,
     pub(super) snapshots: Snapshots,
     pub(super) partition: JsonMap,
     pub(super) max_records: usize,
-    /// The offsets of other partitions, which go with the next position.
+    /// Offsets of other source partitions, sent along with the next position.
     pub(super) waiting: Mutex<Offsets>,
     /// The serialized unverified TOAST values, attached to each position.
     pub(super) doubts: Option<String>,
 }
 
-/// Returns the error that ends a capture whose task has stopped. Nobody sees it.
+/// Returns the internal error that ends the capture after its task has stopped.
 pub(super) fn task_stopped_error() -> ConnectError {
     ConnectError::failed("the task has stopped")
 }
@@ -52,7 +52,7 @@ impl BatchSender {
         self.waiting.get_mut()
     }
 
-    /// Stores a position again, with the reason why the stream cannot continue it.
+    /// Re-stores a position together with the reason why streaming cannot resume from it.
     pub(super) async fn send_loss(&self, position: Position, reason: String) -> Result<()> {
         let (mut batch, mut offset) = (SourceBatch::default(), position.to_offset());
         offset.insert(LOSS_REASON_KEY.to_owned(), reason.into());

@@ -1,5 +1,4 @@
-//! The messages of a replication stream, in version 1 of pgoutput's protocol. In that version the
-//! server sends whole transactions, in the order of their commits.
+//! Parses pgoutput protocol version 1, which sends whole transactions in commit order.
 //!
 //! Source: PostgreSQL's manual, "Streaming Replication Protocol" and "Logical Replication Message
 //! Formats".
@@ -18,7 +17,7 @@ pub(super) const EPOCH_MICROS: i64 = 946_684_800_000_000;
 #[derive(Debug, PartialEq)]
 pub(super) enum ReplicationMessage<'a> {
     Message(Lsn, Message<'a>),
-    /// Outside a transaction, the server has sent all that was committed before `end`.
+    /// Outside a transaction, this means that all commits before `end` have been sent.
     Keepalive {
         end: Lsn,
         wants_reply: bool,
@@ -48,7 +47,7 @@ pub(super) enum Message<'a> {
         change: RowChange<'a>,
     },
     Truncate(Vec<u32>),
-    /// What `pg_logical_emit_message` has written.
+    /// A message written by `pg_logical_emit_message`.
     Logical {
         is_transactional: bool,
         prefix: Cow<'a, str>,
@@ -59,12 +58,12 @@ pub(super) enum Message<'a> {
 #[derive(Debug, PartialEq)]
 pub(super) enum RowChange<'a> {
     Insert(Tuple<'a>),
-    /// The old row comes only if the replica identity is full, or has changed.
+    /// The old row is sent only with `REPLICA IDENTITY FULL`, or if the identity columns changed.
     Update(Option<Tuple<'a>>, Tuple<'a>),
     Delete(Tuple<'a>),
 }
 
-/// A table as it was at the time of the changes that follow.
+/// A table's definition as of the changes that follow it.
 #[derive(Debug, PartialEq)]
 pub(super) struct Relation {
     pub(super) oid: u32,
@@ -85,7 +84,7 @@ pub(super) struct RelationColumn {
 #[derive(Debug, PartialEq)]
 pub(super) struct Tuple<'a> {
     pub(super) cells: Vec<Cell<'a>>,
-    /// Whether all but the columns of the replica identity are null.
+    /// Whether the tuple has only the replica identity columns, with nulls for the rest.
     pub(super) is_partial: bool,
 }
 
@@ -94,7 +93,7 @@ pub(super) enum Cell<'a> {
     Null,
     /// A TOAST value that an update left unchanged.
     Unchanged,
-    /// An unchanged value whose row a lookup no longer found. The server never sends this.
+    /// An unchanged TOAST value whose row was gone at lookup time. Never sent by the server.
     Gone,
     Text(&'a [u8]),
 }

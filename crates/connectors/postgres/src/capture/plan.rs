@@ -13,16 +13,16 @@ use super::stream::StreamRange;
 use super::survey::CatalogMonitor;
 use super::{publication, slot};
 
-/// The steps of a task, in their order.
+/// A task's startup steps, in order.
 #[derive(Default)]
 pub(super) struct Plan {
     /// A stored position and the reason for the gap after it, to persist for later tasks.
     pub(super) loss: Option<(Position, String)>,
     /// The error with which the task fails after storing `loss`.
     pub(super) failure: Option<ConnectError>,
-    /// The position that the stream continues.
+    /// The position to resume streaming from.
     pub(super) resume: Option<Position>,
-    /// A position to store at once, so that the loss of the slot would be noticed.
+    /// An initial position to store immediately, so that a later task can detect a lost slot.
     pub(super) first: Option<Position>,
     pub(super) catch_up: Option<StreamRange>,
     /// A session whose transaction sees everything committed before this LSN.
@@ -30,7 +30,7 @@ pub(super) struct Plan {
     pub(super) streams: bool,
 }
 
-/// Logs in as the task will, and checks that the server can do what the config asks.
+/// Connects like the task, and checks that the server supports the config.
 pub(super) async fn connect(settings: &Settings) -> Result<Session> {
     let streams = settings.config.string("snapshot.mode") != "initial_only";
     let mut session = if streams { settings.connect_to_replicate().await? } else { settings.connect().await? };
@@ -49,7 +49,7 @@ pub(super) async fn connect(settings: &Settings) -> Result<Session> {
     Err(ConnectError::config(problem))
 }
 
-/// `known_gap` is what an earlier task has noted in the offset.
+/// `known_gap` is the data loss reason that a previous task stored in the offset.
 pub(super) async fn plan_startup(
     settings: &Settings,
     context: &Context,
@@ -69,7 +69,7 @@ pub(super) async fn plan_startup(
     let (mut resume, mut loss, mut missed) = (stored, None, None);
     if let Some(position) = stored {
         let commit = position.commit;
-        // A standby may yet get the missing log. A primary writes other changes in its place.
+        // A standby may still catch up. A primary that is behind our offset has lost that WAL.
         let is_restored = commit > log_end && !session.query_one("SELECT pg_is_in_recovery()").await?.flag(0);
         let gap = known_gap
             .map(str::to_owned)
@@ -95,7 +95,8 @@ pub(super) async fn plan_startup(
     let is_read_next = mode == "always" || (resume.is_none() && mode != "no_data" && mode != "never");
     let mut catalog = settings.connect().await?;
     match resume {
-        // An offset of Debezium's has no baseline, and tables may be about to join the publication.
+        // Debezium's offsets have no baseline, and tables may be about to be added to the
+        // publication.
         Some(position) => {
             changes.resume(position);
             survey.begin(&mut catalog, settings).await?;
@@ -149,7 +150,7 @@ pub(super) async fn plan_startup(
     Ok(plan)
 }
 
-/// Without a stream there is no need for a slot, which would only keep the log forever.
+/// Plans a snapshot without streaming. It creates no slot, which would retain WAL forever.
 async fn snapshot_only(mut session: Session, stored: Option<Position>) -> Result<Plan> {
     if stored.is_some() {
         session.close().await;

@@ -1,7 +1,7 @@
 //! A position in the replication stream, and its encoding as Debezium's offset.
 //!
-//! The log interleaves transactions, so a change's own LSN does not say what has been sent. The
-//! end of the last commit does, together with the last change of the transaction that follows it.
+//! The WAL interleaves transactions, so a change's LSN alone is not a resume point. A position is
+//! the end of the last commit, plus the last change sent from the next transaction.
 //!
 //! Source: `PostgresOffsetContext`.
 //!
@@ -46,7 +46,8 @@ pub(super) struct PartialTransaction {
     pub(super) kind: &'static str,
     /// 0 for the BEGIN message.
     pub(super) lsn: Lsn,
-    /// The number of changes at `lsn`. Debezium's offset only tells that one record was sent.
+    /// The number of changes sent at `lsn`. `None` for Debezium's offsets, which guarantee only
+    /// one.
     pub(super) count: Option<u64>,
 }
 
@@ -76,7 +77,7 @@ impl Position {
         if is_true("snapshot") || offset.get("snapshot").and_then(Json::as_str) == Some("INITIAL") {
             return Ok((is_true("snapshot_completed") || is_true("last_snapshot_record")).then_some(Position::from_lsn(lsn, micros)));
         }
-        // Without a commit, the change belongs to the first transaction, whose commit follows it.
+        // With no commit LSN, the change is in the first transaction, which commits after `lsn`.
         let commit = number("lsn_commit")?.or(number("lsn_proc")?).map_or(lsn, Lsn);
         let kind = MESSAGE_TYPES.into_iter().find(|kind| offset.get("messageType").and_then(Json::as_str) == Some(kind));
         let partial = match (kind, number("txId")?.map(|xid| xid as u32)) {

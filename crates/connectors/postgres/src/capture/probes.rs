@@ -8,10 +8,10 @@ use ottla_connect_api::Result;
 use super::catalog::{PgTable, sql_name};
 use super::session::Session;
 
-/// The oldest rows of a table are among its first ones.
+/// Sampling the first rows is enough, because a table's oldest rows are stored first.
 const SAMPLE_ROWS: usize = 10_000;
 
-/// Returns the first value of a query's last row, unless the server has rejected it.
+/// Returns the first column of a query's last row, or `None` if the server rejects the query.
 async fn probe(session: &mut Session, query: &str) -> Result<Option<String>> {
     let mut answer = None;
     let take = |cells: &[Option<&[u8]>]| answer = cells.first().copied().flatten().map(|text| String::from_utf8_lossy(text).into_owned());
@@ -32,8 +32,8 @@ pub(super) async fn has_rows(session: &mut Session, table: &PgTable) -> Result<b
     may_be_true(session, &format!("pg_relation_size({}) > 0", table.oid)).await
 }
 
-/// Returns whether a table has a row that is older than one of the catalog's rows that `marks`
-/// selects. An age is negative after two billion transactions.
+/// Returns whether any table row predates a catalog row selected by `marks`. Note that `age()`
+/// turns negative after two billion transactions.
 pub(super) async fn has_rows_before(session: &mut Session, table: &PgTable, marks: &str) -> Result<bool> {
     let condition = format!(
         "EXISTS (SELECT FROM {}, ({marks}) mark WHERE age(mark.xmin) >= 0 AND (age(sampled.xmin) NOT BETWEEN 0 AND age(mark.xmin)
@@ -65,9 +65,9 @@ pub(super) async fn had_rows_before_capture(session: &mut Session, lineage: &[&P
     has_rows_before(session, leaf, &marks).await
 }
 
-/// Returns the transaction of a table's last rewrite, if that has kept its TOAST table. `VACUUM
-/// FULL`, `CLUSTER` and `TRUNCATE` give that a new file, and `ALTER TABLE` replaces it. One
-/// transaction may do both, so it must also be from another transaction.
+/// Returns the last rewrite's transaction id if it kept the TOAST table, as `VACUUM FULL`,
+/// `CLUSTER` and `TRUNCATE` do. `ALTER TABLE` replaces the TOAST table, so that table must have
+/// been created by a different transaction.
 pub(super) async fn vacuum_or_truncate_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
     let query = format!(
         "SELECT c.xmin FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid
@@ -78,10 +78,10 @@ pub(super) async fn vacuum_or_truncate_xid(session: &mut Session, table: &PgTabl
     Ok(probe(session, &query).await?.and_then(|xid| xid.parse().ok()))
 }
 
-/// Returns the transaction of a table's last rewrite, if that was a `VACUUM FULL` or a `CLUSTER`.
-/// Those keep the age of the rows, and all others write the rows as their own.
+/// Returns the last rewrite's transaction id if it was `VACUUM FULL` or `CLUSTER`. Only those
+/// rewrites preserve the rows' `xmin`.
 pub(super) async fn last_vacuum_full_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
-    // A rewrite renews the indexes too, which a later GRANT leaves alone.
+    // Check the indexes: a rewrite rebuilds them, while a later GRANT does not touch them.
     let query = format!(
         "SELECT xmin FROM pg_class WHERE oid = {oid} AND (
            SELECT bool_and(sampled.xmin <> renewed.xmin) AND bool_or(age(sampled.xmin) NOT BETWEEN 0 AND age(renewed.xmin))

@@ -17,17 +17,17 @@ use super::coverage::{PublicationView, OPERATIONS, Publication};
 use super::session::{Session, literal};
 use crate::connection::{has_code, quoted};
 
-/// Must precede creating the slot, as each change is decoded with the catalog of its time.
+/// Must run before the slot is created, because decoding uses the catalog as of each change.
 pub(super) async fn ensure_publication(session: &mut Session, settings: &Settings) -> Result<()> {
     // While ALTER TABLE waits for its lock, all other queries of that table wait behind it.
     session.query(&format!("SET lock_timeout = {}", settings.config.integer("snapshot.lock.timeout.ms"))).await?;
     set_identities(session, settings).await?;
     session.query("RESET lock_timeout").await?;
-    // If another connector has made the publication meanwhile, the second round adds our tables.
+    // If another connector created the publication concurrently, the second pass adds our tables.
     for _ in 0..2 {
         let Some(statement) = statement(session, settings).await? else { break };
         tracing::info!("running {}", escape::line(&statement));
-        // Another connector may be making the same publication.
+        // Another connector may be creating the same publication.
         let ignored = if statement.starts_with("CREATE") { "EXCEPTION WHEN duplicate_object OR unique_violation THEN NULL;" } else { "" };
         let block = format!("DO {}", literal(&format!("BEGIN {statement}; {ignored} END")));
         let doing = format!("cannot create or alter the publication {}, but an administrator can", settings.publication());
@@ -50,7 +50,7 @@ async fn set_identities(session: &mut Session, settings: &Settings) -> Result<()
         }
     }
     for table in &tables {
-        // Each partition's own identity determines the WAL, and it is not inherited.
+        // Replica identity is not inherited, so it must be set on each partition.
         let wanted = chosen.get(&table.oid).or(chosen.get(&table.root).filter(|identity| **identity == "FULL"));
         if let Some(identity) = wanted.filter(|identity| table.identity != **identity) {
             set_identity(session, table, identity).await?;
@@ -79,7 +79,7 @@ async fn set_identity(session: &mut Session, table: &PgTable, identity: &str) ->
     })
 }
 
-/// Returns the statement that makes the publication as the config wants it, if one is needed.
+/// Returns the SQL that creates or alters the publication to match the config, if needed.
 async fn statement(session: &mut Session, settings: &Settings) -> Result<Option<String>> {
     match PublicationView::read(session, settings).await? {
         None => create_sql(session, settings).await.map(Some),
@@ -98,7 +98,7 @@ fn autocreate_error(settings: &Settings, problem: &str) -> ConnectError {
 
 async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String> {
     let (config, name) = (&settings.config, settings.publication());
-    // By default truncates are published too, so that a later config can have them.
+    // Publish truncates by default, so that a later config can enable them.
     let operations = OPERATIONS.map(|(code, _)| !config.is_set("skipped.operations") || settings.emits_operation(code));
     let has_generated = catalog::version(session).await? >= 180_000;
     let future =
@@ -134,8 +134,8 @@ fn list(tables: &[&PgTable]) -> String {
     tables.iter().map(|table| format!("ONLY {}", sql_name(&table.id))).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the statements that give a publication the captured tables. It keeps its other tables if
-/// another slot may read it, because that one would silently lose their changes.
+/// Returns the SQL that adds the captured tables to a publication. Other tables are kept if another
+/// slot may use the publication, because its consumer would silently lose changes.
 async fn alter_sql(session: &mut Session, settings: &Settings, coverage: &PublicationView) -> Result<Option<String>> {
     let wanted: Vec<&PgTable> = coverage.tables.iter().filter(|it| it.is_captured && it.is_logged).collect();
     if wanted.is_empty() {
@@ -152,9 +152,9 @@ async fn alter_sql(session: &mut Session, settings: &Settings, coverage: &Public
     Ok(steps.reduce(|one, other| format!("{one}; {other}")))
 }
 
-/// Returns the captured tables that may join a filtered publication while the task runs.
+/// Returns the captured tables that can be added to a filtered publication at runtime.
 pub(super) fn new_tables(coverage: &PublicationView) -> Vec<&PgTable> {
-    // The server would begin to reject the updates of the application that fills such a table.
+    // Publishing such a table would make the server reject the application's updates.
     let unfit = coverage.tables.iter().filter(|table| table.lacks_identity || coverage.publication.blocks_updates(table));
     let unfit: HashSet<i64> = unfit.map(|table| table.root).collect();
     let is_new = |it: &&PgTable| it.is_captured && it.is_logged && !unfit.contains(&it.root) && coverage.memberships(it).next().is_none();

@@ -45,7 +45,6 @@ impl<'a> Reader<'a> {
         Ok(String::from_utf8_lossy(&self.bytes(length + 1)?[..length]))
     }
 
-    /// Reads length-prefixed bytes.
     pub(super) fn length_prefixed(&mut self) -> Result<&'a [u8]> {
         let count = self.u32()?;
         self.bytes(count as usize)

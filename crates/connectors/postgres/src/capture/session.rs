@@ -1,7 +1,7 @@
-//! A connection in PostgreSQL's simple protocol, in which every value is text.
+//! A connection that uses PostgreSQL's simple query protocol, in which all values are text.
 //!
-//! tokio-postgres cannot replicate, and a snapshot must be read on the connection that has made the
-//! slot. Text also lets a snapshot and the stream share the code that converts values.
+//! tokio-postgres does not support replication, and a snapshot must use the connection that created
+//! the slot. Using text also lets snapshots and streaming share value conversion.
 
 use std::io;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl Frame {
     }
 }
 
-/// A row of a small result. A null is empty.
+/// A row of a small result set. Nulls are empty strings.
 pub(super) struct Row(Vec<String>);
 
 impl Row {
@@ -62,7 +62,7 @@ impl Row {
         self.text(column) == "t"
     }
 
-    /// A null is 0.
+    /// Parses a column as an integer. Null is 0.
     pub(super) fn number(&self, column: usize) -> i64 {
         self.text(column).parse().unwrap_or(0)
     }
@@ -173,13 +173,13 @@ impl Session {
         self.input.advance(5);
         let body = self.input.split_to(length);
         if length > 8 * READ_BYTES {
-            // Otherwise one large row would keep its memory for good.
+            // Shrink the buffer, or one large row would hold its memory forever.
             self.input = BytesMut::from(&self.input[..]);
         }
         Ok(Some(Frame { tag, body }))
     }
 
-    /// Waits for more bytes without a timeout, and returns their number. It may be cancelled.
+    /// Reads more bytes without a timeout, and returns the count. Cancel-safe.
     pub(super) async fn fill(&mut self) -> Result<usize> {
         self.input.reserve(READ_BYTES);
         match self.stream.read_buf(&mut self.input).await {
@@ -189,7 +189,7 @@ impl Session {
         }
     }
 
-    /// Sleeps, and is not woken by what arrives meanwhile.
+    /// Sleeps without being woken by incoming data.
     pub(super) async fn pause(&mut self, time: Duration) -> Result<()> {
         self.socket.deregister().map_err(|error| self.lost(&error))?;
         tokio::time::sleep(time).await;
@@ -210,7 +210,7 @@ impl Session {
         }
     }
 
-    /// Sends statements, whose answers [`Session::next`] returns.
+    /// Sends statements. Read the responses with [`Session::next`].
     pub(super) async fn begin(&mut self, sql: &str) -> Result<()> {
         self.send(|out| frontend::query(sql, out)).await
     }
@@ -232,8 +232,8 @@ impl Session {
         }
     }
 
-    /// Runs statements outside a transaction block, and gives their rows to `take`. It returns the
-    /// error with which the server has rejected one, after which the session is still of use.
+    /// Runs statements outside a transaction block, and passes their rows to `take`. A server error
+    /// is returned as `Some`, and leaves the session usable.
     pub(super) async fn attempt(&mut self, sql: &str, mut take: impl FnMut(&[Option<&[u8]>])) -> Result<Option<ConnectError>> {
         self.begin(sql).await?;
         let mut refusal = None;

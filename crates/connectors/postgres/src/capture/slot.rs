@@ -12,11 +12,11 @@ use super::session::{Session, literal};
 use crate::connection::quoted;
 
 pub(super) struct Slot {
-    /// The slot has the transactions that were committed from here on.
+    /// The slot retains all transactions committed at or after this LSN.
     pub(super) confirmed: Lsn,
-    /// Whether the server has removed log that the slot needs.
+    /// Whether the server has removed WAL that the slot needs.
     pub(super) is_invalid: bool,
-    /// The process that streams from it.
+    /// The PID of the process that is using the slot.
     user: Option<i64>,
 }
 

@@ -41,7 +41,7 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     }
     tables.shared_sort_by_key(|(rank, _)| *rank);
     let timeout = settings.config.integer("snapshot.lock.timeout.ms");
-    // Older servers take only one statement at a time on a replication connection.
+    // Older servers accept only one statement per query on a replication connection.
     session.query(&format!("SET lock_timeout = {timeout}")).await?;
     let next_xid = session.query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())").await?;
     if settings.config.string("snapshot.locking.mode") == "shared" {
@@ -93,7 +93,7 @@ struct SnapshotReader<'a> {
     settings: &'a Settings,
     changes: &'a mut Changes,
     outlet: &'a BatchSender,
-    /// The last row, whose event must say whether another follows.
+    /// The latest row, held back until it is known whether it is the last.
     held: Option<(Arc<TableVersion>, Vec<Value>, Snapshot)>,
     records: Vec<Record>,
     bytes: usize,
@@ -135,7 +135,7 @@ impl SnapshotReader<'_> {
                         }
                     }
                     let row = Tuple { cells, is_partial: false };
-                    // A query of the user's may leave required columns out.
+                    // A custom snapshot query may omit required columns.
                     if let Some(relaxed) = captured.with_optional_columns(&row, &self.changes.forms, &mut self.changes.events)? {
                         captured = Arc::new(relaxed);
                     }
@@ -161,8 +161,8 @@ impl SnapshotReader<'_> {
         Ok(())
     }
 
-    /// Locks a table against changes of its definition, and fails if one has come first. After a
-    /// rewrite, such as a change of a column's type, an older transaction would see no rows.
+    /// Locks a table against DDL, and fails if it was already altered. After a table rewrite, the
+    /// snapshot's older transaction would see no rows.
     async fn check_unchanged(&mut self, listed: &PgTable) -> Result<()> {
         let (name, oid) = (sql_name(&listed.id), listed.oid);
         self.session.query(&format!("SELECT FROM {name} LIMIT 0")).await?;

@@ -1,7 +1,7 @@
 //! A socket that can be temporarily deregistered from the runtime's poller.
 //!
-//! The server sends each change in a packet of its own. Each packet wakes a thread of the runtime,
-//! even while no task waits for it, and that would cost about a tenth of a capture's CPU.
+//! The server sends one packet per change. Each packet wakes a runtime thread even if no task is
+//! waiting, which would cost about 10% of the capture's CPU time.
 
 use std::io;
 use std::pin::Pin;
@@ -12,7 +12,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// A clone is the same socket, so its owner can reach it below TLS.
+/// A shared socket handle, so that the session can reach the socket underneath TLS.
 #[derive(Clone)]
 pub(super) struct Socket(Arc<Mutex<Option<State>>>);
 
@@ -26,7 +26,7 @@ impl Socket {
         Socket(Arc::new(Mutex::new(Some(State::Watched(stream)))))
     }
 
-    /// Deregisters until the next read or write. None may be pending, or it would never wake.
+    /// Deregisters until the next read or write. No I/O may be pending, as it would never be woken.
     pub(super) fn deregister(&self) -> io::Result<()> {
         let mut state = self.state();
         *state = match state.take() {
@@ -36,7 +36,7 @@ impl Socket {
         Ok(())
     }
 
-    /// It is `None` after a change of state has failed, which closes the socket.
+    /// The state is `None`, and the socket closed, after a failed registration change.
     fn state(&self) -> MutexGuard<'_, Option<State>> {
         self.0.lock()
     }

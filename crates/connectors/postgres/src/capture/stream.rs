@@ -1,4 +1,4 @@
-//! Follows the slot, and hands its changes to the worker in batches.
+//! Streams changes from the replication slot, and sends them to the worker in batches.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -25,18 +25,17 @@ use super::unchanged::{LookupResult, LookupCache, Lookup, wait_until_visible};
 use super::{drift, slot};
 use crate::connection::has_code;
 
-/// The least time between batches that only move the offset.
+/// The minimum interval between offset-only batches.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Which part of the stream is wanted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum StreamRange {
     All,
     /// The changes committed before a snapshot's LSN.
     Before(Lsn),
-    /// Like `Before`, but only what the snapshot does not replace, and without offsets: removals of
-    /// rows that an interrupted snapshot may have sent, logical messages, and changes of tables
-    /// that the snapshot skips or reads with a custom query.
+    /// Like `Before`, but without offsets and only for what the snapshot does not replace: row
+    /// removals, logical messages, and changes to tables that it skips or reads with a custom
+    /// query.
     RemovalsBefore(Lsn),
 }
 
@@ -69,7 +68,8 @@ pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut
         outlet.send(records, position).await?;
     }
     match result {
-        // The server would fail or skip at the same place each time, whatever is published by then.
+        // Retrying cannot help: the server fails or skips at this LSN even if the publication
+        // exists now.
         Err(error) if position.is_some() && lacks_publication(&error, settings) => {
             let gap = format!("the publication {} does not exist, or did not at the time of a change", settings.publication());
             outlet.send_loss(changes.position, gap.clone()).await?;
@@ -88,7 +88,7 @@ fn is_locked(error: &ConnectError) -> bool {
     has_code(error, "55P03")
 }
 
-/// Drops the records that are not wanted, and returns whether the others have an offset.
+/// Drops records outside the range, and returns whether the batch should carry an offset.
 fn filter_records(part: StreamRange, settings: &Settings, records: &mut Vec<Record>) -> bool {
     let StreamRange::RemovalsBefore(_) = part else { return true };
     records.retain(|record| {
@@ -102,7 +102,6 @@ fn filter_records(part: StreamRange, settings: &Settings, records: &mut Vec<Reco
     false
 }
 
-/// Returns whether a snapshot has all rows of an event's table.
 fn is_fully_snapshotted(event: &Value, settings: &Settings) -> bool {
     let name = |field: &str| event.get("source").and_then(|source| source.get(field)).and_then(Value::as_str).unwrap_or("").to_owned();
     let table = TableId::new(name("schema"), name("table"));
@@ -184,7 +183,7 @@ impl Stream<'_> {
             incremental.step(self.changes, &mut self.records);
             if let Some(heartbeat) = self.changes.events.heartbeat() {
                 self.records.push(heartbeat);
-                // No change depends on the query, so its failure is only reported.
+                // Streaming does not depend on the heartbeat query, so a failure is only reported.
                 if let Err(error) = self.run_heartbeat_query().await {
                     self.changes.events.warn_once(&format!("heartbeat.action.query has failed: {error}"));
                 }
@@ -211,7 +210,7 @@ impl Stream<'_> {
 
     fn notice(&mut self, notice: ConnectError) -> Result<()> {
         match (lacks_publication(&notice, self.settings), self.part) {
-            // The snapshot that follows has the rows of the changes that the server skips.
+            // The upcoming snapshot covers the changes that the server skips.
             (true, StreamRange::RemovalsBefore(_)) => {}
             (true, _) => return Err(notice),
             (false, _) => self.changes.events.warn_once(&format!("the server warns: {notice}")),
@@ -271,8 +270,8 @@ impl Stream<'_> {
     async fn look_up(&mut self, relation: &Relation) -> Result<(Vec<Attribute>, Vec<Attribute>, Types)> {
         let mut session = self.take_catalog().await?;
         let mut now = catalog::attributes(&mut session, relation.oid.into()).await?;
-        // The catalog may be older than the change, as when one transaction creates and fills a table.
-        // Its key and types would then be missing for as long as the task runs.
+        // The change's transaction may not be visible in the catalog yet, such as one that creates
+        // and fills a table. Its key and types would then be missing until the task restarts.
         let differs = relation.columns.iter().any(|sent| !now.iter().any(|it| it.name == sent.name && it.type_oid == sent.type_oid));
         if let Some(xid) = self.changes.xid().filter(|_| differs) {
             wait_until_visible(&mut session, xid).await?;
@@ -309,9 +308,9 @@ impl Stream<'_> {
             let mut session = settings.connect().await?;
             answers.fetch(&mut session, relation, &lookups, lock_ms).await.map(|answer| (answer, session))
         };
-        // A migration may hold the table's lock for longer than the server waits for us.
+        // Send keepalives, because a migration's lock may outlast the server's timeout.
         let fetched = match self.link.run_with_keepalive(self.outlet, Box::pin(fetch)).await? {
-            // All changes wait behind this one, so the task must not say that it is running.
+            // This lock blocks all later changes, so fail instead of appearing to be running.
             Err(error) if is_locked(&error) => Err(ConnectError::retriable(
                 "the table has been locked for snapshot.lock.timeout.ms: end the transaction that pg_locks shows, or wait for it",
             )),

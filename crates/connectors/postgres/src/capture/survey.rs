@@ -27,7 +27,7 @@ pub(super) struct CatalogMonitor {
     baseline: Option<Baseline>,
     is_stored: bool,
     evidence: StreamObservations,
-    /// The tables that have a new name in the baseline, which the stream has not used yet.
+    /// Renamed tables whose new name is in the baseline but has not appeared in the stream yet.
     ahead: HashSet<i64>,
     /// The oldest transaction that the last check may have missed.
     horizon: Option<i64>,
@@ -60,7 +60,7 @@ impl CatalogMonitor {
         if known.is_some_and(|known| known.name == relation.id) {
             self.ahead.remove(&oid);
         } else if known.is_some() && !self.ahead.contains(&oid) {
-            // The table may have its old name again by the next check.
+            // Record this now, because the table may be renamed back before the next check.
             self.evidence.other_names.insert(oid);
         }
         self.evidence.columns.entry(oid).or_default().extend(relation.columns.iter().map(|column| digest(&column.name)));
@@ -128,7 +128,7 @@ impl CatalogMonitor {
             }
             drift.found.retain(|found| !read.contains(&found.suggested_fix));
         }
-        // The partitions of a table all give the same finding.
+        // Deduplicate, because all partitions of a table report the same discrepancy.
         let mut entered = HashSet::new();
         events.place = ChangePosition::Lsn(reached.0);
         drift.found.iter().filter(|it| entered.insert((it.kind, &it.table, &it.column))).for_each(|found| events.record(found));

@@ -60,15 +60,15 @@ impl Provenance {
     }
 }
 
-/// Returns the columns that a table had at the time of a change. The stream has their names and
-/// types, and the primary key. The rest can only come from the catalog as it is `now`.
+/// Returns a table's columns as of a change. The stream supplies names, types and the primary key.
+/// Other details come from the current catalog, `now`.
 pub(super) fn attributes_at_change(relation: &Relation, now: &[Attribute]) -> Vec<Attribute> {
     let mut attributes = Vec::new();
     let sent: Vec<&Attribute> =
         now.iter().filter(|it| !it.is_generated || relation.columns.iter().any(|sent| sent.name == it.name)).collect();
     for (place, column) in relation.columns.iter().enumerate() {
-        // With a full identity the stream does not tell the key. A column that has been renamed
-        // keeps its place and its type.
+        // With `REPLICA IDENTITY FULL` the stream omits the key. Match renamed columns by index and
+        // type.
         let is_renamed = |it: &&&Attribute| {
             relation.identity == b'f' && it.type_oid == column.type_oid && relation.columns.iter().all(|other| other.name != it.name)
         };
@@ -101,14 +101,14 @@ fn type_name<'a>(attribute: &Attribute, types: &'a Types) -> &'a str {
     types.by_oid.get(&attribute.type_oid).map_or("text", |found| &found.name)
 }
 
-/// Returns the schema of a column, unless events leave it out.
+/// Returns a column's schema, or `None` if the column is omitted from events.
 fn schema_of(attribute: &Attribute, kind: &Kind, types: &Types, forms: &ValueModes, is_key: bool) -> Option<SchemaRef> {
     let mut schema = kind.schema(forms)?.with_optional(!attribute.is_required);
     schema.default = defaults::default_of(type_name(attribute, types), kind, &schema.clone().into(), forms, &attribute.default, is_key);
     Some(schema.into())
 }
 
-/// Returns whether the schema of a column has exactly this value, or this null, as its default.
+/// Returns whether a column's schema default equals `text`, where `None` means null.
 pub(super) fn has_default(attribute: &Attribute, types: &Types, forms: &ValueModes, text: Option<&str>) -> bool {
     let kind = kinds::resolve(types, attribute.type_oid, attribute.modifier).kind;
     let Some(schema) = schema_of(attribute, &kind, types, forms, attribute.key_position.is_some()) else { return true };
@@ -117,7 +117,6 @@ pub(super) fn has_default(attribute: &Attribute, types: &Types, forms: &ValueMod
     losses::loss(&kind, forms, text).is_none() && value.is_ok_and(|value| schema.default == Some(value))
 }
 
-/// How the values of one column are converted.
 struct Conversion {
     kind: Kind,
     /// The value to use when a row lacks the column.
@@ -131,7 +130,7 @@ pub(super) struct TableVersion {
     pub(super) attributes: Vec<Attribute>,
     types: Types,
     conversions: Vec<Conversion>,
-    /// For each column, when its value is read from the table.
+    /// For each column, the conditions under which its value is re-read from the table.
     pub(super) reselects: Vec<Reselect>,
     pub(super) reselects_nulls: bool,
 }
@@ -171,7 +170,7 @@ impl TableVersion {
         Ok(TableVersion { table, attributes, types, conversions, reselects, reselects_nulls })
     }
 
-    /// Reports the generated columns that the table has `now`, and that its changes lack.
+    /// Reports generated columns that exist in the table but are missing from its changes.
     pub(super) fn check_generated(&self, now: &[Attribute], events: &mut Events) -> Result<()> {
         let id = &self.table.id;
         for Attribute { name, key_position, .. } in
@@ -204,13 +203,13 @@ impl TableVersion {
         }
         let mut attributes = self.attributes.clone();
         for index in misfits {
-            // A converter would put the default instead of the null.
+            // Remove the default too, or a converter would replace the null with it.
             (attributes[index].is_required, attributes[index].default) = (false, String::new());
         }
         TableVersion::new(self.table.id.clone(), attributes, self.types.clone(), forms, events).map(Some)
     }
 
-    /// Returns whether a column's field holds the text of any type.
+    /// Returns whether a column's field can hold the text form of any type.
     pub(super) fn takes_any_text(&self, index: usize) -> bool {
         self.conversions[index].kind == Kind::Text(None)
     }
@@ -262,7 +261,7 @@ impl TableVersion {
         events.record(&self.discrepancy(loss.kind, index, loss.problem, suggested_fix));
     }
 
-    /// Converts a row that [`TableVersion::with_optional_columns`] has seen.
+    /// Converts a row. It must first be passed to [`TableVersion::with_optional_columns`].
     pub(super) fn values(&self, cells: &[Cell<'_>], forms: &ValueModes, events: &mut Events) -> Result<Vec<Value>> {
         let mut row = Vec::with_capacity(cells.len());
         for (index, cell) in cells.iter().enumerate().take(self.conversions.len()) {
@@ -299,7 +298,7 @@ impl TableVersion {
     }
 }
 
-/// Returns why the events lack a column, or have it in another form than its type's.
+/// Returns the discrepancy for a column whose type is omitted or represented differently.
 fn type_discrepancy(id: &TableId, attribute: &Attribute, types: &Types, kind: &Kind, has_schema: bool, events: &Events) -> Option<Discrepancy> {
     if !types.by_oid.contains_key(&attribute.type_oid) {
         let problem = "its former type has been dropped, so older changes have its text";

@@ -25,7 +25,7 @@ const POLL_WAIT: Duration = Duration::from_millis(250);
 
 pub(super) struct CaptureTask {
     batches: mpsc::Receiver<Result<SourceBatch>>,
-    /// Dropping it tells the capture to confirm the last offset, and to end.
+    /// Dropping this sender makes the capture confirm the last offset and exit.
     stored: Option<watch::Sender<Lsn>>,
     partition: JsonMap,
     capture: JoinHandle<()>,
@@ -86,8 +86,8 @@ async fn run(
     }
     if let Some(part) = plan.catch_up {
         match Box::pin(stream::follow(part, settings, &mut changes, &mut survey, outlet)).await {
-            // The server cannot decode changes that are older than the publication. Without this,
-            // a slot that an administrator has made first would never get to its snapshot.
+            // The server cannot decode changes older than the publication. Ignore that error, or a
+            // slot created in advance by an administrator would block the snapshot forever.
             Err(error) if matches!(part, StreamRange::RemovalsBefore(_)) && has_code(&error, "42704") => {
                 changes = Changes::new(settings, context)?
             }
@@ -104,7 +104,7 @@ async fn run(
 impl SourceTask for CaptureTask {
     async fn poll(&mut self) -> Result<SourceBatch> {
         match timeout(POLL_WAIT, self.batches.recv()).await {
-            // Another poll would not help. A new task connects again, and starts at the offset.
+            // Polling again cannot help. A new task reconnects and resumes at the offset.
             Ok(Some(Err(error))) if error.kind() == ErrorKind::Retriable => Err(ConnectError::failed(error)),
             Ok(Some(result)) => result,
             Ok(None) => Err(ConnectError::failed("the capture has ended unexpectedly")),

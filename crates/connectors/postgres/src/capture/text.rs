@@ -3,7 +3,7 @@
 use ottla_connect_api::BigDecimal;
 use ottla_connector_capture::types::{DAY_MICROS, epoch_days};
 
-/// Returns the days since the epoch, of `2024-02-29` or `0044-03-15 BC`.
+/// Parses `2024-02-29` or `0044-03-15 BC` as days since the epoch.
 pub(super) fn date(text: &str) -> Option<i64> {
     let (text, is_bc) = split_era(text);
     days(text, is_bc)
@@ -19,7 +19,7 @@ fn days(text: &str, is_bc: bool) -> Option<i64> {
     Some(epoch_days(if is_bc { 1 - year } else { year }, month, day))
 }
 
-/// Returns the microseconds of `H[:MM[:SS[.FFFFFF]]]`.
+/// Parses `H[:MM[:SS[.FFFFFF]]]` as microseconds.
 fn parse_time_micros(text: &str) -> Option<i64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, "0"));
     let mut micros = i64::from(fraction.parse::<u32>().ok()?) * 10i64.pow(6u32.checked_sub(fraction.len().try_into().ok()?)?);
@@ -36,7 +36,7 @@ pub(super) fn time(text: &str) -> Option<i64> {
     parse_time_micros(&text[..at])?.checked_add(if text[at..].starts_with('-') { offset } else { -offset })
 }
 
-/// Returns the microseconds since the epoch, of a timestamp with or without an offset.
+/// Parses a timestamp with an optional UTC offset as microseconds since the epoch.
 pub(super) fn timestamp(text: &str) -> Option<i64> {
     let (text, is_bc) = split_era(text);
     let (date, rest) = text.split_once(' ')?;
@@ -66,14 +66,14 @@ pub(super) fn interval(text: &str) -> Option<Interval> {
     Some(interval)
 }
 
-/// Only the digits and the sign of an amount are the same in every locale.
+/// Parses only the digits and the sign, because the rest depends on the locale.
 pub(super) fn money(text: &str, scale: i64) -> Option<BigDecimal> {
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();
     let number = BigDecimal::new(digits.parse().ok()?, scale);
     Some(if text.contains(['-', '(']) { -number } else { number })
 }
 
-/// Returns a string of bits as a number: the lowest byte first, and no zeros at the high end.
+/// Converts a bit string to little-endian bytes, without trailing zero bytes.
 pub(super) fn bits(text: &str) -> Vec<u8> {
     let byte = |bits: &[u8]| bits.iter().fold(0, |byte, bit| byte << 1 | u8::from(*bit == b'1'));
     text.trim_start_matches('0').as_bytes().rchunks(8).map(byte).collect()
@@ -100,7 +100,7 @@ fn take_item(rest: &mut &str, end: char) -> Option<Option<String>> {
 
 /// Returns the elements of an array, unless it has several dimensions.
 pub(super) fn array(text: &str, delimiter: char) -> Option<Vec<Option<String>>> {
-    // Bounds other than the usual ones come first, as in `[0:1]={4,5}`.
+    // Skip any explicit bounds, as in `[0:1]={4,5}`.
     let mut rest = text.split_once('{')?.1.strip_suffix('}').filter(|inside| !inside.starts_with('{'))?;
     let mut items = Vec::new();
     while !rest.is_empty() {

@@ -1,9 +1,8 @@
 //! Looks up unchanged TOAST values, which the WAL omits from updates, in their table. A placeholder
 //! or null would overwrite them in a sink.
 //!
-//! A lookup returns the current value. If it is newer than the update, its change follows in the
-//! stream, so a sink converges, and `unverified` records it in the ledger. It must never be older, so a
-//! result counts only if its query saw the update's transaction.
+//! A lookup returns the current value. A newer value is safe, because its change event follows, and
+//! `unverified` reports it. An older one is not, so the query must see the update's transaction.
 //!
 //! One round trip also prefetches for buffered changes of the same table. It never reads two
 //! tables, which could deadlock with a migration.
@@ -25,7 +24,7 @@ use super::session::{Session, literal};
 use super::tables::TableVersion;
 use crate::connection::{has_code, quoted};
 
-/// Keepalives may go unanswered meanwhile, so this is well below `wal_sender_timeout`.
+/// Well below `wal_sender_timeout`, because keepalives may go unanswered during the wait.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum lookups per round trip, and the approximate byte limit of their results.
 const MAX_LOOKUPS: usize = 256;
@@ -33,19 +32,19 @@ const MAX_BYTES: usize = 512 << 10;
 /// The backoff after a permission error, so that not every update is logged by the server.
 const DENIED_BACKOFF: Duration = Duration::from_secs(1);
 
-/// The query for the values that one change lacks.
+/// A query for the values missing from one change.
 #[derive(Clone, PartialEq)]
 pub(super) struct Lookup {
     xid: u32,
     columns: Vec<usize>,
-    /// Those of the columns that are null in the log.
+    /// The selected columns that are null in the WAL.
     nulls: Vec<usize>,
-    /// The columns that find the row, and the digest of their values.
+    /// The columns that identify the row, and a hash of their values.
     key: (Vec<usize>, u64),
     table: String,
-    /// What follows `SELECT`. Its first value says whether the columns still have their types.
+    /// The SELECT list. Its first value checks that the column types are unchanged.
     values: String,
-    /// What follows `WHERE`.
+    /// The WHERE condition.
     condition: String,
     /// SQL that compares the key as text, since equal keys such as 1.5 and 1.50 can differ.
     has_same_text: String,
@@ -54,13 +53,13 @@ pub(super) struct Lookup {
 /// Which change wrote the row version that a lookup found.
 #[derive(Clone, Copy)]
 pub(super) enum WrittenBy {
-    /// The change itself.
+    /// The change being processed.
     Change,
-    /// That change, or a later one of its transaction.
+    /// The change being processed, or a later change in the same transaction.
     Transaction,
     /// Any transaction committed before this LSN.
     Before(Lsn),
-    /// Another table has taken the name, or a later change has given the row an equal key.
+    /// A different row: the table was replaced, or a later change reused an equal key.
     Other,
 }
 
@@ -73,7 +72,7 @@ pub(super) enum LookupResult {
 }
 
 impl Lookup {
-    /// Returns the query for a change, if it needs one and its row can be found.
+    /// Builds the lookup for a change. `None` if none is needed or the row cannot be identified.
     pub(super) fn new(captured: &TableVersion, xid: u32, change: &RowChange<'_>) -> Option<Lookup> {
         let (old, new) = match change {
             RowChange::Insert(new) => (None, new),
@@ -125,7 +124,7 @@ impl Lookup {
         Some(Lookup { xid, columns, nulls, key: (key, digest), table, values, condition, has_same_text })
     }
 
-    /// Records result values known to be from another change, and tracks those that may be.
+    /// Reports looked-up values known to come from another change, and tracks uncertain ones.
     pub(super) fn track_unverified(&self, answer: &LookupResult, oid: u32, captured: &TableVersion, doubts: &mut UnverifiedValues, events: &Events) {
         let LookupResult::Row(values, writer) = answer else { return };
         let name = |&index: &usize| captured.attributes[index].name.clone();
@@ -134,7 +133,7 @@ impl Lookup {
                 (true, None, _) | (false, Some(_), WrittenBy::Change) => continue,
                 (false, Some(_), WrittenBy::Transaction) => doubts.after_commit_lsn(),
                 (false, Some(_), WrittenBy::Before(end)) => *end,
-                // A null in the log is the row's own, and a large value is never null.
+                // A null in the WAL is the real value, and a TOAST value is never null.
                 (true, Some(_), _) | (false, None, _) | (false, Some(_), WrittenBy::Other) => {
                     captured.record_later_value(*index, events);
                     continue;
@@ -190,7 +189,6 @@ pub(super) struct LookupCache {
     denied: Option<(Instant, LookupResult)>,
 }
 
-/// How a table is queried.
 #[derive(Clone, Copy)]
 struct TableAccess {
     is_partitioned: bool,
@@ -252,7 +250,7 @@ impl LookupCache {
                     lookups = &lookups[..1];
                     continue;
                 }
-                // The table or the column may be gone, and then no later attempt would find it.
+                // The table or column may have been dropped, in which case retrying cannot help.
                 Some(error) => {
                     let answer = LookupResult::Unreadable(error.to_string());
                     self.access = None;
@@ -272,17 +270,17 @@ impl LookupCache {
     }
 }
 
-/// Each row begins with the number of its lookup, or with null if it names an unseen transaction.
-/// The last one begins with `end`, and follows all that the others have seen.
+/// Builds the lookup SQL. Each result row starts with its lookup index, or null for a transaction
+/// that is not visible yet. The final `end` row has an LSN after everything the lookups saw.
 fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
     let mut xids: Vec<u32> = lookups.iter().map(|lookup| lookup.xid).collect();
     xids.dedup();
     let mut sql = invisible_xids_sql(&xids);
-    // A table that inherits may have a row with the same key.
+    // Exclude inheriting tables, which may have a row with the same key.
     let from = if access.is_partitioned { "FROM" } else { "FROM ONLY" };
     for (number, Lookup { xid, table, values, condition, has_same_text, .. }) in lookups.iter().enumerate() {
-        // One statement changes a row only once, and none precedes a transaction's first. `cmin`
-        // has that number only until another statement tries to change the row.
+        // A row written by a transaction's first statement cannot have been changed earlier in it.
+        // `cmin` holds the statement number only until another statement tries to change the row.
         let own = match access.sees_versions {
             true => format!("WHEN xmin = '{xid}' THEN (cmin = '0' AND xmax = '0')::text"),
             false => String::new(),
@@ -294,7 +292,6 @@ fn statements(lookups: &[Lookup], oid: u32, access: TableAccess) -> String {
     sql
 }
 
-/// The parsed results of [`statements`].
 struct LookupBatch {
     /// Truncated once the values grow too large. The remaining lookups run again.
     answers: Vec<LookupResult>,
@@ -339,7 +336,7 @@ impl LookupBatch {
         };
     }
 
-    /// Completes the round with the WAL's end, or `None` if the rows are another table's.
+    /// Completes the batch. `end` is the WAL end, or `None` if the table has been replaced.
     fn close(&mut self, end: Option<Lsn>) {
         for answer in &mut self.answers {
             match (answer, end) {
@@ -353,15 +350,14 @@ impl LookupBatch {
 
 /// Returns a query that selects those of `xids` that are not yet visible.
 fn invisible_xids_sql(xids: &[u32]) -> String {
-    // The stream has only the low 32 bits of an id. The snapshot's end supplies the others.
+    // The stream has only the low 32 bits of an id. The snapshot's xmax supplies the high bits.
     format!(
         "SELECT NULL, id FROM unnest(ARRAY{xids:?}::bigint[]) id, txid_current_snapshot() now, txid_snapshot_xmax(now) edge
          WHERE NOT txid_visible_in_snapshot(edge + (id - edge)::bit(32)::int, now)"
     )
 }
 
-/// The stream has a transaction as soon as its commit is in the log. Queries see it later, and with
-/// synchronous replication only after a standby has confirmed it.
+/// Waits until queries see `xid`. With synchronous replication, that requires a standby's ack.
 pub(super) async fn wait_until_visible(session: &mut Session, xid: u32) -> Result<()> {
     let (query, began) = (invisible_xids_sql(&[xid]), Instant::now());
     while !session.query(&query).await?.is_empty() {

@@ -21,9 +21,9 @@ pub(super) const OFFSET_KEY: &str = "values_in_doubt";
 const MAX_KEYS: usize = 200_000;
 const MAX_STORED_KEYS: usize = 1000;
 
-/// A table, a column, and the columns by which the rows were found.
+/// (table OID, column name, key columns used for the lookup).
 pub(super) type TrackedColumn = (u32, String, Vec<String>);
-/// A subject with its `any_key` and its `keys`.
+/// The serialized form: the column, its `any_key` and its `keys`.
 type StoredEntry = (TrackedColumn, u64, Vec<(u64, u64)>);
 
 /// The rows with unverified values. Each applies to commits that begin before its LSN.
@@ -38,11 +38,11 @@ struct UnverifiedRows {
 #[derive(Default)]
 pub(super) struct UnverifiedValues {
     subjects: BTreeMap<TrackedColumn, UnverifiedRows>,
-    /// Where the commit of the latest transaction begins.
+    /// The start LSN of the latest transaction's commit record.
     pub(super) commit: Lsn,
 }
 
-/// Returns the cell of a change's new row, or the old row's if the log has it only there.
+/// Returns a cell from the new row, falling back to the old row if it was logged only there.
 pub(super) fn logged_cell<'a>(old: Option<&Tuple<'a>>, new: &Tuple<'a>, index: usize) -> Cell<'a> {
     match (new.cells[index], old.and_then(|old| old.cells.get(index))) {
         (Cell::Unchanged, Some(logged_cell @ Cell::Text(_))) => *logged_cell,
@@ -89,7 +89,7 @@ impl UnverifiedValues {
         let (old, new) = match change {
             RowChange::Insert(new) => (None, new),
             RowChange::Update(old, new) => (old.as_ref(), new),
-            // A lookup that finds a row after a delete has found a later insert.
+            // If a lookup found the row despite this delete, a later insert wrote it.
             RowChange::Delete(_) => return,
         };
         let place = |name: &String| captured.attributes.iter().take(new.cells.len()).position(|it| it.name == *name);
@@ -107,8 +107,8 @@ impl UnverifiedValues {
         }
     }
 
-    /// Forgets the entries that the stream has passed, and returns the others for an offset. Those
-    /// of the open transaction stay out, because a new task reads that from its beginning.
+    /// Drops entries that the stream has passed, and serializes the rest for the offset. The open
+    /// transaction's entries are omitted, because a restart replays that transaction.
     pub(super) fn settle(&mut self, reached: Lsn) -> Option<String> {
         self.subjects.retain(|_, rows| {
             rows.keys.retain(|_, end| *end > reached);

@@ -137,7 +137,7 @@ fn hstore(mut entries: Vec<(String, Option<String>)>, forms: &ValueModes) -> Val
     serde_json::Value::Object(entries.into_iter().map(|(key, value)| (key, value.into())).collect()).to_string().into()
 }
 
-/// Returns the coordinate system in the header of PostGIS's extended WKB.
+/// Returns the SRID from a PostGIS EWKB header.
 fn srid(wkb: &[u8]) -> Option<i32> {
     let read = if *wkb.first()? == 1 { i32::from_le_bytes } else { i32::from_be_bytes };
     let number = |at: usize| wkb.get(at..)?.first_chunk().copied().map(read);
@@ -177,7 +177,6 @@ pub(super) fn missing_field_value(kind: &Kind, schema: &SchemaRef, forms: &Value
     zero.and_then(|zero| convert_literal(kind, schema, forms, zero)).unwrap_or_default()
 }
 
-/// Returns the placeholder for an unchanged TOAST value.
 pub(super) fn toast_placeholder(kind: &Kind, schema: &SchemaRef, forms: &ValueModes) -> ConversionResult {
     let (bytes, text) = (forms.placeholder.bytes(), || forms.placeholder.text().to_owned());
     let numbers = |make: fn(i8) -> Value| Value::Array(bytes.iter().map(|byte| make(*byte as i8)).collect());

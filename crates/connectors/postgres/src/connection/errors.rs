@@ -8,7 +8,7 @@ use std::io;
 use ottla_connect_api::ConnectError;
 use ottla_wire::common::escape;
 
-/// Returns the error for what the server has reported. `detail` may quote values of a row.
+/// Converts a server error. `detail` may contain row values.
 pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint: Option<&str>) -> ConnectError {
     let advice = match code {
         "28P01" => Some("Check the user and the password."),
@@ -23,8 +23,8 @@ pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint
     let text = escape::line(&text);
     match (code.get(..2).unwrap_or_default(), code) {
         (_, "08P01") => ConnectError::failed(text),
-        // The connection, a deadlock or conflict, resources, a shutdown, a lock, an object in use,
-        // and a primary that has become a standby.
+        // Transient errors: connection failure, deadlock or serialization conflict, resource
+        // shortage, shutdown, lock timeout, object in use, or read-only after failover.
         ("08" | "40" | "53" | "57", _) | (_, "55P03" | "55006" | "25006") => ConnectError::retriable(text),
         ("28" | "3D", _) => ConnectError::config(text),
         _ => ConnectError::failed(text),

@@ -15,7 +15,7 @@ use tokio_postgres::{Client, NoTls};
 pub(crate) use self::errors::{from_driver_error, has_code, server_error};
 pub(crate) use self::tls::{SslMode, TlsOptions};
 
-/// The kernel gives up a peer that has vanished after about a minute.
+/// Detects a dead peer after about a minute.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(5));
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub(crate) struct Options {
     /// Arguments for the server's process, such as `-c search_path=shop`.
     pub(crate) server_options: Option<String>,
     pub(crate) tls: TlsOptions,
-    /// The limit for connecting, TLS and the login together.
+    /// The total timeout for connecting, the TLS handshake and authentication.
     pub(crate) connect_timeout: Duration,
     pub(crate) tcp_keepalive: bool,
 }
@@ -50,7 +50,6 @@ impl Options {
         }
     }
 
-    /// Describes the server for messages.
     pub(crate) fn server(&self) -> String {
         let (open, close) = if self.host.contains(':') { ("[", "]") } else { ("", "") };
         format!("PostgreSQL at {open}{}{close}:{}", self.host, self.port)
@@ -99,7 +98,6 @@ impl Options {
     }
 }
 
-/// A client, and the task that drives its socket.
 pub(crate) struct Connection {
     pub(crate) client: Client,
     driver: tokio::task::JoinHandle<()>,
@@ -111,7 +109,6 @@ impl Drop for Connection {
     }
 }
 
-/// Quotes a SQL identifier.
 pub(crate) fn quoted(name: &str) -> String {
     postgres_protocol::escape::escape_identifier(name)
 }

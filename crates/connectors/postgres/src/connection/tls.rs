@@ -1,7 +1,6 @@
-//! PostgreSQL's `sslmode` and its request for TLS, on top of ottla's own stores and checks.
+//! Implements PostgreSQL's `sslmode` and `SSLRequest` on top of ottla's TLS configuration.
 //!
-//! Differs: `allow` asks for TLS first, as `prefer` does. Without a root certificate, `verify-full`
-//! trusts the system's authorities.
+//! Differs: `allow` tries TLS first. Without `sslrootcert`, `verify-full` trusts the system's CAs.
 
 use std::fs;
 use std::io;
@@ -84,7 +83,7 @@ impl TlsOptions {
 
     fn read(&self) -> Result<ClientTls> {
         if self.mode == SslMode::VerifyCa && self.root_certificate.is_none() {
-            // Anybody can get a certificate for some name from a public authority.
+            // Trusting public CAs without a host name check would accept anyone's certificate.
             return Err(ConnectError::config("sslmode verify-ca needs sslrootcert: set that, or use verify-full"));
         }
         let converted = self.key.as_deref().and_then(der_key_as_pem);
@@ -101,8 +100,8 @@ impl TlsOptions {
     }
 }
 
-/// The JDBC driver reads a key as PKCS#8 in DER, which Kafka's stores do not have. Returns `None`
-/// for any other file, so that the stores read it or say what is wrong.
+/// Converts a PKCS#8 DER key, as used by the JDBC driver, to PEM. Returns `None` for other files,
+/// which the regular keystore loader then reads or rejects.
 fn der_key_as_pem(path: &str) -> Option<String> {
     fs::metadata(path).ok().filter(|file| file.is_file() && file.len() < 1 << 16)?;
     let bytes = fs::read(path).ok()?;
@@ -116,7 +115,7 @@ fn der_key_as_pem(path: &str) -> Option<String> {
     Some(format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(&bytes)))
 }
 
-/// Replaces the names of Kafka's properties in a message.
+/// Replaces Kafka's `ssl.*` property names in a message with PostgreSQL's parameter names.
 fn with_postgres_keys(message: &str) -> String {
     const KEY_REPLACEMENTS: [(&str, &str); 11] = [
         ("ssl.key.pem", "sslkey"),

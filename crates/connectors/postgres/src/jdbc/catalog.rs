@@ -67,7 +67,7 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
     })
 }
 
-/// Tells more types apart than [`sql_type`], because the sink writes each in its own way.
+/// Distinguishes more types than [`sql_type`], because the sink formats them differently.
 fn declared_type(row: &SimpleQueryRow) -> SqlType {
     let modifier = field(row, 3).parse().unwrap_or(-1);
     let Some(ty) = field(row, 2).parse().ok().and_then(Type::from_oid) else {
@@ -101,10 +101,10 @@ fn smallest_unit(modifier: i32) -> Unit {
     units.into_iter().find(|(bit, _)| modifier >> 16 >> bit & 1 == 1).map_or(Unit::Year, |(_, unit)| unit)
 }
 
-/// `modifier` has what stands in brackets after the type's name, or is -1.
+/// `modifier` is the type modifier (`atttypmod`), or -1 for none.
 pub(super) fn sql_type(ty: &Type, modifier: i32) -> SqlType {
     let digits = u8::try_from(modifier).unwrap_or(6);
-    // The modifiers of lengths and precisions count a header of four bytes.
+    // Length and precision modifiers include a four-byte header.
     let size = u32::try_from(modifier - 4).ok();
     match *ty {
         Type::BOOL => SqlType::Boolean,

@@ -31,7 +31,7 @@ impl Driver for PostgresDriver {
     async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let (options, schemas) = url::options(&login.url).map_err(ConnectError::config)?;
         let mut session = PostgresSession { connection: options.connect().await?, rows: None, is_binary: Vec::new() };
-        // A server that waits for a lock does not notice that its client has left.
+        // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let lock_ms = (login.limit.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
         let mut sql = format!("SET DateStyle = ISO; SET bytea_output = hex; SET extra_float_digits = 3; SET lock_timeout = {lock_ms}");
         if let Some(schemas) = schemas {
@@ -72,7 +72,7 @@ impl Session for PostgresSession {
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
-        // The first poll sends a statement, so all are pipelined before one is awaited.
+        // Polling a future once sends its statement, so all are pipelined before any is awaited.
         let mut sent = Vec::new();
         for statement in statements {
             let mut answer = Box::pin(run(&self.connection.client, statement));
@@ -91,8 +91,8 @@ impl Session for PostgresSession {
 
     async fn query(&mut self, sql: &str) -> Result<Vec<Column>> {
         let client = &self.connection.client;
-        // Only a prepared statement tells the types, and only a simple query returns text. The lock
-        // that the transaction keeps from the first prevents a change of the table between them.
+        // Prepare the statement to get column types, then run a simple query to get text values.
+        // The transaction's lock prevents DDL between the two.
         client.batch_execute("BEGIN").await.map_err(to_connect_error)?;
         let statement = client.prepare(sql).await.map_err(to_connect_error)?;
         let columns = statement.columns().iter().map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
@@ -162,13 +162,13 @@ fn unhex(text: &str) -> Option<Vec<u8>> {
     text.strip_prefix("\\x")?.as_bytes().chunks_exact(2).map(|pair| u8::try_from(digit(pair[0])? * 16 + digit(pair[1])?).ok()).collect()
 }
 
-/// Gives the errors of a row's values the kind `Data`, and leaves out the row that they quote.
+/// Classifies errors caused by row values as `Data`, and omits the row from the message.
 fn to_connect_error(error: tokio_postgres::Error) -> ConnectError {
     let Some(refusal) = error.as_db_error() else { return from_driver_error(&error) };
     let is_data = match refusal.code().code() {
-        // A check without a name is a missing partition, which all the next rows lack too.
+        // An unnamed check violation means a missing table partition, which affects later rows too.
         "23514" => refusal.constraint().is_some(),
-        // Two keys differ as text but are equal. Each succeeds in a separate statement.
+        // One upsert had two keys that are equal but differ as text. They succeed separately.
         "21000" => true,
         "54000" => refusal.message().contains("index row"),
         code => code.starts_with("22") || code.starts_with("23"),

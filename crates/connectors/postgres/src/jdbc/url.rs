@@ -7,7 +7,7 @@ use ottla_security::secret::Secret;
 
 use crate::connection::{Options, SslMode};
 
-/// Parameters that only tune Java's driver. Strings suit any column, as with `stringtype`.
+/// Parameters that only tune Java's driver. Strings are always untyped, whatever `stringtype` is.
 const IGNORED_PARAMETERS: &[&str] = &[
     "assumeMinServerVersion",
     "binaryTransfer",
@@ -21,7 +21,7 @@ const IGNORED_PARAMETERS: &[&str] = &[
     "stringtype",
 ];
 
-/// Returns the options, and the schemas in which names are looked up.
+/// Returns the connection options and the schema search path.
 pub(super) fn options(url: &Url) -> Result<(Options, Option<String>), String> {
     let (server, mut parameters) = (url.server()?, url.parameters.clone());
     let user = parameters.take("user").ok_or("set connection.user")?;

@@ -16,7 +16,7 @@ fn row(fields: Vec<(&str, Schema, Value)>) -> Data {
     Data::new(schema.clone(), Struct::new(schema, values))
 }
 
-/// Returns the document for an index with this mapping, and the fields that are in the ledger.
+/// Returns the document written for this mapping, and the fields reported to the ledger.
 fn write_document(data: &Data, mapped: &serde_json::Value, earlier: Option<&str>) -> (String, Vec<String>) {
     let (settings, record) = (from_pairs(&[]).unwrap(), Record::new("t", Data::default(), data.clone()));
     let form = choose_encoding("", data.schema.as_deref().unwrap(), &[mapped], true).form;

@@ -1,4 +1,4 @@
-//! Previews a script that changes something, and has the server run it.
+//! Previews a SQL script that makes changes, and runs it on the SQL server.
 
 use hyper::Method;
 use ottla_connect_cli::internal::mask_url_passwords;
@@ -30,7 +30,8 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
             Effect::Select | Effect::Describe => return Err(Cause::Invalid.because("a statement that returns rows must run alone")),
             Effect::Drop(name) | Effect::Connector(Some(name)) => dropped.push(name.clone()),
             Effect::DropWithTopic(name) => {
-                // The catalog lacks this source so far, or has an older one of the same name.
+                // A source declared earlier in this script is missing or outdated in the server's
+                // catalog.
                 if statements[..at].iter().any(|earlier| matches!(&earlier.does, Effect::Declare { source, .. } if source == name)) {
                     let problem =
                         Cause::Invalid.because(format!("the script creates {name}, so no preview can tell which topic it deletes"));
@@ -61,7 +62,7 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let setting = if call.flag("fromStart")? { "SET 'auto.offset.reset'='earliest'; " } else { "" };
     let mut command = format!("ottla sql{} --execute {}", flag("url", rest.url()), shell_word(&format!("{setting}{}", shown.join(" "))));
     command.extend(call.clients().login.as_ref().map(|login| flag("user", &login.user) + " --password-file password"));
-    // The log gets only the first words, because the rest may be the content of a record.
+    // Log only the first words of each statement, because the rest may contain record data.
     let beginning = |text: &String| {
         let words = text.split(['(', '\'', ';']).next().unwrap_or_default().split_whitespace();
         let is_told = |word: &&str| !["OR", "REPLACE", "IF", "NOT", "EXISTS"].iter().any(|filler| word.eq_ignore_ascii_case(filler));

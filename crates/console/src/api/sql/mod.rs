@@ -1,8 +1,7 @@
 //! The SQL editor. Queries run on a SQL server or directly on topics. Changes need a server.
 //!
-//! Invariant: the console parses each statement and sends it alone. So a statement cannot do what
-//! the console's own routes refuse: a change while it is read-only, a connector without
-//! `--allow-connectors`, or a client setting.
+//! Invariant: each statement is parsed and sent separately, so SQL cannot bypass read-only mode,
+//! create a connector without `--allow-connectors`, or change client settings.
 
 mod changes;
 mod query;

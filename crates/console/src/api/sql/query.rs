@@ -14,8 +14,8 @@ use crate::fields::{Fields, invalid_field};
 use crate::problem::{Cause, Result};
 use crate::rest::RestClient;
 
-/// Returns the statement that gives rows and the declarations before it, unless the script is a
-/// change. Without a server to store them, declarations hold only for the query that follows.
+/// Splits a read-only script into its query and the preceding declarations. Returns `None` if it
+/// makes changes. Without a SQL server, declarations apply only to this query.
 fn as_query<'a>(call: &ApiCall, steps: &'a [ScriptStatement]) -> Option<(&'a ScriptStatement, &'a [ScriptStatement])> {
     let (last, before) = steps.split_last()?;
     let only_declares = || call.clients().settings.sql.is_none() && before.iter().all(ScriptStatement::is_declaration);

@@ -1,4 +1,4 @@
-//! The rows of a result as the page gets them. Each cell is text, so that no number loses a digit.
+//! Formats query results for the browser. Cells are strings, so that numbers keep full precision.
 
 use std::time::Duration;
 
@@ -19,12 +19,12 @@ const CELL_OVERHEAD: usize = 64;
 const MAX_CELL_BYTES: usize = 2000;
 const MAX_WARNINGS: usize = 50;
 
-/// Where a statement is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum QueryBackend {
     Server,
     Topics,
-    /// On the topics with the server's column definitions, because the server rejected the query.
+    /// Runs directly on the topics with the server's columns, because the server rejected the
+    /// query.
     Fallback,
 }
 
@@ -42,7 +42,6 @@ pub(super) struct ResultBuffer {
     /// The number of push query rows that were dropped by the rate limit.
     pub(super) skipped: usize,
     pub(super) is_cut: bool,
-    /// The query's current status message.
     pub(super) progress: Option<String>,
 }
 
@@ -73,7 +72,7 @@ impl ResultBuffer {
         }
     }
 
-    /// Adds a row of a push query, of which the page keeps only the newest.
+    /// Adds a push query row. The browser keeps only the newest rows.
     pub(super) fn add_push_row(&mut self, cells: Vec<Value>) {
         self.row_count += 1;
         self.rows.push(cells.into());
@@ -83,7 +82,7 @@ impl ResultBuffer {
         self.row_count
     }
 
-    /// Adds the answer to SHOW, DESCRIBE or EXPLAIN.
+    /// Adds the result of a SHOW, DESCRIBE or EXPLAIN statement.
     pub(super) fn add_entity(&mut self, entity: &Value) {
         let (columns, rows) = tabulate(entity);
         self.columns = columns.iter().map(|name| json!({"name": name, "type": "STRING"})).collect();
@@ -109,7 +108,7 @@ impl ResultBuffer {
         }
     }
 
-    /// Returns what is new since the last event.
+    /// Drains the buffered results into the next server-sent event.
     pub(super) fn take_event(&mut self, is_last: bool) -> Value {
         let origin = match self.origin {
             QueryBackend::Server => "server",
@@ -134,7 +133,7 @@ pub(super) fn cell(text: &str) -> Value {
     format!("{}{}", escape::escaped(kept, &['\n']), if kept.len() < text.len() { "…" } else { "" }).into()
 }
 
-/// Returns the columns and rows of the answer to SHOW, DESCRIBE or EXPLAIN.
+/// Converts a SHOW, DESCRIBE or EXPLAIN result into columns and rows.
 fn tabulate(entity: &Value) -> (Vec<String>, Vec<Vec<Value>>) {
     let is_told = |(name, _): &(&String, &Value)| !["@type", "statementText", "warnings"].contains(&name.as_str());
     let members: Vec<(&String, &Value)> = entity.as_object().into_iter().flatten().filter(is_told).collect();

@@ -23,7 +23,6 @@ pub(super) fn properties(call: &ApiCall) -> Result<Value> {
     Ok(if call.flag("fromStart")? { json!({"auto.offset.reset": "earliest"}) } else { json!({}) })
 }
 
-/// Runs a read-only statement and returns its result.
 async fn describe(rest: &RestClient, text: &str) -> Result<Value> {
     let answer = rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await?;
     Ok(array_or_empty(&answer).first().cloned().unwrap_or_default())
@@ -48,10 +47,9 @@ pub(super) async fn fetch_catalog(rest: &RestClient) -> Result<ServerCatalog> {
     Ok(ServerCatalog::new(&info, &described))
 }
 
-/// Answers SHOW, DESCRIBE or EXPLAIN.
 pub(super) async fn send_description(rest: &RestClient, text: &str, events: &EventStream) -> Result<()> {
     let (mut entity, mut answer) = (describe(rest, text).await?, ResultBuffer::new(QueryBackend::Server));
-    // ksqlDB describes a query with the settings of the session that has started it.
+    // Redact, because ksqlDB's query descriptions include the session's settings.
     redact(&mut entity, "");
     answer.add_entity(&entity);
     answer.send(events, true).await
@@ -62,7 +60,7 @@ pub(super) async fn start_query(call: &ApiCall, rest: &RestClient, text: &str) -
     rest.stream("/query-stream", "application/vnd.ksqlapi.delimited.v1", &request).await
 }
 
-/// Returns a row's cells with the digits that the server has sent.
+/// Parses a result row, preserving the exact digits of numbers.
 fn parse_row(line: &[u8]) -> Vec<Value> {
     let text = |raw: &RawValue| match raw.get() {
         "null" => Value::Null,

@@ -32,7 +32,7 @@ pub(super) enum Effect {
 
 fn declaration_effect(name: &Identifier, properties: &Properties) -> Effect {
     let topic = match properties.get("KAFKA_TOPIC").map(|property| &property.value) {
-        // The servers trim the name: ottla's of white space, and ksqlDB's of control characters too.
+        // Trim like the servers: ottla strips white space, and ksqlDB also control characters.
         Some(ottla_sql_language::Value::String(topic)) => topic.trim_matches(|it: char| !it.is_ascii_graphic()).to_owned(),
         _ => name.name.to_string(),
     };
@@ -68,7 +68,7 @@ fn classify(statement: &Statement) -> Result<Effect> {
     })
 }
 
-/// Puts a message on one line, and drops its copy of the statement, which the editor has.
+/// Collapses an error to one line and removes the quoted statement, which the editor shows.
 pub(super) fn shorten_error(mut problem: Problem) -> Problem {
     // The message may quote field names, which are untrusted producer input.
     let message = without_links(&escape::escaped(&problem.message, &['\n']));
@@ -86,17 +86,15 @@ pub(super) fn to_problem(error: &SqlError, script: &str) -> Problem {
     problem
 }
 
-/// One statement of a script.
 pub(super) struct ScriptStatement {
     /// The statement's text, including its semicolon.
     pub(super) text: String,
     pub(super) does: Effect,
-    /// Where it begins in the script, in bytes.
+    /// The statement's byte offset in the script.
     start: usize,
 }
 
 impl ScriptStatement {
-    /// Returns whether the statement only declares a topic's columns or a type name.
     pub(super) fn is_declaration(&self) -> bool {
         matches!(parse_statement(&self.text, &AnyType), Ok(Statement::CreateSource(_) | Statement::CreateType { .. }))
     }
@@ -129,21 +127,21 @@ fn statement_effect(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
             Ok(_) => return Ok(Effect::Select),
             Err(error) => error,
         },
-        // The name of a topic may have dots and hyphens.
+        // Accept `DESCRIBE` of a topic name with dots or hyphens, although it is not valid SQL.
         Err(_) if described_topic(piece.text).is_some() => return Ok(Effect::Describe),
         Err(error) => error,
     };
     Err(to_problem(&error, script))
 }
 
-/// Returns the name in a `DESCRIBE`, and the text to which its position refers.
+/// Extracts the name from a `DESCRIBE`, with the text that the name's position is relative to.
 pub(super) fn described_topic(statement: &str) -> Option<(Identifier, String)> {
     let text = with_quoted_topics(statement);
     let Statement::Describe { name, .. } = parse_statement(&text, &AnyType).ok()? else { return None };
     Some((name, text))
 }
 
-/// Builds a query on a topic. Quotes are used only if needed, as they would miss a server's stream.
+/// Builds a query on a topic. Avoids quotes if possible, so the name can match a server's stream.
 pub(crate) fn preview_query(topic: &str) -> String {
     let query = |name: &str| format!("SELECT * FROM {name} LIMIT 100;");
     let is_read_whole = sources_in(&query(topic)).is_some_and(|names| matches!(&names[..], [name] if Topics::matches_topic(name, topic)));

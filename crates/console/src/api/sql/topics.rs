@@ -1,4 +1,4 @@
-//! Answers an ad-hoc query from the topics, in the console's own process.
+//! Runs ad-hoc queries directly on topics, inside the console process.
 //!
 //! Invariant: a query uses the user's credentials, and sees only redacted records.
 //! Invariant: all resources that a query shares with the console or a broker are limited.
@@ -77,7 +77,6 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Answers SHOW TOPICS, or SHOW ALL TOPICS.
     pub(super) async fn send_topic_list(self, shows_all: bool, events: &EventStream) -> Result<()> {
         let (names, mut answer) = (self.topics().names().await?, ResultBuffer::new(QueryBackend::Topics));
         let listed: Value = names.iter().filter(|name| shows_all || !name.starts_with('_')).map(|name| json!({"name": name})).collect();
@@ -85,7 +84,7 @@ impl<'a> Reader<'a> {
         answer.send(events, true).await
     }
 
-    /// Answers a query or a DESCRIBE. Dropping the future cancels it.
+    /// Runs a query or DESCRIBE and streams the result. Dropping the future cancels it.
     pub(super) async fn send(mut self, query: &ScriptStatement, mut answer: ResultBuffer, events: &EventStream) -> Result<()> {
         self.turn = Some(self.acquire_permit(&mut answer, events).await?);
         let answer = RefCell::new(answer);
@@ -97,7 +96,8 @@ impl<'a> Reader<'a> {
                     biased;
                     () = &mut deadline => break Err(Cause::Limit.because("the query was stopped after 2 minutes").advise(LIMIT_HINT)),
                     outcome = &mut work => break outcome,
-                    // Waiting for a slow browser would also delay the limit checks.
+                    // Skip the event if the browser is slow, because waiting would delay the limit
+                    // checks.
                     _ = ticks.tick() => if events.has_capacity() {
                         let event = answer.borrow_mut().take_event(false);
                         events.send(event).await?;
@@ -114,11 +114,11 @@ impl<'a> Reader<'a> {
         outcome
     }
 
-    /// Queries wait in the order of their arrival, and none runs for long.
+    /// Waits for a query slot in FIFO order. The wait is short, because queries have a time limit.
     async fn acquire_permit(&self, answer: &mut ResultBuffer, events: &EventStream) -> Result<QueryPermit> {
         let own = Arc::clone(&self.call.clients().queries);
         let mut turn = pin!(async { Ok::<QueryPermit, AcquireError>((own.acquire_owned().await?, QUERY_SLOTS.acquire().await?)) });
-        // The events also keep proxies from closing the stream.
+        // Progress events also act as keep-alives for proxies.
         let mut ticks = interval(25 * EVENT_INTERVAL);
         loop {
             tokio::select! {
@@ -170,7 +170,7 @@ impl Drop for Reader<'_> {
     }
 }
 
-/// Returns a column as a server describes it.
+/// Formats a column like a SQL server's DESCRIBE response.
 fn column_json(column: &Column) -> Value {
     let role = match column.namespace {
         Namespace::Key => Some("KEY"),
@@ -182,7 +182,7 @@ fn column_json(column: &Column) -> Value {
 
 fn query_problem(error: anyhow::Error, script: &str) -> Problem {
     let message = error.to_string();
-    // The console has no such flag.
+    // Strip the hint about `--max-memory`, because the console has no such flag.
     let needs_memory = message.split_once(" Raise --max-memory").map(|(cause, _)| cause);
     match (needs_memory.or(error.is::<DiskLimitExceeded>().then_some(message.as_str())), error.downcast_ref::<SqlError>()) {
         (Some(cause), _) => Cause::Limit.because(cause).advise(LIMIT_HINT),

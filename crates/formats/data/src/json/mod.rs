@@ -1,4 +1,4 @@
-//! Values as JSON, with a schema or without one.
+//! Converts Connect values to and from JSON, with or without a schema.
 
 mod read;
 pub mod schemas;

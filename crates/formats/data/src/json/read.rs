@@ -15,11 +15,11 @@ use crate::validation::validate_value;
 use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
 use crate::{decimal, maps};
 
-/// The maximum memory for the nulls and defaults filled into one record. Without it, an array of
-/// empty objects would be multiplied by a schema with many fields.
+/// The maximum memory for filling one record's missing fields with nulls and defaults. An array of
+/// empty objects could otherwise expand hugely if the schema has many fields.
 const MAX_DEFAULT_FILL_BYTES: usize = 256 << 20;
 
-/// The deepest nesting of arrays and objects. Everything that walks a value recurses.
+/// The maximum nesting depth of arrays and objects. Prevents stack overflows in recursive code.
 pub const MAX_DEPTH: usize = 200;
 
 /// The JSON syntax that Kafka Connect's Jackson parser accepts.
@@ -31,7 +31,7 @@ pub const DIALECT: Dialect = Dialect {
     ..Dialect::STANDARD
 };
 
-/// Returns the text of a document in UTF-8 or UTF-16, without its byte order mark.
+/// Decodes a UTF-8 or UTF-16 document and strips its byte order mark.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
         [0, 0, ..] => return Err(ConnectError::data("the data starts with zero bytes, like the Schema Registry wire format. Use a Schema Registry converter")),
@@ -117,7 +117,7 @@ fn parse_decimal(text: &str) -> Result<BigDecimal> {
     ottla_java::decimal::parse(text).ok_or_else(|| ConnectError::data("A number's exponent is beyond the limit of 16383."))
 }
 
-/// As in Jackson, a number that is too large wraps around, and what is not a number is zero.
+/// Converts a node to a long like Jackson: overflow wraps around, and non-numbers become zero.
 pub(super) fn long_value(node: &Json<'_>) -> Result<i64> {
     match node {
         Json::Number(text) => text.parse().or_else(|_| Ok(ottla_java::decimal::long_value(&parse_decimal(text)?))),
@@ -125,7 +125,7 @@ pub(super) fn long_value(node: &Json<'_>) -> Result<i64> {
     }
 }
 
-/// Java reads a number as a decimal first, which has no negative zero.
+/// Returns the string to parse as a float. Like Java, drops the sign of negative zero.
 fn float_text<'a>(node: &'a Json<'_>) -> &'a str {
     match node {
         Json::Number(text) if !text.bytes().all(|byte| matches!(byte, b'-' | b'0' | b'.')) => text,
@@ -153,7 +153,7 @@ pub(crate) fn size_of_value(value: &Value) -> usize {
 pub struct Reader {
     replace_null_with_default: bool,
     filled_bytes: usize,
-    /// Whether a node of the wrong kind has been read as null, which its struct may not allow.
+    /// Whether a mistyped JSON node was read as null, which may be invalid for a required field.
     has_made_null: bool,
 }
 
@@ -205,7 +205,7 @@ impl Reader {
             (Type::Int16, _) => Value::Int16(long_value(node)? as i16),
             (Type::Int32, _) => Value::Int32(long_value(node)? as i32),
             (Type::Int64, _) => Value::Int64(long_value(node)?),
-            // JSON lacks these numbers, so they are written as strings. Java reads them back as 0.
+            // JSON has no NaN or infinity, so they are written as strings. Java reads them as 0.
             (Type::Float32 | Type::Float64, Json::String(text)) if ["NaN", "Infinity", "-Infinity"].contains(&text.as_ref()) => {
                 let number: f64 = text.parse().unwrap_or_default();
                 if schema.ty == Type::Float32 { Value::Float32(number as f32) } else { Value::Float64(number) }

@@ -1,8 +1,8 @@
-//! Writes and reads the schema in an envelope.
+//! Converts the `schema` member of a `JsonConverter` envelope to and from a Connect schema.
 //!
 //! Source: `JsonConverter.asJsonSchema` and `asConnectSchema`.
 //!
-//! Differs: a struct may have a default. Java writes one, but cannot read it.
+//! Differs: struct defaults are supported. Java writes them but cannot read them back.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -106,7 +106,6 @@ pub fn read(node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     build_schema(ty, node, reader)
 }
 
-/// Builds a schema from `ty` and the other attributes in `node`.
 fn build_schema(ty: Type, node: &Json<'_>, reader: &mut Reader) -> Result<SchemaRef> {
     let text = |name| node.get(name).and_then(Json::as_str).map(str::to_owned);
     let mut schema = Schema::new(ty).with_optional(matches!(node.get("optional"), Some(Json::Bool(true))));

@@ -11,15 +11,15 @@ use crate::decimal;
 use crate::validation::{has_type, java_class};
 use crate::{ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
 
-/// Defaults within defaults can multiply a small record, so they are not written beyond this size.
+/// The output size limit for writing defaults, because nested defaults can expand a record hugely.
 const MAX_BYTES_WITH_DEFAULTS: usize = 1 << 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decimals {
-    /// The unscaled value in Base64, which is `JsonConverter`'s default. A decimal without a schema
-    /// is a number, because nothing else would tell its scale.
+    /// The unscaled value in Base64 (`JsonConverter`'s default). A schemaless decimal is written as
+    /// a number instead, because its scale would be lost.
     Base64,
-    /// A number with all its digits.
+    /// A JSON number with full precision.
     Numeric,
     /// Like `Numeric`, but in a JSON string.
     Text,
@@ -29,11 +29,11 @@ pub enum Decimals {
 pub enum Times {
     /// Days or milliseconds, as `JsonConverter` writes them.
     Numeric,
-    /// `2026-03-07`, `14:05:09.042` and `2026-03-07T14:05:09.042Z`.
+    /// ISO 8601 strings: `2026-03-07`, `14:05:09.042` and `2026-03-07T14:05:09.042Z`.
     Iso,
 }
 
-/// How JSON is written. The default is `JsonConverter`'s.
+/// JSON output options. The defaults match `JsonConverter`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Style {
     pub decimals: Decimals,
@@ -47,7 +47,7 @@ impl Default for Style {
     }
 }
 
-/// Appends data as JSON without an envelope, on one line. After an error, `out` is as it was.
+/// Appends data as one line of JSON without a schema envelope. On error, `out` is left unchanged.
 pub fn write_plain(out: &mut Vec<u8>, data: &Data, style: Style) -> Result<()> {
     let start = out.len();
     style.write(out, data.schema.as_deref(), &data.value).inspect_err(|_| out.truncate(start))

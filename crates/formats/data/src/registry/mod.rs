@@ -1,7 +1,7 @@
 //! Converts values to and from the Schema Registry formats: Avro, Protobuf and JSON Schema.
 //!
-//! Each format makes the text of a schema from a [`Schema`], and a [`ValueCodec`] from a registered text.
-//! The plan reads and writes records. The caller talks to the registry.
+//! Each format generates schema text from a [`Schema`], and builds a [`ValueCodec`] from registered
+//! schema text to read and write records. Registry requests are left to the caller.
 
 mod avro;
 mod fuzz;
@@ -20,7 +20,7 @@ pub use self::model::{ValueCodec, WarnFn};
 pub use self::options::Options;
 use crate::{Result, Schema};
 
-/// Returns the text to register for a schema, or for values without one.
+/// Generates the schema text to register. Pass `None` for schemaless values.
 pub fn text(schema_type: SchemaType, schema: Option<&Schema>, options: Options) -> Result<String> {
     match schema_type {
         SchemaType::Avro => avro::text::generate_schema(schema, options),
@@ -29,7 +29,7 @@ pub fn text(schema_type: SchemaType, schema: Option<&Schema>, options: Options) 
     }
 }
 
-/// Returns the reader and writer of a schema's records. `path` holds the indexes of a Protobuf message.
+/// Builds the record codec for a schema. `path` holds the Protobuf message indexes.
 pub fn build_codec(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
     match parsed.schema_type() {
         SchemaType::Avro => avro::plan::build_codec(parsed, options),

@@ -20,7 +20,7 @@ const MAX_PROTOBUF_TYPES: usize = 500_000;
 /// A callback that receives a one-line warning for the user.
 pub type WarnFn<'a> = &'a dyn Fn(&str);
 
-/// Reads and writes the records of one registered schema, without the schema's id.
+/// Reads and writes record payloads for one registered schema, excluding the schema id prefix.
 pub trait ValueCodec: Send + Sync {
     /// Returns `None` if the schema allows every value.
     fn schema(&self) -> Option<&SchemaRef>;
@@ -105,7 +105,7 @@ pub(super) fn to_integer(value: &Value, schema: &Schema) -> Result<i64> {
     from_integer(number, schema).map(|_| number)
 }
 
-/// Returns the number for a value, if the schema holds it without rounding.
+/// Converts a value to a double. Fails if the schema's type cannot represent it exactly.
 pub(super) fn to_double(value: &Value, schema: &Schema) -> Result<f64> {
     let number = match *value {
         Value::Float32(number) => Some(number.into()),
@@ -123,7 +123,7 @@ pub(super) fn from_bytes(bytes: Bytes, schema: &Schema) -> Result<Value> {
     }
 }
 
-/// Returns the bytes for a value. A decimal is never rounded.
+/// Converts a value to bytes. Fails if a decimal would need rounding.
 pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, [u8]>> {
     match (value, schema.logical()) {
         (Value::Bytes(bytes), None) => Ok(Cow::Borrowed(bytes)),
@@ -132,7 +132,7 @@ pub(super) fn to_bytes<'a>(value: &'a Value, schema: &Schema) -> Result<Cow<'a, 
     }
 }
 
-/// Returns the names and values of a struct's fields. A default replaces a null.
+/// Returns a struct's field names and values, replacing nulls with defaults.
 pub(super) fn field_values(fields: &Struct, options: Options) -> impl Iterator<Item = (&str, &Value)> {
     fields.schema().fields().iter().zip(fields.values()).map(move |(field, value)| {
         let default = field.schema.default.as_ref().filter(|_| value.is_null() && !(options.keeps_nulls && field.schema.optional));
@@ -140,7 +140,7 @@ pub(super) fn field_values(fields: &Struct, options: Options) -> impl Iterator<I
     })
 }
 
-/// Returns the member that is set, if the value is a struct that stands for a union.
+/// If the value is a struct that represents a union, returns its non-null member.
 pub(super) fn union_member(value: &Value) -> Option<(&str, &Value)> {
     let Value::Struct(fields) = value else { return None };
     let set = fields.schema().fields().iter().zip(fields.values()).find(|(_, value)| !value.is_null());
@@ -223,12 +223,12 @@ pub(super) fn enum_symbols<'a>(schema: &'a Schema, parameter: &'a str) -> impl I
     schema.parameters.iter().filter_map(move |(key, value)| Some((key.strip_prefix(parameter)?.strip_prefix('.')?, value.as_str())))
 }
 
-/// Returns whether a map's keys can be those of a JSON object or of an Avro map.
+/// Returns whether this key schema is valid for a JSON object or an Avro map.
 pub(super) fn is_plain_key(key: &Schema) -> bool {
     key.ty == Type::String && !key.optional
 }
 
-/// Keeps the last entry of each key, as a map on the wire may repeat one.
+/// Builds a map from decoded entries. For duplicate keys, the last entry wins.
 pub(super) fn map_from_entries(entries: Vec<(Value, Value)>) -> Value {
     if entries.len() < 2 {
         return Value::Map(entries);

@@ -1,4 +1,4 @@
-//! Tests of the three formats without a registry.
+//! Tests Avro, Protobuf and JSON Schema conversion without a registry.
 
 use ottla_schema::{CodecOptions, SchemaType, Strictness};
 use proptest::prelude::*;
@@ -164,7 +164,7 @@ fn the_members_of_a_union_are_told_apart_by_their_namespaces() {
 
 #[test]
 fn a_type_name_resolves_in_its_original_namespace() {
-    // Printed as one text, the last `U` stands in the namespace `a`, where it would mean `a.U`.
+    // If the schemas were inlined, the last `U` would be in namespace `a` and resolve to `a.U`.
     let with = |name: &str, of: &str| format!(r#"{{"type":"record","name":"{name}","fields":[{{"name":"n","type":{of}}}]}}"#);
     let dependencies = [("U", with("U", r#""int""#)), ("a.V", with("a.V", r#""U""#))];
     let dependencies = dependencies.map(|(name, text)| ottla_schema::Dependency { name: name.to_owned(), text: text.into() });

@@ -1,7 +1,7 @@
-//! The ready-made schemas, under the names that Confluent's Datagen connector gives them.
+//! The built-in quickstart schemas, named as in Confluent's Datagen connector.
 //!
-//! Each has the record name, the fields, the types and the key of the original, and the values on
-//! which tutorials filter or join. People, addresses and ids are made up.
+//! Each matches Confluent's schema in record name, fields, types, key, and the values that
+//! tutorials filter or join on. People, addresses and ids are fictitious.
 
 use ottla_wire::common::suggest::closest;
 

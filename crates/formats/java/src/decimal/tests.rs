@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::*;
 
-/// tests/golden/decimals/Cases.java writes the table, and explains it.
+/// The test cases are generated and documented by tests/golden/decimals/Cases.java.
 #[test]
 fn decimals_match_java() {
     for line in include_str!("../../../../../tests/golden/decimals/cases.jsonl").lines() {
@@ -33,7 +33,7 @@ fn decimals_match_java() {
 fn digits_and_exponents_have_limits() {
     assert!(parse(&"9".repeat(MAX_NUMBER_CHARS)).is_some() && parse("1e16383").is_some() && parse("1e-16383").is_some());
     assert_eq!([&"9".repeat(MAX_NUMBER_CHARS + 1), "1e16384", "0.1e-16383"].map(parse), [None, None, None]);
-    // Neither of these would end if it computed the power of ten.
+    // These cases would hang if the implementation computed the huge power of ten.
     let tiny = from_bytes(&[1], i64::MAX);
     assert_eq!((set_scale(&tiny, 2), long_value(&tiny)), (None, 0));
 }

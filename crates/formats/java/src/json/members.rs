@@ -1,4 +1,4 @@
-//! The members of an object, in the order of the text.
+//! The members of a JSON object, in source order.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -67,7 +67,7 @@ impl<'a> Members<'a> {
         self.list.iter_mut().map(|(_, value)| value)
     }
 
-    /// Adds, removes or moves members, and then merges those that have one name.
+    /// Lets `change` modify the member list, and then merges members with duplicate names.
     pub fn edit(&mut self, change: impl FnOnce(&mut Vec<Member<'a>>)) {
         change(&mut self.list);
         self.merge_duplicates();

@@ -1,11 +1,11 @@
-//! JSON as Jackson reads and writes it. A [`Parser`] turns a text into a [`Json`] by the rules of a
-//! [`Dialect`], and the functions that take an `out` append JSON to it.
+//! Jackson-compatible JSON. A [`Parser`] parses text into a [`Json`] tree according to a
+//! [`Dialect`]. The writer functions append JSON to an `out` buffer.
 //!
-//! `serde_json` is unsuitable: it rounds long numbers, knows neither comments nor `NaN`, nests only
-//! 128 levels deep, and escapes in lower case.
+//! `serde_json` is unsuitable: it rounds long numbers, rejects comments and `NaN`, limits nesting
+//! to 128 levels, and writes lowercase escapes.
 //!
-//! Invariant: a schema's id depends on every byte of its canonical text, so what is written here
-//! never changes. `tests/golden/json` tests this module and its callers against Jackson.
+//! Invariant: the output format must never change, because schema ids depend on the exact canonical
+//! text. `tests/golden/json` tests this module and its callers against Jackson.
 
 mod members;
 mod parser;

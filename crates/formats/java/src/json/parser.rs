@@ -1,4 +1,4 @@
-//! Reads JSON text, as a whole or piece by piece.
+//! A JSON parser that reads whole documents or individual tokens.
 
 use std::borrow::Cow;
 use std::fmt::{self, Display};
@@ -7,7 +7,7 @@ use super::members::Members;
 use super::tree::Json;
 use super::write::needs_escape;
 
-/// What a reader allows. Each of the Java programs that ottla replaces configures Jackson itself.
+/// Parser options. Each Java program that ottla replaces configures Jackson differently.
 #[derive(Clone, Copy, Debug)]
 pub struct Dialect {
     /// `// …` and `/* … */` count as white space.
@@ -75,9 +75,9 @@ impl<'a> Parser<'a> {
         Parser { text, at: 0, dialect, values: 0 }
     }
 
-    /// Reads the first value of a document and leaves what follows it, as Jackson's `readTree` does.
+    /// Parses the first value and ignores trailing input, like Jackson's `readTree`.
     ///
-    /// Differs: Jackson reads `true,false` as `true`, and so loses the rest of a line of CSV.
+    /// Differs: Jackson accepts the CSV line `true,false` as `true`, silently dropping the rest.
     pub fn first(&mut self) -> Result<Json<'a>> {
         let json = self.value()?;
         let is_word = matches!(json, Json::Number(_) | Json::Null | Json::Bool(_));
@@ -89,7 +89,7 @@ impl<'a> Parser<'a> {
         self.parse_nested(0)
     }
 
-    /// Checks that only white space is left.
+    /// Fails if anything but white space remains.
     pub fn end(&mut self) -> Result<()> {
         if self.peek().is_some() { Err(self.expected("the end of the text")) } else { Ok(()) }
     }
@@ -150,7 +150,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Returns `false` if no complete comment comes next.
+    /// Skips a comment. Returns `false` if there is none or it is unterminated.
     #[cold]
     fn skip_comment(&mut self) -> bool {
         let rest = self.rest();
@@ -189,7 +189,7 @@ impl<'a> Parser<'a> {
         if self.eat(b':') { Ok(name) } else { Err(self.expected("':'")) }
     }
 
-    /// Reads what follows an item, and returns whether it is the closing bracket.
+    /// Consumes the comma or closing bracket after an item. Returns `true` for the bracket.
     #[inline]
     pub fn closes(&mut self, bracket: u8) -> Result<bool> {
         if self.eat(b',') {
@@ -201,7 +201,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Returns the text of the next value. Of an object, it checks only that its braces close.
+    /// Skips the next value and returns its text. Objects are only checked for balanced braces.
     pub fn skip(&mut self) -> Result<&'a str> {
         let (is_object, start) = (self.peek() == Some(b'{'), self.at);
         if !is_object {
@@ -323,7 +323,7 @@ impl<'a> Parser<'a> {
         Ok(Json::Number(self.text[start..self.at].into()))
     }
 
-    /// Reads a string from behind its opening quote.
+    /// Parses a string whose opening quote was already consumed.
     #[inline]
     fn string(&mut self) -> Result<Cow<'a, str>> {
         let plain = self.plain();
@@ -343,7 +343,7 @@ impl<'a> Parser<'a> {
         &rest[..length]
     }
 
-    /// Reads the rest of a string whose `start` did not end in the closing quote.
+    /// Parses and unescapes the rest of a string. `start` is the escape-free prefix already read.
     fn unescape_rest(&mut self, start: &str) -> Result<String> {
         let mut text = start.to_owned();
         while self.byte() == Some(b'\\') {

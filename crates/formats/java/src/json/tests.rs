@@ -1,11 +1,11 @@
-//! The parser and the writer against Jackson and against `serde_json`.
+//! Tests the parser and writer against Jackson and `serde_json`.
 
 use proptest::prelude::*;
 
 use super::*;
 use crate::decimal;
 
-/// Prints as Jackson does when it holds numbers as decimals.
+/// Formats JSON like Jackson with numbers parsed as `BigDecimal`.
 fn exact_text(mut json: Json<'_>) -> String {
     json.edit(&mut |json| {
         if let Json::Number(text) = json {
@@ -15,7 +15,7 @@ fn exact_text(mut json: Json<'_>) -> String {
     json.to_string()
 }
 
-/// tests/golden/json/Cases.java writes the table, and explains it.
+/// The test cases are generated and documented by tests/golden/json/Cases.java.
 #[test]
 fn each_dialect_option_matches_jackson() {
     let dialects = [

@@ -15,9 +15,9 @@ pub enum Json<'a> {
     #[default]
     Null,
     Bool(bool),
-    /// A number as it was written.
+    /// A number, stored as its source text.
     Number(Cow<'a, str>),
-    /// A number that Java holds as a double, as in an Avro schema. The parser makes none.
+    /// A number that Java stores as a double, as in Avro schemas. Never produced by the parser.
     Double(f64),
     String(Cow<'a, str>),
     Array(Vec<Json<'a>>),
@@ -39,7 +39,7 @@ impl<'a> Json<'a> {
         if let Json::Object(members) = self { Some(members) } else { None }
     }
 
-    /// Returns a member, even if it is null.
+    /// Looks up an object member. An explicit null is returned as `Some`.
     pub fn get(&self, name: &str) -> Option<&Json<'a>> {
         self.members()?.get(name)
     }
@@ -48,7 +48,7 @@ impl<'a> Json<'a> {
         if let Json::String(text) = self { Some(text) } else { None }
     }
 
-    /// Returns a number that has no fraction or exponent and fits 64 bits.
+    /// Returns the value if it is an integer literal that fits in an `i64`.
     #[inline]
     pub fn as_long(&self) -> Option<i64> {
         if let Json::Number(text) = self { text.parse().ok() } else { None }
@@ -63,8 +63,7 @@ impl<'a> Json<'a> {
         std::ptr::from_ref(self).addr()
     }
 
-    /// Returns a hash that ignores the order of members. `known` keeps those of arrays and objects
-    /// by their addresses, so that nested values are hashed once.
+    /// Returns a hash that ignores member order. `known` caches array and object hashes by address.
     pub fn fingerprint(&self, known: &mut HashMap<usize, u64>) -> u64 {
         if let Some(hash) = known.get(&self.address()) {
             return *hash;
@@ -85,7 +84,8 @@ impl<'a> Json<'a> {
         *known.entry(self.address()).or_insert(hasher.finish())
     }
 
-    /// Calls `change` on every value, children first. No value is moved before its call.
+    /// Calls `change` on every value, children first. Each value is visited at its original
+    /// address.
     pub fn edit(&mut self, change: &mut impl FnMut(&mut Json<'a>)) {
         match self {
             Json::Array(items) => items.iter_mut().for_each(|item| item.edit(change)),
@@ -108,7 +108,7 @@ impl<'a> Json<'a> {
         }
     }
 
-    /// Returns serde's value, which holds a long number as the nearest `f64`.
+    /// Converts to a `serde_json` value, rounding long numbers to the nearest `f64`.
     pub fn to_value(&self) -> Value {
         match self {
             Json::Null => Value::Null,
@@ -144,7 +144,7 @@ impl<'a> From<&'a Value> for Json<'a> {
     }
 }
 
-/// A member that is absent is null.
+/// Indexing by a missing member name returns null.
 impl<'a> Index<&str> for Json<'a> {
     type Output = Json<'a>;
 

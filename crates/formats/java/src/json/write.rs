@@ -1,4 +1,4 @@
-//! Writes JSON with the escapes and numbers of Jackson.
+//! Writes JSON with Jackson's string escaping and number formatting.
 
 use std::fmt::{self, Debug, Display, UpperExp};
 use std::io::Write;
@@ -29,20 +29,19 @@ pub fn escape(out: &mut Vec<u8>, unit: u16) {
     }
 }
 
-/// Returns whether the bytes are ASCII and need no escape. It has no early exit, so that the
-/// compiler can test many bytes at once.
+/// Returns whether the bytes are ASCII and need no escaping. Avoids early exit so it vectorizes.
 #[inline]
 pub fn is_plain_ascii(bytes: &[u8]) -> bool {
     !bytes.iter().fold(false, |found, &byte| found | needs_escape(byte) | (byte >= 0x80))
 }
 
-/// Writes a string as Jackson does into a Java string, such as a schema's text.
+/// Writes a JSON string like Jackson's character-based generator, which is used for schema text.
 pub fn string(out: &mut Vec<u8>, text: &str) {
     write_string(out, text, false);
 }
 
-/// Writes a string as Jackson does into bytes, such as a record. There it also escapes both halves
-/// of a character above U+FFFF.
+/// Writes a JSON string like Jackson's byte-based generator, which is used for records. Characters
+/// above U+FFFF are escaped as surrogate pairs.
 pub fn stream_string(out: &mut Vec<u8>, text: &str) {
     write_string(out, text, true);
 }
@@ -50,13 +49,13 @@ pub fn stream_string(out: &mut Vec<u8>, text: &str) {
 /// Inlined, so that `escapes_surrogates` is a compile-time constant.
 #[inline(always)]
 fn write_string(out: &mut Vec<u8>, text: &str, escapes_surrogates: bool) {
-    // UTF-8 begins a character above U+FFFF with 0xf0 or more, and never has 0xff.
+    // In UTF-8, characters above U+FFFF start with a byte >= 0xf0, and 0xff never occurs.
     let first_escaped = if escapes_surrogates { 0xf0 } else { 0xff };
     let is_escaped = |byte: u8| !(b' '..first_escaped).contains(&byte) | (byte == b'"') | (byte == b'\\');
     out.reserve(text.len() + 2);
     out.push(b'"');
     let mut rest = text;
-    // A test without an early exit compiles to vector instructions, and most strings pass it.
+    // Most strings need no escaping. Check with `fold`, which vectorizes, unlike `any`.
     if text.bytes().fold(false, |found, byte| found | is_escaped(byte)) {
         while let Some(at) = rest.bytes().position(is_escaped) {
             out.extend_from_slice(&rest.as_bytes()[..at]);
@@ -75,7 +74,7 @@ pub fn base64(out: &mut Vec<u8>, bytes: &[u8]) {
     STANDARD.encode_slice(bytes, &mut out[start..]).expect("there is room");
 }
 
-/// Writes bytes as a string with one character for each.
+/// Writes bytes as a JSON string with one Latin-1 character per byte.
 pub fn latin1(out: &mut Vec<u8>, bytes: &[u8]) {
     out.push(b'"');
     for &byte in bytes {
@@ -130,7 +129,7 @@ pub fn real<T: Copy + Debug + UpperExp + FromStr + PartialEq + Into<f64>>(out: &
     out.drain(unwanted);
 }
 
-/// Writes a value on one line without blanks.
+/// Writes a value as compact JSON.
 pub fn value(out: &mut Vec<u8>, json: &Json<'_>) {
     match json {
         Json::Null => out.extend_from_slice(b"null"),
@@ -159,7 +158,7 @@ pub fn value(out: &mut Vec<u8>, json: &Json<'_>) {
     }
 }
 
-/// Prints on one line without blanks, as Jackson's `JsonNode.toString` does.
+/// Formats as compact JSON, like Jackson's `JsonNode.toString`.
 impl Display for Json<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = Vec::new();
@@ -185,7 +184,7 @@ pub fn list<T, E>(
     Ok(())
 }
 
-/// Ends an array or an object in which a comma follows every item.
+/// Closes an array or object, removing the trailing comma after its last item.
 #[inline]
 pub fn close(out: &mut Vec<u8>, bracket: u8) {
     match out.last_mut() {
@@ -195,7 +194,7 @@ pub fn close(out: &mut Vec<u8>, bracket: u8) {
 }
 
 pub fn pretty_print(json: &str) -> String {
-    // Deeper lines are not indented further, or spaces could make a text a hundred times as long.
+    // Cap the indentation, or deep nesting could make the output a hundred times larger.
     const MAX_LEVELS: usize = 32;
     let mut out = String::new();
     let (mut depth, mut in_string, mut escaped, mut previous) = (0, false, false, ' ');

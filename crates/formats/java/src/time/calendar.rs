@@ -1,6 +1,6 @@
-//! Days since 1970, and their years, months and weeks. The year before 1 is 0.
+//! Converts between epoch days and years, months and weeks. Year 0 is 1 BC.
 //!
-//! jiff is not used because its years end at 9999, and records can have later ones.
+//! jiff is not used because it only supports years up to 9999, and records can exceed that.
 
 use super::text::push_number;
 
@@ -38,7 +38,7 @@ impl Calendar {
         if self.is_gregorian(gregorian) { gregorian } else { common - 719_470 }
     }
 
-    /// Returns the Sunday that begins the week of 1 January, which is the first week in America.
+    /// Returns the first day of week 1 under US rules: the Sunday on or before 1 January.
     pub(super) fn first_week(self, year: i64) -> i64 {
         week_start(self.epoch_day(year, 1, 1))
     }
@@ -48,7 +48,7 @@ impl Calendar {
     }
 }
 
-/// Returns the year, month and day.
+/// Converts an epoch day to a year, month and day.
 pub fn civil(days: i64) -> (i64, i64, i64) {
     Calendar::Iso.civil(days)
 }
@@ -62,7 +62,7 @@ pub fn month_length(year: i64, month: i64) -> i64 {
     epoch_day(year, month + 1, 1) - epoch_day(year, month, 1)
 }
 
-/// Returns the Sunday that begins the week of a day.
+/// Returns the Sunday on or before the given epoch day.
 pub(super) fn week_start(days: i64) -> i64 {
     days - (days + 4).rem_euclid(7)
 }
@@ -70,7 +70,7 @@ pub(super) fn week_start(days: i64) -> i64 {
 /// Prints days since 1970 as `LocalDate.toString` does: `2026-03-07`, or `+12026-03-07`.
 pub fn format_date(days: i64) -> String {
     let (year, month, day) = civil(days);
-    // Most callers append a time.
+    // Reserve extra capacity, because most callers append a time.
     let mut text = String::with_capacity(32);
     if year > 9999 {
         text.push('+');

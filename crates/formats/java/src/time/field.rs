@@ -9,7 +9,7 @@ const MAX_YEAR: i64 = 999_999_999;
 pub(super) const DAY_NANOS: i64 = 86_400_000_000_000;
 pub(super) const JULIAN_DAY_OF_EPOCH: i64 = 40_587;
 
-/// The fields of a date come first.
+/// A date or time field. Date fields are declared before time fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Field {
     Era,
@@ -20,7 +20,7 @@ pub(super) enum Field {
     Month,
     WeekOfYear,
     WeekOfMonth,
-    /// The week and the day within it, if weeks begin on the first of the month.
+    /// The aligned week and weekday, for which week 1 starts on the first day of the month.
     AlignedWeek,
     AlignedDay,
     JulianDay,
@@ -104,7 +104,7 @@ impl Field {
         }
     }
 
-    /// Returns the name of a value, or nothing if the value is out of range.
+    /// Returns a value's name, such as a month name, or `None` if it is out of range.
     pub(super) fn name(self, value: i64, style: NameStyle) -> Option<&'static str> {
         let names: &[&str] = match (self, style) {
             (Field::Era, NameStyle::Short) => &["BC", "AD"],
@@ -151,7 +151,7 @@ impl Field {
     }
 }
 
-/// A day since 1970 in a calendar.
+/// An epoch day and the calendar used to interpret it.
 #[derive(Clone, Copy)]
 pub(super) struct Date {
     calendar: Calendar,

@@ -1,7 +1,7 @@
-//! Java's two kinds of date patterns, with the names and the weeks of American English.
+//! Java's two date pattern languages, using US English names and week rules.
 //!
-//! The two only look alike. Unlike [`SimpleDateFormat`], [`DateTimeFormatter`] has optional
-//! sections, strict parsing, and other meanings for letters such as `S` and `u`.
+//! They look alike but are incompatible. Unlike [`SimpleDateFormat`], [`DateTimeFormatter`] has
+//! optional sections, strict parsing, and other meanings for letters such as `S` and `u`.
 
 pub mod calendar;
 mod field;

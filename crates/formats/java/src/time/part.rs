@@ -13,7 +13,7 @@ pub(super) enum Part {
         form: OffsetFormat,
         zero: &'static str,
     },
-    /// `GMT`, and then the offset if there is one.
+    /// `GMT`, followed by the UTC offset unless it is zero.
     GmtOffset(OffsetFormat),
     ZoneId,
     ZoneName {
@@ -37,11 +37,11 @@ pub(super) enum NumberStyle {
     Signed,
     /// A year, printed with `+` if it exceeds the minimum width.
     Year,
-    /// The last two digits of a year from 2000 on.
+    /// A two-digit year, relative to 2000.
     ShortYear,
     /// The sign and the last two digits of a year.
     SignedShortYear,
-    /// The first digits of the nanoseconds.
+    /// The fraction of a second.
     Fraction,
 }
 
@@ -56,7 +56,7 @@ impl Part {
     }
 }
 
-/// Compiles a pattern without sections, which `SimpleDateFormat` and Joda-Time have.
+/// Compiles a `SimpleDateFormat` or Joda-Time pattern. Neither has optional sections.
 pub(super) fn compile_flat(pattern: &str, part: fn(char, usize) -> Result<Part, String>) -> Result<Vec<Part>, String> {
     let mut parts = Vec::new();
     for token in tokenize(pattern) {

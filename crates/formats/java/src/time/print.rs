@@ -1,4 +1,4 @@
-//! Prints a date, a time or both by a pattern.
+//! Formats dates and times using a compiled pattern.
 
 use super::calendar::{Calendar, DAY_MS};
 use super::field::{Date, Field};

@@ -35,7 +35,7 @@ pub(super) fn tokenize(pattern: &str) -> impl Iterator<Item = Token> {
     })
 }
 
-/// Prints a number with at least `width` digits, which do not count its sign.
+/// Appends a number, zero-padded to `width` digits excluding the sign.
 pub(super) fn push_number(out: &mut String, number: i64, width: usize) {
     let mut buffer = itoa::Buffer::new();
     let digits = buffer.format(number.unsigned_abs());
@@ -46,7 +46,6 @@ pub(super) fn push_number(out: &mut String, number: i64, width: usize) {
     out.push_str(digits);
 }
 
-/// Strips `word` from the start of `rest`, ignoring case.
 pub(super) fn eat_ignore_case(rest: &mut &str, word: &str) -> Option<()> {
     *rest = rest.split_at_checked(word.len()).filter(|(front, _)| front.eq_ignore_ascii_case(word))?.1;
     Some(())
@@ -59,7 +58,7 @@ pub(super) fn leading_digits(text: &str) -> usize {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetFormat {
     separator: &'static str,
-    /// How many of hours, minutes and seconds are always printed. Up to `most` are if non-zero.
+    /// The minimum number of components (hours, minutes, seconds) to print. `most` is the maximum.
     least: usize,
     most: usize,
     hour_digits: usize,
@@ -73,7 +72,7 @@ impl OffsetFormat {
         OffsetFormat { separator, least, most, hour_digits: 2 }
     }
 
-    /// Returns the form in which the hours need no leading zero.
+    /// Returns this format without zero-padding for the hours.
     pub(super) const fn unpadded(self) -> OffsetFormat {
         OffsetFormat { hour_digits: 1, ..self }
     }
@@ -94,7 +93,7 @@ impl OffsetFormat {
         }
     }
 
-    /// Reads an offset of less than a day, and returns its seconds. Reads nothing if it fails.
+    /// Parses a UTC offset under 24 hours into seconds. Consumes no input on failure.
     pub(super) fn read(self, text: &mut &str) -> Option<i64> {
         let mut rest = text.strip_prefix(['+', '-'])?;
         let mut seconds = 0;

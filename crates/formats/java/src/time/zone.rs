@@ -1,4 +1,4 @@
-//! Time zones with the names that Java's `ZoneId` knows. The rules come from the system's database.
+//! Time zones, named as in Java's `ZoneId`. The rules come from the system's tz database.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -100,7 +100,7 @@ impl ZoneId {
         Some(ZoneId { id: id.into(), rules: TimeZone::fixed(offset), parsed_name: None })
     }
 
-    /// Reads the name with which `text` begins, and returns its length too.
+    /// Parses a zone name at the start of `text`. Returns the zone and the name's length.
     pub(super) fn parse_name_prefix(text: &str) -> Option<(ZoneId, usize)> {
         let begins = |name: &str| text.get(..name.len()).is_some_and(|front| front.eq_ignore_ascii_case(name));
         let names = PARSABLE_NAMES.iter().flat_map(|(short, long, region, _)| [(short, *short, region), (long, *short, region)]);
@@ -108,7 +108,7 @@ impl ZoneId {
         Some((ZoneId { parsed_name: Some(short), ..ZoneId::parse(region).ok()? }, name.len()))
     }
 
-    /// Returns the seconds east of Greenwich at an instant.
+    /// Returns the UTC offset in seconds at the given instant.
     pub fn offset_at(&self, ms: i64) -> i64 {
         self.rules.to_offset(clamped_timestamp(ms)).seconds().into()
     }
@@ -128,10 +128,10 @@ impl ZoneId {
         .into()
     }
 
-    /// Prints a name such as `PDT` or `Pacific Daylight Time`. An offset's name is its id, and a
-    /// region that Java 17 does not know has the system's abbreviation.
+    /// Appends a zone name such as `PDT` or `Pacific Daylight Time`. Fixed offsets use their id,
+    /// and regions unknown to Java 17 use the system's abbreviation.
     ///
-    /// Differs: Java has the two names of Windhoek the wrong way round.
+    /// Differs: Java swaps the standard and daylight names for Windhoek.
     pub(super) fn push_name(&self, ms: i64, is_long: bool, out: &mut String) {
         let info = self.rules.to_offset_info(clamped_timestamp(ms));
         let is_daylight = match &*self.id {
@@ -147,7 +147,7 @@ impl ZoneId {
     }
 }
 
-/// Reads the name of a zone as `SimpleDateFormat` does, and returns its seconds east of Greenwich.
+/// Parses a zone name like `SimpleDateFormat`, and returns its UTC offset in seconds.
 pub(super) fn read_named_offset(rest: &mut &str) -> Option<i64> {
     PARSABLE_NAMES.iter().find_map(|(short, long, _, hours)| {
         let seconds = (*hours)? * 3600;
@@ -155,7 +155,7 @@ pub(super) fn read_named_offset(rest: &mut &str) -> Option<i64> {
     })
 }
 
-/// Clamps to the years -9999 to 9999, so the outermost offsets also apply beyond them.
+/// Clamps to the years -9999 to 9999. Times outside that range use the UTC offset at the boundary.
 fn clamped_timestamp(ms: i64) -> Timestamp {
     Timestamp::from_millisecond(ms).unwrap_or(if ms < 0 { Timestamp::MIN } else { Timestamp::MAX })
 }

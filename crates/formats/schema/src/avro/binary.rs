@@ -1,7 +1,7 @@
-//! Avro's binary encoding of single values. Everything that reads or writes a record uses it.
+//! Primitives for Avro's binary encoding, shared by all record readers and writers.
 //!
-//! Differs from Java's `BinaryDecoder`, which makes up a value for these: a boolean other than 0
-//! and 1, a number with too many bits for its type, and a string that is not UTF-8 are errors.
+//! Differs from Java's lenient `BinaryDecoder`: booleans other than 0 and 1, numbers that overflow
+//! their type, and invalid UTF-8 strings are errors.
 
 use crate::fault::Fault;
 
@@ -10,12 +10,13 @@ use crate::fault::Fault;
 pub struct Input<'a> {
     rest: &'a [u8],
     size: usize,
-    /// Nulls and empty records take no bytes, so a record's size alone does not bound the work.
+    /// The remaining value budget. Needed because nulls and empty records take zero bytes.
     values_left: usize,
 }
 
 impl<'a> Input<'a> {
-    /// `max_values` limits the items of all blocks, plus what the caller [spends](Self::spend).
+    /// `max_values` limits the total of array items, map entries and [`spend`](Self::spend)
+    /// charges.
     #[inline]
     pub fn new(bytes: &'a [u8], max_values: usize) -> Input<'a> {
         Input { rest: bytes, size: bytes.len(), values_left: max_values }
@@ -114,20 +115,20 @@ impl<'a> Input<'a> {
         decode_utf8(self.bytes()?)
     }
 
-    /// Checks a string and returns its bytes. For ASCII this is faster than making a `str`.
+    /// Reads a string as validated UTF-8 bytes. For ASCII this is faster than creating a `str`.
     #[inline]
     pub(super) fn string_bytes(&mut self) -> Result<&'a [u8], Fault> {
         let bytes = self.bytes()?;
         if bytes.is_ascii() { Ok(bytes) } else { decode_utf8(bytes).map(str::as_bytes) }
     }
 
-    /// Returns the position of one of a union's `count` branches.
+    /// Reads a union branch index, which must be less than `count`.
     #[inline]
     pub fn branch(&mut self, count: usize) -> Result<usize, Fault> {
         self.index(count, "branch")
     }
 
-    /// Returns the position of one of an enum's `count` symbols.
+    /// Reads an enum symbol index, which must be less than `count`.
     #[inline]
     pub fn symbol(&mut self, count: usize) -> Result<usize, Fault> {
         self.index(count, "symbol")
@@ -140,12 +141,12 @@ impl<'a> Input<'a> {
         position.ok_or_else(|| Fault::new(format!("there is no {what} with the index {index}; the type has {count}")))
     }
 
-    /// Returns the number of items in the next block of an array or a map; 0 at its end.
+    /// Reads the item count of the next array or map block. Returns 0 after the last block.
     #[inline]
     pub fn block(&mut self) -> Result<usize, Fault> {
         let signed = self.long()?;
         if signed < 0 {
-            // The size in bytes follows, for readers that skip the block.
+            // Ignore the block's byte size, which is only needed to skip the block.
             self.long()?;
         }
         let count = usize::try_from(signed.unsigned_abs()).unwrap_or(usize::MAX);
@@ -159,7 +160,7 @@ pub(super) fn decode_utf8(bytes: &[u8]) -> Result<&str, Fault> {
     str::from_utf8(bytes).map_err(|error| Fault::new(format!("the string is not UTF-8 at its byte {}", error.valid_up_to())))
 }
 
-/// Writes an int, a long, a length, the count of a block, or the position of a branch or a symbol.
+/// Writes a zigzag varint, as used for ints, longs, lengths, block counts and indexes.
 #[inline]
 pub fn write_long(out: &mut Vec<u8>, value: i64) {
     let mut rest = ((value << 1) ^ (value >> 63)) as u64;
@@ -176,7 +177,7 @@ pub fn write_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Terminates a single-block array or map. If `count` is 0, it already is the terminator.
+/// Writes the end marker of a single-block array or map. An empty block needs no extra marker.
 #[inline]
 pub fn end_block(out: &mut Vec<u8>, count: usize) {
     out.extend((count > 0).then_some(0));

@@ -1,4 +1,4 @@
-//! Turns a binary record into JSON text in one pass, without a tree.
+//! Decodes a binary Avro record to JSON text in one pass, without building a tree.
 //!
 //! Differs from `kafka-avro-console-consumer`: bytes after the value and strings that are not UTF-8 are
 //! errors, and a record without fields is `{}`, where Java prints nothing.
@@ -15,7 +15,7 @@ use crate::limits::{self, AVRO_DEPTH};
 
 pub(super) fn decode(plan: &CodecPlan, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), Fault> {
     let (start, limit) = (out.len(), limits::avro_converted_bytes(bytes.len()));
-    // Each item prints at least a character and a comma.
+    // Each item prints at least two bytes, so at most `limit / 2` items can fit.
     let input = Input::new(bytes, limit / 2);
     let mut decoder = Decoder { plan, input, out, start, limit, depth: 0, map_order: MapOrder::default() };
     let root = &plan.types[plan.types.root];
@@ -35,7 +35,7 @@ struct Decoder<'a> {
     plan: &'a CodecPlan,
     input: Input<'a>,
     out: &'a mut Vec<u8>,
-    /// Where the record begins in `out`, and how long it may get.
+    /// The record's start offset in `out`, and its maximum length.
     start: usize,
     limit: usize,
     depth: usize,
@@ -129,7 +129,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Returns whether the bare value from `start` on could be read back as another branch.
+    /// Returns whether the union value written at `start` is ambiguous without its branch name.
     fn needs_name(&self, id: Id, branches: &[Id], position: usize, start: usize) -> bool {
         let (types, prepared, printed) = (&self.plan.types, self.plan.union(id), &self.out[start..]);
         match &types[branches[position]].kind {

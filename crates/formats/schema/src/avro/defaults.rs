@@ -27,7 +27,7 @@ pub(super) fn find_default_branch(types: &Types, branches: &[Id], default: &Json
 }
 
 impl DefaultValidator {
-    /// `owner` is the record that has the field, once its names are linked.
+    /// Validates a field's default. `owner` is the enclosing record, once type names are resolved.
     pub(super) fn check(&mut self, types: &Types, field: &Field, owner: Option<Id>) -> Result<(), SchemaError> {
         let Some(default) = &field.default else { return Ok(()) };
         let reason = match self.matches_type(types, field.id, default, owner, 0) {

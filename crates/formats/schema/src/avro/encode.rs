@@ -1,4 +1,4 @@
-//! Turns JSON text into a binary record.
+//! Encodes JSON text as a binary Avro record.
 //!
 //! Differs from `kafka-avro-console-producer`: input that it would drop or alter is rejected,
 //! namely an unknown field, a character above U+00FF in bytes, and a number beyond the range of a
@@ -26,8 +26,8 @@ pub(super) fn encode(plan: &CodecPlan, text: &str, out: &mut Vec<u8>) -> Result<
     Ok(())
 }
 
-/// Appends a default of the type `id`, for a value at `depth`. A short default can stand for a huge
-/// value, so this also returns its cost: one for every 16 values and bytes, even after an error.
+/// Encodes a default of type `id` at nesting level `depth`. A short default can expand hugely, so
+/// the cost (one unit per 16 values or bytes) is also returned, even on error.
 pub fn write_default(types: &Types, id: Id, default: &Json<'_>, depth: usize, out: &mut Vec<u8>) -> (Result<(), Fault>, usize) {
     let start = out.len();
     let mut encoder = Encoder { types, plan: None, out, start, limit: limits::avro_converted_bytes(0), work: 0, depth };
@@ -40,10 +40,10 @@ struct Encoder<'a> {
     /// `None` when encoding a default, which never names a union branch.
     plan: Option<&'a CodecPlan>,
     out: &'a mut Vec<u8>,
-    /// Where the record begins in `out`, and how long it may get.
+    /// The record's start offset in `out`, and its maximum length.
     start: usize,
     limit: usize,
-    /// The values so far. Each counts as a byte, because defaults can expand to many empty ones.
+    /// The number of values written. Counts toward the size limit, since values can be zero bytes.
     work: usize,
     depth: usize,
 }
@@ -78,7 +78,7 @@ impl Encoder<'_> {
     fn scalar(&mut self, node: &Node, json: &Json<'_>, notation: Notation) -> Result<(), Fault> {
         let value = scalar::read(node, json, notation).ok_or_else(|| mismatch_error(&scalar::expectation(node, notation), json, notation))?;
         let size = if let Kind::Fixed(size) = node.kind { Some(size) } else { None };
-        // A short decimal is padded to the size, so check before writing.
+        // Decimals are padded to the fixed size, so check the size limit before writing.
         if size.is_some_and(|size| size > self.limit) {
             return Err(Fault::too_large(self.limit));
         }
@@ -121,7 +121,7 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    /// Returns the position of a union's branch, and the value for it.
+    /// Selects the union branch for `json`. Returns the branch index and the unwrapped value.
     fn branch<'j, 't>(&mut self, id: Id, branches: &[Id], json: &'j Json<'t>, notation: Notation) -> Result<(usize, &'j Json<'t>), Fault> {
         let types = self.types;
         // `decode` prints a top-level union without its branch name in both notations.
@@ -163,7 +163,7 @@ impl Encoder<'_> {
     }
 }
 
-/// Returns the position and the value of the member that has the name or an alias of a field.
+/// Finds the JSON member that matches a field's name or alias. Returns its index and value.
 fn find_field_member<'j, 't>(record: &Record, name: &str, field: &Field, members: &'j Members<'t>) -> Option<(usize, &'j Json<'t>)> {
     let mut aliases = field.aliases.iter().filter(|alias| !record.fields.contains_key(*alias));
     let found = members.get_full(name).or_else(|| aliases.find_map(|alias| members.get_full(alias.as_str())));

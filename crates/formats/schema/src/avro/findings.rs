@@ -1,6 +1,6 @@
 //! Collects Avro incompatibilities, and formats each as a registry message and in plain words.
 //!
-//! They are shared and formatted lazily. Most are never reported: another union branch matches.
+//! Findings are shared and formatted lazily, as most are discarded once a union branch matches.
 
 use ottla_wire::internal::SharedSort;
 
@@ -29,7 +29,7 @@ pub(super) enum PathStep<'a> {
     Items,
     Values,
     Branch(usize),
-    /// Java's paths start again inside a branch of the reader's union.
+    /// Resets the path to the root, as Java does inside a branch of the reader's union.
     Restart,
 }
 
@@ -37,9 +37,9 @@ pub(super) enum PathStep<'a> {
 pub(super) enum Mismatch<'a> {
     Type,
     Name,
-    /// The sizes of the reader and of the writer.
+    /// The fixed sizes differ. Holds the reader's size and the writer's size.
     Size(usize, usize),
-    /// The enums of the reader and of the writer.
+    /// The reader's enum (first) lacks symbols of the writer's enum (second).
     Symbols(&'a Enum, &'a Enum),
     /// The writer lacks this field, and it has no default.
     Default(&'a str),
@@ -84,7 +84,7 @@ impl<'a> Findings<'a> {
         Some(self.entries.len() - 1)
     }
 
-    /// Returns the findings of an outcome in the order in which they were found.
+    /// Iterates over the findings of a compatibility check in discovery order.
     fn list(&self, outcome: FindingsRef) -> impl Iterator<Item = &Finding<'a>> {
         let mut stack = Vec::from_iter(outcome);
         std::iter::from_fn(move || {

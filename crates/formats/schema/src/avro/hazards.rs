@@ -73,7 +73,7 @@ impl HazardSearch<'_> {
         }
     }
 
-    /// Pairs each branch of the writer with the reader's that reads it.
+    /// Pairs each writer union branch with the reader branch that it resolves to.
     fn branches(&mut self, read: &[Id], written: &[Id], field: &str) -> Result<(), SchemaError> {
         let (reader, writer) = (self.reader, self.writer);
         self.report.spend(read.iter().map(|&id| 1 + reader[id].named.as_ref().map_or(0, |named| named.aliases.len())).sum())?;
@@ -138,8 +138,7 @@ impl HazardSearch<'_> {
     }
 }
 
-/// Returns the names of the types that a field can hold besides null. The details are their logical
-/// types, and the types in arrays and maps.
+/// Returns a field's non-null type names. `with_details` adds logical, item and map value types.
 fn type_names<'a>(types: &'a Types, id: Id, with_details: bool, report: &mut HazardReport) -> Result<Vec<&'a str>, SchemaError> {
     let (mut names, mut left) = (Vec::new(), vec![id]);
     while let Some(id) = left.pop() {
@@ -191,7 +190,7 @@ fn find_semantic_change(ours: &Node, theirs: &Node) -> Option<(&'static str, Str
         };
     }
     let (read, written) = (semantic_type(ours), semantic_type(theirs));
-    // A UUID in a string is the same text without its logical type.
+    // Dropping the `uuid` logical type from a string does not change its value.
     if read == written || (read.is_none() && matches!((theirs.logical, &theirs.kind), (Some(Logical::Uuid), Kind::String))) {
         return None;
     }

@@ -14,7 +14,7 @@ use crate::limits::AVRO_DIGITS;
 const EPOCH: DateTime = DateTime::constant(1970, 1, 1, 0, 0, 0, 0);
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// `digits` are those of a second's fraction: 3, 6 or 9.
+/// An Avro logical type. `digits` is the fractional-second precision: 3, 6 or 9.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Logical {
     Decimal {
@@ -34,7 +34,6 @@ pub(super) enum Logical {
     Other,
 }
 
-/// The underlying type that a logical type annotates.
 #[derive(Clone, Copy)]
 pub(super) enum BaseType {
     Int,
@@ -44,15 +43,15 @@ pub(super) enum BaseType {
     Fixed(usize),
     /// An array of records with the fields `key` and `value`.
     Entries,
-    /// A record with the bytes `metadata` and `value`.
+    /// A record with the `bytes` fields `metadata` and `value`.
     Variant,
     Other,
 }
 
 impl Logical {
-    /// Returns the logical type that a definition states. Avro ignores an invalid one.
+    /// Parses a type's `logicalType`. Returns `None` if it is invalid, since Avro then ignores it.
     pub(super) fn from_json(definition: &Json<'_>, underlying: BaseType) -> Option<Logical> {
-        // These choose a Java class for the values, as a logical type would.
+        // These properties select the Java class of the values, so they act like logical types.
         let class_keys = ["avro.java.string", "java-class", "java-key-class", "java-element-class"];
         if class_keys.iter().any(|key| definition.get(key).and_then(Json::as_str).is_some()) {
             return None;
@@ -87,7 +86,7 @@ impl Logical {
         })
     }
 
-    /// Writes a date, a time or a timestamp, and returns whether `value` is one.
+    /// Writes `value` as a readable date, time or timestamp. Returns `false` if that is impossible.
     pub(super) fn write_number(self, value: i64, out: &mut Vec<u8>) -> bool {
         let (seconds, fraction, digits) = match self {
             Logical::Date => (value.saturating_mul(SECONDS_PER_DAY), 0, 0),
@@ -123,7 +122,7 @@ impl Logical {
             Logical::Time { digits } if text.contains(':') && text.bytes().all(|byte| byte.is_ascii_digit() || b":.".contains(&byte)) => {
                 (text.parse::<Time>().ok()?.duration_since(Time::midnight()).as_nanos(), 10_i128.pow(9 - digits))
             }
-            // Without the dashes, a number in quotes could pass for a date.
+            // Require dashes, or a quoted number could be misparsed as a date.
             Logical::Date | Logical::Timestamp { .. } if text.contains('-') => {
                 let pieces = Pieces::parse(text).ok()?;
                 let (time, offset, unit) = match (self, pieces.time(), pieces.to_numeric_offset()) {
@@ -140,7 +139,7 @@ impl Logical {
         if nanos % unit == 0 { (nanos / unit).try_into().ok() } else { None }
     }
 
-    /// Writes a decimal or a UUID, and returns whether `bytes` are one.
+    /// Writes `bytes` as a readable decimal or UUID. Returns `false` if that is impossible.
     pub(super) fn write_bytes(self, bytes: &[u8], out: &mut Vec<u8>) -> bool {
         match (self, bytes.len()) {
             (Logical::Decimal { scale, .. }, _) if scale > AVRO_DIGITS => return false,
@@ -163,7 +162,6 @@ impl Logical {
         true
     }
 
-    /// Describes the expected input, for error messages.
     pub(super) fn describe_expected(self) -> Option<String> {
         let fraction = |digits: u32| "0".repeat(digits as usize);
         Some(match self {
@@ -191,7 +189,7 @@ fn write_padded(out: &mut Vec<u8>, before: &[u8], mut value: i64, width: u32) {
     }
 }
 
-/// Writes an integer with a point before its last `scale` digits.
+/// Writes an unscaled integer with a decimal point before its last `scale` digits.
 fn write_decimal(out: &mut Vec<u8>, integer: &str, scale: usize) {
     let digits = integer.trim_start_matches('-');
     out.extend((digits.len() < integer.len()).then_some(b'-'));

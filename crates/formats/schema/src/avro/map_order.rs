@@ -1,6 +1,6 @@
 //! Orders printed map entries like Java's `HashMap`, to match `kafka-avro-console-consumer`.
 //!
-//! Differs: where more than eight keys share a bucket, Java's order depends on a tree.
+//! Differs: Java turns buckets with more than eight keys into trees, which changes their order.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -17,7 +17,7 @@ thread_local! {
 pub(super) struct MapOrder(Entries);
 
 impl MapOrder {
-    /// Returns the mark to pass to [`close`](Self::close).
+    /// Starts a map and returns the mark to pass to [`close`](Self::close).
     pub(super) fn open(&mut self) -> usize {
         if self.0.capacity() == 0 {
             self.0 = REUSED_ENTRIES.take();
@@ -25,7 +25,7 @@ impl MapOrder {
         self.0.len()
     }
 
-    /// `text` is where the entry and its comma lie in the output.
+    /// Records a map entry. `text` is its byte range in the output, including the comma.
     pub(super) fn add(&mut self, key: &[u8], is_java_string: bool, text: Range<usize>) {
         let next = |hash: u32, unit: u32| hash.wrapping_mul(31).wrapping_add(unit);
         let hash = if is_java_string {
@@ -36,7 +36,7 @@ impl MapOrder {
         self.0.push((hash ^ (hash >> 16), text));
     }
 
-    /// Reorders the entries since `mark`, with which `out` ends.
+    /// Ends a map by reordering the entries added since `mark`, which are at the end of `out`.
     pub(super) fn close(&mut self, mark: usize, out: &mut Vec<u8>) {
         let entries = &mut self.0[mark..];
         if entries.len() > 1 {

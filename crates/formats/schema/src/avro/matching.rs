@@ -6,7 +6,7 @@ use std::mem::discriminant;
 
 use super::types::{Field, Id, Kind, Node, Record, Types};
 
-/// How a reader's type matches a writer's, from the best way to the worst.
+/// How well a reader's type matches a writer's type, ordered from best to worst.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum MatchQuality {
     Same,
@@ -15,7 +15,7 @@ pub(super) enum MatchQuality {
     Promotion,
 }
 
-/// Compares two types that are not unions, without looking at the types in them.
+/// Compares two non-union types, ignoring their nested types.
 pub(super) fn match_quality(read: &Node, written: &Node) -> Option<MatchQuality> {
     if discriminant(&read.kind) != discriminant(&written.kind) {
         return is_promotion(&read.kind, &written.kind).then_some(MatchQuality::Promotion);
@@ -30,8 +30,8 @@ pub(super) fn match_quality(read: &Node, written: &Node) -> Option<MatchQuality>
     }
 }
 
-/// Returns whether the names match in a compatibility check. Namespaces matter only in aliases.
-/// Unlike Java's reader and [`match_quality`], its check ignores an alias into the null namespace.
+/// Returns whether two type names match for the compatibility check. Namespaces matter only in
+/// aliases. Like Java's check, but unlike [`match_quality`], ignores null-namespace aliases.
 pub(super) fn names_match(read: &Node, written: &Node) -> bool {
     read.simple_name() == written.simple_name()
         || read.named.as_ref().zip(written.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))
@@ -48,7 +48,7 @@ pub(super) fn is_promotion(read: &Kind, written: &Kind) -> bool {
     )
 }
 
-/// Returns the first of the best-matching `candidates` in the reader's union for a writer's type.
+/// Picks the reader union branch that best matches a writer's type. Ties go to the first.
 pub(super) fn best_reader_branch(reader: &Types, branches: &[Id], candidates: impl Iterator<Item = usize> + Clone, written: &Node) -> Option<usize> {
     let mut ranked = candidates.filter_map(|position| Some((match_quality(&reader[branches[position]], written)?, position)));
     let (best, first) = ranked.clone().min()?;
@@ -64,8 +64,7 @@ pub(super) fn matching_writer_fields<'a>(name: &'a str, field: &'a Field, theirs
     [name].into_iter().chain(field.aliases.iter().map(String::as_str)).filter_map(|name| theirs.fields.get_index_of(name))
 }
 
-/// The positions of a union's branches under each simple name and alias, and under "" for the
-/// branches without a name. Without it, pairing two wide unions takes quadratic time.
+/// Indexes union branches by simple name and alias ("" if unnamed), to avoid quadratic matching.
 pub(super) struct BranchIndex<'a>(HashMap<&'a str, Vec<usize>>);
 
 impl<'a> BranchIndex<'a> {
@@ -81,7 +80,7 @@ impl<'a> BranchIndex<'a> {
         BranchIndex(index)
     }
 
-    /// Returns the positions of the branches that may match a writer's type, in their order.
+    /// Returns the indexes of the branches that may match a writer's type, in ascending order.
     pub(super) fn candidates(&self, written: &Node) -> Vec<usize> {
         let keys = written.named.as_ref().map_or(["", ""], |named| [named.name.simple(), &named.name.0]);
         let mut positions: Vec<usize> = keys.iter().filter_map(|key| self.0.get(*key)).flatten().copied().collect();

@@ -1,22 +1,21 @@
-//! Avro schemas and records, as Apache Avro's Java library 1.12 treats them in a Schema Registry.
+//! Avro schemas and records, matching a Schema Registry that uses Apache Avro 1.12 for Java.
 //!
-//! The tools, the broker, the serializers, Connect and SQL all use this model and this encoding.
-//! The crate `apache-avro` only maps the types of Rust programs for the serializers. A schema's id
-//! depends on every byte of its canonical text, and that crate accepts other texts than Java,
-//! prints them differently and has other rules of compatibility.
+//! The tools, broker, serializers, Connect and SQL all use this implementation. `apache-avro` is
+//! only used to map Rust types for the serializers: it parses, prints and checks compatibility
+//! differently from Java, and schema ids depend on the exact canonical text.
 //!
-//! | File | Job |
+//! | File | Purpose |
 //! |---|---|
-//! | `syntax`, `text` | the dialects of JSON, and users' text in messages |
-//! | `types`, `parser`, `names`, `defaults` | the model of a schema, and which texts are valid |
-//! | `printer`, `normalize` | the canonical, resolved and normalized texts |
-//! | `matching` | which type, branch or field of a reader matches a writer's |
-//! | `resolution`, `findings` | whether a reader reads a writer, and the words for why not |
-//! | `hazards` | what a reader reads, but as another value |
-//! | `binary`, `fault` | the bytes of single values, and the errors of records |
-//! | `plan`, `decode`, `encode` | records as JSON, with `scalar`, `logical`, `union`, `map_order` |
-//! | `validate` | whether bytes are a record, without converting them |
-//! | `resolver` | a writer's record as one of a reader |
+//! | `syntax`, `text` | JSON dialects, and quoting user input in messages |
+//! | `types`, `parser`, `names`, `defaults` | the schema model, parsing and validation |
+//! | `printer`, `normalize` | canonical, resolved and normalized schema text |
+//! | `matching` | matching reader types, branches and fields to the writer's |
+//! | `resolution`, `findings` | the compatibility check and its messages |
+//! | `hazards` | compatible changes that silently alter values |
+//! | `binary`, `fault` | binary encoding primitives, and record errors |
+//! | `plan`, `decode`, `encode` | JSON conversion, with `scalar`, `logical`, `union`, `map_order` |
+//! | `validate` | record validation without decoding |
+//! | `resolver` | converting records from the writer's schema to the reader's |
 
 pub mod binary;
 mod decode;
@@ -64,12 +63,12 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     Ok(Arc::new(AvroSchema { types: Arc::new(types), canonical, dependencies: dependencies.to_vec(), strictness }))
 }
 
-/// Returns the types of a schema and of its dependencies, unless it has another format.
+/// Returns the types of an Avro schema and its dependencies, or `None` for other formats.
 pub fn types_of(schema: &dyn Schema) -> Option<&Arc<Types>> {
     schema.downcast::<AvroSchema>().map(|schema| &schema.types)
 }
 
-/// Returns a schema's text as standard JSON, or `None` if it is not JSON even with comments allowed.
+/// Strips comments from schema text. Returns `None` if the rest is not valid JSON.
 pub fn strip_comments(schema: &str) -> Option<String> {
     syntax::to_stored(&syntax::read(schema, syntax::SCHEMA_DIALECT).ok()?, 2 * crate::limits::DEPTH).map(|json| json.to_string())
 }

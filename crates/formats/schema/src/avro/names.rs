@@ -1,4 +1,4 @@
-//! Which names are valid, and when a name may be defined twice.
+//! Validates Avro names and duplicate type definitions.
 
 use std::collections::HashMap;
 
@@ -24,7 +24,7 @@ pub(super) fn check_new_name(what: &str, name: &str) -> Result<(), SchemaError> 
     check(what, name, '\x7f')
 }
 
-/// A stored name may have the letters and digits of any script, and any namespace or alias is valid.
+/// Validates a stored schema leniently: allows Unicode names, and any namespace or alias.
 pub(super) fn check_stored_names(types: &Types) -> Result<(), SchemaError> {
     let check = |what, name: &str| check(what, name, '\u{ffff}');
     let (mut waiting, mut seen) = (vec![types.root], vec![false; types.nodes.len()]);

@@ -9,7 +9,7 @@ use super::types::{Id, Kind, Node, Properties, Types};
 
 const INVALID_DEFAULT: &str = "the default does not match its type, which for a union is the first branch";
 
-/// Returns the properties that come before the sorted ones.
+/// Returns the property keys that are printed first, before the remaining keys in sorted order.
 pub(super) fn leading_keys(node: &Node) -> &'static [&'static str] {
     match node.logical {
         None => &[],
@@ -47,11 +47,11 @@ fn sorted_object(members: &Members<'static>, convert: &ConvertFn<'_>) -> Result<
     Ok(Json::Object(result))
 }
 
-/// Returns `None` where the registry drops the default: for a number or a string that does not suit
-/// the type, or the first branch of a union.
+/// Normalizes a default. Like the registry, drops (`None`) a number or string that does not match
+/// the field's type, or the first branch if the type is a union.
 pub(super) fn normalize_default(types: &Types, id: Id, value: &Json<'static>) -> Result<Option<Json<'static>>, &'static str> {
     let part = |id: Id, value: &Json<'static>| normalize_default(types, id, value)?.ok_or(INVALID_DEFAULT);
-    // A float keeps the digits that it is printed with.
+    // Convert via a string, so that widening the float to a double adds no digits.
     let float = |number: f64| Json::Double((number as f32).to_string().parse().unwrap_or(number));
     Ok(match (&types[id].kind, value) {
         (Kind::Union(branches), _) => normalize_default(types, *branches.first().ok_or(INVALID_DEFAULT)?, value)?,

@@ -1,6 +1,6 @@
 //! Parses a schema and its dependencies into [`Types`], and rejects what Java rejects.
 //!
-//! A name may be used before its definition. It is [`Kind::Pending`] until the end of its text.
+//! Forward references are allowed. They stay [`Kind::Pending`] until the schema is fully parsed.
 
 use std::collections::{HashMap, HashSet};
 
@@ -66,9 +66,9 @@ struct Parser {
     defaults: DefaultValidator,
     /// The path from the root type to the current field. It is left intact on error.
     place: Vec<String>,
-    /// The total length of all expanded full names, which can far exceed that of the source.
+    /// The total length of all namespace-qualified names, which can far exceed the source size.
     name_bytes: usize,
-    /// The names defined so far, when scanning for an [`SchemaNames`].
+    /// The names defined so far. Set only when scanning for [`SchemaNames`].
     outlined: Option<Vec<String>>,
 }
 
@@ -167,7 +167,7 @@ impl Parser {
         let id = self.add(node);
         if let Some(named) = &self.types[id].named {
             let first = *self.by_name.entry(named.name.0.clone()).or_insert(id);
-            // Without the dependencies, two definitions cannot be compared.
+            // Skip this check when only scanning names, because it needs the dependencies.
             if self.outlined.is_none() && !names::may_redefine(&self.types, first, id) {
                 return invalid(format!("Can't redefine: {}", named.name.0.escape_debug()));
             }
@@ -226,7 +226,8 @@ impl Parser {
         names::check_length(&full).map(|()| full)
     }
 
-    /// The names of a stored schema are checked at the end, and only those that it uses.
+    /// Validates a name in a new schema. For stored schemas, only used names are checked, at the
+    /// end.
     fn check_name(&self, what: &str, name: &str) -> Result<(), SchemaError> {
         names::check_length(name)?;
         if self.is_new { names::check_new_name(what, name) } else { Ok(()) }
@@ -291,12 +292,12 @@ impl Parser {
 
     fn target(&self, id: Id) -> Result<Id, SchemaError> {
         let Kind::Pending(name) = &self.types[id].kind else { return Ok(id) };
-        // Clients match on Java's message.
+        // Keep Java's wording, because clients match on this message.
         let undefined = || SchemaError::Invalid(format!("Undefined schema: {} (define it, or add a reference to it)", name.escape_debug()));
         self.by_name.get(name).copied().ok_or_else(undefined)
     }
 
-    /// Replaces the pending names in the types from `first` on, and checks what depends on them.
+    /// Resolves forward references in the types starting at `first`, and runs the deferred checks.
     fn link(&mut self, first: Id) -> Result<(), SchemaError> {
         let ids = first..self.types.nodes.len();
         let mut targets = Vec::with_capacity(ids.len());
@@ -332,7 +333,8 @@ impl Parser {
         Ok(())
     }
 
-    /// Adds the field that uses the unnamed type `id` to an error. Types follow their children.
+    /// Adds the field that uses unnamed type `id` to an error. Parents have higher ids than
+    /// children.
     fn add_field_context(&self, mut id: Id, error: SchemaError) -> SchemaError {
         for (position, node) in self.types.nodes.iter().enumerate().skip(id) {
             match &node.kind {
@@ -396,7 +398,7 @@ fn required_array<'j, 'a>(json: &'j Json<'a>, key: &str) -> Result<&'j [Json<'a>
     }
 }
 
-/// Java ignores such an attribute if it is not a string.
+/// Returns a string attribute. Like Java, ignores non-string values.
 fn optional_text(json: &Json<'_>, key: &str) -> Option<String> {
     json.get(key).and_then(Json::as_str).map(str::to_owned)
 }

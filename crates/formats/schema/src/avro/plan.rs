@@ -14,15 +14,15 @@ pub(super) struct CodecPlan {
     /// Whether unions are always decoded without the branch name, even if that is ambiguous.
     pub(super) is_bare: bool,
     pub(super) marks_bytes: bool,
-    /// Indexed by type id.
+    /// The precomputed data for each type, indexed by type id.
     pub(super) prepared: Vec<TypePlan>,
 }
 
 #[derive(Default)]
 pub(super) struct TypePlan {
-    /// Ready JSON: `"name":` for each field, `"symbol"` for each symbol, `{"name":` for each branch.
+    /// Pre-rendered JSON: `"name":` per field, `"symbol"` per symbol, or `{"name":` per branch.
     pub(super) texts: Vec<Vec<u8>>,
-    /// Whether a map's keys are Java's own strings, which have another hash code than Avro's.
+    /// Whether map keys are Java `String`s, which hash differently from Avro's `Utf8`.
     pub(super) has_java_keys: bool,
     pub(super) union: Option<Box<UnionPlan>>,
 }
@@ -32,7 +32,7 @@ pub(super) struct UnionPlan {
     /// Whether more than one branch is written as a number or a string.
     pub(super) has_ambiguous_scalars: bool,
     pub(super) has_record: bool,
-    /// For each branch that is a record, whether plain JSON must name it.
+    /// For each record branch of a union, whether plain JSON output needs the branch name.
     pub(super) needs_name: Vec<OnceLock<bool>>,
 }
 

@@ -13,11 +13,11 @@ use crate::model::SchemaError;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum PrintStyle {
-    /// The top types of the dependencies appear by name.
+    /// The root types of referenced schemas are printed by name only.
     Canonical,
     /// Every type is defined where it is first used.
     Resolved,
-    /// As `Canonical`, with full names and the changes of `normalize`.
+    /// Like `Canonical`, but normalized and with fully qualified names.
     Sorted,
 }
 
@@ -50,7 +50,7 @@ impl<'a> Printer<'a> {
                 }
                 text::close(&mut self.out, b']');
             }
-            // A definition moves to its first use, so this text can nest deeper than the one that was read.
+            // Definitions are inlined at first use, so the output can nest deeper than the input.
             (Kind::Record(_) | Kind::Array(_) | Kind::Map(_), _) if depth >= DEPTH => {
                 let name = quote_excerpt(node.full_name());
                 return Err(SchemaError::TooLarge(format!("{name}: the types nest deeper than the limit of {DEPTH} levels")));

@@ -1,7 +1,7 @@
 //! Checks reader and writer schemas for compatibility, by Avro's schema resolution rules.
 //!
-//! Each pair of types is compared once. A pair that is met again gives the same findings with the
-//! path of the first meeting, and counts as compatible while it is being compared, as in Java.
+//! As in Java, results are memoized per pair of types, so a repeated pair reports the path of its
+//! first occurrence. A recursive pair is assumed compatible while its comparison is in progress.
 
 use std::collections::HashMap;
 
@@ -15,8 +15,8 @@ use crate::model::{Incompatibility, SchemaError};
 const MAX_EXHAUSTIVE_STEPS: usize = 100_000;
 
 pub(super) fn find_incompatibilities(reader: &Types, writer: &Types) -> Result<Vec<Incompatibility>, SchemaError> {
-    // Java compares every branch of a union with every other in depth, which decides where a shared
-    // type is first met. That takes quadratic time, so large schemas pair their branches by name.
+    // First try Java's all-pairs comparison of union branches, which determines the reported paths.
+    // It is quadratic, so fall back to pairing branches by name for large schemas.
     for (is_exhaustive, steps_left) in [(true, MAX_EXHAUSTIVE_STEPS), (false, AVRO_STEPS)] {
         let (outcomes, branch_indexes, findings) = Default::default();
         let mut comparison = Comparison { reader, writer, is_exhaustive, steps_left, depth: 0, outcomes, branch_indexes, findings };
@@ -33,7 +33,7 @@ pub(super) fn find_incompatibilities(reader: &Types, writer: &Types) -> Result<V
 
 enum AbortReason {
     TooLarge,
-    /// The field at this place matches several fields of this record of the writer.
+    /// The reader field at this path matches several fields of the given writer record.
     Ambiguous(PathId, Id),
 }
 
@@ -82,7 +82,7 @@ impl<'a> Comparison<'a> {
         self.pair(reader, writer, place)
     }
 
-    /// The reader must read every branch of the writer's union.
+    /// Checks that the reader's type can read every branch of the writer's union.
     fn compare_writer_union(&mut self, reader: Id, branches: &[Id], place: PathId) -> Result<FindingsRef, AbortReason> {
         let mut outcome = None;
         for (position, &branch) in branches.iter().enumerate() {
@@ -98,7 +98,7 @@ impl<'a> Comparison<'a> {
         Ok(outcome)
     }
 
-    /// One branch of the reader's union must read the writer's type.
+    /// Checks that at least one branch of the reader's union can read the writer's type.
     fn compare_reader_union(&mut self, reader: Id, branches: &'a [Id], writer: Id, place: PathId) -> Result<FindingsRef, AbortReason> {
         let mut cause = None;
         for position in self.candidates(reader, branches, writer) {
@@ -143,7 +143,7 @@ impl<'a> Comparison<'a> {
         Ok(outcome)
     }
 
-    /// Returns the type of the writer's field that has the name or an alias of the reader's.
+    /// Returns the type of the writer field that matches a reader field's name or alias.
     fn source(&mut self, name: &str, field: &Field, (writer, theirs): (Id, &Record), place: PathId) -> Result<Option<Id>, AbortReason> {
         self.spend(1 + field.aliases.len())?;
         let mut sources = matching::matching_writer_fields(name, field, theirs);
@@ -155,7 +155,7 @@ impl<'a> Comparison<'a> {
         if !matches!(&self.reader[field.id].kind, Kind::Enum(enumeration) if enumeration.default.is_some()) {
             return self.findings.add(Mismatch::Default(name), reader, writer, place);
         }
-        // Java compares such an enum with the writer's whole record, and so reports a wrong type.
+        // Java compares the enum with the writer's whole record here, and reports a type mismatch.
         let place = self.findings.step(place, PathStep::Type);
         *self.outcomes.entry((field.id, writer)).or_insert_with(|| self.findings.add(Mismatch::EnumField, field.id, writer, place))
     }

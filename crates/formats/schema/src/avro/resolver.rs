@@ -1,9 +1,9 @@
 //! Converts a record from the writer's schema to the reader's, by Avro's "Schema Resolution".
 //!
-//! Invariant: the output is valid for the reader's schema, and time and memory grow only with the
-//! bytes that are there. Nulls, empty records and defaults take no bytes, so they are counted.
+//! Invariant: the output is valid for the reader's schema, and time and memory are bounded by the
+//! input size. Nulls, empty records and defaults use no input, so they are charged to a budget.
 //!
-//! Differs from Java: a decimal is not read with another scale, nor a time in another unit.
+//! Differs from Java: a mismatch in decimal scale or time unit is an error.
 
 use std::mem::discriminant;
 use std::ops::Range;
@@ -29,7 +29,7 @@ pub struct Resolver {
     writer: Arc<Types>,
     reader: Arc<Types>,
     handle_extra_field: ExtraFields,
-    /// Indexed by type id.
+    /// The decimal scale or time unit of each writer type, indexed by type id.
     written_units: Vec<Option<LogicalUnit>>,
     read_units: Vec<Option<LogicalUnit>>,
 }
@@ -51,7 +51,8 @@ impl Resolver {
         result.map_err(|fault| if fault.has_path() { fault.with_path(&self.writer) } else { CodecError(fault.to_string()) })
     }
 
-    /// As [`resolve`](Self::resolve), for a whole record, which may be [bare](Types::is_bare).
+    /// Like [`resolve`](Self::resolve), but for a whole record, which may be
+    /// [bare](Types::is_bare).
     pub fn resolve_record(&self, data: &[u8], out: &mut Vec<u8>) -> Result<(), CodecError> {
         if !self.writer.is_bare() {
             return self.resolve(data, out);
@@ -61,13 +62,12 @@ impl Resolver {
         self.resolve(&value, out)
     }
 
-    /// Returns whether a record is valid for the writer's schema, regardless of the reader's.
     pub fn matches_writer_schema(&self, data: &[u8]) -> bool {
         let mut input = Input::new(data, max_avro_values(data.len()));
         self.writer.is_bare() || skip(&self.writer, self.writer.root, 0, &mut input).and_then(|()| input.finish()).is_ok()
     }
 
-    /// Returns whether the schemas differ only in docs, defaults and the like, not in encoding.
+    /// Returns whether both schemas have the same binary encoding, so that no conversion is needed.
     pub fn is_identity(&self) -> bool {
         let is_alike = |(ours, theirs): (&Node, &Node)| match (&ours.kind, &theirs.kind) {
             _ if ours.full_name() != theirs.full_name() => false,
@@ -105,7 +105,7 @@ enum LogicalUnit {
 }
 
 impl LogicalUnit {
-    /// A logical type that Avro ignores, such as a decimal without precision, still has a unit.
+    /// Returns a type's unit, even if its logical type is invalid (a decimal without precision).
     fn from_node(node: &Node) -> Option<LogicalUnit> {
         Some(match node.text_property("logicalType")?.trim_start_matches("local-") {
             "decimal" if matches!(node.kind, Kind::Bytes | Kind::Fixed(_)) => LogicalUnit::Scale(node.long_property("scale").unwrap_or(0)),
@@ -156,7 +156,7 @@ impl RecordRewriter<'_> {
         }
     }
 
-    /// Returns the reader's type for a value. For a union's branch, it writes the position.
+    /// Selects the reader's type for a value. If the reader has a union, writes the branch index.
     fn target(&mut self, written: Id, mut read: Id) -> Result<Id, Fault> {
         let (reader, theirs) = (&*self.resolver.reader, &self.resolver.writer[written]);
         // Untrusted names can be long and are compared for every value, so charge for their length.
@@ -201,7 +201,7 @@ impl RecordRewriter<'_> {
         Ok(())
     }
 
-    /// Rewrites an array or a map.
+    /// Converts the blocks of an array or map to the reader's schema.
     fn blocks(&mut self, has_keys: bool, written: Id, read: Id, depth: usize) -> Result<(), Fault> {
         while let count @ 1.. = self.input.block()? {
             write_long(self.out, count as i64);
@@ -225,7 +225,8 @@ impl RecordRewriter<'_> {
             if waiting.peek().is_none_or(|part| part.source != source) {
                 self.handle_extra_field(field.id, depth).map_err(|fault| fault.in_field(name))?;
             }
-            // Through an alias, several of the reader's fields can have one source.
+            // Save the position: with aliases, several reader fields can read the same writer
+            // field.
             let before = self.input.rest();
             while let Some(part) = waiting.next_if(|part| part.source == source) {
                 self.input.rewind(before)?;
@@ -257,7 +258,7 @@ impl RecordRewriter<'_> {
         result.and_then(|()| self.input.spend(cost)).map(|()| start..self.out.len())
     }
 
-    /// Puts the fields from `start` on into the reader's order.
+    /// Reorders the fields written since offset `start` to match the reader's schema.
     fn reorder(&mut self, start: usize, mut parts: Vec<ReaderField>) {
         if !parts.is_sorted_by_key(|part| part.position) {
             let end = self.out.len();
@@ -268,10 +269,10 @@ impl RecordRewriter<'_> {
     }
 }
 
-/// Returns the reader's fields in the order of their sources.
+/// Matches reader fields to writer fields, and returns them in the writer's order.
 fn match_reader_fields(theirs: &Record, ours: &Record) -> Result<Vec<ReaderField>, Fault> {
     let mut parts = Vec::with_capacity(ours.fields.len());
-    // Most fields keep their order, so trying the next one saves the search.
+    // Fields are usually in the same order, so try the next index before searching.
     let mut next = 0;
     for (position, (name, field)) in ours.fields.iter().enumerate() {
         let has_name = |source: usize| theirs.fields.get_index(source).is_some_and(|(written, _)| written == name);

@@ -1,4 +1,4 @@
-//! Reads a JSON value as a type that contains no others, and writes it in Avro's binary encoding.
+//! Converts JSON values to Avro scalars and writes them in the binary encoding.
 
 use std::borrow::Cow;
 
@@ -14,11 +14,11 @@ use crate::limits::AVRO_DIGITS;
 /// The JSON representation of an Avro value.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Notation {
-    /// Avro's JSON encoding: a union names its branch.
+    /// Avro's standard JSON encoding, in which union values are tagged with the branch name.
     Avro,
-    /// Unions may be bare, and logical types are readable. A decimal or a UUID is never its bytes.
+    /// Union tags are optional, and logical types are human-readable instead of raw bytes.
     Plain,
-    /// The default of a field: unions are bare.
+    /// The notation of field defaults, in which union values are untagged.
     Default,
 }
 
@@ -30,7 +30,7 @@ pub(super) enum Scalar<'a> {
     Float(f32),
     Double(f64),
     String(&'a str),
-    /// Bytes, one for each character.
+    /// Bytes given as a string with one Latin-1 character per byte.
     Latin1(&'a str),
     Decimal(BigInt),
     Uuid([u8; 16]),
@@ -61,8 +61,8 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
         }
         (Kind::String, Json::String(text)) => Some(Scalar::String(text)),
         (Kind::Enum(enumeration), Json::String(text)) => enumeration.symbols.get_index_of(&**text).map(|index| Scalar::Long(index as i64)),
-        // A fixed decimal often has the default "\u0000". Java's reader fills it up with zeros, and
-        // Confluent's converter reads it as a number, so they agree only on a zero.
+        // Fixed decimals often have the too-short default "\u0000". Accept it only for zero, where
+        // Java's reader (which pads it) and Confluent's converter (which does not) agree.
         (Kind::Fixed(size), Json::String(text)) if notation == Notation::Default && is_short_zero(text, *size) => {
             Some(Scalar::Decimal(BigInt::ZERO))
         }
@@ -96,7 +96,7 @@ fn is_big_decimal(text: &str) -> bool {
     input.bytes().is_ok_and(|digits| !digits.is_empty()) && input.long().is_ok() && input.finish().is_ok()
 }
 
-/// Returns the text of a number, which may stand in quotes.
+/// Returns the text of a JSON number, which may be quoted.
 fn number_text<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
     match json {
         Json::Number(text) => Some(Cow::Borrowed(text)),
@@ -109,7 +109,7 @@ fn number_text<'a>(json: &'a Json<'_>) -> Option<Cow<'a, str>> {
 }
 
 fn parse_decimal(json: &Json<'_>, precision: usize, scale: usize) -> Option<BigInt> {
-    // With an exponent, a short text could claim any number of digits.
+    // Cap the precision, because a short input with a large exponent could expand hugely.
     logical::parse_unscaled(&number_text(json)?, precision.min(2 * AVRO_DIGITS), scale)
 }
 

@@ -1,4 +1,4 @@
-//! The JSON of Avro's schemas and records.
+//! JSON parsing rules for Avro schemas and records.
 
 pub use ottla_java::json::Json;
 pub(super) use ottla_java::json::Members;
@@ -8,17 +8,16 @@ use crate::limits::{AVRO_DEPTH, AVRO_DIGITS};
 
 /// Three extra digits allow for a decimal's leading zero, and for numbers in stored schemas.
 pub(super) const RECORD_DIALECT: Dialect = Dialect { max_depth: AVRO_DEPTH, max_digits: AVRO_DIGITS + 3, ..Dialect::STANDARD };
-/// Half of a surrogate pair becomes `?` when Java encodes the canonical text.
+/// The JSON dialect for schemas. Lone surrogates become `?`, as in Java's canonical text.
 pub(super) const SCHEMA_DIALECT: Dialect = Dialect { has_comments: true, lone_surrogate: Some('?'), ..RECORD_DIALECT };
 
-/// Only what Java's `trim` removes may follow the value, so a comment may not.
+/// Parses a document. Allows trailing white space (per Java's `trim`), but no trailing comment.
 pub(super) fn read(text: &str, dialect: Dialect) -> Result<Json<'_>, SyntaxError> {
     let mut parser = Parser::new(text, dialect);
     let json = parser.value()?;
     if parser.rest().bytes().all(|byte| byte <= b' ') { Ok(json) } else { Err(parser.expected("nothing after the value")) }
 }
 
-/// Returns whether the value contains an integer that does not fit 64 bits.
 pub(super) fn has_big_integer(json: &Json<'_>) -> bool {
     match json {
         Json::Number(_) => json.as_long().is_none(),

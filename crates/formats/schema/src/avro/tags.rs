@@ -1,4 +1,4 @@
-//! Finds and edits the tags of an Avro schema. A path is a record's name, and then a field's.
+//! Finds and edits tags in an Avro schema. A tag path is a record name followed by a field name.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -60,7 +60,7 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
     Ok(root.to_string())
 }
 
-/// The records and fields that a canonical text defines.
+/// An index of the records and fields defined in a schema's canonical text.
 #[derive(Default)]
 struct RecordIndex<'a> {
     /// The records by namespace and name.

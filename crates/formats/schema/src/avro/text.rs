@@ -1,10 +1,10 @@
-//! Quotes users' text in messages.
+//! Formats user input for error messages.
 
 pub(super) use ottla_java::json::{close, write_formatted, integer, is_plain_ascii, latin1, real, stream_string, string, value};
 
 use super::syntax::Json;
 
-/// Returns the start of a user's text in quotes, with its control characters escaped.
+/// Truncates and quotes user input, escaping control characters.
 pub(super) fn quote_excerpt(text: &str) -> String {
     match text.char_indices().nth(100) {
         Some((end, _)) => format!("{:?}...", &text[..end]),
@@ -12,7 +12,6 @@ pub(super) fn quote_excerpt(text: &str) -> String {
     }
 }
 
-/// Describes a JSON value briefly, for error messages.
 pub(super) fn describe_json(json: &Json<'_>) -> String {
     match json {
         Json::Null => "null".to_owned(),
@@ -26,7 +25,6 @@ pub(super) fn describe_json(json: &Json<'_>) -> String {
     }
 }
 
-/// Joins the first few names, for error messages.
 pub(super) fn join_first_names<'a>(mut names: impl Iterator<Item = &'a str>) -> String {
     let mut shown: Vec<String> = names.by_ref().take(12).map(|name| name.escape_debug().take(200).collect()).collect();
     shown.extend(names.next().map(|_| "...".to_owned()));

@@ -1,4 +1,4 @@
-//! A parsed schema: a list of types that name each other by position, so that they can form cycles.
+//! A parsed Avro schema. Types refer to each other by index, which allows recursion.
 
 use std::ops::Index;
 
@@ -7,7 +7,7 @@ use indexmap::{IndexMap, IndexSet};
 use super::logical::Logical;
 use super::syntax::Json;
 
-/// An index into [`Types`]. All uses of a named type share one; other types get one per use.
+/// An index into [`Types`]. A named type has a single id. Unnamed types get a new id per use.
 pub type Id = usize;
 
 /// Custom (non-reserved) attributes, in source order.
@@ -17,12 +17,12 @@ pub type Properties = Vec<(String, Json<'static>)>;
 pub struct Types {
     pub(super) nodes: Vec<Node>,
     pub root: Id,
-    /// The top type of each dependency. The canonical text only names them.
+    /// The root type of each dependency. The canonical text refers to these by name.
     pub(super) referenced: Vec<Id>,
 }
 
 impl Types {
-    /// Returns whether the schema is `bytes`. Serializers write such a record without its length.
+    /// Returns whether the root type is `bytes`, which serializers write without a length prefix.
     pub fn is_bare(&self) -> bool {
         matches!(self[self.root].kind, Kind::Bytes)
     }
@@ -42,7 +42,7 @@ pub struct Node {
     /// Set for records, enums and fixed types.
     pub named: Option<Box<NamedType>>,
     pub properties: Properties,
-    /// The logical type, if the properties state one that is valid for the kind.
+    /// The logical type, if one is declared and is valid for the underlying type.
     pub(super) logical: Option<Logical>,
 }
 
@@ -51,7 +51,7 @@ impl Node {
         Node { kind, named: None, properties: Vec::new(), logical: None }
     }
 
-    /// Returns the name that tells the type from the others in a union.
+    /// Returns the name that identifies this type within a union.
     pub fn full_name(&self) -> &str {
         self.named.as_ref().map_or(self.kind.name(), |named| &named.name.0)
     }
@@ -89,7 +89,7 @@ pub enum Kind {
     Record(Box<Record>),
     Enum(Box<Enum>),
     Fixed(usize),
-    /// A name whose definition has not ended yet. After parsing, no type refers to one.
+    /// An unresolved type name. Only used during parsing.
     Pending(String),
 }
 
@@ -136,8 +136,8 @@ pub struct NamedType {
 }
 
 impl NamedType {
-    /// Returns the aliases as Java lists them: one without a namespace starts with a dot if the type
-    /// has a namespace. It then matches no writer's name.
+    /// Returns the aliases in Java's format. If the type has a namespace, null-namespace aliases
+    /// get a leading dot, so they never match a writer's name.
     pub(super) fn listed_aliases(&self) -> impl Iterator<Item = String> {
         let dot = if self.name.namespace().is_some() { "." } else { "" };
         self.aliases.iter().map(move |alias| if alias.namespace().is_some() { alias.0.clone() } else { format!("{dot}{}", alias.0) })
@@ -184,7 +184,7 @@ pub struct Field {
     pub id: Id,
     pub doc: Option<String>,
     pub default: Option<Json<'static>>,
-    /// The sort order, unless it is ascending.
+    /// The field's sort order, or `None` for ascending (the default).
     pub(super) order: Option<&'static str>,
     pub(super) aliases: Vec<String>,
     pub(super) properties: Properties,

@@ -1,15 +1,14 @@
-//! Chooses the branch of a union for a value that does not name one.
+//! Infers the union branch for a JSON value that has no branch name.
 //!
 //! | Value | Branch |
 //! |---|---|
-//! | an integer | the first int or long that holds it; or else as for any number |
-//! | a number | the first double or decimal that holds it; or else the first type that does |
-//! | a string | the first that takes it, but a decimal only if no other does |
-//! | an object | the first record that has all its keys and needs no others; or else the map |
-//! | any other | the first that takes it |
+//! | integer | the first int or long that fits, else the rule for numbers |
+//! | number | the first double or decimal that fits, else the first type that fits |
+//! | string | the first branch that accepts it, with decimals as a last resort |
+//! | object | the first record with no unknown or missing fields, else the map |
+//! | other | the first branch that accepts it |
 //!
-//! Plain JSON names the branch of a value for which these rules would choose another. So every value
-//! is read back into its own branch.
+//! Plain JSON output adds the branch name where these rules would pick the wrong branch.
 
 use super::logical::Logical;
 use super::scalar::{self, Notation};

@@ -1,7 +1,6 @@
 //! Validates binary Avro records without decoding them, and skips fields that a reader lacks.
 //!
-//! Invariant: it accepts the records that `decode` accepts, apart from the limits of each. A logical
-//! type counts as its underlying type.
+//! Invariant: accepts the same records as `decode`, except for limits. Logical types are ignored.
 
 use super::binary::Input;
 use super::types::{Id, Kind, Record, Types};

@@ -1,7 +1,7 @@
 //! Finds hazards: schema changes that pass the compatibility check, but make readers misread or
 //! reject records. The rules are in each format's `hazards` module.
 //!
-//! Invariant: the registry's compatibility results, which must equal Confluent's, never use this.
+//! Invariant: hazards never affect compatibility results, which must match Confluent's.
 
 #[cfg(test)]
 mod tests;
@@ -19,10 +19,10 @@ const MAX_STEPS: usize = 2_000_000;
 /// A schema change or flaw that can make readers misread or reject records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hazard {
-    /// A name for scripts, such as `DECIMAL_SCALE_CHANGED`.
+    /// A machine-readable code, such as `DECIMAL_SCALE_CHANGED`.
     pub kind: &'static str,
     pub field: String,
-    /// The reason in plain words, which call the two schemas "the reader" and "the writer".
+    /// A human-readable explanation that refers to the schemas as "the reader" and "the writer".
     pub reason: String,
 }
 
@@ -33,7 +33,7 @@ pub enum Direction {
     Forward,
 }
 
-/// The tags of each field of a schema, by a name such as `Order.card`. Most fields have none.
+/// Maps field names, such as `Order.card`, to their tags. Most fields have no tags.
 pub type Tags = BTreeMap<String, BTreeSet<String>>;
 
 /// Returns the hazards of reading `writer`'s records with the compatible schema `reader`.
@@ -88,7 +88,7 @@ impl HazardReport {
         }
     }
 
-    /// Builds a qualified name. Long names cost steps, because each repeats its owner's name.
+    /// Builds `owner.member` and charges its length to the step budget.
     pub(crate) fn name(&mut self, owner: &str, member: &str) -> Result<String, SchemaError> {
         self.spend(1 + (owner.len() + member.len()) / 32)?;
         Ok(if owner.is_empty() { member.to_owned() } else { format!("{owner}.{member}") })

@@ -1,4 +1,4 @@
-//! Each change here is one that the registry calls compatible.
+//! Tests hazard detection on schema changes that pass the registry's compatibility check.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ fn json_schema(schema: &Value) -> Arc<dyn Schema> {
     parse(SchemaType::Json, &schema.to_string())
 }
 
-/// Returns the kind and the field of each hazard for the new schema as the reader.
+/// Lists each hazard's kind and field, using the new schema as the reader.
 #[track_caller]
 fn list_hazards(old: &dyn Schema, new: &dyn Schema) -> String {
     assert_eq!(new.incompatibilities(old, Policy::Strict).unwrap(), []);
@@ -161,7 +161,7 @@ fn a_changed_meaning_of_an_unset_protobuf_field_is_found() {
 #[test]
 fn a_protobuf_group_differs_from_a_length_prefixed_message() {
     let (group, message) = ("optional group G = 1 {}", "optional N g = 1;");
-    // A registry's text for the descriptor of an edition has features, and names no edition.
+    // A registry prints an editions descriptor with its features but no `edition` statement.
     let delimited = "optional N g = 1 [features.message_encoding = DELIMITED];";
     let all_delimited = "option features.message_encoding = DELIMITED;";
     for (one, other, expected) in [

@@ -1,4 +1,4 @@
-//! Compares the keywords that hold no subschemas: bounds, patterns and sets of values.
+//! Compares keywords without subschemas: bounds, patterns and value sets.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use super::graph::Constraints;
 use super::report::{Change, Breakage, PathStep};
 
-/// A bound with its changes: added, removed, increased and decreased.
+/// Defines a bound keyword and its four change kinds: added, removed, increased and decreased.
 macro_rules! bound {
     ($keyword:literal, $kind:literal, $increased:ident, $decreased:ident) => {
         (
@@ -37,7 +37,7 @@ const BOUNDS: [Bound; 10] = [
 ];
 const CONTAINS_BOUNDS: [Bound; 2] = [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
 
-/// Returns the changes between two sets of rules for one type, in the registry's order.
+/// Returns the differences between the old and new constraints, in the registry's order.
 pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(PathStep<'static>, Change)> {
     let bound = |(keyword, [added, removed, increased, decreased]): &Bound| {
         let change = match (old.bound(keyword), new.bound(keyword)) {
@@ -76,7 +76,7 @@ pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(Path
     BOUNDS.iter().filter_map(bound).chain(others).chain(CONTAINS_BOUNDS.iter().filter_map(bound)).collect()
 }
 
-/// Returns how `new` relates to `old`, or `None` if neither contains the other.
+/// Returns whether `new` is a subset of, equal to or a superset of `old`, or else `None`.
 fn compare_sets(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ordering> {
     (old.is_subset(new) || new.is_subset(old)).then(|| new.len().cmp(&old.len()))
 }
@@ -90,7 +90,7 @@ pub(super) fn enum_change(old: &BTreeSet<u64>, new: &BTreeSet<u64>) -> Option<Ch
     }
 }
 
-/// Compares the sets of other properties that one property requires.
+/// Compares the old and new sets of properties required by a property dependency.
 pub(super) fn dependency_change(old: Option<&BTreeSet<u64>>, new: Option<&BTreeSet<u64>>) -> Option<Change> {
     let Some(old) = old else { return Some(Change("DEPENDENCY_ARRAY_ADDED", Breakage::KeywordAdded)) };
     let Some(new) = new else { return Some(Change("DEPENDENCY_ARRAY_REMOVED", Breakage::None)) };

@@ -1,4 +1,4 @@
-//! Copies a schema and what it refers to into one document for the validator.
+//! Bundles a schema and all its references into one document for the validator.
 //!
 //! The validator then resolves references like the compatibility check and fetches nothing. This
 //! also measures subschema chains, which the validator follows recursively.
@@ -20,7 +20,7 @@ use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::SchemaError;
 
-/// What the smallest compiled pattern costs, in states.
+/// The minimum cost charged for a compiled pattern, in regex states.
 const MIN_PATTERN_STATES: usize = 200;
 
 pub(super) struct Bundle {
@@ -29,10 +29,10 @@ pub(super) struct Bundle {
     pub(super) tolls: Vec<ExtraCost>,
     /// The longest chain of subschemas that apply to one value.
     pub(super) chain: usize,
-    /// For each depth of a record, the most subschemas that apply to a value and to those around
-    /// it. It is empty if none is an `anyOf` or a `oneOf`.
+    /// For each nesting depth, the maximum number of subschemas applied to a value and its
+    /// ancestors. Empty if the schema has no `anyOf` or `oneOf`.
     pub(super) visits: Vec<usize>,
-    /// Whether a pattern is known to be written for Java.
+    /// Whether any pattern is known to use Java-specific regex syntax.
     pub(super) is_for_java: bool,
 }
 
@@ -60,7 +60,8 @@ pub(super) fn bundle(documents: &Documents<'_>, syntax: PatternSyntax) -> Result
     }
     check_evaluated_names(&copier.subschemas, &order)?;
     shorten_references(&mut definitions, &copier.subschemas, &order);
-    // A custom keyword bypasses the meta-schema, which is stricter than a registry.
+    // Nest under a custom keyword to skip meta-schema validation, which is stricter than a
+    // registry.
     let schema = serde_json::json!({ "$ref": format!("#/subschemas/{root}"), "subschemas": Value::Object(definitions) });
     let visits = if copier.has_alternatives { count_visits(&copier.subschemas, &order, root) } else { Vec::new() };
     let is_for_java = copier.patterns.keys().any(|pattern| has_horizontal_space(pattern));
@@ -91,19 +92,18 @@ struct Subschema<'a> {
     inner: Vec<usize>,
     /// The entry of `inner` that is the `contains` subschema.
     contains: Option<usize>,
-    /// Whether it has `unevaluatedProperties` or `unevaluatedItems`.
     has_unevaluated: bool,
 }
 
 struct BundleBuilder<'a> {
     documents: &'a Documents<'a>,
-    /// The index of each subschema that is referred to, by its address.
+    /// Maps the address of each `$ref` target to its subschema index.
     indexes: HashMap<usize, usize>,
     targets: Vec<(usize, &'a Json)>,
     subschemas: Vec<Subschema<'a>>,
     has_alternatives: bool,
     syntax: PatternSyntax,
-    /// The patterns so far, each of which the validator compiles once, and their estimated states.
+    /// The distinct patterns seen so far, with their estimated cost. Each is compiled only once.
     patterns: HashMap<&'a str, Arc<MatchCost>>,
     states: usize,
     tolls: Vec<ExtraCost>,
@@ -118,7 +118,7 @@ impl<'a> BundleBuilder<'a> {
         })
     }
 
-    /// Copies the value of a keyword of `parent`: a subschema or a list of them.
+    /// Copies a keyword's value, which is a subschema or a list of subschemas.
     fn child(&mut self, value: &'a Json, parent: usize, keyword: &str) -> Result<Value, SchemaError> {
         if let Json::Array(items) = value {
             return items.iter().map(|item| self.child(item, parent, keyword)).collect();
@@ -141,7 +141,7 @@ impl<'a> BundleBuilder<'a> {
         self.copy(value, index)
     }
 
-    /// Copies the keywords that constrain a record, in the spelling of draft 7 or of 2020-12.
+    /// Copies a subschema's validation keywords, translated to draft 7 or 2020-12 syntax.
     fn copy(&mut self, schema: &'a Json, index: usize) -> Result<Value, SchemaError> {
         let Some(members) = schema.members() else { return Ok(schema.to_value()) };
         let draft = self.documents.draft(schema);
@@ -194,7 +194,6 @@ impl<'a> BundleBuilder<'a> {
         Ok(self.extra_cost(schema, &copy, index).attach(copy, &mut self.tolls))
     }
 
-    /// Returns the validation cost of a copied subschema.
     fn extra_cost(&self, schema: &Json, copy: &Map<String, Value>, index: usize) -> ExtraCost {
         let copied = |keyword: &str| schema.get(keyword).filter(|_| copy.contains_key(keyword));
         let matching = |pattern: &str| self.patterns.get(pattern).cloned();
@@ -250,7 +249,7 @@ impl<'a> BundleBuilder<'a> {
     }
 }
 
-/// Escapes the hyphen in `[\w-.]`, which Java reads as itself and the validator as a bad range.
+/// Escapes the hyphen in `[\w-.]`. It is a literal in Java, but an invalid range in the validator.
 fn escape_literal_hyphens(pattern: &str) -> String {
     let escape = |piece: &str| {
         ["\\w", "\\d", "\\s"].iter().fold(piece.to_owned(), |text, class| text.replace(&format!("{class}-"), &format!("{class}\\-")))
@@ -316,8 +315,8 @@ fn check_unevaluated(subschemas: &[Subschema<'_>], follows_contains: bool) -> Re
     Ok(())
 }
 
-/// Refuses a schema that would fill the memory while it is compiled. For each `unevaluated` keyword
-/// the validator copies the names from all subschemas that apply to the same value.
+/// Rejects a schema that would exhaust memory during compilation. For each `unevaluated` keyword,
+/// the validator copies the property names of all subschemas that apply to the same value.
 fn check_evaluated_names(subschemas: &[Subschema<'_>], order: &[usize]) -> Result<(), SchemaError> {
     let (mut names, mut copied) = (vec![0; subschemas.len()], 0_usize);
     for &index in order {

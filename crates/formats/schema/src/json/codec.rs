@@ -1,4 +1,4 @@
-//! Records of a JSON Schema. They are JSON already, so both directions only check and compact them.
+//! The JSON Schema codec. Records are already JSON, so it only validates and minifies them.
 
 use jsonschema::error::ValidationErrorKind;
 use jsonschema::{PatternOptions, PatternSyntax, ValidationError, Validator};
@@ -20,8 +20,8 @@ const ERROR_COST_BYTES: usize = 16;
 pub(super) struct JsonCodec {
     validator: Option<Validator<MeteredJson>>,
     max_depth: usize,
-    /// The [`visits`](Bundle::visits) of the schema. To find the place of an error,
-    /// the validator follows every alternative at every level, and copies the value for each.
+    /// The schema's [`visits`](Bundle::visits), used to estimate the cost of locating an error: the
+    /// validator tries every alternative at every level, and copies the value each time.
     visits: Vec<usize>,
     /// The maximum number of schema bytes that one validation error copies.
     quoted_bytes: usize,
@@ -35,7 +35,7 @@ impl JsonCodec {
     pub(super) fn validating(documents: &Documents<'_>) -> Result<JsonCodec, SchemaError> {
         let is_modern = documents.draft(documents.root) == Draft::Modern;
         let copy = bundle(documents, PatternSyntax::Ecma262)?;
-        // Schemas that were written for Java use what ECMA 262 lacks, such as `(?i)`.
+        // Fall back to Java's regex syntax, for features that ECMA 262 lacks, such as `(?i)`.
         let validator = match (!copy.is_for_java).then(|| compile(&copy, is_modern, PatternSyntax::Ecma262)) {
             Some(Ok(validator)) => validator,
             _ => compile(&bundle(documents, PatternSyntax::Engine)?, is_modern, PatternSyntax::Engine)
@@ -92,7 +92,7 @@ fn compile(bundle: &Bundle, is_modern: bool, syntax: PatternSyntax) -> Result<Va
         .map_err(|error| excerpt(&error.to_string()))
 }
 
-/// The value stays out of the message, because it can be long or secret.
+/// Formats a validation error. Omits the invalid value, which may be long or sensitive.
 fn describe_error(error: &ValidationError<'_>) -> String {
     let reason = match error.kind() {
         ValidationErrorKind::Not { schema } => format!("{} is not allowed for the value", strip_cost_keywords(schema)),

@@ -1,15 +1,15 @@
-//! The numbers of a schema as exact decimals, and whether one divides another.
+//! Exact decimal arithmetic for JSON Schema numbers, such as `multipleOf` checks.
 
 use num_bigint::{BigUint, Sign};
 use ottla_java::decimal::{self, BigDecimal};
 
-/// Reads a number of JSON's grammar. Returns `None` if its exponent does not fit 32 bits.
+/// Parses a JSON number. Returns `None` if the exponent overflows 32 bits.
 pub(super) fn parse(text: &str) -> Option<BigDecimal> {
     let number = decimal::parse_with_limits(text, decimal::MAX_NUMBER_CHARS, i32::MAX as u64)?;
     i32::try_from(decimal::integer_digit_count(&number)).is_ok().then_some(number)
 }
 
-/// The value of `multipleOf`. It has no trailing zeros, so that no comparison has to scale it.
+/// A `multipleOf` value with trailing zeros stripped, so that comparisons need no rescaling.
 #[derive(Clone, Debug)]
 pub(super) struct MultipleOf(BigDecimal);
 
@@ -32,7 +32,7 @@ impl MultipleOf {
             return !divisor.is_zero();
         }
         let ((digits, scale), (divisor, divisor_scale)) = (self.0.as_bigint_and_scale(), divisor.0.as_bigint_and_scale());
-        // The divisor has fewer than 128 factors 2 or 5, so further zeros change nothing.
+        // Cap at 128 zeros: a 128-bit divisor has fewer than 128 factors of 2 or 5.
         let Ok(zeros) = u32::try_from((divisor_scale - scale).min(128)) else { return false };
         divisor.bits() <= 128 && digits.magnitude() * BigUint::from(10_u8).pow(zeros) % divisor.magnitude() == BigUint::ZERO
     }

@@ -1,4 +1,4 @@
-//! A schema and its dependencies as JSON documents, and where each `$ref` in them leads.
+//! Holds a schema and its dependencies as JSON documents, and resolves their `$ref`s.
 
 use std::collections::HashMap;
 use std::rc::Rc;
@@ -10,7 +10,7 @@ use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Dependency, SchemaError};
 
-/// The keywords whose values hold subschemas by name.
+/// The keywords whose values map names to subschemas.
 pub(super) const SCHEMA_MAP_KEYWORDS: [&str; 6] = ["properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,7 +18,7 @@ pub(super) enum Draft {
     Four,
     Six,
     Seven,
-    /// 2019-09 and 2020-12. Confluent's registry reads both by the rules of 2020-12.
+    /// Drafts 2019-09 and 2020-12. Confluent's registry treats both as 2020-12.
     Modern,
 }
 
@@ -46,16 +46,16 @@ fn specification_path(url: &str) -> Option<&str> {
     url.strip_prefix("http://json-schema.org/").or_else(|| url.strip_prefix("https://json-schema.org/"))
 }
 
-/// Returns the usual spelling of the URL of a meta-schema, which needs no dependency.
+/// Returns the canonical form of a meta-schema URL. Such a `$ref` needs no dependency.
 fn meta_schema_url(url: &str) -> Option<String> {
     let path = specification_path(url)?;
     let is_known = Draft::from_url(url).is_some() || path.starts_with("draft/2019-09/meta/") || path.starts_with("draft/2020-12/meta/");
     is_known.then(|| format!("{}://json-schema.org/{path}", if path.starts_with("draft/") { "https" } else { "http" }))
 }
 
-/// Reads a document. As in Confluent's registry, text after the first value does not count.
+/// Parses a document. Like Confluent's registry, ignores text after the first value.
 pub(super) fn read(text: &str) -> Result<Json, SchemaError> {
-    // A subschema is up to two levels of JSON below its parent.
+    // Each level of subschemas takes up to two levels of JSON nesting.
     let root = Parser::new(text, dialect(2 * limits::DEPTH + 2)).first()?;
     Ok(normalize_numbers(root, false)?.into_owned())
 }
@@ -89,9 +89,9 @@ pub(super) struct Documents<'a> {
     scopes: HashMap<usize, Scope>,
     /// Documents, subschemas with an `$id`, and anchors, by their URI.
     resources: HashMap<String, &'a Json>,
-    /// The dependencies by their names as written.
+    /// The dependencies, keyed by their unresolved reference name.
     named: HashMap<&'a str, &'a Json>,
-    /// The subschemas that have a `$ref`, with its text.
+    /// Each subschema that has a `$ref`, paired with the `$ref` value.
     references: Vec<(&'a Json, &'a str)>,
     uri_bytes: usize,
 }
@@ -112,7 +112,7 @@ impl<'a> Documents<'a> {
         documents.index(root, &root_scope)?;
         let root_base = documents.scope(root).base.clone();
         let mut scopes = Vec::new();
-        // Names come before ids, because two versions of one schema often share their id.
+        // Reference names take precedence over `$id`s, which schema versions often share.
         for (name, document) in dependencies {
             let base = resolve_uri(&root_base, without_fragment(name))?;
             documents.named.insert(without_fragment(name), document);
@@ -163,7 +163,7 @@ impl<'a> Documents<'a> {
         Ok(())
     }
 
-    /// Notes the id, the anchors and the `$ref` of one subschema, and returns its scope.
+    /// Registers a subschema's `$id`, anchors and `$ref`, and returns its scope.
     fn enter(&mut self, schema: &'a Json, outer: &Scope) -> Result<Scope, SchemaError> {
         let text = |keyword| schema.get(keyword).and_then(Json::as_str);
         let mut scope = outer.clone();
@@ -229,7 +229,7 @@ fn without_fragment(uri: &str) -> &str {
     uri.split_once('#').map_or(uri, |(address, _)| address)
 }
 
-/// Follows a JSON pointer. At the top, `$defs` also finds what stands under `definitions`.
+/// Resolves a JSON pointer. A top-level `$defs` falls back to `definitions`.
 fn resolve_pointer<'a>(document: &'a Json, fragment: &str) -> Option<&'a Json> {
     let walk = |start: &'a Json, pointer: &str| {
         pointer.split('/').try_fold(start, |value, token| {
@@ -251,7 +251,7 @@ fn percent_decode(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Splits a URI into its scheme with the authority, and its path.
+/// Splits a URI into its origin (scheme and authority) and its path.
 pub(super) fn split_origin(uri: &str) -> (&str, &str) {
     let scheme = uri.find([':', '/']).filter(|at| uri[*at..].starts_with(':')).map_or(0, |at| at + 1);
     let authority = uri[scheme..].strip_prefix("//").map_or(0, |rest| 2 + rest.find('/').unwrap_or(rest.len()));

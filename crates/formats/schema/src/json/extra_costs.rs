@@ -14,16 +14,16 @@ use super::matching::MatchCost;
 use super::meter::{MeteredValue, MeteredJson, equality_key, metered_key, charge_steps};
 use super::pattern::{has_subroutine_call, estimate_states};
 
-/// The keyword for a [`ExtraCost`]. Its value is an index into the bundle's list of them.
+/// The custom keyword whose value is an index into the bundle's [`ExtraCost`] list.
 pub(super) const COST_KEYWORD: &str = "toll";
-/// The keyword of an [`EnumSet`]. Its value is that of the `enum` which it replaces.
+/// The custom keyword that replaces `enum` with an [`EnumSet`] of the same values.
 pub(super) const ENUM_SET_KEYWORD: &str = "enumSet";
 
 /// The maximum number of `enum` values or cheap name patterns that are tried one by one.
 const MAX_LINEAR_SEARCH_LEN: usize = 16;
 /// The cost in steps of an exact division of small numbers.
 const DIVISION_STEPS: usize = 20;
-/// The steps of compiling one state of a pattern.
+/// The step cost of compiling one regex state.
 const STATE_STEPS: usize = 50;
 
 /// The validation cost of a subschema that `meter` cannot observe.
@@ -32,11 +32,11 @@ pub(super) struct ExtraCost {
     /// The number of subschemas that are applied to the same value.
     pub(super) subschemas: usize,
     pub(super) pattern: Option<Arc<MatchCost>>,
-    /// The patterns of its `patternProperties`.
+    /// The matching cost of each `patternProperties` pattern.
     pub(super) names: Vec<Arc<MatchCost>>,
-    /// Its `multipleOf`, unless that is an integer.
+    /// The subschema's `multipleOf`, if it is not an integer.
     pub(super) divisor: Option<f64>,
-    /// Whether its `format` makes the validator compile the value as a pattern.
+    /// Whether the `format` keyword makes the validator compile the value as a regex.
     pub(super) compiles: bool,
 }
 
@@ -45,7 +45,7 @@ impl ExtraCost {
     pub(super) fn attach(self, mut schema: Map<String, Value>, tolls: &mut Vec<ExtraCost>) -> Value {
         let toll = json!({ COST_KEYWORD: tolls.len() });
         let is_costly = self.names.len() > MAX_LINEAR_SEARCH_LEN || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
-        // The validator runs an added keyword last, but `allOf` before the other combinations.
+        // Charge the cost early through `allOf`, because the validator runs custom keywords last.
         if is_costly || self.divisor.is_some() || self.compiles {
             schema = Map::from_iter([("allOf".to_owned(), Value::Array(vec![toll, Value::Object(schema)]))]);
         } else if self.subschemas > 0
@@ -77,7 +77,7 @@ pub(super) fn is_only_reference(schema: &Map<String, Value>) -> bool {
     schema.len() == 1 && schema.contains_key("$ref")
 }
 
-/// An exact division works on integers with as many bits as the exponents say.
+/// Estimates the cost of an exact division, which grows with the operands' exponents.
 fn division_cost(number: f64, divisor: f64) -> usize {
     let bits = |number: f64| if number == 0.0 { 0 } else { number.abs().log2().abs() as usize };
     DIVISION_STEPS + 4 * (bits(number) + bits(divisor))
@@ -101,7 +101,6 @@ impl<'i> Keyword<'i, MeteredJson> for ExtraCost {
     }
 }
 
-/// Strips the cost keywords from a bundled subschema, for error messages.
 pub(super) fn strip_cost_keywords(schema: &Value) -> Value {
     match schema {
         Value::Array(items) => items.iter().filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64)).map(strip_cost_keywords).collect(),
@@ -113,7 +112,7 @@ pub(super) fn strip_cost_keywords(schema: &Value) -> Value {
     }
 }
 
-/// An `enum` whose values are found by their hash. The validator does so only for some types.
+/// An `enum` stored as a hash set. The validator's own `enum` hashes only some value types.
 pub(super) struct EnumSet(HashSet<Vec<u8>>);
 
 impl EnumSet {

@@ -1,4 +1,4 @@
-//! The graph of subschemas on which JSON Schemas are compared. Each node has one shape.
+//! The subschema graph used for JSON Schema compatibility checks. Each node has a single kind.
 //!
 //! A subschema with several constraints, such as `type` and `enum`, becomes an `allOf`. This
 //! follows Confluent instead of the specification, because compatibility results depend on it.
@@ -9,7 +9,6 @@ use indexmap::IndexMap;
 
 use super::decimal::MultipleOf;
 
-/// An index into [`Graph::nodes`].
 pub(super) type NodeId = usize;
 
 #[derive(Debug)]
@@ -26,18 +25,17 @@ pub(super) struct Node {
     pub(super) title: Option<u64>,
     pub(super) description: Option<u64>,
     pub(super) default: Option<u64>,
-    /// Whether `connect.type` is `bytes`.
     pub(super) is_connect_bytes: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) enum NodeKind {
-    /// `{}` or `true`.
+    /// The schema `{}` or `true`, which accepts every value.
     #[default]
     Anything,
-    /// `false`.
+    /// The schema `false`, which rejects every value.
     Nothing,
-    /// `if`, `then` and `else`, or a meta-schema. The registry does not look inside.
+    /// An `if`/`then`/`else` or a meta-schema. The registry does not compare their contents.
     Opaque,
     Typed(Type, Box<Constraints>),
     Const(u64),
@@ -77,15 +75,14 @@ impl Combinator {
 #[derive(Debug)]
 pub(super) struct Combination {
     pub(super) criterion: Combinator,
-    /// The members by their fingerprints, so that a repeated one counts once.
+    /// The member subschemas, deduplicated by fingerprint.
     pub(super) members: IndexMap<u64, NodeId>,
-    /// Whether exactly one member was written.
+    /// Whether the source listed exactly one member.
     pub(super) is_single: bool,
     /// Whether this `allOf` was synthesized from several constraints of one subschema.
     pub(super) is_implied: bool,
 }
 
-/// The rule for additional properties or items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum AdditionalRule {
     #[default]
@@ -94,7 +91,7 @@ pub(super) enum AdditionalRule {
     Matching(NodeId),
 }
 
-/// The keywords of one type.
+/// The validation keywords that apply to one JSON type.
 #[derive(Debug, Default)]
 pub(super) struct Constraints {
     /// The values of `minimum`, `maxLength` and the like.
@@ -103,9 +100,9 @@ pub(super) struct Constraints {
     pub(super) multiple_of: Option<MultipleOf>,
     pub(super) pattern: Option<u64>,
     pub(super) has_unique_items: bool,
-    /// The schema of all items.
+    /// The schema that applies to every array item.
     pub(super) items: Option<NodeId>,
-    /// The schemas of the first items.
+    /// The positional schemas for the leading array items.
     pub(super) tuple: Vec<NodeId>,
     pub(super) properties: IndexMap<String, NodeId>,
     pub(super) pattern_properties: Vec<(String, NodeId)>,

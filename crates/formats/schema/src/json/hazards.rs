@@ -18,7 +18,7 @@ use crate::excerpt::excerpt;
 use crate::hazards::HazardReport;
 use crate::model::{Schema, SchemaError};
 
-/// The keywords that demand something of an object if it has a certain property.
+/// The keywords that add constraints when an object has a given property.
 const DEPENDENCY_KEYWORDS: [&str; 3] = ["dependencies", "dependentRequired", "dependentSchemas"];
 
 pub(crate) fn find_hazards(reader: &dyn Schema, writer: &dyn Schema, policy: Policy, report: &mut HazardReport) -> Result<(), SchemaError> {
@@ -68,7 +68,7 @@ fn collect_tags(schema: &Json, field: &str, report: &mut HazardReport) -> Result
 #[derive(Clone)]
 struct Location {
     field: String,
-    /// A keyword such as `then`, if the subschema applies only there.
+    /// The enclosing conditional keyword, such as `then`, if any.
     branch: Option<&'static str>,
     /// Whether reader and writer are swapped, as under `not`.
     is_negated: bool,
@@ -87,7 +87,7 @@ impl Location {
 struct HazardSearch<'a, 'r> {
     reader: &'a Documents<'a>,
     writer: &'a Documents<'a>,
-    /// The reader and the writer, and then both as they are under `not`.
+    /// The reader and writer schemas: one pair for normal use, and one for use under `not`.
     parties: [[SchemaSide<'a>; 2]; 2],
     policy: Policy,
     report: &'r mut HazardReport,
@@ -167,8 +167,8 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(())
     }
 
-    /// Pairs the subschemas under one reader keyword with the writer's. One that the writer lacks
-    /// is reported only if `is_complete`, which means that `written` has all of its constraints.
+    /// Pairs the subschemas under a reader keyword with the writer's. Unpaired subschemas are
+    /// reported only if `is_complete`, meaning that `written` has all the writer's constraints.
     fn descend(
         &mut self,
         schema: &'a Json,
@@ -244,7 +244,7 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(())
     }
 
-    /// Pairs a `not` with the writer's identical `not`, or else with its only one.
+    /// Compares a reader's `not` with an identical writer `not`, or with the writer's only `not`.
     fn compare_not(&mut self, ours: &'a Json, written: &[&'a Json], written_types: TypeSet, place: &Location) -> Result<(), SchemaError> {
         let refused = expand_refs_and_all_of(self.reader, &[ours], self.report)?;
         if !self.parties[usize::from(place.is_negated)][0].types(&refused, self.report)?.meets(written_types) {
@@ -259,8 +259,8 @@ impl<'a> HazardSearch<'a, '_> {
         self.visit(partner, vec![ours], &Location { is_negated: !place.is_negated, ..place.under_keyword("not") })
     }
 
-    /// Pairs each alternative of the writer with the reader's of the same text, or else with the only
-    /// one of its type. Any other pairing would be a guess.
+    /// Pairs each writer alternative with an identical reader alternative, or else with the only
+    /// reader alternative of the same type. Ambiguous cases are skipped.
     fn compare_alternatives(&mut self, ours: &'a [Json], written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let lists: Vec<&Json> = keyword_values(written, "anyOf").chain(keyword_values(written, "oneOf")).collect();
         let [theirs] = lists[..] else { return Ok(()) };
@@ -302,7 +302,7 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(())
     }
 
-    /// Compares the allowed types, and returns the writer's.
+    /// Compares the types allowed by the reader and the writer, and returns the writer's types.
     fn types(&mut self, read: &[&'a Json], written: &[&'a Json], place: &Location) -> Result<TypeSet, SchemaError> {
         let [reader, writer] = &mut self.parties[usize::from(place.is_negated)];
         let (ours, theirs) = (reader.types(read, self.report)?, writer.types(written, self.report)?);
@@ -327,7 +327,7 @@ impl<'a> HazardSearch<'a, '_> {
     fn required(&mut self, schema: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let present: HashSet<&str> = written.iter().flat_map(|other| required_names(other)).collect();
         self.report.spend(present.len() / 4)?;
-        // A registry allows this on purpose, because Confluent's deserializer fills in the default.
+        // A new required property with a default is safe: Confluent's deserializer fills it in.
         let has_default = |name: &str| schema.get("properties").and_then(|properties| properties.get(name)?.get("default")).is_some();
         for name in required_names(schema).filter(|name| !present.contains(name) && !has_default(name)) {
             let place = self.child_location(place, name)?;
@@ -336,7 +336,7 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(())
     }
 
-    /// Reports the properties that the writer lists and a closed reader does not.
+    /// Reports writer properties that the reader rejects because it forbids additional properties.
     fn closed(&mut self, schema: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         if self.policy == Policy::Lenient || schema.get("patternProperties").is_some() {
             return Ok(());
@@ -444,17 +444,14 @@ fn forbids_property(schema: &Json, name: &str) -> bool {
     matches!(schema.get("properties").and_then(|properties| properties.get(name)).or(unlisted), Some(Json::Bool(false)))
 }
 
-/// Returns the subschemas of an array's first items.
 fn prefix_items(schema: &Json) -> &[Json] {
     array_items(schema.get("prefixItems").or(schema.get("items")))
 }
 
-/// Returns the subschema for the items after the tuple prefix.
 fn additional_items(schema: &Json) -> Option<&Json> {
     schema.get("items").and_then(|items| if let Json::Array(_) = items { schema.get("additionalItems") } else { Some(items) })
 }
 
-/// Returns whether the writer's `type`s allow a value of this type.
 fn allows_type(written: &[&Json], of: Type) -> bool {
     let fits = |name: &str| {
         matches!(
@@ -465,7 +462,6 @@ fn allows_type(written: &[&Json], of: Type) -> bool {
     keyword_values(written, "type").all(|names| string_or_strings(Some(names)).any(fits))
 }
 
-/// Returns the value of a keyword in each subschema that has it.
 fn keyword_values<'a>(schemas: &[&'a Json], keyword: &str) -> impl Iterator<Item = &'a Json> {
     schemas.iter().filter_map(move |&schema| schema.get(keyword))
 }

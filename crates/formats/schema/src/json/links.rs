@@ -1,6 +1,6 @@
 //! Lists a JSON Schema's ids and external references, for code that loads its files.
 //!
-//! A URI here is relative to the place of the document, unless an `$id` makes it absolute.
+//! URIs are relative to the document's location, unless an `$id` makes them absolute.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use super::text::Json;
 use crate::limits;
 use crate::model::SchemaError;
 
-/// The document to which a `$ref` leads.
+/// A `$ref` to another document.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct ExternalRef {
     /// The `$ref` without its fragment.
@@ -26,7 +26,7 @@ pub struct Links {
     pub id: String,
     /// The ids of the document and of its subschemas.
     pub ids: Vec<String>,
-    /// The other documents, each once and in the order of the text.
+    /// The referenced external documents, deduplicated and in source order.
     pub references: Vec<ExternalRef>,
 }
 
@@ -48,12 +48,12 @@ impl Links {
     }
 }
 
-/// Resolves an address against a base, as a registry does for a `$ref` and for a reference's name.
+/// Resolves a `$ref` or reference name against a base URI, like a registry.
 pub fn resolve(base: &str, address: &str) -> Result<String, SchemaError> {
     documents::resolve_uri(base, address)
 }
 
-/// Returns what follows the scheme and the host, or `None` for a relative URI.
+/// Returns the path of an absolute URI, or `None` for a relative URI.
 pub fn absolute_path(uri: &str) -> Option<&str> {
     let (origin, path) = documents::split_origin(uri);
     (!origin.is_empty()).then_some(path)
@@ -85,7 +85,7 @@ fn find_self_refs(root: &Json, own: &[ExternalRef]) -> Result<HashSet<usize>, Sc
         if !own.contains(uri.as_str()) {
             continue;
         }
-        // Below another `$id`, a bare fragment would lead into that subschema.
+        // Inside a subschema with its own `$id`, a bare fragment would resolve relative to that.
         if documents.base(schema) != documents.base(root) {
             return Err(SchemaError::Invalid("a subschema with an $id refers to the file by its name; use the file's $id".to_owned()));
         }

@@ -22,12 +22,12 @@ pub(super) struct MatchCost {
     places: usize,
     /// Whether the pattern can read the rest of the string again for each byte.
     rescans: bool,
-    /// The pattern, if the engine backtracks for it, and its compiled forms for the [`BACKTRACK_LIMITS`].
+    /// For a backtracking pattern: its source, and one compiled regex per [`BACKTRACK_LIMITS`]
+    /// entry.
     backtracking: Option<(String, [OnceLock<Option<Regex>>; 3])>,
 }
 
 impl MatchCost {
-    /// `tree` is the parsed `pattern`.
     pub(super) fn new(pattern: &str, mut tree: Expr) -> MatchCost {
         let backtracking = needs_backtracking(&tree).then(|| (pattern.to_owned(), Default::default()));
         drop_optional_end(&mut tree);
@@ -48,7 +48,7 @@ impl MatchCost {
             return false;
         }
         let Some((pattern, compiled)) = &self.backtracking else { return true };
-        // The engine does not say how often it has backtracked, only whether a limit was enough.
+        // The engine does not report its backtrack count, so try increasing limits to estimate it.
         for (limit, regex) in BACKTRACK_LIMITS.into_iter().zip(compiled) {
             if !charge_steps(limit.saturating_mul(scan)) {
                 return false;
@@ -62,7 +62,6 @@ impl MatchCost {
     }
 }
 
-/// Returns whether the pattern has something that an automaton cannot match.
 fn needs_backtracking(expr: &Expr) -> bool {
     match expr {
         Expr::Empty | Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => false,
@@ -100,7 +99,7 @@ struct SubexprCost {
 }
 
 impl SubexprCost {
-    /// Returns at how many offsets the part can end if it can start at `starts` of them.
+    /// Returns the number of possible end offsets, given `starts` possible start offsets.
     fn ends(self, starts: usize) -> usize {
         starts.saturating_add(self.longest.saturating_sub(self.shortest))
     }

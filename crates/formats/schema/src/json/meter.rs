@@ -11,9 +11,9 @@ use jsonschema::JsonType;
 use jsonschema::json::{Array, Json, Node, NodeIdentity, Object, SerdeJson, cmp};
 use serde_json::{Map, Number, Value};
 
-/// The bytes of a string that one step reads.
+/// The number of string bytes charged as one step.
 const BYTES_PER_STEP: usize = 8;
-/// Up to this many items are compared in pairs, which is quicker than hashing them.
+/// The maximum array length for which pairwise comparison is faster than hashing.
 const MAX_PAIRWISE_ITEMS: usize = 8;
 
 thread_local! {
@@ -21,7 +21,7 @@ thread_local! {
     static STEPS_LEFT: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Runs a validation, and returns its result unless it needs `steps` or more.
+/// Runs a validation with a budget of `steps`. Returns `None` if the budget is exhausted.
 pub(super) fn with_budget<T>(steps: usize, validation: impl FnOnce() -> T) -> Option<T> {
     STEPS_LEFT.set(steps);
     let result = validation();
@@ -61,7 +61,7 @@ impl Json for MeteredJson {
     }
 }
 
-/// A part of a record, or an iterator over parts, whose every use costs steps.
+/// Wraps a JSON value or iterator so that every access is charged to the step budget.
 #[derive(Clone, Copy)]
 pub(super) struct MeteredValue<T>(pub(super) T);
 
@@ -150,7 +150,7 @@ impl<'a> Array<'a, MeteredJson> for MeteredValue<&'a [Value]> {
         MeteredValue(self.0.iter())
     }
 
-    /// The validator's own hash ignores how arrays nest, so a record could make all items collide.
+    /// Checks `uniqueItems`. The validator's own hash ignores nesting, so it allows hash flooding.
     fn is_unique(&self) -> bool {
         let items = self.0;
         if items.len() <= MAX_PAIRWISE_ITEMS {
@@ -182,14 +182,14 @@ fn are_equal(one: &Value, other: &Value) -> bool {
     }
 }
 
-/// Returns bytes that two values share exactly if JSON Schema calls them equal.
+/// Returns a key that is identical for two values if and only if they are equal in JSON Schema.
 pub(super) fn equality_key(value: &Value) -> Vec<u8> {
     let mut key = Vec::new();
     write_key(value, &mut key);
     key
 }
 
-/// Returns the [`equality_key`] of a part of a record, unless that uses up the steps.
+/// Returns a value's [`equality_key`], or `None` if the step budget runs out.
 pub(super) fn metered_key(value: &Value) -> Option<Vec<u8>> {
     charge_steps(4).then(|| equality_key(value)).filter(|key| charge_steps(key.len() / 4))
 }
@@ -230,7 +230,7 @@ fn write_key(value: &Value, key: &mut Vec<u8>) {
 fn write_text(text: &str, key: &mut Vec<u8>) {
     key.push(b'"');
     key.extend(text.as_bytes());
-    // UTF-8 never has this byte.
+    // 0xff is a safe terminator, because it never occurs in UTF-8.
     key.push(0xff);
 }
 

@@ -1,10 +1,10 @@
-//! JSON Schema, from draft 4 to 2020-12, as Confluent's registry treats it.
+//! JSON Schema support (drafts 4 to 2020-12), compatible with Confluent's registry.
 //!
 //! `text` reads JSON, and `documents` resolves references. `load` checks a schema and turns it into
 //! a `graph`; `compare` compares two graphs, and `report` formats the result. `codec` validates
 //! records against the `bundle` of a schema and its dependencies, within the steps that `meter`,
-//! `extra_costs` and `matching` count. `tags` finds and edits tags. `hazards` looks where the registry's
-//! comparison does not, and `links` serves the loading of files.
+//! `extra_costs` and `matching` count. `tags` finds and edits tags. `hazards` finds changes that
+//! the registry misses, and `links` lists references for file loaders.
 
 mod assertions;
 mod bundle;
@@ -109,7 +109,7 @@ impl Schema for JsonSchema {
         }
         let (root, dependencies) = (documents::read(&self.canonical)?, documents::read_all(&self.dependencies)?);
         let documents = Documents::new(&root, &dependencies)?;
-        // A stored schema has not been checked yet.
+        // Validate now, because stored schemas are not validated when parsed.
         load::load(&documents)?;
         Ok(Box::new(JsonCodec::validating(&documents)?))
     }

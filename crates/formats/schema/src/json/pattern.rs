@@ -5,14 +5,14 @@
 
 use fancy_regex::Expr;
 
-/// The maximum cost of one repeated class. The engine refuses to compile more, and the validator
-/// only counts the characters for `^.{1,100000}$`.
+/// The cost cap for one repeated character class. The engine does not compile larger ones, and the
+/// validator reduces `^.{1,100000}$` to a length check.
 const MAX_CLASS_STATES: usize = 200_000;
 
-/// The members of Java's `\h`.
+/// The characters matched by Java's `\h`.
 const HORIZONTAL_SPACE: &str = r"\t\x20\xA0\x{1680}\x{180E}\x{2000}-\x{200A}\x{202F}\x{205F}\x{3000}";
 
-/// The classes that hold only ASCII in Java, each with the first and last characters of its ranges.
+/// Java's ASCII-only POSIX classes, each with its ranges as (first, last) character pairs.
 const POSIX_CLASSES: [(&str, &[u8]); 12] = [
     ("{Alnum}", b"09AZaz"),
     ("{Alpha}", b"AZaz"),
@@ -28,10 +28,10 @@ const POSIX_CLASSES: [(&str, &[u8]); 12] = [
     ("{XDigit}", b"09AFaf"),
 ];
 
-/// Spells out `\p{Alnum}` and its relatives, which hold all of Unicode in our engine, and `\<` and
-/// `\>`, which are the ends of a word there. The result means the same in ECMA 262.
+/// Rewrites `\p{Alnum}` and similar classes (Unicode-wide in our engine), and `\<` and `\>` (word
+/// boundaries in our engine), to keep their Java meaning. The result is also valid ECMA 262.
 pub(super) fn expand_posix_classes(pattern: &str) -> String {
-    // Under this flag they hold all of Unicode in Java too.
+    // With the `U` flag, Java's POSIX classes cover Unicode too, so leave them unchanged.
     let classes = if pattern.contains("(?U") { &[][..] } else { &POSIX_CLASSES };
     let (mut out, mut chars, mut is_in_class) = (String::new(), pattern.chars(), false);
     while let Some(c) = chars.next() {
@@ -54,7 +54,7 @@ pub(super) fn expand_posix_classes(pattern: &str) -> String {
     out
 }
 
-/// Returns the members of a class. ECMA 262 nests no classes, so a negated one lists the gaps.
+/// Formats a class's ranges. ECMA 262 has no nested classes, so negation lists the complement.
 fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
     let spelled = |byte: u8| if byte.is_ascii_alphanumeric() { char::from(byte).to_string() } else { format!(r"\x{byte:02x}") };
     let range = |first: u8, last: u8| format!("{}-{}", spelled(first), spelled(last));
@@ -69,10 +69,9 @@ fn format_class_ranges(bounds: &[u8], is_negated: bool) -> String {
     format!("{gaps}{}-{}", spelled(next), char::MAX)
 }
 
-/// Spells out `\w`, `\d` and `\s`. They hold only ASCII in Java, and all of Unicode in our engine,
-/// which cannot even compile `\w{1,255}` for its size. It also spells out `\cA`,
-/// which our engine lacks, and `\h`, which is a hex digit there. ECMA 262 has no `\h`, so Java's
-/// meaning holds.
+/// Expands `\w`, `\d` and `\s` to ASCII, as in Java. Our engine's Unicode versions are so large
+/// that `\w{1,255}` fails to compile. Also expands `\cA` (unsupported in our engine) and `\h` (a
+/// hex digit in our engine, undefined in ECMA 262) to their Java meanings.
 pub(super) fn make_classes_ascii(pattern: &str) -> String {
     let mut out = String::new();
     let mut chars = pattern.chars();
@@ -96,19 +95,18 @@ pub(super) fn make_classes_ascii(pattern: &str) -> String {
     out
 }
 
-/// Returns whether a pattern has `\h` or `\H`. Beside a look-around, the validator's translation from
-/// ECMA 262 would pass them on to our engine instead of refusing them.
+/// Returns whether a pattern contains `\h` or `\H`. In patterns with a lookaround, the validator's
+/// ECMA 262 translation would pass these through instead of rejecting them.
 pub(super) fn has_horizontal_space(pattern: &str) -> bool {
     pattern.split(r"\\").any(|piece| piece.contains(r"\h") || piece.contains(r"\H"))
 }
 
-/// Returns whether a pattern calls a group, as `\g<1>` does. Java has no such calls, and our engine
-/// copies the group for each, so a short pattern can fill the memory.
+/// Detects calls like `\g<1>`. Java lacks them, and our engine can exhaust memory inlining them.
 pub(super) fn has_subroutine_call(expr: &Expr) -> bool {
     matches!(expr, Expr::SubroutineCall(_)) || expr.children_iter().any(has_subroutine_call)
 }
 
-/// Estimates the states of the compiled pattern, which has a copy for each counted repetition.
+/// Estimates the compiled pattern's state count. Counted repetitions are unrolled.
 pub(super) fn estimate_states(expr: &Expr) -> usize {
     match expr {
         Expr::Repeat { child, lo, hi, .. } => {

@@ -6,7 +6,6 @@ use crate::compatibility::Policy;
 use crate::limits;
 use crate::model::Incompatibility;
 
-/// The breaking changes that the policy LENIENT allows.
 const LENIENT_ALLOWED_CHANGES: [&str; 9] = [
     "ADDITIONAL_PROPERTIES_NARROWED",
     "ADDITIONAL_PROPERTIES_REMOVED",
@@ -19,7 +18,7 @@ const LENIENT_ALLOWED_CHANGES: [&str; 9] = [
     "UNEVALUATED_PROPERTIES_REMOVED",
 ];
 
-/// How a change breaks a reader. Each has its own sentence in a verbose response.
+/// How a change breaks readers. Selects the description in a verbose compatibility response.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Breakage {
     None,
@@ -38,7 +37,7 @@ pub(super) enum Breakage {
     AddedUncovered,
 }
 
-/// The registry's `errorType` and what it does to a reader.
+/// A schema change: the registry's `errorType` and the effect on readers.
 #[derive(Clone, Copy)]
 pub(super) struct Change(pub(super) &'static str, pub(super) Breakage);
 
@@ -123,7 +122,6 @@ pub(super) enum Finding {
     Below(usize),
 }
 
-/// The differences between two subschemas.
 #[derive(Default)]
 pub(super) struct SubschemaDiff<'a> {
     pub(super) findings: Vec<(PathStep<'a>, Finding)>,
@@ -187,7 +185,7 @@ fn to_incompatibility(change: Change, steps: &[PathStep<'_>], title: &str) -> In
         kind: change.0,
         field: if field.is_empty() { "the record".to_owned() } else { field },
         reason: change.reason(keyword),
-        // The quotes do not match in Confluent's message either, and clients compare it.
+        // The mismatched quotes are intentional: clients expect Confluent's exact message.
         message: format!("{{errorType:\"{}\", description:\"{}'}}", change.0, change.description(&format_path(steps))),
     }
 }

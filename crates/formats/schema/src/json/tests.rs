@@ -35,7 +35,7 @@ fn encode(codec: &dyn Codec, record: &str) -> Result<String, String> {
     Ok(String::from_utf8(out).unwrap())
 }
 
-/// Returns `count` definitions that each link to the next, and a last one.
+/// Builds a chain of `count` definitions, each referencing the next and ending in `last`.
 fn ref_chain(count: usize, link: impl Fn(Value) -> Value, last: Value) -> Value {
     let next = |index: usize| json!({"$ref": format!("#/definitions/d{index}")});
     let links = (0..count).map(|index| (format!("d{index}"), link(next(index + 1))));
@@ -240,7 +240,6 @@ fn the_h_escape_matches_horizontal_space_and_not_hex_digits() {
     }
 }
 
-/// Returns a matcher for the pattern, or `None` if the pattern is rejected.
 fn compile_matcher(pattern: &str) -> Option<impl Fn(&str) -> bool + use<>> {
     let codec = validating_codec(&*parse_with_references(&json!({"pattern": pattern}), &[]).ok()?).ok()?;
     Some(move |text: &str| encode(&*codec, &json!(text).to_string()).is_ok())
@@ -265,7 +264,7 @@ fn posix_classes_match_java() {
     }
 }
 
-/// tests/golden/regex/Cases.java writes the table. What the validator cannot compile is refused.
+/// tests/golden/regex/Cases.java generates the cases. Patterns that fail to compile are rejected.
 #[test]
 fn a_pattern_finds_what_java_finds_except_for_the_known_differences() {
     let as_in_ecma_262 = ["a$", "(a){0}(b)$", "[a-z&&[^b]]+", "[^a[b]]", "(?m)^", "(?i)aé", r"(?i)(.)\1", "(?s:.)."];
@@ -359,7 +358,7 @@ fn exponential_validation_hits_the_step_limit() {
     assert_too_many_steps(nest(36, json!({}), objects), &nest(36, json!({}), |a| json!({"a": a})));
     let arrays = |inner| json!({"oneOf": [{"prefixItems": [inner]}], "unevaluatedItems": false});
     let deep = encode(&*modern_codec(nest(36, json!({}), arrays)).unwrap(), &nest(36, json!({}), |a| json!([a])).to_string());
-    // The validator has short cuts for some such schemas, so the record may also pass.
+    // The validator has fast paths for some of these schemas, so success is also acceptable.
     assert!(deep.err().is_none_or(|refusal| refusal.contains("steps")));
 
     let shallow = modern_codec(nest(8, json!({"type": "null"}), objects)).unwrap();
@@ -398,7 +397,7 @@ fn large_enums_and_unique_items_have_linear_cost() {
     repeated.push(json!({"b": [true], "a": 3.0}));
     assert!(encode(&*codec, &json!(repeated).to_string()).unwrap_err().contains("non-unique"));
 
-    // These differ only in how empty arrays nest.
+    // Build items that differ only in the nesting of empty arrays.
     let hollow = |number: u32| (0..15).map(|bit| if number >> bit & 1 == 1 { json!([[]]) } else { json!([]) }).collect::<Value>();
     let unique = modern_codec(json!({"uniqueItems": true})).unwrap();
     assert!(encode(&*unique, &(0..20_000).map(hollow).collect::<Value>().to_string()).is_ok());

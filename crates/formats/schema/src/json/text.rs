@@ -17,7 +17,7 @@ pub(super) fn dialect(max_depth: usize) -> Dialect {
 
 /// Formats numbers like `BigDecimal`. This affects only exponents, -0 and very small fractions.
 ///
-/// With `keeps_signs`, -0.0 stays, because a reader of doubles tells it from 0.0.
+/// `keeps_signs` preserves -0.0, which differs from 0.0 when read as a double.
 pub(super) fn normalize_numbers(mut root: json::Json<'_>, keeps_signs: bool) -> Result<json::Json<'_>, SyntaxError> {
     let mut refused = None;
     root.edit(&mut |value| {

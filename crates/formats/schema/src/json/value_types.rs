@@ -1,4 +1,4 @@
-//! Finds the types of the values that subschemas allow, also through `$ref`s and alternatives.
+//! Computes the JSON types that subschemas allow, following `$ref`s and alternatives.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -11,7 +11,7 @@ use crate::model::SchemaError;
 /// The maximum nesting of alternatives that is followed.
 const MAX_DEPTH: usize = 32;
 
-/// A set of types. The numbers with a fraction have a bit of their own.
+/// A bit set of JSON types. Integers and fractional numbers have separate bits.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct TypeSet(u8);
 
@@ -55,7 +55,7 @@ impl fmt::Display for TypeSet {
 pub(super) struct SchemaSide<'a> {
     documents: &'a Documents<'a>,
     is_writer: bool,
-    /// The types of each alternative, by its address.
+    /// Caches the allowed types of each alternative by address.
     known: HashMap<usize, TypeSet>,
 }
 
@@ -68,7 +68,8 @@ impl<'a> SchemaSide<'a> {
         SchemaSide { is_writer: true, ..SchemaSide::reader(documents) }
     }
 
-    /// Returns the types that all of these subschemas allow. They come from [`expand_refs_and_all_of`].
+    /// Returns the types allowed by all of `schemas`, which must come from
+    /// [`expand_refs_and_all_of`].
     pub(super) fn types(&mut self, schemas: &[&'a Json], report: &mut HazardReport) -> Result<TypeSet, SchemaError> {
         self.common(schemas, 0, report)
     }
@@ -82,7 +83,7 @@ impl<'a> SchemaSide<'a> {
             if let Some(names) = schema.get("type") {
                 common.0 &= TypeSet::from_names(string_or_strings(Some(names))).0;
             }
-            // A reader's constants get a warning of their own.
+            // The reader's `const` and `enum` values are checked by a separate warning.
             let constants = schema.get("const").map_or_else(|| array_items(schema.get("enum")), std::slice::from_ref);
             if self.is_writer && !constants.is_empty() {
                 report.spend(constants.len() / 16)?;
@@ -105,7 +106,7 @@ impl<'a> SchemaSide<'a> {
         if let Some(types) = self.known.get(&schema.address()).copied().or((depth > MAX_DEPTH).then_some(in_doubt)) {
             return Ok(types);
         }
-        // An alternative may lead back to itself.
+        // Insert a placeholder first, in case the alternative is recursive.
         self.known.insert(schema.address(), in_doubt);
         let types = self.common(&expand_refs_and_all_of(self.documents, &[schema], report)?, depth, report)?;
         self.known.insert(schema.address(), types);
@@ -125,7 +126,6 @@ fn type_name(value: &Json) -> &'static str {
     }
 }
 
-/// Returns the subschemas together with all that they apply through `$ref` and `allOf`.
 pub(super) fn expand_refs_and_all_of<'a>(documents: &Documents<'a>, schemas: &[&'a Json], report: &mut HazardReport) -> Result<Vec<&'a Json>, SchemaError> {
     let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
     while let Some(schema) = left.pop() {
@@ -150,7 +150,6 @@ pub(super) fn array_items(list: Option<&Json>) -> &[Json] {
     if let Some(Json::Array(items)) = list { items } else { &[] }
 }
 
-/// Returns a string, or those in a list.
 pub(super) fn string_or_strings(value: Option<&Json>) -> impl Iterator<Item = &str> {
     value.into_iter().chain(array_items(value)).filter_map(Json::as_str)
 }

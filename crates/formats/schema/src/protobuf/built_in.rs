@@ -1,4 +1,4 @@
-//! The files that a schema may import without a reference.
+//! The built-in `.proto` files, which a schema can import without a schema reference.
 
 use std::sync::LazyLock;
 
@@ -20,7 +20,7 @@ const VENDORED_FILES: [(&str, &str); 3] = [
 /// Files that only declare code generation features. Their content is not needed.
 const LANGUAGE_FEATURES: [&str; 3] = ["cpp_features", "go_features", "java_features"];
 
-/// The other files, without `.proto`, and their declarations. The folder is the package.
+/// The other built-in files as (path without `.proto`, content). The directory is the package.
 const INLINE_FILES: [(&str, &str); 19] = [
     (
         "confluent/meta",
@@ -82,7 +82,6 @@ const INLINE_FILES: [(&str, &str); 19] = [
     ("google/type/timeofday", "message TimeOfDay { int32 hours = 1; int32 minutes = 2; int32 seconds = 3; int32 nanos = 4; }"),
 ];
 
-/// Returns whether a schema may import this path without a reference.
 pub fn is_built_in(import: &str) -> bool {
     import.strip_suffix(".proto").is_some_and(|stem| match stem.strip_prefix("google/protobuf/") {
         Some(name) => WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || VENDORED_FILES.iter().any(|copied| copied.0 == name),

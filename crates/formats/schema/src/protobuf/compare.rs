@@ -1,8 +1,8 @@
 //! Checks whether a reader's Protobuf schema is compatible with a writer's.
 //!
-//! Messages are paired by name and fields by number. Enums, names of fields, options, services and
-//! the order of declarations never matter. Features matter only if a text names an edition.
-//! Confluent's registry rejects such texts, and its results on all others must be kept.
+//! Messages are matched by name and fields by number. Enums, field names, options, services and
+//! declaration order are ignored. Features are checked only if a schema declares an edition.
+//! Confluent rejects such schemas, and results for all other schemas must match Confluent's.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -17,11 +17,10 @@ use crate::limits::DEPTH;
 use crate::model::Incompatibility;
 
 const MAX_INCOMPATIBILITIES: usize = 1_000;
-/// An imported message is reported once for each field that leads to it, which can be exponential.
-/// After this many fields and messages, each pair of imported messages is compared only once more.
+/// The step limit for reporting an imported message once per referencing field, which can be
+/// exponential. Beyond this limit, each pair of imported messages is compared only once.
 const MAX_EXHAUSTIVE_STEPS: usize = 20_000;
 
-/// A schema and its symbol table.
 pub(super) struct SchemaSide<'a> {
     pub(super) file: &'a File,
     pub(super) names: &'a SymbolTable<'a>,
@@ -96,7 +95,7 @@ impl Change {
     }
 }
 
-/// One segment of the registry's path.
+/// One segment of the path shown in the registry's incompatibility messages.
 #[derive(Clone, Copy)]
 enum PathStep<'a> {
     Message(&'a str),
@@ -110,7 +109,6 @@ struct Cursor<'a> {
     reader: Scope,
     writer: Scope,
     path: Vec<PathStep<'a>>,
-    /// The message nesting depth.
     depth: usize,
 }
 
@@ -130,12 +128,12 @@ impl<'a> Cursor<'a> {
 
 type Member<'a> = (&'a Field, Option<&'a Oneof>);
 
-/// What a type is on the wire.
+/// A field type, classified by its wire encoding.
 enum WireKind<'a> {
     /// A family of wire-compatible scalar types.
     Scalar(&'a str),
     Map(&'a Type, &'a Type),
-    /// A message, or a name without a definition.
+    /// A message type, or an unresolved type name.
     Message(&'a str, Option<Scope>),
 }
 
@@ -181,12 +179,12 @@ struct Comparison<'a> {
     /// The writer's messages whose fields are being compared.
     open: Vec<Scope>,
     seen: HashSet<(Scope, Scope)>,
-    /// The imported messages at the end of a chain that is too long for the stack.
+    /// Imported message pairs whose comparison is deferred to avoid a stack overflow.
     postponed: Vec<(Cursor<'a>, &'a Message, &'a Message)>,
 }
 
 impl<'a> Comparison<'a> {
-    /// Records a change. `name` is that of the field or the oneof, and empty for a message.
+    /// Records a change. `name` is the field or oneof name, or empty for a message-level change.
     fn report(&mut self, change: Change, place: &Cursor<'_>, name: &str, reason: String) {
         if self.found.len() == MAX_INCOMPATIBILITIES {
             return;
@@ -259,7 +257,7 @@ impl<'a> Comparison<'a> {
         field.label == Some(Label::Required) || self.applies_features() && side.features(scope, field).presence == Presence::Required
     }
 
-    /// Returns whether only one side encodes the message in a field as a group.
+    /// Returns whether a message field is group-encoded in one schema but not in the other.
     fn differ_in_encoding(&self, place: &Cursor<'a>, [new, old]: [&Field; 2]) -> bool {
         self.applies_features()
             && self.reader.features(place.reader, new).is_delimited != self.writer.features(place.writer, old).is_delimited
@@ -286,7 +284,7 @@ impl<'a> Comparison<'a> {
         self.report(change, &place.at_field(member), &member.0.name, reason);
     }
 
-    /// Reports a oneof of the reader whose fields the writer can set together.
+    /// Reports a reader oneof if the writer can set several of its fields at once.
     fn oneof(&mut self, place: &Cursor<'a>, oneof: &'a Oneof, old_fields: &BTreeMap<i32, Member<'a>>) {
         let mut free = BTreeMap::new();
         let mut exclusive = HashMap::new();
@@ -306,7 +304,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Compares the types of two fields, or a part of them if they are maps.
+    /// Compares the types of two fields, or their key or value types if `in_map`.
     fn types(&mut self, place: &Cursor<'a>, fields: [&'a Field; 2], [new, old]: [&'a Type; 2], in_map: bool) {
         let change = match (self.reader.shape(place.reader, new, in_map), self.writer.shape(place.writer, old, in_map)) {
             (WireKind::Scalar(new), WireKind::Scalar(old)) if new != old => Change::ScalarKind,
@@ -331,7 +329,8 @@ impl<'a> Comparison<'a> {
                 match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {
                     (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
                         let inner = Cursor { reader, writer, path: new.1.into_iter().map(PathStep::Message).collect(), depth: place.depth + 1 };
-                        // Messages of the schemas themselves are compared where they are declared.
+                        // Only recurse into imported messages. Local messages are compared at their
+                        // declaration.
                         if (new.2 || old.2) && !self.compare_imported(inner, new.0, old.0) {
                             let reason = format!("the reader's {} cannot read the writer's", new_name.trim_start_matches('.'));
                             self.report(Change::NamedType, place, &fields[0].name, reason);
@@ -352,7 +351,7 @@ impl<'a> Comparison<'a> {
         self.report(change, place, name, format!("the reader expects {new}, and the writer writes {old}"));
     }
 
-    /// Compares two messages of which one or both are imported, and returns whether nothing broke.
+    /// Compares two messages, at least one of them imported. Returns whether they are compatible.
     fn compare_imported(&mut self, place: Cursor<'a>, new: &'a Message, old: &'a Message) -> bool {
         let before = self.found.len();
         let too_deep = place.depth > DEPTH;
@@ -368,7 +367,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Returns the writer's oneofs whose name or fields the reader has. Removing others is allowed.
+/// Returns the writer oneofs that the reader keeps by name or by field. Others may be removed.
 fn kept_oneofs<'a>(new: &'a Message, new_fields: &BTreeMap<i32, Member<'a>>, old_fields: &BTreeMap<i32, Member<'a>>) -> HashSet<&'a str> {
     let by_field = old_fields.iter().filter(|(number, _)| new_fields.contains_key(number)).filter_map(|(_, member)| member.1);
     new.oneofs.iter().chain(by_field).map(|oneof| oneof.name.as_str()).collect()

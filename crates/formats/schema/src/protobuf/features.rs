@@ -1,8 +1,8 @@
 //! Resolves the encoding features from a file's syntax or edition, its options and field labels.
 //!
-//! The text that a registry makes of an edition's descriptor has no edition: it has no syntax, the
-//! label `optional` on every singular field, and the features. Only editions have features, so such
-//! a text gets the defaults of an edition. One without any cannot be told from proto2.
+//! A registry prints an editions descriptor with its features, `optional` labels, and no `edition`
+//! or `syntax` statement. Only editions have features, so such a file gets the edition defaults. If
+//! it has no features, it is indistinguishable from proto2.
 
 use super::tree::{Enum, Extend, Field, File, Label, Message, Oneof, ProtoOption, Syntax, Type, Value, bool_option};
 use crate::model::SchemaError;
@@ -22,22 +22,22 @@ const IGNORED_FEATURES: [&str; 4] = ["utf8_validation", "json_format", "enforce_
 pub enum Presence {
     #[default]
     Explicit,
-    /// Unset equals zero, except for a singular message.
+    /// An unset field is indistinguishable from zero, unless it is a singular message.
     Implicit,
     Required,
 }
 
-/// The features in force at a declaration. The default is that of proto2.
+/// The features in effect for a declaration. Defaults to proto2 behavior.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Features {
     pub(super) presence: Presence,
     /// Whether enums accept undeclared numbers.
     pub(super) is_open: bool,
     pub(super) is_packed: bool,
-    /// Whether a message is encoded as a group. That never holds for a map or its values.
+    /// Whether message fields are encoded as groups. Never applies to maps or their values.
     pub(super) is_delimited: bool,
     pub(super) is_proto3: bool,
-    /// Whether the file cannot have had the keyword `group`, which only proto2 has.
+    /// Whether the file is known not to be proto2, and so cannot have used `group`.
     pub(super) lacks_groups: bool,
 }
 
@@ -53,7 +53,7 @@ impl Features {
         defaults.with(&file.options)
     }
 
-    /// Returns the features of an inner declaration that has these options.
+    /// Applies a nested declaration's options to the inherited features.
     pub(super) fn with(mut self, options: &[ProtoOption]) -> Features {
         for (name, value) in feature_values(options) {
             match (name, value) {
@@ -69,7 +69,7 @@ impl Features {
         self
     }
 
-    /// Returns the features of a oneof's fields. Call it once for all of them.
+    /// Returns the features inherited by a oneof's fields. Call it once per oneof, not per field.
     pub(super) fn resolve_for_oneof(self, oneof: &Oneof) -> Features {
         Features { presence: Presence::Explicit, ..self.with(&oneof.options) }
     }
@@ -88,7 +88,7 @@ impl Features {
     }
 }
 
-/// Refuses a feature whose effect on records is not known.
+/// Rejects unknown features, because they might change the record encoding.
 pub(super) fn reject_unknown(file: &File) -> Result<(), SchemaError> {
     for (name, value) in all_options(file).into_iter().flat_map(feature_values) {
         let problem = match ENCODING_FEATURES.iter().find(|feature| feature.0 == name) {
@@ -117,7 +117,6 @@ fn feature_values(options: &[ProtoOption]) -> Vec<(&str, &str)> {
     settings
 }
 
-/// Returns the options of the file and of each of its types and fields.
 fn all_options(file: &File) -> Vec<&[ProtoOption]> {
     fn collect<'a>(messages: &'a [Message], enums: &'a [Enum], extends: &'a [Extend], all: &mut Vec<&'a [ProtoOption]>) {
         all.extend(enums.iter().map(|enumeration| &enumeration.options[..]));

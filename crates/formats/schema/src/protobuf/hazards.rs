@@ -51,7 +51,7 @@ pub(crate) fn find_tags(schema: &dyn Schema, report: &mut HazardReport) -> Resul
     files(schema).try_for_each(|file| collect_tags(&file.messages, file.package.as_deref().unwrap_or_default(), report))
 }
 
-/// Uses full field names, so that a tag on one `Item.card` cannot mask its removal from another.
+/// Collects tags by full field name, so that same-named fields cannot mask a tag's removal.
 fn collect_tags(messages: &[Message], outer: &str, report: &mut HazardReport) -> Result<(), SchemaError> {
     for message in messages {
         let owner = report.name(outer, &message.name)?;
@@ -96,7 +96,7 @@ fn is_reserved(message: &Message, number: i32, report: &mut HazardReport) -> Res
     Ok(message.reserved.iter().flatten().filter_map(Span::bounds).any(|(first, last)| (first..=last).contains(&number)))
 }
 
-/// A scope of the reader and one of the writer.
+/// A reader scope and the corresponding writer scope.
 type ScopePair = [Scope; 2];
 
 struct HazardSearch<'a> {
@@ -118,7 +118,7 @@ impl HazardSearch<'_> {
         self.report.spend(1)
     }
 
-    /// Pairs the types that the reader declares in a scope with the writer's of the same names.
+    /// Pairs the reader's types in a scope with the writer's types of the same name.
     fn declared(&mut self, [ours, theirs]: ScopePair, messages: &[Message], enums: &[Enum]) -> Result<(), SchemaError> {
         let mut names = messages.iter().map(|message| &message.name).chain(enums.iter().map(|enumeration| &enumeration.name));
         names.try_for_each(|name| self.visit(self.reader.below(ours, name), self.writer.below(theirs, name)))
@@ -248,7 +248,7 @@ impl HazardSearch<'_> {
     }
 }
 
-/// Returns for each number the name of its field, and whether that is encoded as a group.
+/// Maps each field number to the field's name and whether it is encoded as a group.
 fn encodings(names: &SymbolTable<'_>, scope: Scope, message: &Message) -> BTreeMap<i32, (String, bool)> {
     let node = names.node(scope);
     let is_plain_message = |found: Scope| names.message(found).is_some() && names.node(found).map_entry.is_none();
@@ -263,8 +263,8 @@ fn encodings(names: &SymbolTable<'_>, scope: Scope, message: &Message) -> BTreeM
     found
 }
 
-/// Returns a field's default as text and, if numeric, as a number. An enum's is its first constant,
-/// unless the field declares another.
+/// Returns a field's default as text and, if numeric, as a number. Enum fields without an explicit
+/// default use the first constant.
 fn field_default<'a>(names: &SymbolTable<'a>, scope: Scope, field: &'a Field, report: &mut HazardReport) -> Result<(&'a str, Option<f64>), SchemaError> {
     let (type_name, stated) = (field.kind.name().unwrap_or_default(), field.default.as_deref());
     if let Some((Definition::Enum(enumeration), _)) = names.find_type(scope, type_name).and_then(|found| names.node(found).definition) {
@@ -282,13 +282,12 @@ fn field_default<'a>(names: &SymbolTable<'a>, scope: Scope, field: &'a Field, re
     })
 }
 
-/// Returns whether two fields of one number have the same type, however its name is qualified.
+/// Returns whether two same-numbered fields have the same type, ignoring name qualification.
 fn is_renamed(ours: &Field, theirs: &Field) -> bool {
     let [ours, theirs] = [ours, theirs].map(|field| field.kind.to_string());
     ours.rsplit('.').next() == theirs.rsplit('.').next()
 }
 
-/// Returns the least and the greatest value of an integer, a boolean or an enum.
 fn integer_value_range(names: &SymbolTable<'_>, definition: Option<Scope>, name: &str) -> Option<(i128, i128)> {
     let is_enum = definition.is_some_and(|scope| names.message(scope).is_none());
     Some(match if is_enum { "int32" } else { name } {

@@ -1,8 +1,8 @@
 //! Protobuf schemas, as `.proto` text or as a `FileDescriptorProto` in base64.
 //!
-//! Both become a `tree`, from which `printer` makes the canonical text. `normalize`, `compare` and
-//! `descriptor` work on the tree too, and `codec` converts records by it. `features` says what a
-//! syntax or an edition means for records, and `wire` reads and writes their fields.
+//! Both forms are parsed into a `tree`, from which `printer` generates the canonical text.
+//! `normalize`, `compare`, `descriptor` and `codec` also use the tree. `features` derives encoding
+//! rules from the syntax or edition, and `wire` implements the wire format.
 
 mod built_in;
 pub mod codec;
@@ -49,21 +49,21 @@ pub(crate) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictn
     let schema = ProtobufSchema { canonical: printer::print(&file, PrintMode::Everything)?, file, dependencies: imported };
     if strictness == Strictness::New {
         schema.normalized()?;
-        // A registry stores this text and must be able to read it again.
+        // Check that the canonical text parses, because the registry stores and reloads it.
         parser::parse(&schema.canonical, &mut ElementBudget::default()).map_err(|error| error.within("in the canonical text"))?;
     }
     Ok(Arc::new(schema))
 }
 
-/// Returns the text to register for a compiled file. It is the text that a registry makes of the
-/// descriptor which Python's serializer sends for the same file.
+/// Returns the schema text to register for a compiled file. It matches the text that a registry
+/// derives from the descriptor sent by the Python serializer.
 pub fn descriptor_text(file: &FileDescriptor) -> Result<String, SchemaError> {
     let mut file = descriptor::read(&file.encode_to_vec(), &mut ElementBudget::default())?;
     descriptor::drop_default_json_names(&mut file.messages, &mut file.extends);
     printer::print(&file, PrintMode::Everything)
 }
 
-/// Returns the paths that a schema imports, each once. The built-in ones are among them.
+/// Returns a schema's distinct import paths, including built-in files.
 pub fn imports(text: &str) -> Result<Vec<String>, SchemaError> {
     let file = parse_file(text, &mut ElementBudget::default())?;
     let mut seen = HashSet::new();
@@ -90,7 +90,7 @@ struct ProtobufSchema {
 }
 
 impl ProtobufSchema {
-    /// Returns all that the schema can import. A dependency replaces the built-in file of its path.
+    /// Returns all importable files. A dependency overrides a built-in file with the same path.
     fn importable_files(&self) -> Vec<(&str, &File)> {
         let replaced = |path: &String| self.dependencies.iter().any(|dependency| dependency.0 == *path);
         let built_in = built_in::files().iter().filter(|(path, _)| !replaced(path));
@@ -101,7 +101,8 @@ impl ProtobufSchema {
         SymbolTable::new(&self.importable_files().into_iter().map(|(_, file)| file).chain([&self.file]).collect::<Vec<_>>())
     }
 
-    /// Returns the file with the record types: the imported one if the schema is one public import.
+    /// Returns the file that defines the record types, following a schema that is just a public
+    /// import.
     fn record_file(&self) -> &File {
         let File { messages, enums, imports, services, extends, public_imports, .. } = &self.file;
         let is_empty = messages.is_empty() && enums.is_empty() && imports.is_empty() && services.is_empty() && extends.is_empty();

@@ -1,7 +1,7 @@
 //! The Protobuf symbol table, which resolves names in a scope.
 //!
-//! A registry is more generous than a compiler. Every type of every dependency and of every
-//! built-in file is visible, imported or not, and a name is tried as a whole in each outer scope.
+//! A registry is more lenient than `protoc`: types from all dependencies and built-in files are
+//! visible without an import, and a dotted name is looked up whole in each enclosing scope.
 
 use std::collections::HashMap;
 
@@ -15,8 +15,8 @@ const MAX_SEGMENTS: usize = DEPTH + DEPTH / 3;
 /// How many bytes of a repeated name are charged to the budget as one declaration.
 const BYTES_OF_DECLARATION: usize = 64;
 
-/// Refuses a file whose names cost far more than their text. Each part of a declared name is a
-/// scope that a search passes, and a descriptor repeats an extended message's name for each field.
+/// Rejects a file whose names are too expensive to process. Each name segment adds a scope to every
+/// lookup, and a descriptor repeats an extended message's name for each extension field.
 pub(super) fn check_name_limits(file: &File, budget: &mut ElementBudget) -> Result<(), SchemaError> {
     let parts = file.package.as_ref().map_or(Ok(0), |package| check_name(package, 0, budget))?;
     check_scope(parts, &file.messages, &file.enums, &file.extends, budget)
@@ -44,7 +44,7 @@ fn check_name(name: &str, outer_parts: usize, budget: &mut ElementBudget) -> Res
     budget.spend(dots).map(|()| outer_parts + dots + 1)
 }
 
-/// A package, a type or an extension.
+/// The id of a symbol table entry: a package, type or extension.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Scope(usize);
 
@@ -61,12 +61,12 @@ pub(super) enum Definition<'a> {
 #[derive(Default)]
 pub(super) struct Node<'a> {
     pub(super) name: &'a str,
-    /// The type of this name, and the file that declares it.
+    /// The type defined under this name, and the file that declares it.
     pub(super) definition: Option<(Definition<'a>, &'a File)>,
-    /// The types of key and value if the type is the entry of a map.
+    /// The key and value types, if this type is a map entry.
     pub(super) map_entry: Option<(&'a Type, &'a Type)>,
     pub(super) extension: Option<&'a Field>,
-    /// The message that the extension extends, as it was written.
+    /// The name of the extended message, as written in the source.
     pub(super) extendee: &'a str,
     /// The features of the type, or those of the extension's enclosing scope.
     pub(super) features: Features,
@@ -129,7 +129,7 @@ impl<'a> SymbolTable<'a> {
         (0..self.nodes.len()).map(Scope)
     }
 
-    /// Returns the scope in which something is declared.
+    /// Returns the parent scope.
     pub(super) fn outer(&self, scope: Scope) -> Scope {
         self.node(scope).parent.unwrap_or(Scope::ROOT)
     }
@@ -139,7 +139,7 @@ impl<'a> SymbolTable<'a> {
         path.split('.').try_fold(scope, |parent, name| self.children.get(&(parent, name)).copied())
     }
 
-    /// Returns the scope of a declaration of one of the files.
+    /// Returns the child scope `name`, which must have been declared in `scope`.
     pub(super) fn enter(&self, scope: Scope, name: &str) -> Scope {
         self.below(scope, name).unwrap_or(scope)
     }
@@ -172,14 +172,14 @@ impl<'a> SymbolTable<'a> {
         }
     }
 
-    /// Returns the names that lead from `outer` to `scope`.
+    /// Returns the name segments of `scope` relative to its ancestor `outer`.
     pub(super) fn path(&self, outer: Scope, scope: Scope) -> Vec<&'a str> {
         let mut path: Vec<&str> = self.enclosing_scopes(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
         path.reverse();
         path
     }
 
-    /// Returns the full name, without a dot in front.
+    /// Returns the fully qualified name without a leading dot.
     pub(super) fn full_name(&self, scope: Scope) -> String {
         self.path(Scope::ROOT, scope).join(".")
     }

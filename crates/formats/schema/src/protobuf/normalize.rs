@@ -1,7 +1,7 @@
-//! Brings a tree into the normal form: full names, maps as `map<…>`, and fields, options and
-//! imports sorted. Messages keep their order, because records name them by their index.
+//! Normalizes a syntax tree: qualifies names, writes maps as `map<…>`, and sorts fields, options
+//! and imports. Messages keep their order, because records refer to them by index.
 //!
-//! This is also how a registry validates a schema: every type must have a definition.
+//! As in a registry, normalization also validates that every referenced type is defined.
 
 use std::collections::{HashMap, HashSet};
 use std::mem::take;
@@ -57,9 +57,9 @@ impl OptionField<'_> {
 
 struct Normalizer<'a> {
     names: &'a SymbolTable<'a>,
-    /// The bytes of all full names so far. A short name can stand for a very long one.
+    /// The total length of all fully qualified names, which can far exceed the source size.
     name_bytes: usize,
-    /// The fields of the messages that are the types of options.
+    /// Caches the fields, by name, of each message that is used as an option type.
     fields_by_name: HashMap<Scope, HashMap<&'a str, &'a Field>>,
 }
 
@@ -131,7 +131,7 @@ impl<'a> Normalizer<'a> {
         groups.iter_mut().try_for_each(|group| self.fields(scope, &mut group.fields))
     }
 
-    /// Joins the blocks that extend the same message.
+    /// Merges `extend` blocks that extend the same message.
     fn extends(&mut self, scope: Scope, extends: &mut Vec<Extend>) -> NormalizeResult {
         let mut by_message: IndexMap<Scope, Vec<Field>> = IndexMap::new();
         for extend in take(extends).into_iter().filter(|extend| !extend.fields.is_empty()) {
@@ -215,8 +215,8 @@ impl<'a> Normalizer<'a> {
         Some(OptionField { field: self.names.node(found).extension?, scope: self.names.outer(found) })
     }
 
-    /// Returns the field with this key in the message that is the type of `outer`. A key in brackets
-    /// names an extension, as seen from the `scope` of the option.
+    /// Looks up `key` in `outer`'s message type. A bracketed key is an extension, resolved in
+    /// `scope`.
     fn field_of(&mut self, scope: Scope, outer: OptionField<'a>, key: &str) -> Option<OptionField<'a>> {
         if let Some(name) = key.strip_prefix('[').and_then(|key| key.strip_suffix(']')) {
             return self.extension(scope, name);
@@ -228,7 +228,7 @@ impl<'a> Normalizer<'a> {
         Some(OptionField { field, scope: found })
     }
 
-    /// Normalizes what follows an option's `=`, where a list of one stays a list.
+    /// Normalizes an option's top-level value. A single-item list is not unwrapped here.
     fn option_value(&mut self, scope: Scope, value: &mut Value) -> NormalizeResult {
         match value {
             Value::List(items) => items.iter_mut().try_for_each(|item| self.value(scope, item)),
@@ -266,7 +266,6 @@ impl<'a> Normalizer<'a> {
     }
 }
 
-/// Groups the values of these messages by key.
 pub(super) fn group_by_key(messages: Vec<Value>) -> IndexMap<String, Vec<Value>> {
     let mut by_key: IndexMap<String, Vec<Value>> = IndexMap::new();
     for message in messages {
@@ -277,13 +276,13 @@ pub(super) fn group_by_key(messages: Vec<Value>) -> IndexMap<String, Vec<Value>>
     by_key
 }
 
-/// Returns the items of a repeated field that is set several times, each of them once.
+/// Merges multiple assignments to a repeated field, removing duplicate items.
 pub(super) fn distinct_items(values: Vec<Value>) -> Vec<Value> {
     let mut seen = HashSet::new();
     values.into_iter().flat_map(Value::into_items).filter(|item| seen.insert(format!("{item:?}"))).collect()
 }
 
-/// Gives each item a statement of its own: first the numbers, then the names.
+/// Splits `reserved` statements into one per item, with numbers sorted before names.
 fn sort_reserved(statements: &mut Vec<Vec<Span>>) {
     let mut spans: Vec<Span> = take(statements).into_iter().flatten().collect();
     spans.shared_sort_by_cached_key(|span| match span {

@@ -1,4 +1,4 @@
-//! The numbers in options and defaults, which a tree keeps as they were written.
+//! Parses and normalizes numeric literals, which the syntax tree stores as source text.
 
 /// Parses a decimal, hexadecimal or octal integer.
 pub(super) fn parse_integer(text: &str) -> Option<i128> {

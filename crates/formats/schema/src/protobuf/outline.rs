@@ -5,7 +5,6 @@ use super::codec::{Types, reachable_types};
 use super::names::Scope;
 use crate::model::{Schema, SchemaError};
 
-/// Returns the full name of the message at these indexes.
 fn message_name_at(schema: &ProtobufSchema, path: &[i32]) -> Option<String> {
     let file = schema.record_file();
     let (mut names, mut messages) = (Vec::new(), &file.messages);
@@ -32,7 +31,7 @@ pub fn top_level_names(schema: &dyn Schema) -> Vec<String> {
     names.map(|name| file.qualify(name)).collect()
 }
 
-/// Resolves the message at `path` (at index 0) and the types it uses, without extensions.
+/// Resolves the message at `path` (returned at index 0) and the types it uses, minus extensions.
 pub fn resolve_message_types(schema: &dyn Schema, path: &[i32]) -> Result<Types, SchemaError> {
     let invalid = |reason: &str| SchemaError::Invalid(reason.to_owned());
     let schema: &ProtobufSchema = schema.downcast().ok_or_else(|| invalid("the schema is not a Protobuf schema"))?;

@@ -1,7 +1,7 @@
-//! Reads a `.proto` text into its tree.
+//! Parses `.proto` text into a syntax tree.
 //!
-//! A registry accepts texts that a compiler refuses, and must go on reading them. Java's clients,
-//! for one, register every map as a message with `option map_entry = true`.
+//! The parser is more lenient than `protoc`, because registries accept and store such schemas. For
+//! example, Java clients register every map as a message with `option map_entry = true`.
 
 use std::collections::HashSet;
 
@@ -86,7 +86,7 @@ impl<'a> Parser<'a> {
         Syntax::EDITIONS.contains(&self.syntax)
     }
 
-    /// Returns the visibility of a declaration that starts with `word`, and the word after that.
+    /// Parses an optional visibility modifier in `word`. Also returns the declaration's next word.
     fn visibility(&mut self, word: &'a str) -> ParseResult<(Option<Visibility>, &'a str)> {
         let visibility = Visibility::ALL.into_iter().find(|visibility| self.syntax == Syntax::Edition2024 && visibility.name() == word);
         // Unless `message` or `enum` follows, the word is a field's type name.
@@ -109,7 +109,7 @@ impl<'a> Parser<'a> {
         self.input.expect(';')
     }
 
-    /// Returns the first word of the next statement of a block, or nothing at the block's end.
+    /// Reads the first word of the next statement, or returns `None` at the end of the block.
     fn statement(&mut self) -> ParseResult<Option<&'a str>> {
         while self.input.take(';')? {}
         if self.input.take('}')? {
@@ -164,7 +164,7 @@ impl<'a> Parser<'a> {
         Ok(())
     }
 
-    /// Returns the label of a field that starts with `word`, and the first word of its type.
+    /// Parses an optional field label in `word`. Also returns the first word of the field's type.
     fn label(&mut self, word: &'a str) -> ParseResult<(Option<Label>, &'a str)> {
         match Label::ALL.into_iter().find(|label| label.name() == word) {
             Some(Label::Optional | Label::Required) if self.has_edition() => {
@@ -202,7 +202,6 @@ impl<'a> Parser<'a> {
         Ok(field)
     }
 
-    /// Reads the `= 1` after the name of a field or a constant.
     fn parse_field_number(&mut self, name: &str) -> ParseResult<i32> {
         if name.starts_with(|first: char| first.is_ascii_digit()) {
             return Err(self.input.error(&format!("the name {name} starts with a digit")));
@@ -262,7 +261,7 @@ impl<'a> Parser<'a> {
         self.input.expect('{')?;
         while let Some(word) = self.statement()? {
             match self.label(word)? {
-                // The canonical text has no groups in an extension.
+                // Discard the group, because the canonical text omits groups in `extend` blocks.
                 (label, "group") => drop(self.group(label)?),
                 (label, word) => extend.fields.push(self.field(label, word)?),
             }
@@ -280,7 +279,7 @@ impl<'a> Parser<'a> {
         let spans = self.spans(false)?;
         let start = self.input.offset();
         let options = self.bracketed_options()?;
-        // The normal form and the descriptor repeat the options for each range.
+        // Charge per range, because normalization and descriptors copy the options to each range.
         self.budget.spend((spans.len() - 1).saturating_mul(self.input.offset() - start))?;
         self.input.expect(';')?;
         Ok(Extensions { spans, options })
@@ -412,7 +411,7 @@ impl<'a> Parser<'a> {
         Ok(ProtoOption { name, custom, value })
     }
 
-    /// Returns a name, and whether it stands in parentheses.
+    /// Reads an option name, and returns whether it is in parentheses (a custom option).
     fn option_name(&mut self) -> ParseResult<(String, bool)> {
         if self.input.take('(')? {
             let name = self.input.word()?.to_owned();
@@ -463,7 +462,7 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// Adds an entry to an option's message. The values of a key that comes again make a list.
+/// Adds an entry to a message-valued option. Values of a repeated key are collected in a list.
 fn add_entry(map: &mut IndexMap<String, Value>, entry: ProtoOption) {
     let value = entry.value.into_aggregate();
     match map.entry(entry.name) {
@@ -476,7 +475,7 @@ fn add_entry(map: &mut IndexMap<String, Value>, entry: ProtoOption) {
     }
 }
 
-/// Returns the path of an import with single forward slashes and without `.` as a segment.
+/// Normalizes an import path to single forward slashes and removes `.` segments.
 fn clean_path(path: &str) -> String {
     let segments: Vec<&str> = path.split(['/', '\\']).filter(|segment| !matches!(*segment, "" | ".")).collect();
     match (path.starts_with(['/', '\\']), segments.join("/")) {

@@ -1,5 +1,5 @@
-//! Prints a tree as the canonical text. A schema's id depends on every byte of it, also on the
-//! blanks with which the empty lines of a nested message are indented.
+//! Prints a syntax tree as canonical text. Schema ids depend on every byte, including the
+//! indentation of blank lines in nested messages.
 
 use super::scanner::ESCAPES;
 use super::tree::{
@@ -46,14 +46,13 @@ impl Printer {
         self.text.extend(parts.iter().copied());
     }
 
-    /// Starts a part of a block. That ends the line of the opening brace, or leaves a line empty.
+    /// Starts a section of a block with a newline after the opening brace, or with a blank line.
     fn section(&mut self, has_content: bool) {
         if has_content {
             self.put(&["\n"]);
         }
     }
 
-    /// Prints a part of a block, one level deeper.
     fn print_indented<T>(&mut self, items: &[T], print: fn(&mut Printer, &T)) {
         self.section(!items.is_empty());
         self.indent += 1;
@@ -176,7 +175,7 @@ impl Printer {
         }
     }
 
-    /// Unlike a message, an enum has no empty lines between its parts.
+    /// Prints an enum. Unlike a message, it has no blank lines between sections.
     fn enumeration(&mut self, enumeration: &Enum) {
         self.visibility(enumeration.visibility);
         self.put(&["enum ", &enumeration.name, " {"]);

@@ -1,8 +1,7 @@
-//! The words, numbers and strings of a `.proto` text.
+//! The tokenizer for `.proto` text.
 //!
-//! The rules are those of the registry and not of `protoc`. A word is any run of letters, digits,
-//! `_`, `-` and `.`, a leading zero does not make a field's number octal, and the escapes of a
-//! string stand for characters and not for bytes.
+//! It follows the registry, not `protoc`: a word is any run of letters, digits, `_`, `-` and `.`,
+//! field numbers are never octal, and string escapes denote characters instead of bytes.
 
 use super::tree::MAX_NAME_BYTES;
 use crate::model::SchemaError;
@@ -41,7 +40,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Skips blanks and comments, and returns the next character without taking it.
+    /// Skips white space and comments, and returns the next character without consuming it.
     pub(super) fn peek(&mut self) -> Result<Option<char>, SchemaError> {
         loop {
             self.rest = self.rest.trim_start_matches([' ', '\t', '\r', '\n']);
@@ -82,7 +81,7 @@ impl<'a> Scanner<'a> {
         Ok(word)
     }
 
-    /// Reads a word, but leaves the dot of `a.(b)`, where an option's path goes on in an extension.
+    /// Reads a word, but does not consume the dot before an extension name, as in `a.(b)`.
     pub(super) fn word_before_extension(&mut self) -> Result<&'a str, SchemaError> {
         let word = self.word()?;
         match word.strip_suffix('.') {
@@ -107,7 +106,7 @@ impl<'a> Scanner<'a> {
         Ok(matches!(self.peek()?, Some('"' | '\'')))
     }
 
-    /// Reads a string, and joins those that follow it directly.
+    /// Reads a string literal, concatenating adjacent literals.
     pub(super) fn string(&mut self) -> Result<String, SchemaError> {
         if !self.at_string()? {
             return Err(self.expected("a string"));
@@ -149,7 +148,6 @@ impl<'a> Scanner<'a> {
     }
 }
 
-/// Escape letters and the characters that they represent.
 pub(super) const ESCAPES: [(char, char); 10] = [
     ('a', '\x07'),
     ('b', '\x08'),

@@ -64,7 +64,7 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
     printer::print(&file, PrintMode::Everything)
 }
 
-/// The edits below one message or file, by the next name of their paths.
+/// The pending edits within one message or file, grouped by their next path segment.
 struct PendingEdits<'a> {
     /// The edits whose path ends at a message. `fields` has those that end at a field.
     records: IndexMap<&'a str, &'a Edit<'a>>,
@@ -126,8 +126,8 @@ fn edit_field<const N: usize>(field: &mut Field, scopes: [&mut PendingEdits<'_>;
     edits.into_iter().flatten().for_each(|edit| edit_options(&mut field.options, edit));
 }
 
-/// Confluent's registry rewrites all options of the entity, and the text decides the schema's GUID.
-/// So here too they become aggregates, those of one name are joined, and a Java map orders them.
+/// Applies a tag edit to an entity's options. To get the same GUID as Confluent, all options are
+/// rewritten as aggregates, merged by name, and sorted in Java map order.
 fn edit_options(options: &mut Vec<ProtoOption>, edit: &Edit<'_>) {
     let meta = meta_option(edit.entity);
     if !edit.added.is_empty() {
@@ -162,7 +162,7 @@ fn merge_options(mut same: Vec<ProtoOption>, repeats_are_lists: bool) -> Vec<Pro
     vec![ProtoOption { value: Value::Map(group_by_key(values).into_iter().map(|(key, values)| (key, member(values))).collect()), ..last }]
 }
 
-/// Returns whether anything remains of the option.
+/// Removes the edit's tags from an option. Returns whether the option is still non-empty.
 fn remove_tags(meta: &mut Value, edit: &Edit<'_>) -> bool {
     let Value::Map(members) = meta else { return true };
     let Some(tags) = members.get_mut(TAGS) else { return true };

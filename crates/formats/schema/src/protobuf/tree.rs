@@ -1,5 +1,5 @@
-//! The syntax tree of a `.proto` file. Unlike a descriptor it keeps what the canonical text shows:
-//! names and options as they were written, and ranges in their statements.
+//! The syntax tree of a `.proto` file. Unlike a descriptor, it preserves the details needed for the
+//! canonical text: the spelling of names and options, and the grouping of ranges.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use indexmap::IndexMap;
 
 use crate::model::SchemaError;
 
-/// The highest number of a field, for which a range says `max`.
+/// The highest field number, written as `max` in ranges.
 pub(super) const MAX_FIELD_NUMBER: i32 = (1 << 29) - 1;
 pub(super) const MAX_NAME_BYTES: usize = 1024;
 /// The maximum number of declarations and option values in a schema and its dependencies.
 const MAX_ELEMENTS: usize = 500_000;
 
-/// Counts the elements of trees while they grow, because a few bytes of input make a large node.
+/// Limits the number of syntax tree elements, because a few input bytes create a large node.
 #[derive(Default)]
 pub(super) struct ElementBudget(usize);
 
@@ -33,9 +33,9 @@ pub(super) struct File {
     pub(super) package: Option<String>,
     pub(super) imports: Vec<String>,
     pub(super) public_imports: Vec<String>,
-    /// The canonical text leaves these out.
+    /// The `import weak` paths, which the canonical text omits.
     pub(super) weak_imports: Vec<String>,
-    /// The imports of edition 2024 that only options may use.
+    /// The `import option` paths (edition 2024), which are visible only to options.
     pub(super) option_imports: Vec<String>,
     pub(super) options: Vec<ProtoOption>,
     pub(super) messages: Vec<Message>,
@@ -53,7 +53,6 @@ impl File {
         self.syntax.is_some_and(|syntax| Syntax::EDITIONS.contains(&syntax))
     }
 
-    /// Returns the full name of a type of this file.
     pub(super) fn qualify(&self, name: &str) -> String {
         self.package.as_ref().map_or_else(|| name.to_owned(), |package| format!("{package}.{name}"))
     }
@@ -79,13 +78,13 @@ impl Syntax {
         }
     }
 
-    /// Returns the syntax of this name, which is never an edition.
+    /// Parses the value of a `syntax` statement. Never returns an edition.
     pub(super) fn from_name(name: &str) -> Option<Syntax> {
         [Syntax::Proto2, Syntax::Proto3].into_iter().find(|syntax| syntax.name() == name)
     }
 }
 
-/// Whether other files may use a type of edition 2024. The discriminants are those of a descriptor.
+/// A type's visibility to other files (edition 2024). The discriminants match `descriptor.proto`.
 #[derive(Clone, Copy)]
 pub(super) enum Visibility {
     Local = 1,
@@ -109,7 +108,7 @@ pub(super) struct Message {
     pub(super) visibility: Option<Visibility>,
     pub(super) reserved: Vec<Vec<Span>>,
     pub(super) options: Vec<ProtoOption>,
-    /// The fields that are in no oneof.
+    /// The fields that are not part of a oneof.
     pub(super) fields: Vec<Field>,
     pub(super) oneofs: Vec<Oneof>,
     pub(super) groups: Vec<Group>,
@@ -126,7 +125,7 @@ impl Message {
         self.fields.iter().map(|field| (field, None)).chain(members)
     }
 
-    /// Returns the types of key and value if this is the message that a compiler makes for a map.
+    /// Returns the key and value types if this is a compiler-generated map entry message.
     pub(super) fn map_entry(&self) -> Option<(&Type, &Type)> {
         if bool_option(&self.options, "map_entry") != Some(true) {
             return None;
@@ -154,12 +153,11 @@ impl Field {
         Field { label, kind, name, number, default: None, json_name: None, options: Vec::new(), is_group: false }
     }
 
-    /// Returns the fields of the message that a compiler makes for a map.
     pub(super) fn map_entry_fields(key: &Type, value: &Type) -> [Field; 2] {
         [Field::new(None, key.clone(), "key".to_owned(), 1), Field::new(None, value.clone(), "value".to_owned(), 2)]
     }
 
-    /// Returns `default` and `json_name`, which a text writes as if they were options.
+    /// Returns `default` and `json_name`, which use option syntax but are not real options.
     pub(super) fn pseudo_options(&self) -> Vec<ProtoOption> {
         let default = self.default.clone().map(|text| {
             let value = match self.kind.name().and_then(|name| name.rsplit('.').next()) {
@@ -173,7 +171,7 @@ impl Field {
     }
 }
 
-/// The discriminants are the numbers in a descriptor.
+/// A field label. The discriminants match `descriptor.proto`.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Label {
     Optional = 1,
@@ -222,7 +220,7 @@ impl fmt::Display for Type {
     }
 }
 
-/// The scalar types with their numbers in a descriptor.
+/// The scalar type names and their type numbers in `descriptor.proto`.
 pub(super) const SCALARS: [(&str, i32); 15] = [
     ("double", 1),
     ("float", 2),
@@ -262,7 +260,7 @@ pub(super) struct Group {
 }
 
 impl Group {
-    /// Returns the field that holds the group. No scope has a type of the group's name.
+    /// Returns the group's implicit field. Its type name is not in the symbol table.
     pub(super) fn as_field(&self) -> Field {
         Field { is_group: true, ..Field::new(self.label, Type::Named(self.name.clone()), self.name.to_ascii_lowercase(), self.number) }
     }
@@ -278,7 +276,7 @@ pub(super) enum Span {
 }
 
 impl Span {
-    /// Returns the shortest way to write a range.
+    /// Creates a span from an inclusive range, using its shortest form.
     pub(super) fn from_range(first: i32, last: i32) -> Span {
         if first == last { Span::Number(first) } else { Span::Range(first, last) }
     }
@@ -344,7 +342,7 @@ pub(super) struct RpcMessageType {
 #[derive(Clone, Debug)]
 pub(super) struct ProtoOption {
     pub(super) name: String,
-    /// Whether the name stands in parentheses.
+    /// Whether this is a custom option, whose name is written in parentheses.
     pub(super) custom: bool,
     pub(super) value: Value,
 }
@@ -364,11 +362,11 @@ pub(super) fn bool_option(options: &[ProtoOption], name: &str) -> Option<bool> {
 pub(super) enum Value {
     Text(String),
     Number(String),
-    /// A boolean or the constant of an enum.
+    /// An identifier: a boolean or an enum constant.
     Word(String),
     Map(IndexMap<String, Value>),
     List(Vec<Value>),
-    /// The `b = 1` of `(a).b = 1`.
+    /// A subfield assignment, such as `b = 1` in `(a).b = 1`.
     Member(Box<ProtoOption>),
 }
 
@@ -404,7 +402,6 @@ impl Value {
     }
 }
 
-/// Returns a name in camel case, as a field has it in JSON and a `FieldMask` in its paths.
 pub(super) fn camel_case(name: &str) -> String {
     let mut words = name.split('_');
     let mut camel = words.next().unwrap_or_default().to_owned();

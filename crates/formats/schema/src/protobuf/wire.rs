@@ -3,7 +3,6 @@
 use prost::bytes::Buf;
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 
-/// One value as it is on the wire.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum WireValue<'a> {
     Varint(u64),
@@ -15,7 +14,7 @@ pub enum WireValue<'a> {
     Group(&'a [u8]),
 }
 
-/// Why bytes are not an encoded message.
+/// A wire format decoding error.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum Malformed {
     #[error("the data ends within a field")]
@@ -44,7 +43,7 @@ impl<'a> WireValue<'a> {
         }
     }
 
-    /// Reads a value without a key, as a packed field has them.
+    /// Reads a value without a field tag, as in a packed field.
     #[inline]
     pub(super) fn read(wire_type: WireType, bytes: &mut &'a [u8]) -> Result<WireValue<'a>, Malformed> {
         match wire_type {
@@ -70,8 +69,8 @@ impl<'a> WireValue<'a> {
         }
     }
 
-    /// Returns the fields of a message in either of its encodings. Readers take both, because the
-    /// text that a registry makes of a descriptor does not say which fields were groups.
+    /// Returns the body of a length-delimited or group-encoded message. Both are accepted, because
+    /// schema text derived from a descriptor does not mark groups.
     pub fn message(self) -> Option<&'a [u8]> {
         match self {
             WireValue::Sized(fields) | WireValue::Group(fields) => Some(fields),
@@ -84,7 +83,7 @@ impl<'a> WireValue<'a> {
         matches!(self, WireValue::Varint(0) | WireValue::Four(0) | WireValue::Eight(0) | WireValue::Sized([]))
     }
 
-    /// Writes the value without a key, as a packed field has them.
+    /// Writes the value without a field tag, as in a packed field.
     #[inline]
     pub fn write(&self, out: &mut Vec<u8>) {
         match self {

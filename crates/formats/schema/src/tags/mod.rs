@@ -17,7 +17,6 @@ use crate::model::{Schema, SchemaError};
 /// The property that holds the tags in Avro and in JSON Schema.
 pub(crate) const TAGS_PROPERTY: &str = "confluent:tags";
 
-/// The maximum number of path characters quoted in an error.
 const MAX_QUOTED_CHARS: usize = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -35,7 +34,6 @@ impl Entity {
     }
 }
 
-/// The tags of one record or field.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct EntityTags {
     entity: Entity,
@@ -68,7 +66,7 @@ pub(crate) struct TagCollector {
 }
 
 impl TagCollector {
-    /// Notes an entity if it has tags.
+    /// Records an entity, unless it has no tags.
     pub(crate) fn add(&mut self, entity: Entity, path: impl FnOnce() -> String, tags: IndexSet<String>) -> Result<(), SchemaError> {
         if tags.is_empty() {
             return Ok(());
@@ -90,7 +88,7 @@ impl TagCollector {
 /// The tags to add and remove at one path.
 pub(crate) struct Edit<'a> {
     pub(crate) entity: Entity,
-    /// The path without the dot with which it may start.
+    /// The path without its optional leading dot.
     pub(crate) path: &'a str,
     pub(crate) added: IndexSet<&'a str>,
     pub(crate) removed: IndexSet<&'a str>,
@@ -102,7 +100,7 @@ impl Edit<'_> {
         tags.retain(|tag| !self.removed.contains(tag.as_str()));
     }
 
-    /// Returns the error for a path that leads nowhere. `example` is a path of the format.
+    /// Returns the error for a path that matches nothing. `example` shows the format's path syntax.
     pub(crate) fn unmatched_path_error(&self, example: &str) -> SchemaError {
         let (path, entity) = (self.quoted_path(), self.entity.name());
         SchemaError::Invalid(format!(
@@ -110,7 +108,7 @@ impl Edit<'_> {
         ))
     }
 
-    /// Returns the error for an entity whose [`TAGS_PROPERTY`] an edit would destroy.
+    /// Returns the error for an existing [`TAGS_PROPERTY`] that is not a list and cannot be edited.
     pub(crate) fn not_a_list_error(&self) -> SchemaError {
         SchemaError::Invalid(format!("'{}' has a {TAGS_PROPERTY} that is not a list; register the schema with a list there", self.quoted_path()))
     }
@@ -120,7 +118,6 @@ impl Edit<'_> {
     }
 }
 
-/// Joins the entries that have the same path.
 pub(crate) fn group_edits_by_path<'a>(added: &'a [EntityTags], removed: &'a [EntityTags]) -> Vec<Edit<'a>> {
     let mut edits = IndexMap::new();
     for (entries, adds) in [(added, true), (removed, false)] {
@@ -144,7 +141,7 @@ pub(crate) fn parse_tag_list(property: Option<&Json<'_>>) -> Option<IndexSet<Str
     }
 }
 
-/// Gives the objects at these addresses their tags.
+/// Replaces the tags of the JSON objects in `changed`, which is keyed by object address.
 pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<String>>) {
     root.edit(&mut |json| {
         let (Some(tags), Json::Object(members)) = (changed.remove(&json.address()), json) else { return };
@@ -155,7 +152,6 @@ pub(crate) fn replace(root: &mut Json<'_>, mut changed: HashMap<usize, IndexSet<
     });
 }
 
-/// Downcasts a schema to its format's type.
 pub(crate) fn downcast_schema<T: Schema>(schema: &dyn Schema) -> Result<&T, SchemaError> {
     schema.downcast().ok_or_else(|| SchemaError::Invalid(format!("this {} schema has no tags", schema.schema_type())))
 }

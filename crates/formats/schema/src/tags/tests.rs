@@ -1,4 +1,4 @@
-//! Tags in the three formats, through [`find_tags`] and [`edit_tags`].
+//! Tests [`find_tags`] and [`edit_tags`] for Avro, Protobuf and JSON Schema.
 
 use std::sync::Arc;
 
@@ -157,7 +157,7 @@ fn paths_cannot_outgrow_the_limits() {
     assert!(find_tags(&*cycle).unwrap_err().to_string().contains("steps"));
 }
 
-/// Returns pairs of a JSON Schema with tags and the same one without.
+/// Generates JSON Schemas, each with and without tags.
 fn json_schemas() -> impl Strategy<Value = (Value, Value)> {
     let leaves = prop::sample::select(vec![json!({}), json!({"type": "null"}), json!({"$ref": "#"}), json!({"enum": [1], "minimum": 0})]);
     leaves.prop_map(|leaf| (leaf.clone(), leaf)).prop_recursive(4, 20, 2, |inner| {

@@ -1,8 +1,8 @@
-//! Avro for serde types.
+//! Avro serialization for Rust types that implement serde's traits.
 //!
-//! Invariant: `apache_avro` sees only the program's own schema, and only bytes that a [`Resolver`]
-//! has written for it. By itself it would allocate by the lengths that a record claims, ignore the
-//! aliases of fields, and choose among the records of a union by their shape and not their name.
+//! Invariant: `apache_avro` only sees the application's schema and the output of a [`Resolver`]. On
+//! its own, it would allocate based on untrusted lengths, ignore field aliases, and match union
+//! records by structure instead of by name.
 
 use std::sync::{Arc, Once};
 
@@ -17,7 +17,6 @@ use serde::de::DeserializeOwned;
 
 use crate::error::{Result, SerdesError, invalid_record, invalid_schema};
 
-/// The Avro schema of the application's Rust type.
 pub(crate) struct RustTypeSchema {
     pub(crate) types: Arc<Types>,
     schema: apache_avro::Schema,
@@ -55,7 +54,7 @@ pub(crate) fn types(schema: &dyn Schema) -> Result<Arc<Types>> {
     types_of(schema).cloned().ok_or_else(|| invalid_schema("the schema is not an Avro schema"))
 }
 
-/// Leaves out the dump of the schema that the library's own messages have.
+/// Converts an `apache_avro` error, omitting the schema dump in its message.
 fn to_mismatch_error(error: apache_avro::Error) -> SerdesError {
     invalid_record(match error.details() {
         Details::DeserializeSchemaAware { value_type, value, .. } | Details::SerializeValueWithSchema { value_type, value, .. } => {

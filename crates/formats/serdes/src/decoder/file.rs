@@ -1,6 +1,7 @@
 //! Decodes records with a local schema file as the reader schema.
 //!
-//! Invariant: records are parsed with their writer's schema, or else with the file and a warning.
+//! Invariant: records are parsed with their writer schema. Falling back to the file gives a
+//! warning.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Once};

@@ -1,7 +1,7 @@
-//! Turns keys or values into JSON text, for the tools.
+//! Decodes record keys or values to JSON text, for the CLI tools.
 //!
-//! Invariant: [`Decoder::decode`] never waits. For a record that it decodes by the schema that wrote
-//! it, it takes no lock and allocates nothing itself.
+//! Invariant: [`Decoder::decode`] never blocks. When decoding with the record's writer schema, it
+//! takes no locks and makes no allocations of its own.
 
 mod file;
 mod reader;
@@ -26,7 +26,8 @@ pub enum Decoded {
     Json { id: Option<SchemaId>, unknown_fields: usize },
     /// The record has no schema id.
     NoSchema,
-    /// Await [`Decoder::fetch`] for the id that is [`Decoder::missing`], and decode again.
+    /// The schema is not cached. Call [`Decoder::fetch`] with the [`Decoder::missing`] id, then
+    /// retry.
     Miss,
 }
 
@@ -35,7 +36,7 @@ pub fn unknown_fields_notice(part: Part) -> String {
     format!("a {} has fields that its schema lacks; such fields are not shown, so check that it is the writer's schema", part.name())
 }
 
-/// Decodes either the keys or the values of any topics.
+/// Decodes either record keys or record values to JSON, for any number of topics.
 pub struct Decoder {
     part: Part,
     options: CodecOptions,
@@ -49,7 +50,7 @@ enum SchemaSource {
 }
 
 impl Decoder {
-    /// Reads each record with the schema that it names.
+    /// Creates a decoder that looks up each record's schema id in the registry.
     pub fn new(registry: Registry, part: Part, options: CodecOptions) -> Decoder {
         Decoder { part, options, notices: Notices::default(), source: SchemaSource::Registry(registry, Box::default()) }
     }
@@ -59,7 +60,7 @@ impl Decoder {
         Ok(Decoder { part, source: SchemaSource::Local(Box::new(FileReader::new(schema, &options)?)), options, notices: Notices::default() })
     }
 
-    /// Lets a [local](Decoder::local) decoder read each record with the schema that wrote it.
+    /// Lets a [local](Decoder::local) decoder look up each record's writer schema in the registry.
     pub fn enable_id_lookup(&mut self, registry: &Registry) {
         if let SchemaSource::Local(file) = &mut self.source {
             file.registry = Some(registry.clone());
@@ -75,7 +76,7 @@ impl Decoder {
         &self.notices
     }
 
-    /// Appends the JSON of a key or value to `out`. After an error `out` is as it was before.
+    /// Appends a key or value to `out` as JSON. On error, `out` is left unchanged.
     pub fn decode(&self, topic: &str, headers: &[RecordHeader], bytes: &[u8], out: &mut Vec<u8>) -> Result<Decoded> {
         match (&self.source, self.framed(headers, bytes)) {
             (SchemaSource::Registry(..), None) => Ok(Decoded::NoSchema),
@@ -111,8 +112,8 @@ impl Decoder {
         })
     }
 
-    /// Asks the registry for a schema. If that fails, [`Decoder::decode`] returns the error, or does
-    /// without the answer if it has a local schema. The future may be dropped.
+    /// Fetches a schema from the registry. On failure, [`Decoder::decode`] returns the error, or
+    /// falls back to the local schema if there is one. Cancel-safe.
     pub fn fetch<'a>(&'a mut self, topic: &'a str, id: SchemaId) -> BoxedFuture<'a, ()> {
         Box::pin(async move {
             let registry = match &self.source {

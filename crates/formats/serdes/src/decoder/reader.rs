@@ -1,4 +1,4 @@
-//! Reads records with one schema, and finds the Protobuf message of each.
+//! Decodes records with one schema, and determines each record's Protobuf message type.
 
 use std::collections::HashMap;
 use std::sync::Once;
@@ -23,7 +23,7 @@ impl Reader {
         Ok(Reader { schema_type: schema.schema_type(), codec, messages: ProtobufMessages::from_schema(schema) })
     }
 
-    /// Reads a record that this schema has written.
+    /// Decodes a record that was written with this schema.
     pub(super) fn framed(&self, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         match self.schema_type {
             SchemaType::Protobuf => self.messages.read(framed, notices, |path, data| self.read(Some(framed.id), path, data, out)),
@@ -38,9 +38,9 @@ impl Reader {
     }
 }
 
-/// The messages of a Protobuf schema. A schema of another format has none.
+/// The messages of a Protobuf schema. Empty for other formats.
 pub(super) struct ProtobufMessages {
-    /// The full name at each path.
+    /// Maps message indexes to the message's full name.
     pub(super) names: HashMap<Vec<i32>, String>,
     pathless_notice: Once,
 }

@@ -70,7 +70,7 @@ fn avro_fields_are_matched_with_the_writers_by_name() {
 
 #[test]
 fn an_incompatible_record_is_not_retried_as_unframed() {
-    // The id and the value would also fit the file as a bare record.
+    // The framed record would also be a valid unframed record of the file's schema.
     let six = record(&["a", "b", "c", "d", "e", "f"]);
     assert_eq!(decode_to_string(&decoder_with_cached_id(&six, Ok(r#""int""#)), &[2]), "schema 7: int cannot be read as R");
     assert_eq!(decode_to_string(&decoder_with_cached_id(r#""int""#, Ok("proto message M {}")), &[0]), "schema 7: the schema is of type PROTOBUF, and not AVRO");
@@ -105,7 +105,7 @@ fn valid_message_indexes_win_and_missing_ones_mean_the_first_message() {
     let decoder = decoder_with_cached_id(NESTED, Ok(NESTED));
     assert_eq!(decode_to_string(&decoder, &[8, 0, 0, 0, 0, 8, 5]), r#"{"d":5}"#);
     assert_eq!(warnings(&decoder), [""; 0]);
-    // These bytes are also the path of four indexes, at which the schema has no message.
+    // These bytes also parse as four message indexes, which match no message in the schema.
     assert_eq!(decode_to_string(&decoder, b"\x08\x02\x12\x02hj"), r#"{"a":2,"s":"hj"}"#);
     assert_eq!(decode_to_string(&decoder, b""), r#"{"a":0,"s":""}"#);
     assert!(matches!(&warnings(&decoder)[..], [notice] if notice.contains("read as the first")));

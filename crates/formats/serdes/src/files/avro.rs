@@ -1,4 +1,4 @@
-//! Finds the `.avsc` file that defines an Avro type. A schema names only the type, never a file.
+//! Finds the `.avsc` file that defines an Avro type. Avro references are type names, not paths.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ pub(super) struct AvroFiles {
 
 struct AvroFile {
     path: PathBuf,
-    /// The first name that it defines.
+    /// The first type name that the file defines.
     name: String,
     is_in_subfolder: bool,
     text_hash: u64,

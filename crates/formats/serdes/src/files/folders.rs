@@ -1,4 +1,4 @@
-//! The folders from which a schema may import, and the reading and searching of their files.
+//! Reads and searches the directories on a schema's import path.
 
 use std::collections::{HashSet, VecDeque};
 use std::fs::{self, File};
@@ -16,14 +16,14 @@ use crate::error::{Result, SerdesError};
 const MAX_SEARCH_ENTRIES: usize = if cfg!(test) { 200 } else { 100_000 };
 const MAX_SEARCH_BYTES: u64 = 256 << 20;
 
-/// Returns the text of a file, in whatever encoding it was saved.
+/// Reads a text file, detecting its encoding.
 pub(super) fn read_text(path: &Path) -> Result<String> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(limits::TEXT_BYTES as u64 + 1).read_to_end(&mut bytes)) {
         Ok(length) if length > limits::TEXT_BYTES => {
             Err(SerdesError::Schema(format!("{} is larger than {} bytes", path.display(), limits::TEXT_BYTES)))
         }
-        // With other line ends, a comment would give the same schema another id.
+        // Normalize line endings, or CRLF in a comment would change the schema id.
         Ok(_) => Ok(text::lines(&text::decode(&bytes)).collect::<Vec<_>>().join("\n")),
         Err(error) => Err(SerdesError::Config(format!("cannot read {}: {error}", path.display()))),
     }
@@ -33,12 +33,10 @@ pub(super) fn extension(path: &Path) -> String {
     path.extension().unwrap_or_default().to_string_lossy().to_ascii_lowercase()
 }
 
-/// Canonicalizes a user-supplied folder path.
 pub(super) fn canonicalize_folder(folder: &Path) -> Result<PathBuf> {
     fs::canonicalize(folder).map_err(|error| SerdesError::Config(format!("cannot read {}: {error}", folder.display())))
 }
 
-/// Returns the canonical path of a file's parent folder.
 pub(super) fn parent_folder(path: &Path) -> Result<PathBuf> {
     canonicalize_folder(path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new(".")))
 }
@@ -51,26 +49,26 @@ pub(super) enum SearchDepth {
 
 /// The import search path. All paths are canonical.
 pub(super) struct ImportFolders {
-    /// As with protoc, the include folders come first, and then the file's own.
+    /// The search order, as in protoc: the include directories, then the schema file's directory.
     pub(super) roots: Vec<PathBuf>,
-    /// The subfolders that a search does not enter.
+    /// The subdirectories excluded from searches.
     pub(super) skipped: Vec<PathBuf>,
-    /// One of the roots whose subfolders are not searched.
+    /// A root directory that is searched non-recursively.
     pub(super) flat: Option<PathBuf>,
 }
 
 impl ImportFolders {
-    /// Returns the real path of a regular file that lies in one of the folders.
+    /// Returns the canonical path, if it is a regular file inside an import directory.
     pub(super) fn resolve_inside(&self, path: &Path) -> Option<PathBuf> {
         fs::canonicalize(path).ok().filter(|path| self.roots.iter().any(|folder| path.starts_with(folder)) && path.is_file())
     }
 
-    /// Calls `visit` with each file that has this extension, its text, and where it was found.
-    /// Builds leave copies around, so `visit` also gets a hash that all files of one text share.
+    /// Calls `visit` with the path, text and search depth of each file with the `wanted` extension.
+    /// It also gets a content hash, to detect duplicates such as build output.
     pub(super) fn search(&self, wanted: &str, reach: SearchDepth, mut visit: impl FnMut(PathBuf, &str, SearchDepth, u64)) -> Result<(), String> {
         let (hasher, mut bytes) = (RandomState::new(), 0);
         for (path, found_in) in self.list(wanted, reach)? {
-            // A broken file that nobody needs is not an error.
+            // Skip unreadable or oversized files, since the schema may not need them.
             let Some(size) = fs::metadata(&path).ok().map(|file| file.len()).filter(|size| *size <= limits::TEXT_BYTES as u64) else {
                 continue;
             };

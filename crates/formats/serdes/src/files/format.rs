@@ -28,7 +28,7 @@ pub(super) enum Format {
     Api(&'static str),
 }
 
-/// Returns the first JSON value of a text, which may have Avro's comments.
+/// Parses the first JSON value in `text`, allowing comments as Avro does.
 pub(super) fn first_value(text: &str) -> Option<Value> {
     let read = |text: &str| serde_json::Deserializer::from_str(text).into_iter::<Value>().next()?.ok();
     read(text).or_else(|| read(&avro::strip_comments(text)?))
@@ -47,7 +47,7 @@ pub(super) fn from_extension(path: &Path) -> Option<SchemaType> {
     }
 }
 
-/// `json` is the [`first_value`] of the text.
+/// Guesses a file's schema format. `json` is the result of [`first_value`] for `text`.
 pub(super) fn guess(path: &Path, text: &str, json: Option<&Value>) -> Format {
     if let Some(schema_type) = from_extension(path) {
         return Format::Evident(schema_type);
@@ -87,7 +87,6 @@ fn declares_json_draft(json: &Value) -> bool {
     json["$schema"].as_str().is_some_and(|url| url.contains("json-schema.org/"))
 }
 
-/// Returns whether the value has something that only an Avro type has.
 fn is_avro(json: &Value) -> bool {
     fn is_avro_item(item: &Value) -> bool {
         item.is_string() || is_avro(item) || item.as_array().is_some_and(|branches| branches.iter().any(is_avro_item))
@@ -103,8 +102,8 @@ fn is_json_schema(json: &Value) -> bool {
     declares_json_draft(json) || has_constraints(json)
 }
 
-/// Returns whether an object demands something of records. Other documents have `definitions`, an
-/// `$id` or empty `properties` too, and as schemas they would take every record.
+/// Returns whether an object has validation keywords. `definitions`, `$id` and empty `properties`
+/// do not count: they occur in non-schema documents, and would accept every record.
 fn has_constraints(json: &Value) -> bool {
     let Some(members) = json.as_object() else { return false };
     let is_idle = |(name, value): (&String, &Value)| {
@@ -134,7 +133,7 @@ fn is_keyword((name, value): (&String, &Value)) -> bool {
         ("additionalProperties" | "unevaluatedProperties" | "propertyNames" | "dependentRequired" | "if", _) => is_subschema(value),
         ("enum", Value::Array(_)) | ("const", _) | ("pattern", Value::String(_)) | ("uniqueItems", Value::Bool(_)) => true,
         ("required", Value::Array(names)) => names.iter().all(Value::is_string),
-        // Many records have objects as their `items`, so these must look like schemas themselves.
+        // Data often has an `items` array too, so require an element that looks like a schema.
         ("items", Value::Array(tuple)) => tuple.iter().any(is_json_schema),
         ("items" | "contains" | "not", _) => is_json_schema(value),
         (name, Value::Number(_)) => is_bound(name),

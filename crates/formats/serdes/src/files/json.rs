@@ -1,7 +1,7 @@
-//! Finds the file to which a `$ref` leads, and gives it a name that is the same wherever it is used.
+//! Resolves each `$ref` to a file, and assigns every file one consistent reference name.
 //!
-//! As JSON Schema says, a `$ref` is resolved against the `$id`s around it, and leads to the document
-//! with that `$id`. Many files have none, or a careless one, so a path finds a file too.
+//! Per the specification, a `$ref` is resolved against the enclosing `$id`s and matched to a
+//! document's `$id`. Many files have a missing or wrong `$id`, so file paths are tried too.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -11,14 +11,14 @@ use percent_encoding::percent_decode_str;
 
 use super::folders::{ImportFolders, SearchDepth, read_text};
 
-/// How many of the last segments of a URL are tried as the path of a file.
+/// The maximum number of trailing URL segments to try as a file path.
 const MAX_URL_SEGMENTS: usize = 8;
 
 #[derive(Default)]
 pub(super) struct JsonFiles {
-    /// The `$id` of each file that was looked at. It is empty if the file has none.
+    /// Caches each file's `$id`, or an empty string if it has none.
     ids: HashMap<PathBuf, String>,
-    /// The files with each `$id`, or why they cannot be searched. It is made when it is first needed.
+    /// A lazily built index from `$id` to files, or the error from building it.
     by_id: Option<Result<HashMap<String, Vec<PathBuf>>, String>>,
     /// The URL that each file without an `$id` was matched to.
     assigned_urls: HashMap<PathBuf, String>,
@@ -27,7 +27,7 @@ pub(super) struct JsonFiles {
 impl JsonFiles {
     /// Finds the target file. `uri` is the link resolved against the referrer's URI.
     pub(super) fn find(&mut self, folders: &ImportFolders, link: &ExternalRef, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
-        // People write `file://a.json` for the file beside the referrer.
+        // Treat `file://a.json` as relative to the referring file, as authors usually intend.
         let relative = link.written.strip_prefix("file://").or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
         let spelled = relative.and_then(|relative| find_by_relative_path(folders, referrer, relative).into_iter().next());
         if let Some(path) = &spelled
@@ -70,7 +70,7 @@ impl JsonFiles {
     pub(super) fn subjects(&mut self, folders: &ImportFolders, path: &Path, uri: &str) -> Vec<String> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         let id = self.id(path);
-        // Generators give all their files one `$id`, which then does not mention the file's name.
+        // Use the `$id` only if it contains the file name. Some generators reuse one for all files.
         let is_own_id = is_absolute(id) && !is_absolute(uri) && id.to_lowercase().contains(name.split('.').next().unwrap_or_default());
         let absolute = Some(if is_own_id || matches_name(id, uri) { id } else { uri }).filter(|name| is_absolute(name)).map(str::to_owned);
         let root = folders.roots.iter().find(|root| path.starts_with(root));
@@ -96,12 +96,12 @@ pub(super) fn is_absolute(uri: &str) -> bool {
     absolute_path(uri).is_some()
 }
 
-/// Web servers commonly serve `feed.json` as `feed` too.
+/// Compares an `$id` with a URI, allowing for servers that serve `feed.json` as `feed`.
 fn matches_name(id: &str, uri: &str) -> bool {
     matches!(id.strip_prefix(uri), Some("" | ".json"))
 }
 
-/// Returns whether two URLs differ at most in `http` for `https`, and in a final `.json`.
+/// Compares two URLs, ignoring `http` versus `https` and a trailing `.json`.
 fn is_equivalent_url(one: &str, other: &str) -> bool {
     let [one, other] = [one, other].map(|url| url.strip_prefix("https://").or_else(|| url.strip_prefix("http://")).unwrap_or(url));
     matches_name(one, other) || matches_name(other, one)
@@ -124,7 +124,7 @@ fn index_by_id(folders: &ImportFolders) -> Result<HashMap<String, Vec<PathBuf>>,
     Ok(by_id)
 }
 
-/// Returns the files that a relative path can mean, with the one beside the referrer first.
+/// Returns the candidate files for a relative path, starting in the referring file's directory.
 fn find_by_relative_path(folders: &ImportFolders, referrer: &Path, relative: &str) -> Vec<PathBuf> {
     let decoded = percent_decode_str(relative).decode_utf8_lossy();
     let mut spellings = vec![relative.to_owned(), decoded.to_string(), format!("{decoded}.json")];
@@ -133,7 +133,7 @@ fn find_by_relative_path(folders: &ImportFolders, referrer: &Path, relative: &st
     spellings.iter().flat_map(|spelling| places().filter_map(move |folder| folders.resolve_inside(&folder.join(spelling)))).collect()
 }
 
-/// Returns the files whose paths end as an absolute URI does, with the longest match first.
+/// Returns the files whose path matches a suffix of `uri`, longest match first.
 fn find_by_url_suffix(folders: &ImportFolders, referrer: &Path, uri: &str) -> Vec<PathBuf> {
     let segments: Vec<&str> = absolute_path(uri).unwrap_or_default().split('/').filter(|segment| !segment.is_empty()).collect();
     let starts = segments.len().saturating_sub(MAX_URL_SEGMENTS)..segments.len();

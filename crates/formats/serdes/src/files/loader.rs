@@ -1,4 +1,4 @@
-//! Follows the imports of a schema from file to file, and gives each its name and its subject.
+//! Loads a schema's imports recursively, and assigns each a reference name and a subject.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -20,13 +20,13 @@ use crate::local::{Import, UnversionedRef};
 pub(super) struct Loader {
     schema_type: SchemaType,
     folders: ImportFolders,
-    /// The names that the registry provides.
+    /// The reference names that are resolved by the registry instead of from files.
     provided: HashSet<String>,
     /// The imports, in dependency order.
     pub(super) imports: Vec<Import>,
-    /// Parallel to `imports`.
+    /// The document for each entry of `imports`, at the same index.
     pub(super) documents: Vec<Document>,
-    /// The position of each import, by its name and its file.
+    /// Maps (reference name, file) to an index into `imports`.
     positions: HashMap<(String, PathBuf), usize>,
     /// The file of each subject.
     files: HashMap<String, PathBuf>,
@@ -45,7 +45,7 @@ struct OpenFile {
     /// The absolute URI under which the file was found, or an empty string.
     uri: String,
     left: std::vec::IntoIter<ExternalRef>,
-    /// The links that lead back to the file itself.
+    /// The file's references to itself.
     own: Vec<ExternalRef>,
 }
 
@@ -122,7 +122,7 @@ impl Loader {
         Ok(OpenFile { import, document, reached_by: ExternalRef::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
     }
 
-    /// Returns the file to which a link leads, unless that needs no loading.
+    /// Resolves a reference and returns the file to load, or `None` if nothing needs loading.
     fn follow(&mut self, link: ExternalRef, current: &mut OpenFile, above: &[OpenFile]) -> Result<Option<OpenFile>> {
         let referrer = current.document.path.clone();
         let refusal = |problem: String| SerdesError::Schema(excerpt(&format!("{} needs {}, {problem}", referrer.display(), link.written)));
@@ -155,7 +155,7 @@ impl Loader {
         Ok(Some(OpenFile { reached_by: link, uri: if is_absolute(&uri) { uri } else { String::new() }, ..open }))
     }
 
-    /// Returns the name of the import that a link wants, and its file.
+    /// Resolves a reference to its import name and file.
     fn find(&mut self, link: &ExternalRef, uri: &str, referrer: &Path) -> Result<(String, PathBuf), String> {
         let (folders, as_written) = (&self.folders, |path: PathBuf| (link.written.clone(), path));
         let found = match self.schema_type {
@@ -169,7 +169,7 @@ impl Loader {
         })
     }
 
-    /// Returns the subject of an import, which no other file has.
+    /// Chooses a unique subject name for an imported file.
     fn subject(&mut self, name: &str, path: &Path, uri: &str) -> Result<String, String> {
         let choices = match (self.schema_type, self.subjects.get(path)) {
             (SchemaType::Json, Some(subject)) => return Ok(subject.clone()),

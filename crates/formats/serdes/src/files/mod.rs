@@ -1,10 +1,10 @@
 //! Loads a schema from a file, with the files that it imports or refers to.
 //!
-//! `format` tells what a file holds. `loader` follows its imports, which `avro` and `json` find in
-//! the `folders`, and `shadowing` keeps two files of one name apart. `sides` loads two versions.
+//! `format` detects a file's format. `loader` follows its imports, which `avro` and `json` locate
+//! in `folders`. `shadowing` resolves name collisions, and `sides` loads two versions to compare.
 //!
-//! Invariant: a schema can make this module open only regular files below its own folder and the
-//! include folders. A URL is never fetched.
+//! Invariant: only regular files under the schema's directory and the include directories are
+//! opened. URLs are never fetched.
 
 mod avro;
 mod folders;
@@ -33,8 +33,8 @@ use crate::error::{Result, SerdesError, excerpt};
 use crate::local::{Import, LocalSchema};
 use crate::rules::Rule;
 
-/// Loads a schema by which records are written or read. Without `schema_type`, the file's extension
-/// or its text decides. Names that are among `registered` are not looked for in files.
+/// Loads a schema file for reading or writing records. Without `schema_type`, the format is
+/// detected from the extension or content. Imports in `registered` are not loaded from files.
 pub fn load_schema(path: &Path, schema_type: Option<SchemaType>, includes: &[PathBuf], registered: References) -> Result<LocalSchema> {
     let file = SchemaFile::read(path, schema_type)?;
     file.refuse_rules("which ottla does not run; to use the schema without its rules, remove the ruleSet from the file")?;
@@ -55,7 +55,8 @@ pub struct SchemaFile {
 }
 
 impl SchemaFile {
-    /// Reads the file once, so it may be a pipe. `stated` is the format that the user has named.
+    /// Reads the file only once, so it may be a pipe. `stated` is the user-specified format, if
+    /// any.
     pub fn read(path: &Path, stated: Option<SchemaType>) -> Result<SchemaFile> {
         let text = read_text(path)?;
         let json = format::first_value(&text);
@@ -107,7 +108,6 @@ impl SchemaFile {
         self.schema_type
     }
 
-    /// Refuses to register a file with rules.
     pub fn check_no_rules(&self) -> Result<()> {
         self.refuse_rules("which would be left out; send the file to the REST API, or remove its ruleSet")
     }
@@ -120,7 +120,8 @@ impl SchemaFile {
         Err(file_error(&self.path, &format!("has a ruleSet, {explanation}")))
     }
 
-    /// Refuses references that `registered` lacks, because a file of that name may be another version.
+    /// Rejects references missing from `registered`, since a local file could be a different
+    /// version.
     fn check_references_registered(&self, registered: &References) -> Result<()> {
         let is_missing = |reference: &&Reference| registered.direct.iter().all(|known| known.name != reference.name);
         let Some(Reference { subject, version, .. }) = self.references.iter().find(is_missing) else { return Ok(()) };
@@ -128,7 +129,7 @@ impl SchemaFile {
         Err(file_error(&self.path, &format!("refers to version {version} of '{subject}' in a registry; {advice}")))
     }
 
-    /// Loads the imports. Names that are among `registered` are not looked for in files.
+    /// Loads the schema's imports from files, except for imports already in `registered`.
     pub fn load(&self, includes: &[PathBuf], registered: References) -> Result<LocalSchema> {
         let roots = includes.iter().map(|folder| canonicalize_folder(folder)).chain([parent_folder(&self.path)]).collect::<Result<_>>()?;
         Ok(self.load_from(ImportFolders { roots, skipped: Vec::new(), flat: None }, registered)?.0)
@@ -152,7 +153,7 @@ impl SchemaFile {
 fn read_import(path: &Path) -> Result<Arc<str>> {
     let text = read_text(path)?;
     let is_saved = |json: Value| format::is_rest_envelope(&json) && json["schemaType"].is_string();
-    // Read as a JSON Schema, such a file would accept every record.
+    // Reject a saved REST response, which as a JSON Schema would accept every record.
     if text.contains("\"schemaType\"") && format::first_value(&text).is_some_and(is_saved) {
         return Err(file_error(path, "is a registry request or response, which cannot be imported; save only the text of its schema"));
     }

@@ -1,9 +1,8 @@
 //! Ensures that a registry resolves each JSON Schema `$ref` to the same file as the loader.
 //!
-//! A registry keeps the references of a schema and of all its imports in one list, where the first
-//! of a name hides the others, and it resolves each name against the top schema. So the `id.json` of
-//! one folder can take the place of another's. The top schema then gets a reference for every file,
-//! under the name that the file has from there.
+//! A registry flattens all transitive references into one list, resolves each name against the root
+//! schema, and keeps the first duplicate. One directory's `id.json` can therefore shadow another's.
+//! In that case, the root schema gets a root-relative reference to every file.
 
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -25,20 +24,20 @@ pub(super) struct Document {
     pub(super) id: String,
     /// The ids of the file and of its subschemas.
     pub(super) ids: Vec<String>,
-    /// Each link with the position of its import.
+    /// Each external `$ref` and the index of the import that it resolves to.
     pub(super) targets: Vec<(ExternalRef, usize)>,
 }
 
 pub(super) struct ShadowingCheck<'a> {
     pub(super) top: &'a Document,
     pub(super) imports: &'a [Import],
-    /// Parallel to `imports`.
+    /// The document for each entry of `imports`, at the same index.
     pub(super) documents: &'a [Document],
     pub(super) steps: &'a mut usize,
 }
 
 impl<'a> ShadowingCheck<'a> {
-    /// Returns references that resolve every link correctly: `needs` itself if possible.
+    /// Returns references that make every `$ref` resolve correctly, keeping `needs` if possible.
     pub(super) fn references(&mut self, needs: Vec<UnversionedRef>) -> Result<Vec<UnversionedRef>, String> {
         if self.shadowed_file(&needs)?.is_none() {
             return Ok(needs);
@@ -62,10 +61,10 @@ impl<'a> ShadowingCheck<'a> {
         links::resolve(base, address).map_err(|error| error.to_string())
     }
 
-    /// Returns a file that a link does not reach with these references.
+    /// Returns a file that would be shadowed if the schema were registered with these references.
     fn shadowed_file(&mut self, needs: &[UnversionedRef]) -> Result<Option<&'a Path>, String> {
         let (top, documents) = (self.top, self.documents);
-        // The top schema is the first entry. As in a registry, names come before the imports' ids.
+        // The root schema is the first entry. As in a registry, names take precedence over `$id`s.
         let mut entries = vec![(String::new(), top)];
         let mut by_uri: HashMap<String, usize> = top.ids.iter().map(|id| (id.clone(), 0)).collect();
         let mut by_name = HashMap::new();
@@ -94,7 +93,7 @@ impl<'a> ShadowingCheck<'a> {
         Ok(None)
     }
 
-    /// Returns a reference for each name under which the top schema reaches a file.
+    /// Returns one reference per root-relative name of every reachable file.
     fn references_from_root(&mut self) -> Result<Vec<UnversionedRef>, String> {
         let (top, documents) = (self.top, self.documents);
         let mut waiting = Vec::new();
@@ -118,7 +117,7 @@ impl<'a> ShadowingCheck<'a> {
         Ok(all)
     }
 
-    /// Returns those names of `needs` that an import uses for another file.
+    /// Returns the names in `needs` that an import also uses for a different file.
     fn shadowed_names(&mut self, needs: &[UnversionedRef]) -> Result<HashSet<String>, String> {
         let (top, imports, documents) = (self.top, self.imports, self.documents);
         let mut meanings: HashMap<String, HashSet<&Path>> = HashMap::new();

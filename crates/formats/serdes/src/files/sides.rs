@@ -1,4 +1,4 @@
-//! Loads two versions of a schema from two trees of files, each with its own imports.
+//! Loads two versions of a schema from separate directory trees, each with its own imports.
 //!
 //! Invariant: it is an error if both versions import the same file while the other tree has a
 //! different copy. The comparison would miss every change in that file.
@@ -52,15 +52,15 @@ impl Side {
         let load =
             |roots: Vec<PathBuf>| file.load_from(ImportFolders { roots, skipped: skipped.clone(), flat: flat.clone() }, References::default());
         let (schema, files) = match load(roots.clone()) {
-            // The earlier version may be a single file that was saved without its imports.
+            // Fall back to the other tree, in case this version was saved without its imports.
             Err(error) if !foreign.is_empty() => load([roots, foreign].concat()).map_err(|_| error),
             loaded => loaded,
         }?;
         Ok(Side { schema, folder, files })
     }
 
-    /// Returns the files that both sides import, as far as they belong to one of them. Versions in
-    /// one folder share all their imports on purpose.
+    /// Returns the files that belong to one version's tree but are imported by both versions. If
+    /// both versions are in the same directory, sharing is considered intentional.
     pub fn shared_with(&self, other: &Side) -> Vec<SharedFile> {
         let Some(trees) = VersionRoots::from_paths(&self.folder, &other.folder) else { return Vec::new() };
         let mut shared = Vec::new();
@@ -80,7 +80,7 @@ impl Side {
 }
 
 /// The folders at which the paths of two files diverge, such as `new` and `old` for
-/// `new/shop/a.proto` and `old/shop/a.proto`. One may lie in the other.
+/// `new/shop/a.proto` and `old/shop/a.proto`. They may be nested.
 struct VersionRoots {
     own: PathBuf,
     other: PathBuf,
@@ -106,7 +106,6 @@ impl VersionRoots {
     }
 }
 
-/// Rebases `path` from `from` onto `to`, and canonicalizes it.
 fn rebase_path(path: &Path, from: &Path, to: &Path) -> Option<PathBuf> {
     let (up, below) = from.ancestors().enumerate().find_map(|(up, common)| Some((up, path.strip_prefix(common).ok()?)))?;
     let way: PathBuf = std::iter::repeat_n(Component::ParentDir, up).collect();

@@ -174,7 +174,7 @@ fn an_avro_type_is_found_in_the_file_that_defines_it() {
     assert_eq!(tree.imports("order.json", &[]).unwrap(), ["shop.Address", "shop.Customer"]);
     tree.write("a2.avsc", &record("Address", r#""int""#));
     assert!(tree.imports("order.json", &[]).unwrap_err().ends_with("a2.avsc define; call only the right file Address.avsc"));
-    // The advice must work although an earlier file has the same text.
+    // The fix suggested in the error must work even if an earlier file has identical content.
     tree.write("address.avsc", &record("Address", r#""int""#));
     assert!(tree.load("order.json", &[]).unwrap().dependencies()[0].text.contains(r#""int""#));
 }
@@ -284,7 +284,7 @@ fn a_file_may_refer_to_itself_by_its_name() {
     }
 }
 
-/// Files in three folders, of which each may refer to those after it.
+/// The test files, in three directories. Each file may reference any later file in the list.
 const LAYOUT: [&str; 7] = ["top.json", "a/x.json", "b/x.json", "x.json", "a/id.json", "b/id.json", "id.json"];
 
 /// Returns a tree in which each schema requires its own file name, and the only valid record.
@@ -337,7 +337,7 @@ proptest! {
     }
 }
 
-/// Returns the names and texts of an order that imports money, in each format.
+/// Returns, for each format, the files of an order schema and the money schema that it imports.
 fn order_schema_files(is_new: bool) -> [[(&'static str, String); 2]; 3] {
     let of = |old: &'static str| if is_new { "string" } else { old };
     [

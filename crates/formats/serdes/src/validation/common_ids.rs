@@ -1,15 +1,15 @@
 //! The fast path for batches in which all records have the same schema id prefix.
 //!
-//! It reads only what leads to the ids, because parsing each record a second time would cost a broker
-//! more than the rest of the check. It gives up on anything unusual.
+//! It parses just enough of each record to reach the ids, because a second full parse would
+//! dominate the cost of validation. Anything unusual falls back to the slow path.
 
 use crate::wire::{Framed, SchemaId};
 
 /// The magic byte 0 and a 4-byte schema id.
 type Prefix = [u8; 5];
 
-/// Returns the id of all keys and that of all values in uncompressed `records`. A part has none if it
-/// is not checked, or null in each record.
+/// Returns the schema id shared by all keys and the id shared by all values in uncompressed
+/// `records`. An id is `None` if that part is unchecked or always null.
 pub(super) fn common_ids(mut records: &[u8], checks_keys: bool, checks_values: bool) -> Option<[Option<SchemaId>; 2]> {
     let (mut of_keys, mut of_values) = (None, None);
     while !records.is_empty() {
@@ -21,7 +21,7 @@ pub(super) fn common_ids(mut records: &[u8], checks_keys: bool, checks_values: b
             return None;
         }
         for _ in 0..read_zigzag_varint(&mut record)? >> 1 {
-            // Such a header may name another schema.
+            // A header starting with `__` may carry a different schema id, so use the slow path.
             if let [b'_', b'_', ..] = read_nullable_bytes(&mut record)?? {
                 return None;
             }
@@ -47,7 +47,7 @@ fn has_same_prefix(bytes: Option<&[u8]>, first: &mut Option<Prefix>) -> bool {
     }
 }
 
-/// Takes a length and that many bytes. A negative length stands for null.
+/// Reads length-prefixed bytes. A negative length means null.
 #[inline(always)]
 fn read_nullable_bytes<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = read_zigzag_varint(bytes)?;
@@ -59,7 +59,7 @@ fn read_nullable_bytes<'a>(bytes: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     Some(Some(taken))
 }
 
-/// Takes a varint of at most three bytes, and leaves its sign in the lowest bit.
+/// Reads a varint of up to three bytes without zigzag-decoding it, so bit 0 is the sign.
 #[inline(always)]
 fn read_zigzag_varint(bytes: &mut &[u8]) -> Option<usize> {
     let (number, rest) = match *bytes {

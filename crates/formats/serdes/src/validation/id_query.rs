@@ -1,6 +1,6 @@
-//! Asks the registry whether a topic may have records with one schema.
+//! Queries the registry to check whether a schema id is allowed in a topic.
 //!
-//! Only the context of the registry's URL counts, because each context has its own ids.
+//! Only the context in the registry URL is searched, because ids are per context.
 
 use std::collections::HashSet;
 
@@ -100,7 +100,7 @@ impl IdQuery<'_> {
         Ok(target.is_some_and(|target| strip_context(context, &target).is_some_and(|name| subjects.contains(name))))
     }
 
-    /// Returns the name of the schema, and a permit with its codec if records need that.
+    /// Fetches a schema. Returns its name and the per-record checks, including a codec if needed.
     async fn load(&self, number: i32, subject: Option<&str>) -> Result<(Option<String>, RecordChecks)> {
         let registered = self.registry.schema(SchemaId::Id(number), subject).await?;
         let resolved = self.registry.resolve(registered).await;
@@ -112,17 +112,17 @@ impl IdQuery<'_> {
             if !(is_full || names_message) {
                 return Ok((schema.name(), RecordChecks::default()));
             }
-            // Confluent's view of a Protobuf record leaves out its groups and extensions.
+            // Use plain JSON for Protobuf, because Confluent's format omits groups and extensions.
             let plain_json = schema.schema_type() == SchemaType::Protobuf;
             let codec = schema.codec(&CodecOptions { validate: true, plain_json, ..CodecOptions::default() }).map_err(invalid_schema)?;
             Ok((schema.name(), RecordChecks { codec: Some((schema.schema_type(), codec)), subjects: None, size: resolved.size() }))
         };
-        // A large schema takes long to parse.
+        // Parse on a blocking thread, because large schemas are slow to parse.
         tokio::task::spawn_blocking(prepare).await.map_err(|failure| SerdesError::Unavailable(failure.to_string()))?
     }
 }
 
-/// Returns a subject without its context, unless it lies in another one.
+/// Strips `context` from a subject. Returns `None` if the subject is in a different context.
 fn strip_context<'a>(context: &str, subject: &'a str) -> Option<&'a str> {
     (!names::has_context(subject) || names::context_of(subject) == context).then(|| names::without_context(subject))
 }

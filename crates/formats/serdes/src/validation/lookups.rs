@@ -1,8 +1,8 @@
 //! Caches schema id lookups, and runs new ones in background tasks.
 //!
-//! Invariant: whatever producers send, at most [`MAX_CONCURRENT`] lookups begin in each [`MIN_LOOKUP_TIME`]. A topic has
-//! one at a time, so a flood of ids in one topic does not delay the others.
-//! Invariant: refusals have their own cache, so they never displace a schema.
+//! Invariant: at most [`MAX_CONCURRENT`] lookups start per [`MIN_LOOKUP_TIME`], and each topic runs
+//! one at a time, so a flood of ids in one topic does not delay other topics.
+//! Invariant: rejected ids have a separate cache, so they never evict a schema.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -35,12 +35,11 @@ const OUTAGE_THRESHOLD: Duration = Duration::from_secs(2);
 /// How long the registry is considered unavailable after the last failure.
 const OUTAGE_TTL: Duration = Duration::from_secs(5);
 
-/// An id in the keys or the values of a topic.
+/// A schema id, and whether it was used for a key or a value.
 pub(super) type PartSchemaId = (Part, SchemaId);
-/// The number of a [`TopicLookups`], and an id in it.
+/// The unique number of a [`TopicLookups`], and a schema id used in that topic.
 type CacheKey = (u64, PartSchemaId);
 
-/// An id that the registry has confirmed.
 pub(super) struct AcceptedId {
     pub(super) asked: Instant,
     pub(super) permit: RecordChecks,
@@ -88,7 +87,7 @@ impl Lookups {
         }
     }
 
-    /// Returns the number of lookups, and that of the failed ones.
+    /// Returns the total number of lookups and the number of failed lookups.
     pub(super) fn counts(&self) -> (u64, u64) {
         (self.begun.load(Ordering::Relaxed), self.failed.load(Ordering::Relaxed))
     }
@@ -205,7 +204,7 @@ impl TopicLookups {
         let (mut done, mut refusals) = (Some(done), 0);
         for (position, &wanted) in ids.iter().enumerate() {
             let is_refused = || self.refusal_since(wanted, arrived).is_some();
-            // The lookups for another batch may have answered it meanwhile.
+            // Skip the id if a lookup for another batch resolved it in the meantime.
             if is_refused() || self.accepted(wanted).is_some_and(|accepted| accepted.asked >= arrived) {
                 continue;
             }

@@ -1,11 +1,11 @@
 //! Broker-side schema validation of produced records. See `docs/broker/schema-validation.md`.
 //!
-//! | File | Job |
+//! | File | Purpose |
 //! |---|---|
-//! | `settings` | the broker's properties |
-//! | `scan`, `common_ids` | one pass over a batch, and its shortcut |
-//! | `lookups` | what is known about ids, and when the registry is asked |
-//! | `id_query` | the requests that decide about one id |
+//! | `settings` | the broker's registry properties |
+//! | `scan`, `common_ids` | batch validation, and its fast path |
+//! | `lookups` | caching and scheduling of id lookups |
+//! | `id_query` | the registry requests for one id |
 //!
 //! Invariant: a check never blocks. It starts the lookups that it needs, and the broker waits.
 //! Invariant: an id is rejected only by a lookup that started after its batch arrived. So an id is
@@ -30,7 +30,7 @@ pub use self::rule::Rule;
 pub use self::scan::{Attempt, BatchValidity, is_validation_error};
 use self::settings::Settings;
 
-/// A broker's client of its registry.
+/// The broker-wide schema validator, which holds the registry client and its caches.
 pub struct Validator(Arc<Lookups>);
 
 impl Validator {
@@ -41,7 +41,7 @@ impl Validator {
         Ok(Validator(Arc::new(Lookups::new(settings, warn))))
     }
 
-    /// A key or a value without a rule is not checked.
+    /// Creates the validator for one topic. Keys or values whose rule is `None` are not checked.
     pub fn for_topic(&self, topic: &str, key: Option<Rule>, value: Option<Rule>) -> TopicValidator {
         TopicValidator(TopicLookups::new(Arc::clone(&self.0), topic, [key, value]))
     }
@@ -52,11 +52,11 @@ impl Validator {
     }
 }
 
-/// Checks the batches of one topic.
 pub struct TopicValidator(Arc<TopicLookups>);
 
 impl TopicValidator {
-    /// Needs a Tokio runtime. A malformed batch may pass, so the caller must check its structure.
+    /// Validates a batch on a Tokio runtime. The caller must check the batch's structure
+    /// separately.
     pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
         scan::check(&self.0, batch, attempt)
     }

@@ -2,10 +2,10 @@
 
 use crate::subject::SubjectNameStrategy;
 
-/// The schema must be registered under the subject that the strategy gives.
+/// Requires a record's schema to be registered under the subject given by the name strategy.
 #[derive(Clone, Copy, Debug)]
 pub struct Rule {
     pub strategy: SubjectNameStrategy,
-    /// Whether the bytes must also fit the schema.
+    /// Whether to validate the payload against the schema, in addition to the schema id.
     pub is_full: bool,
 }

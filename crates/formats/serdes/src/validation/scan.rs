@@ -19,10 +19,10 @@ use crate::error::BoxedFuture;
 use crate::subject::subject_name;
 use crate::wire::{Framed, Part, PathBuffer, SchemaId};
 
-/// The time limits of a brief attempt (which blocks other requests) and of a full one.
+/// The time limits for inline validation (which blocks other requests) and for full validation.
 const INLINE_TIME_LIMIT: Duration = Duration::from_millis(2);
 const FULL_TIME_LIMIT: Duration = Duration::from_secs(10);
-/// The maximum number of bytes that a brief attempt validates.
+/// The maximum number of bytes to validate inline.
 const MAX_INLINE_BYTES: usize = 256 << 10;
 /// The units of work between deadline checks. Checking one id costs 1.
 const WORK_PER_TIME_CHECK: u32 = 512;
@@ -36,14 +36,12 @@ const MAX_REASON_CHARS: usize = 300;
 const ERROR_PREFIXES: [&str; 2] = ["Invalid key: ", "Invalid value: "];
 const NO_ID_ERROR: &str = "no schema id is in front of the data or in a header; write it with a serializer of the Schema Registry";
 
-/// The parameters of one validation attempt.
 pub struct Attempt {
-    /// When the batch came. It stays the same for all attempts.
+    /// When the batch arrived. Unchanged across attempts.
     pub arrived: Instant,
     pub limits: DecompressionLimits,
-    /// The maximum number of record errors to report.
     pub max_errors: usize,
-    /// Whether other requests wait for this thread.
+    /// Whether the attempt runs inline, blocking other requests, and must therefore be short.
     pub is_brief: bool,
     /// Whether the result may be [`BatchValidity::Pending`].
     pub may_wait: bool,
@@ -56,15 +54,15 @@ pub enum BatchValidity {
         count: usize,
         errors: Vec<(i32, String)>,
     },
-    /// The registry is being asked. Await this, and check again.
+    /// Registry lookups are in progress. Await the future, and then validate again.
     Pending(BoxedFuture<'static, ()>),
     /// Validation is currently impossible, for this reason.
     Unavailable(String),
-    /// The check needs more time than the attempt has.
+    /// Validation would exceed the attempt's time limit.
     TooLong,
 }
 
-/// Returns whether a broker's reason for INVALID_RECORD is one of a [`BatchValidity::Invalid`].
+/// Returns whether an INVALID_RECORD message comes from [`BatchValidity::Invalid`].
 pub fn is_validation_error(reason: &str) -> bool {
     ERROR_PREFIXES.iter().any(|opening| reason.starts_with(opening))
 }
@@ -85,7 +83,7 @@ pub(super) fn check(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, attempt: &
     }
 }
 
-/// The fast path. Also returns `false` if it cannot decide.
+/// The fast path: returns `true` if all ids are known to be valid, and `false` if unsure.
 fn has_only_accepted_ids(topic: &Arc<TopicLookups>, batch: &BatchView<'_>, arrived: Instant) -> bool {
     if batch.header().compression() != Ok(Compression::None) {
         return false;
@@ -111,13 +109,14 @@ impl From<BatchError> for StopReason {
 struct IdStatuses {
     statuses: Vec<IdStatus>,
     positions: HashMap<PartSchemaId, usize>,
-    /// The id of the last key and that of the last value, with their positions.
+    /// The most recent key id and value id, each with the index of its status.
     last: [Option<(SchemaId, usize)>; 2],
     refused: usize,
 }
 
 impl IdStatuses {
-    /// Returns `None` for a new id if the pass `has_enough` unknown ones.
+    /// Returns an id's status, or `None` if it is new and the unknown id limit is hit
+    /// (`has_enough`).
     fn id_status(&mut self, topic: &Arc<TopicLookups>, (part, id): PartSchemaId, arrived: Instant, has_enough: bool) -> Option<&IdStatus> {
         if let Some((_, position)) = self.last[part as usize].filter(|(last, _)| *last == id) {
             return self.statuses.get(position);
@@ -138,11 +137,9 @@ impl IdStatuses {
     }
 }
 
-/// The validation results so far.
 struct Findings<'a> {
     topic: &'a Arc<TopicLookups>,
     attempt: &'a Attempt,
-    /// The index of the current record.
     index: i32,
     count: usize,
     last_invalid: Option<i32>,
@@ -154,7 +151,7 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    /// Notes the first fault of a record.
+    /// Marks the current record as invalid. Only its first error is kept.
     #[cold]
     fn refuse(&mut self, part: Part, reason: &dyn Display) {
         if self.last_invalid.replace(self.index) == Some(self.index) {

@@ -1,5 +1,5 @@
-//! Reads a broker's properties for its registry. They are the client's, prefixed with `confluent.`,
-//! except that `confluent.ssl.*` stands for `schema.registry.ssl.*`.
+//! Parses the broker's Schema Registry properties: the client properties prefixed with
+//! `confluent.`, except that `confluent.ssl.*` maps to `schema.registry.ssl.*`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ const CACHE_TTL: &str = "schema.validation.cache.ttl.ms";
 /// The prefix of Confluent's negative cache settings.
 const NEGATIVE_CACHE_PREFIX: &str = "confluent.missing.";
 
-/// Shorter timeouts than other clients have, because producers wait for the result.
+/// The default timeouts. They are shorter than a client's, because producers wait for lookups.
 const DEFAULTS: [(&str, &str); 4] =
     [("http.connect.timeout.ms", "2000"), ("http.read.timeout.ms", "5000"), ("max.retries", "1"), ("retries.wait.ms", "50")];
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -53,7 +53,6 @@ fn to_client_property(name: &str) -> Option<String> {
     Some(if bare.starts_with("ssl.") { format!("schema.registry.{bare}") } else { bare.to_owned() })
 }
 
-/// Rewrites the client property names in an error message to the broker's names.
 pub(super) fn use_broker_property_names(message: &str) -> String {
     let renamed = |word: &str| {
         let name = word.trim_start_matches('(');

@@ -15,7 +15,7 @@ use crate::subject::SubjectNameStrategy;
 
 #[derive(Default)]
 struct MockState {
-    /// The ids under `t-value`.
+    /// The schema ids registered under the subject `t-value`.
     ids: Vec<i32>,
     /// The response to all requests during a simulated outage.
     failure: Option<(u16, &'static str)>,
@@ -76,7 +76,7 @@ impl Fixture {
         }
     }
 
-    /// Retries as a producer does.
+    /// Returns the indexes of the invalid records, retrying like a producer.
     async fn invalid(&self, ids: &[i32]) -> Vec<i32> {
         loop {
             match self.attempt(ids).await {

@@ -1,4 +1,4 @@
-//! A registry whose topic is a list in memory, with the real router in front.
+//! A test registry that runs the real router on an in-memory topic.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl Topic {
         Arc::new(Topic { records: Mutex::new(records), ..Topic::default() })
     }
 
-    /// Returns the topic as it is after compaction, when its tombstones have expired.
+    /// Returns a copy of the topic after compaction and tombstone expiry.
     pub(super) fn compacted(&self) -> Arc<Topic> {
         let records = self.records.lock();
         let last: HashMap<_, _> = records.iter().enumerate().map(|(offset, record)| (&record.key, offset)).collect();
@@ -47,7 +47,7 @@ pub(super) struct Instance {
     topic: Arc<Topic>,
     pub(super) store: RwLock<Store>,
     next_offset: Mutex<usize>,
-    /// Where a follower forwards to.
+    /// The leader's router, if this instance is a follower.
     leader: Option<Router>,
     pub(super) skipped: Mutex<Vec<String>>,
     pub(super) catch_ups: AtomicUsize,
@@ -151,13 +151,13 @@ impl Registry {
         text
     }
 
-    /// Returns the JSON of the response, or the code of its error.
+    /// Sends a request, and returns the response JSON or the error code.
     pub(super) async fn ask(&self, request: &str) -> Value {
         let json: Value = serde_json::from_str(&self.text(request).await).unwrap_or_default();
         json.get("error_code").cloned().unwrap_or(json)
     }
 
-    /// Registers a schema that differs for each number, and is compatible with all others.
+    /// Registers a distinct schema for each `number`. All of them are mutually compatible.
     pub(super) async fn register(&self, subject: &str, number: u64) -> Value {
         self.ask(&format!("POST /subjects/{subject}/versions {{\"schema\":{}}}", numbered_schema(number))).await
     }

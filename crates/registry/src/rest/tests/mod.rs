@@ -1,4 +1,4 @@
-//! Tests of the real router on a topic in memory.
+//! Tests the REST router against an in-memory topic.
 
 mod memory;
 mod model;
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use self::memory::{Registry, Topic, numbered_schema, send};
 use crate::store::{SearchLimits, Settings};
 
-/// The schemas of `conversation.txt`. A name that starts another one comes after it.
+/// The schemas used in `conversation.txt`. A name that is a prefix of another must come later.
 const SCHEMAS: [(&str, &str); 5] = [
     ("$AB", r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"},{"name":"b","type":"int","default":0}]}"#),
     ("$A", r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"}]}"#),
@@ -32,7 +32,7 @@ fn matches_expected(answer: &Value, expected: &Value) -> bool {
     }
 }
 
-/// `next` chooses the instance for each request.
+/// Runs the scripted requests. `next` picks the instance that receives each request.
 async fn run_script(mut next: impl FnMut() -> Registry) {
     for line in include_str!("conversation.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let expanded = SCHEMAS.iter().fold(line.to_owned(), |line, (name, text)| line.replace(name, &json!(text).to_string()));
@@ -159,7 +159,7 @@ async fn a_follower_catches_up_unless_it_has_the_id_and_forwards_once() {
         assert_eq!(follower.ask("GET /schemas/ids/1").await["schema"], numbered_schema(0));
         assert_eq!(follower.instance.catch_ups.load(Ordering::Relaxed), 1);
     }
-    // The id 1 that the follower knows is not the one of this subject.
+    // This subject's id 1 is in a different context from the id 1 that the follower has.
     leader.register(":.c:t", 1).await;
     assert_eq!(follower.ask("GET /schemas/ids/1?subject=t").await["schema"], numbered_schema(1));
     assert_eq!(follower.follower().register("s", 2).await, 50004);

@@ -11,7 +11,6 @@ use super::memory::{Registry, Topic, numbered_schema};
 const SUBJECTS: [&str; 4] = ["a", "b", ":.c:a", ":.c:b"];
 const LIST_ALL_REQUEST: &str = "GET /schemas?subjectPrefix=:*:&deleted=true";
 
-/// Returns the text of each id in a list of versions, by context.
 fn schemas_by_id(versions: &Value) -> BTreeMap<(bool, i64), Value> {
     let mut ids = BTreeMap::new();
     for version in versions.as_array().unwrap() {

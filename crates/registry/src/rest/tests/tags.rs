@@ -1,4 +1,4 @@
-//! The requests that edit, propagate and find tags. All go to a follower, which forwards changes.
+//! Tests editing, propagating and finding tags. Requests go to a follower, which forwards writes.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The records that a registry writes, and those that it finds in a topic.
+//! Tests the records that the registry writes to and reads from the `_schemas` topic.
 
 use proptest::prelude::*;
 use serde_json::json;

@@ -28,7 +28,7 @@ pub(super) fn unencrypted_listeners(config: &BrokerConfig) -> Vec<String> {
     config.listeners.iter().filter(is_exposed).map(warning).collect()
 }
 
-/// Returns a warning if the listener offers only SCRAM, and nobody has a password for it.
+/// Returns a warning if the listener offers only SCRAM and no user has a credential for it.
 pub(super) fn no_scram_users_warning(gate: &ListenerSecurity, users: &ScramImage) -> Option<String> {
     let offered: Vec<Mechanism> = gate.mechanisms().into_iter().map(Mechanism::from_name).collect::<Option<_>>()?;
     let first = offered.first()?.name();
@@ -55,7 +55,7 @@ pub(super) fn expiring_certificates(gate: &ListenerSecurity, now_ms: i64) -> Vec
         let when = match certificate.not_after_ms.saturating_sub(now_ms).div_euclid(DAY_MS) {
             ..0 => "has expired".to_owned(),
             0 => "expires within a day".to_owned(),
-            // Many certificate authorities issue a new CRL every week.
+            // Do not warn about CRLs, which are often reissued weekly.
             _ if certificate.store == "crl" => return None,
             days @ 1..EXPIRY_WARNING_DAYS => format!("expires within {} days", days + 1),
             EXPIRY_WARNING_DAYS.. => return None,

@@ -3,8 +3,8 @@
 //! Invariant: a node keeps its certificates until new ones work in both directions. Startup, file
 //! changes and AlterConfigs all validate through [`Link`].
 //!
-//! Differs: Kafka reads a file again only after AlterConfigs, and never for a controller's listener.
-//! Here every listener looks at its files every few seconds.
+//! Differs: Kafka reads a file again only after AlterConfigs, and never for a controller's
+//! listener. ottla polls the files of all listeners every few seconds.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ use super::{Authentication, ListenerSecurity, advice};
 use crate::config::endpoint::is_wildcard;
 use crate::config::{BrokerConfig, DynamicConfig, Endpoint, Reconfigurable, is_reconfigurable};
 
-/// How often the files of keys and certificates are read.
+/// How often key and certificate files are checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Authentication {
-    /// Reloads what has changed, for as long as the future is polled.
+    /// Periodically reloads changed keys and certificates, until the future is dropped.
     pub async fn run_reload_loop(self: Arc<Self>, configs: Arc<DynamicConfig>, clock: Arc<dyn Clock>) {
         let (mut logged, mut config) = (BTreeSet::new(), configs.current());
         loop {
@@ -63,7 +63,7 @@ impl Authentication {
         warnings
     }
 
-    /// Checks that other nodes can accept this one.
+    /// Checks that other nodes would accept this node's certificates.
     pub(super) fn check_certificates(&self, config: &BrokerConfig) -> Result<(), SettingError> {
         let mut errors = Vec::new();
         let is_voter = config.quorum_voters().any(|(id, _)| id == config.node_id);
@@ -76,7 +76,7 @@ impl Authentication {
         errors.into_iter().next().map_or(Ok(()), Err)
     }
 
-    /// Visits every listener for which the node has certificates, in either direction.
+    /// Visits every listener that this node uses with TLS, as a server or as a client.
     fn for_each_tls_listener(&self, config: &BrokerConfig, mut visit: impl FnMut(&str, Link<'_>)) {
         let (gates, outgoing, settings) = (self.gates(), self.outgoing.with_tls(), config.settings());
         let open = gates.iter().filter(|gate| gate.tls.is_some()).map(|gate| &gate.listener);
@@ -98,8 +98,8 @@ impl Authentication {
         self.gates().into_iter().find(|gate| gate.listener == listener)
     }
 
-    /// Checks that an open listener keeps its protocol, and a secured one all its settings except keys
-    /// and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
+    /// Rejects changes to an open listener's protocol, and to a secured listener's settings other
+    /// than keys and limits. Source: `DynamicListenerConfig.validateReconfiguration`.
     fn validate_fixed_settings(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         let stays = |old: &&Endpoint| new.listeners.iter().any(|new| new.listener == old.listener);
         for Endpoint { listener, .. } in old.listeners.iter().filter(stays) {
@@ -118,7 +118,7 @@ impl Authentication {
         Ok(())
     }
 
-    /// Validates SASL settings that apply at the next start, when they could no longer be fixed.
+    /// Validates SASL settings that take effect on restart, when it is too late to fix them.
     fn validate_for_restart(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         let is_changed = |prefix: &str| new.differences(old).any(|name| name.starts_with(prefix));
         let check = |gate: &ListenerSecurity| -> Result<(), SettingError> {
@@ -129,7 +129,8 @@ impl Authentication {
             if is_changed("sasl.") && gate.sasl.is_some() {
                 check_mechanisms(&settings, &gate.listener)?;
             }
-            // Beside other mechanisms the listener would open, but without its Kerberos users.
+            // With other mechanisms enabled, the listener would still open but reject Kerberos
+            // users.
             if is_changed("sasl.kerberos.") && gate.mechanisms().contains(&"GSSAPI") {
                 check_gssapi(&settings, &gate.listener)?;
             }
@@ -154,7 +155,7 @@ fn advertised_hosts(config: &BrokerConfig, listener: &str) -> Vec<String> {
 impl Reconfigurable for Authentication {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String> {
         self.validate_fixed_settings(old, new)?;
-        // Setting the same path again is Kafka's way to ask for a reload.
+        // Always reload: in Kafka, setting the same path again requests a reload.
         self.reload_wanted.notify_one();
         let refuse = |listener: &str, error: SettingError| format!("listener {listener}: {error}");
         let is_changed = |listener: &str| {

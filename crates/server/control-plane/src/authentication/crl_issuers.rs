@@ -1,8 +1,8 @@
 //! Persists which certificate authorities have a revocation list (CRL).
 //!
-//! With `ssl.crl.partial=true` an authority may have none, so a file that has lost a list would let in
-//! all whom that list revokes. A running node compares a new file with the one that it has. A starting
-//! node compares it with what it has noted in a file beside its metadata log.
+//! With `ssl.crl.partial=true`, CRLs are optional, so accidentally dropping one would admit all the
+//! certificates that it revokes. A running node compares a new CRL file with the loaded file. At
+//! startup it compares it with a list saved next to the metadata log.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -23,7 +23,7 @@ pub enum AuthOutcome {
     Refused,
     Reauthenticated,
     RefusedAgain,
-    /// A request came after the end of the session.
+    /// A request arrived after the session expired.
     Expired,
 }
 
@@ -33,10 +33,10 @@ pub struct ListenerSecurity {
     pub protocol: SecurityProtocol,
     pub tls: Option<ServerTls>,
     pub sasl: Option<SaslServer>,
-    /// How long a client has for its first message.
+    /// The timeout for a client's first message.
     pub time_limit: Duration,
-    /// `connections.max.idle.ms`, which limits each further step. A Java consumer takes only one
-    /// step in each poll.
+    /// The timeout for each later authentication step (`connections.max.idle.ms`). It is long
+    /// because a Java consumer performs only one step per poll.
     pub step_limit: Duration,
     /// `connection.failed.authentication.delay.ms`.
     pub failure_delay: Duration,
@@ -82,8 +82,8 @@ impl ListenerSecurity {
         tokio::task::yield_now().await;
     }
 
-    /// Returns how long a session lasts whose token is valid for `token_ms`, or `None` if it never
-    /// ends. It is not 0, which clients would take for "never".
+    /// Returns the session lifetime for a token that is valid for `token_ms`, or `None` if
+    /// unlimited. Never returns 0, which clients treat as unlimited.
     pub fn session_lifetime_ms(&self, mechanism: &str, token_ms: Option<i64>) -> Option<i64> {
         let configured = self.max_session_ms.get(mechanism).copied().filter(|ms| *ms > 0);
         configured.into_iter().chain(token_ms).min().map(|ms| ms.max(1))
@@ -93,7 +93,7 @@ impl ListenerSecurity {
         *self.outcomes.lock().entry((outcome, mechanism)).or_default() += 1;
     }
 
-    /// Returns how often `outcome` has happened with each mechanism, and without one.
+    /// Returns the count of `outcome` per SASL mechanism ("" for none).
     pub fn counted(&self, outcome: AuthOutcome) -> Vec<(&'static str, u64)> {
         let outcomes = self.outcomes.lock();
         let mechanisms = std::iter::once("").chain(self.mechanisms());
@@ -105,7 +105,7 @@ impl ListenerSecurity {
     }
 }
 
-/// Rejects a custom principal builder, without which ACLs would match the wrong clients.
+/// Rejects a custom principal builder, because ignoring it would apply ACLs to the wrong clients.
 pub(super) fn check_principal_builder(settings: &Settings) -> Result<(), SettingError> {
     const KEY: &str = "principal.builder.class";
     match settings.text(KEY) {

@@ -3,10 +3,10 @@
 //! Each secured listener has a [`ListenerSecurity`], which holds the state for TLS handshakes and SASL
 //! authentication. A PLAINTEXT listener has none, and no overhead.
 //!
-//! Invariant: a secured listener opens only with its gate.
+//! Invariant: a secured listener never opens without its `ListenerSecurity`.
 //!
-//! Differs: controllers can log in to each other with SCRAM, because the users on a node's disk
-//! count until the quorum has a leader.
+//! Differs: controllers can authenticate to each other with SCRAM, because a node uses its locally
+//! stored credentials until the quorum has a leader.
 
 mod advice;
 mod changes;
@@ -34,7 +34,7 @@ use super::config::{BrokerConfig, Endpoint, SecurityProtocol};
 #[derive(Debug)]
 pub struct Authentication {
     pub outgoing: InterNodeCredentials,
-    /// The listeners own their gates.
+    /// Weak references, because each listener owns its security state.
     gates: Mutex<Vec<Weak<ListenerSecurity>>>,
     stored_users: OnceLock<ScramImage>,
     reload_wanted: Notify,
@@ -54,7 +54,7 @@ impl Authentication {
         self.check_certificates(config)
     }
 
-    /// Returns a gate for a listener that is about to open, or `None` if it is PLAINTEXT.
+    /// Creates the security state for a listener, or returns `None` for PLAINTEXT.
     pub async fn gate(&self, endpoint: &Endpoint, config: &BrokerConfig) -> Result<Option<Arc<ListenerSecurity>>, SettingError> {
         if endpoint.security_protocol == SecurityProtocol::Plaintext {
             return Ok(None);
@@ -70,7 +70,7 @@ impl Authentication {
         Ok(Some(gate))
     }
 
-    /// Returns the gates of the open listeners.
+    /// Returns the security state of each open secured listener.
     pub fn gates(&self) -> Vec<Arc<ListenerSecurity>> {
         self.gates.lock().iter().filter_map(Weak::upgrade).collect()
     }
@@ -79,7 +79,7 @@ impl Authentication {
         MetadataUsers { image, stored: self.stored_users.get() }
     }
 
-    /// Logs what is probably a mistake in the settings of a node that has started.
+    /// Logs warnings about likely security misconfigurations after startup.
     pub fn advise(&self, config: &BrokerConfig, image: &MetadataImage) {
         let gates = if image.features.metadata_version.is_some() { self.gates() } else { Vec::new() };
         let without_users = gates.iter().filter_map(|gate| advice::no_scram_users_warning(gate, &image.scram));

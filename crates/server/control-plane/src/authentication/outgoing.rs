@@ -1,7 +1,7 @@
 //! The credentials with which this node connects to other nodes. They come from the settings of the
 //! listener that it connects to. Sources: `NetworkUtils.buildNetworkClient`, `KafkaRaftManager`.
 //!
-//! Invariant: once the node has started, only `changes` gives them new certificates.
+//! Invariant: after startup, only the `changes` module replaces the certificates.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ type LoadedCredentials = Result<Credentials, SettingError>;
 pub struct InterNodeCredentials {
     brokers: watch::Sender<LoadedCredentials>,
     controllers: watch::Sender<LoadedCredentials>,
-    /// The configs from which they were read.
+    /// The config from which the credentials were loaded.
     config: Mutex<Arc<BrokerConfig>>,
 }
 
@@ -40,18 +40,18 @@ impl InterNodeCredentials {
         self.controllers.subscribe()
     }
 
-    /// Returns an error if this node could not connect to others.
+    /// Fails if the inter-node credentials are unusable.
     pub(super) fn check(&self) -> Result<(), SettingError> {
         [&self.brokers, &self.controllers].into_iter().try_for_each(|loaded| loaded.borrow().clone().map(drop))
     }
 
-    /// Returns an error if credentials that work now could not be read from `config`.
+    /// Fails if `config` would break credentials that currently work.
     pub(super) fn validate(&self, config: &BrokerConfig) -> Result<(), SettingError> {
         let all = [&self.brokers, &self.controllers].into_iter().zip(target_listeners(config));
         all.filter(|(current, _)| current.borrow().is_ok()).try_for_each(|(_, target)| load_credentials(config, target, None).map(drop))
     }
 
-    /// Returns the credentials that have TLS, by the listener that they are for.
+    /// Returns the credentials that use TLS, by listener name.
     pub(super) fn with_tls(&self) -> BTreeMap<String, Credentials> {
         let config = Arc::clone(&self.config.lock());
         let all = target_listeners(&config).into_iter().zip([&self.brokers, &self.controllers]);
@@ -59,7 +59,7 @@ impl InterNodeCredentials {
         loaded.filter(|(_, credentials)| credentials.tls().is_some()).collect_map()
     }
 
-    /// Takes the configs with which the node starts, and the certificates that they name.
+    /// Loads the credentials and certificates from the startup config.
     pub(super) fn start(&self, config: &Arc<BrokerConfig>) {
         self.replace(config, false);
     }
@@ -85,10 +85,10 @@ impl InterNodeCredentials {
     }
 }
 
-/// A listener of other nodes, and the config that names the mechanism for it.
+/// The name of a listener to connect to, and the config key for its SASL mechanism.
 type TargetListener<'a> = (Option<&'a String>, &'static str);
 
-/// Returns the listener of brokers, and that of controllers.
+/// Returns the inter-broker listener and the controller listener.
 fn target_listeners(config: &BrokerConfig) -> [TargetListener<'_>; 2] {
     [
         (config.is_broker().then_some(&config.inter_broker_listener_name), "sasl.mechanism.inter.broker.protocol"),

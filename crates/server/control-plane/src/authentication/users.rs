@@ -9,7 +9,7 @@ use ottla_wire::common::scram::Mechanism;
 
 pub(super) struct MetadataUsers<'a> {
     pub(super) image: Arc<MetadataImage>,
-    /// The users on this node's disk, which count until it has metadata.
+    /// The locally stored SCRAM users, used until the node has loaded metadata.
     pub(super) stored: Option<&'a ScramImage>,
 }
 

@@ -2,9 +2,9 @@
 //!
 //! A controller has no credentials for the brokers' listeners, so it cannot send DescribeLogDirs
 //! and AlterReplicaLogDirs. Each broker therefore keeps a [`Poll`] waiting at the active
-//! controller, which answers with an [`BrokerCommand`]; the next poll brings the [`BrokerReport`]. Both travel in
-//! a tagged field of an AssignReplicasToDirs without directories, to which Apache Kafka responds
-//! with nothing.
+//! controller, which responds with a [`BrokerCommand`]; the next poll brings the [`BrokerReport`].
+//! Both travel in a tagged field of an AssignReplicasToDirs without directories, to which Apache
+//! Kafka responds with nothing.
 
 use bytes::Bytes;
 use ottla_balance::PartitionName;
@@ -26,9 +26,9 @@ pub struct Poll {
 pub struct BrokerCommand {
     pub number: i64,
     pub directories: Vec<(PartitionName, String)>,
-    /// Present if the broker is to delete its replaced replicas: the `stored_bits` of the settings.
+    /// If set, the broker may delete stray replicas. Holds the bitmask of the stored settings.
     pub deletes_strays: Option<i32>,
-    /// The broker needs the metadata up to this offset, which has the throttles of the moves.
+    /// The metadata offset that the broker must reach first, so that the throttles apply.
     pub metadata_offset: i64,
 }
 
@@ -52,7 +52,7 @@ pub struct BrokerReport {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DirectoryReport {
     pub path: String,
-    /// Zero if it is not known.
+    /// The directory's capacity, or 0 if unknown.
     pub total_bytes: u64,
     pub usable_bytes: u64,
     pub stray_bytes: u64,
@@ -66,12 +66,12 @@ pub struct ReplicaReport {
     pub partition: i32,
     pub is_future: bool,
     pub size: u64,
-    /// The offsets on the disk.
+    /// The start of the offset range on local disk.
     pub start: i64,
     pub end: i64,
 }
 
-/// Encodes an optional value. On an error it is omitted, so the broker counts as silent.
+/// Encodes an optional value. On error it is omitted, as if the broker had not reported.
 fn encode_tagged_field<T>(value: Option<&T>, write: fn(&T, &mut Writer) -> Result<(), EncodeError>) -> TaggedFields {
     let (mut writer, mut fields) = (Writer::new(), TaggedFields::default());
     let is_written = value.is_some_and(|value| write(value, &mut writer).is_ok());
@@ -137,7 +137,7 @@ impl BrokerCommand {
             Ok((PartitionName { topic: from.string(true, "topic")?.into(), partition: from.i32()? }, from.string(true, "path")?))
         };
         let (number, deletes_strays, directories) = (from.i64()?, from.bool()?, from.array(true, "directories", directory)?);
-        // Older controllers omit both, and allow deletion without `balancer.delete.strays`.
+        // Older controllers omit both fields, and allow deletion without `balancer.delete.strays`.
         let (metadata_offset, stored) = (from.i64().unwrap_or(-1), from.i32().ok());
         Ok(BrokerCommand { number, deletes_strays: stored.filter(|_| deletes_strays), directories, metadata_offset })
     }

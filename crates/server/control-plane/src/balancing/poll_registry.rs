@@ -23,7 +23,7 @@ struct RegistryState {
     number: i64,
     orders: BTreeMap<i32, BrokerCommand>,
     reports: BTreeMap<i32, BrokerReport>,
-    /// Brokers that missed a command and have not polled since (e.g. Kafka's). Not waited for.
+    /// Rounds do not wait for these brokers (e.g. Kafka's), which missed a command and do not poll.
     silent: BTreeSet<i32>,
 }
 

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use crate::config::BrokerConfig;
 use crate::config::balancer::{BalancerConfig, misspelling_warnings};
 
-/// The maximum number of planned moves listed, and likewise of finished ones.
+/// The maximum length of the lists of planned and finished moves.
 pub const MAX_LISTED_MOVES: usize = 100;
 
 pub const ENABLE_HINT: &str =
@@ -39,7 +39,7 @@ pub struct StartedMove {
     /// The monotonic start time.
     pub since_ms: u64,
     pub copied: u64,
-    /// Why it has stalled, or was abandoned.
+    /// Why the move stalled or was abandoned.
     pub problem: Option<String>,
 }
 
@@ -53,12 +53,12 @@ struct FinishedMove {
 #[derive(Default)]
 pub struct RoundSummary {
     pub moving: Vec<StartedMove>,
-    /// The first of `planned_moves`.
+    /// The first few planned moves. `planned_moves` has the total count.
     pub planned: Vec<Move>,
     pub planned_moves: usize,
     pub planned_bytes: u64,
     pub unresolved: Vec<PlanProblem>,
-    /// When re-replication starts for each loss, in monotonic milliseconds.
+    /// When re-replication starts for each failure, in monotonic milliseconds.
     pub timers: Vec<(Reason, u64)>,
     pub notes: Vec<String>,
 }
@@ -67,12 +67,12 @@ pub struct RoundSummary {
 pub struct BalancerStatus {
     /// The next round's monotonic deadline. `None` unless this is the active controller.
     pub overdue_at_ms: Option<u64>,
-    /// `None` before the first round.
+    /// The summary of the last round, or `None` before the first round.
     pub sight: Option<RoundSummary>,
-    /// Why the last round has failed.
+    /// The error of the last round, if it failed.
     pub failure: Option<String>,
     ended: VecDeque<FinishedMove>,
-    /// The moves that have ended, by their reason and their state.
+    /// The number of finished moves, by (reason, final state).
     totals: BTreeMap<(&'static str, &'static str), u64>,
     copied_bytes: u64,
 }
@@ -84,7 +84,7 @@ pub fn format_move_count(moves: usize) -> String {
     format!("{moves} move{}", if moves == 1 { "" } else { "s" })
 }
 
-/// Returns whether an obstacle needs an operator. Others are temporary or only leave a skew.
+/// Returns whether a problem needs an operator, rather than being transient or just an imbalance.
 pub fn needs_operator(it: &PlanProblem) -> bool {
     it.trouble.is_serious() && it.trouble != ProblemKind::Paused && !matches!(it.cause, Cause::Waiting | Cause::Moving | Cause::OutOfSync)
 }
@@ -161,7 +161,7 @@ impl SharedBalancerStatus {
         self.0.lock()
     }
 
-    /// The settings come from `image`, so that a change shows before the next round.
+    /// Returns the status as JSON. Settings are read from `image`, so changes show immediately.
     pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
         let (config, shown, none) = (BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
         let ((state, message, advice), sight) = (shown.state(&config, now_ms), shown.sight.as_ref().unwrap_or(&none));
@@ -194,7 +194,7 @@ impl SharedBalancerStatus {
         })
     }
 
-    /// Writes nothing unless this node is the active controller.
+    /// Exports the balancer's metrics if this node is the active controller.
     pub fn metrics(&self, out: &mut Exposition, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) {
         let (shown, none) = (self.shown(), RoundSummary::default());
         if shown.overdue_at_ms.is_none() {

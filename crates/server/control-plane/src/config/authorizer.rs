@@ -1,8 +1,8 @@
-//! The properties that give a node an authorizer.
+//! Parses the authorizer configs.
 //!
-//! Differs: Kafka 4 does not start with the authorizers that kept their ACLs in ZooKeeper. Here
-//! their names stand for `StandardAuthorizer`, which has the same rules. Kafka accepts `super.users`
-//! as a dynamic config and ignores it. Here that is refused.
+//! Differs: Kafka 4 fails to start with the ZooKeeper-based authorizers. ottla treats their names
+//! as aliases for `StandardAuthorizer`, which has the same rules. Kafka accepts and ignores a
+//! dynamic `super.users`, whereas ottla rejects it.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ const LEGACY_CLASSES: [&str; 2] = ["kafka.security.authorizer.AclAuthorizer", "k
 /// The authorizer's own properties, which Kafka does not list among a broker's configs.
 pub(crate) const AUTHORIZER_CONFIGS: [&str; 2] = [SUPER_USERS, ALLOW_EVERYONE_IF_NO_ACL_FOUND];
 
-/// Returns the authorizer, still without ACLs, if the properties ask for one.
+/// Builds the configured authorizer, if any, with no ACLs loaded.
 pub(crate) fn build_authorizer(properties: &BTreeMap<String, String>) -> Result<Option<Authorizer>, SettingError> {
     let settings = Settings::from_iter(properties);
     match settings.text(CLASS_NAME) {

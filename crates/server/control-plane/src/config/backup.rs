@@ -1,4 +1,4 @@
-//! The settings of backups, which Kafka does not have. They are read at the start.
+//! Backup configs. They are ottla-only and are read at startup.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const SECRET_TOPICS: &str = "remote.backup.secret.topics";
 const SHUTDOWN_TIMEOUT_MS: &str = "remote.backup.shutdown.timeout.ms";
 pub(super) const CONFIG_NAMES: [&str; 4] = [ENABLE, INTERVAL_MS, SECRET_TOPICS, SHUTDOWN_TIMEOUT_MS];
 
-/// The usual names of the topics in which Connect and MirrorMaker keep their connectors' passwords.
+/// Matches the usual Connect and MirrorMaker config topics, which contain passwords.
 const CONNECT_CONFIG_TOPICS: &str = ".*connect.*config.*|mm2-configs.*";
 
 pub struct BackupConfig {
@@ -24,7 +24,7 @@ pub struct BackupConfig {
 }
 
 impl BackupConfig {
-    /// Returns `None` if the node makes no backups.
+    /// Returns `None` if backups are disabled.
     pub(crate) fn from_properties(properties: &BTreeMap<String, String>) -> Result<Option<BackupConfig>, ConfigError> {
         let text = |name: &str| properties.get(name).map(|text| text.trim());
         let invalid = |name: &str, reason: &str| ConfigError::Config(format!("{name}={}: {reason}", text(name).unwrap_or_default()));
@@ -51,8 +51,8 @@ impl BackupConfig {
         }))
     }
 
-    /// Returns whether a topic is backed up only with encryption. `exists` says whether the cluster
-    /// has a topic.
+    /// Returns whether a topic may only be backed up encrypted. `exists` checks for a topic by
+    /// name.
     pub fn is_secret(&self, topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
         self.secret_topics.is_match(topic).unwrap_or(true) || (self.has_default_topics && is_connect_config_topic(topic, exists))
     }

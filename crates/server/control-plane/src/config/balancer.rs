@@ -1,5 +1,4 @@
-//! The settings of the balancer, which Kafka does not have. Those for the whole cluster take precedence
-//! over the file of the active controller.
+//! Balancer configs (ottla-only). Cluster-wide values override the active controller's properties.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -84,16 +83,16 @@ impl BalancerConfig {
     }
 }
 
-/// Returns a bit for each setting that is stored.
+/// Returns a bitmask of the balancer configs that are set cluster-wide.
 pub fn stored_settings_bitmask(stored: &StoredSettings) -> i32 {
     stored.iter().rev().fold(0, |bits, value| bits << 1 | i32::from(value.is_some()))
 }
 
-/// Returns the rate for comparing strays before deletion: the stored one or the default.
-/// `ordered_with` identifies the settings stored when the controller allowed the deletion.
+/// Returns the I/O rate for verifying stray replicas before deletion. `ordered_with` is the bitmask
+/// of the settings that were stored when the controller allowed the deletion.
 ///
-/// Returns `None` if the stored settings forbid it now, or one of those is gone. The controller's
-/// file then counts in its place, and a balancer that it turns off sends no further command.
+/// Returns `None` if deletion is now disabled or one of those settings was removed. The
+/// controller's properties then apply, and may disable the balancer without notifying brokers.
 pub fn stray_comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option<u64> {
     let stored = Some(stored_settings(image)).filter(|stored| ordered_with & !stored_settings_bitmask(stored) == 0)?;
     let [mode, .., delete_strays] = NAMES;
@@ -101,8 +100,8 @@ pub fn stray_comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option
     BalancerConfig::with_overrides(&file.into(), &stored).ok().filter(BalancerConfig::deletes_strays).map(|config| config.bytes_per_second)
 }
 
-/// Returns a note on each stored config that was probably meant for the balancer. A cluster takes any
-/// name, because it may be a plug-in's.
+/// Warns about dynamic configs that look like misspelt balancer configs. The cluster accepts
+/// unknown names, because they may belong to plug-ins.
 pub(crate) fn misspelling_warnings(image: &MetadataImage) -> impl Iterator<Item = String> {
     let names = image.configs.resource(&ConfigResource::broker_default()).into_iter().flat_map(|configs| configs.keys());
     names.filter(|name| name.starts_with("balancer.") && !NAMES.contains(&name.as_str())).map(|name| {
@@ -111,7 +110,7 @@ pub(crate) fn misspelling_warnings(image: &MetadataImage) -> impl Iterator<Item 
     })
 }
 
-/// Checks the dynamic configs of one broker, or of all.
+/// Validates per-broker or cluster-wide balancer configs.
 pub(super) fn check_dynamic_configs(configs: &Properties, per_broker: bool) -> Result<(), ConfigError> {
     match NAMES.iter().find(|name| per_broker && configs.contains_key(**name)) {
         Some(name) => Err(ConfigError::Config(format!("{name} is a cluster-wide config; set it with --entity-default"))),
@@ -119,7 +118,7 @@ pub(super) fn check_dynamic_configs(configs: &Properties, per_broker: bool) -> R
     }
 }
 
-/// Checks a node's file, and returns a warning if the settings there have no effect.
+/// Validates the balancer properties, and returns a warning if they have no effect on this node.
 pub(super) fn check_static_configs(properties: &Properties, is_controller: bool) -> Result<Option<String>, ConfigError> {
     BalancerConfig::from_properties(properties)?;
     let idle = NAMES.iter().find(|name| !is_controller && properties.contains_key(**name));

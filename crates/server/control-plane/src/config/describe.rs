@@ -1,5 +1,4 @@
-//! Describes the configs of a resource for DescribeConfigs: every config with its value, where the
-//! value comes from, and which other values it hides.
+//! Implements DescribeConfigs: each config's value, source and synonyms.
 //!
 //! Source: `ConfigHelper`. As in Kafka's responses, the entries have the order of Java's hash maps.
 
@@ -41,7 +40,7 @@ pub fn describe(
         snapshot: &dynamic_config.snapshot(),
     };
     let (error_code, error_message, mut configs) = match describer.entries(image, resource) {
-        // Kafka does not set this field, and its default is an empty text and not null.
+        // Kafka leaves the error message at its default, which is an empty string, not null.
         Ok(configs) => (ErrorCode::None.code(), Some(String::new()), configs),
         Err((code, message)) => (code.code(), message, Vec::new()),
     };
@@ -136,7 +135,7 @@ impl Describer<'_> {
 
     fn group(&self, set: &Properties) -> Vec<DescribeConfigsResourceResult> {
         let inherited = |definition: &Definition| match definition.synonym? {
-            // The broker's list may name the only assignor by its class.
+            // Use the short name, since the broker config may give the assignor's class name.
             "group.streams.assignors" => Some("sticky".to_owned()),
             synonym => self.snapshot.current.value(synonym).to_text(),
         };
@@ -182,7 +181,7 @@ impl Describer<'_> {
         hidden.chain(definitions.described()).map(entry).collect()
     }
 
-    /// Returns the configs that are set for all brokers.
+    /// Returns the cluster-wide default broker configs.
     fn broker_defaults(&self) -> Vec<DescribeConfigsResourceResult> {
         let mut entries: Vec<_> = self.snapshot.defaults.iter().map(|(name, text)| self.broker_entry(name, Some(text.clone()))).collect();
         for entry in &mut entries {
@@ -283,7 +282,7 @@ mod tests {
     const GOLDEN_TUNED_TOPIC: &str = include_str!("../../../../../tests/golden/configs/tuned.txt");
     const GOLDEN_GROUP: &str = include_str!("../../../../../tests/golden/configs/group.txt");
 
-    /// Returns the node and the cluster that the golden files show.
+    /// Builds the node config and metadata image that match the golden files.
     fn node() -> (DynamicConfig, Arc<MetadataImage>) {
         let properties = [
             ("process.roles", "broker,controller"),
@@ -327,7 +326,7 @@ mod tests {
         (config, image)
     }
 
-    /// Returns the description in the form in which the tool prints it.
+    /// Formats a resource's configs as `kafka-configs` prints them.
     fn format_description(type_: ConfigResourceType, name: &str) -> String {
         let (config, image) = node();
         let resource = DescribeConfigsResource { resource_type: type_.code(), resource_name: name.to_owned(), ..Default::default() };

@@ -1,12 +1,12 @@
-//! The current configs of a node. Configs that the cluster sets for this broker have the highest
-//! priority, then those that it sets for all brokers, and then the node's own properties.
+//! A node's effective configs. In order of precedence: per-broker dynamic configs, cluster-wide
+//! dynamic defaults, and static properties.
 //!
 //! Invariant: the current configs are always valid as a whole. A change that would make them
 //! invalid has no effect and is logged, because a record in the metadata log can no longer be
 //! refused. Source: `DynamicBrokerConfig`.
 //!
-//! Differs: Kafka then drops all other changes too. A node that starts would run on its file alone,
-//! and delete records by the retention there.
+//! Differs: after one invalid change, Kafka drops all dynamic configs. A restarting node would then
+//! delete records according to its static retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;
@@ -32,7 +32,7 @@ use crate::config::authorizer::AUTHORIZER_CONFIGS;
 
 type Properties = BTreeMap<String, String>;
 
-/// Most configs of a listener must be set for each broker. These may also be set for all brokers.
+/// The listener configs that may be set cluster-wide. All others are per-broker.
 const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "num.network.threads"];
 
 /// Configs with these prefixes change atomically, so that no listener is half secured.
@@ -55,7 +55,7 @@ pub trait Reconfigurable: std::fmt::Debug + Send + Sync {
     fn validate(&self, old: &BrokerConfig, new: &BrokerConfig) -> Result<(), String>;
 }
 
-/// A config as it is stored, and with its references resolved.
+/// A config's raw value and its value with provider references resolved.
 #[derive(Clone, Debug, PartialEq)]
 struct ConfigEntry {
     text: String,
@@ -68,7 +68,7 @@ impl ConfigEntry {
     }
 }
 
-/// The configs for all brokers, and then those for this one.
+/// The dynamic configs: [cluster-wide, per-broker].
 type ConfigLayers = [BTreeMap<String, ConfigEntry>; 2];
 
 /// The stored configs that are individually valid, and the errors to log.
@@ -79,7 +79,7 @@ struct ParsedLayers {
     lacks_timestamp_type: bool,
 }
 
-/// What an update remembers, so that the next one repeats neither its work nor its errors.
+/// The cached result of the last update, to avoid repeating its work and its error logs.
 #[derive(Debug, Default)]
 struct LastUpdate {
     seen: ParsedLayers,
@@ -87,7 +87,7 @@ struct LastUpdate {
     logged: BTreeSet<String>,
 }
 
-/// The configs from each source, and the result.
+/// The dynamic configs by source, and the resulting effective config.
 #[derive(Debug)]
 pub struct Snapshot {
     /// The configs that are set for all brokers of the cluster.
@@ -111,7 +111,7 @@ pub struct DynamicConfig {
 }
 
 impl DynamicConfig {
-    /// Returns the configs of a node that has no metadata yet: its own properties.
+    /// Creates the initial config from the static properties alone.
     pub fn new(static_config: Arc<BrokerConfig>) -> DynamicConfig {
         let current = Arc::clone(&static_config);
         let snapshot = Snapshot { defaults: Properties::new(), broker: Properties::new(), current };
@@ -132,7 +132,7 @@ impl DynamicConfig {
         self.reconfigurable.get_or_init(|| AssertUnwindSafe(part));
     }
 
-    /// Returns the node's own properties.
+    /// Returns the static config from the properties file.
     pub fn static_config(&self) -> &Arc<BrokerConfig> {
         &self.static_config
     }
@@ -142,10 +142,10 @@ impl DynamicConfig {
         Arc::clone(&self.snapshot.borrow().current)
     }
 
-    /// Waits until the current configs are no longer `known`, and returns them.
+    /// Waits until the config differs from `known`, and returns the new config.
     pub async fn changed(&self, known: &Arc<BrokerConfig>) -> Arc<BrokerConfig> {
         let mut changes = self.snapshot.subscribe();
-        // The sender exists as long as `self`.
+        // The wait cannot fail, because `self` owns the sender.
         let _ = changes.wait_for(|snapshot| !Arc::ptr_eq(&snapshot.current, known)).await;
         self.current()
     }
@@ -155,18 +155,18 @@ impl DynamicConfig {
         Arc::clone(&self.snapshot.borrow())
     }
 
-    /// Returns false if this node has always known the default timestamp type.
+    /// Returns whether this node has ever been unable to determine the default timestamp type.
     #[doc(hidden)]
     pub fn has_lacked_timestamp_type(&self) -> bool {
         self.has_lacked_timestamp_type.load(Ordering::Relaxed)
     }
 
-    /// Returns whether a log of `topic` with these configs has its true timestamp type. No guess is safe:
-    /// `CreateTime` lets old timestamps expire at once, and `LogAppendTime` replaces them.
+    /// Returns whether `of_log` has the timestamp type configured for `topic`. There is no safe
+    /// fallback: `CreateTime` can expire records early, and `LogAppendTime` overwrites timestamps.
     #[doc(hidden)]
     pub fn has_correct_timestamp_type(&self, image: &MetadataImage, topic: &str, of_log: &LogConfig) -> bool {
         let is_own = image.configs.value(&ConfigResource::topic(topic), "message.timestamp.type").is_some();
-        // A log gets its new configs a moment after the node.
+        // Log configs are updated slightly later than the node's config.
         (is_own || !self.lacks_timestamp_type.load(Ordering::Acquire))
             && of_log.message_timestamp_type == self.log_config(image, topic).message_timestamp_type
     }
@@ -178,8 +178,8 @@ impl DynamicConfig {
         self.current().log_config(image.configs.resource(&resource).map_or(&none, |set| set))
     }
 
-    /// Returns the `max.decompressed.message.bytes` of `topic`, or `None` for the default, which
-    /// limits nothing. [`LogConfig`] lacks it, because programs construct that struct.
+    /// Returns the topic's `max.decompressed.message.bytes`, or `None` if unlimited (the default).
+    /// Adding it to [`LogConfig`] would break the public API.
     #[doc(hidden)]
     pub fn max_decompressed_message_bytes(&self, image: &MetadataImage, topic: &str) -> Option<NonZeroU32> {
         let definition = config::topic().get("max.decompressed.message.bytes")?;
@@ -190,8 +190,7 @@ impl DynamicConfig {
         NonZeroU32::new(limit.unsigned_abs())
     }
 
-    /// Applies the configs that `image` sets for brokers. Returns whether the current configs have
-    /// changed.
+    /// Applies the dynamic broker configs in `image`. Returns whether anything changed.
     pub fn update(&self, image: &MetadataImage) -> bool {
         let mut last = self.last_update.lock();
         let seen = self.read(image, &last.applied, false);
@@ -220,8 +219,8 @@ impl DynamicConfig {
         true
     }
 
-    /// Reads the configs that `image` sets for this node. Those in `applied` are resolved again only
-    /// with `refresh`, and keep their value if the file behind a reference is missing.
+    /// Parses this node's dynamic configs from `image`. Entries in `applied` are re-resolved only
+    /// if `refresh` is set, and keep their old value if a referenced file is missing.
     fn read(&self, image: &MetadataImage, applied: &ConfigLayers, refresh: bool) -> ParsedLayers {
         let own = ConfigResource { type_: ConfigResourceType::Broker, name: self.static_config.node_id.to_string() };
         let mut reading = ParsedLayers::default();
@@ -261,8 +260,8 @@ impl DynamicConfig {
         reading
     }
 
-    /// Makes each change from `applied` to `wanted` that leaves the configs valid, and adds the others
-    /// to `errors`. A config changes in both layers at once, so that a hidden default stays hidden.
+    /// Applies each change from `applied` to `wanted` that keeps the config valid, and reports the
+    /// rest in `errors`. Both layers change together, so an overridden default is never exposed.
     fn apply_valid_changes(&self, applied: &ConfigLayers, wanted: &ConfigLayers, errors: &mut BTreeSet<String>) -> (ConfigLayers, Arc<BrokerConfig>) {
         let names = applied.iter().chain(wanted).flat_map(BTreeMap::keys).map(String::as_str);
         let changed = names.filter(|name| applied.iter().zip(wanted).any(|(old, new)| old.get(*name) != new.get(*name))).collect_set();
@@ -359,7 +358,7 @@ impl DynamicConfig {
         Ok(config)
     }
 
-    /// Refuses valid configs to which a node cannot change while it runs.
+    /// Rejects otherwise valid changes that cannot be applied at runtime.
     fn validate_change(&self, new: &BrokerConfig) -> Result<(), ConfigError> {
         let current = self.current();
         for name in THREAD_COUNTS {
@@ -418,8 +417,8 @@ fn to_properties(layers: &ConfigLayers) -> [Properties; 2] {
     layers.each_ref().map(|layer| layer.iter().map(|(name, entry)| (name.clone(), entry.text.clone())).collect_map())
 }
 
-/// Returns Kafka's text for a change that a part of the node cannot follow. The text is odd because
-/// Kafka mixes up the cause and the message of its exception.
+/// Returns Kafka's error for a rejected reconfiguration. The message is odd because Kafka mixes up
+/// the cause and the message of its exception.
 fn reconfiguration_error(reason: &str) -> ConfigError {
     ConfigError::Config(format!(
         "Invalid value org.apache.kafka.common.config.ConfigException: {reason} for configuration Invalid dynamic configuration"
@@ -427,7 +426,7 @@ fn reconfiguration_error(reason: &str) -> ConfigError {
 }
 
 impl DynamicConfig {
-    /// Logs the config warnings for `image`, as its first publication would.
+    /// Logs the config warnings that publishing `image` for the first time would log.
     #[doc(hidden)]
     pub fn log_config_warnings(&self, image: &MetadataImage) {
         self.mentions.log_warnings(image, &self.static_config, image.configs.iter().map(|(resource, _)| resource));
@@ -451,7 +450,7 @@ impl Publisher for DynamicConfig {
     }
 }
 
-/// Returns whether only a restart changes this broker config.
+/// Returns whether changing this broker config requires a restart.
 pub(super) fn is_static(name: &str) -> bool {
     AUTHORIZER_CONFIGS.contains(&name)
         || super::metrics::is_known(name)
@@ -463,7 +462,7 @@ pub(super) fn is_static(name: &str) -> bool {
         || config::broker().get(name).is_some_and(|definition| definition.update_mode == UpdateMode::ReadOnly)
 }
 
-/// Returns whether this is a config for keys and certificates without the prefix of a listener.
+/// Returns whether this is a key or certificate config without a listener prefix.
 fn is_ssl_config(name: &str) -> bool {
     const CONFIGS: [&str; 10] = [
         "ssl.keystore.type",
@@ -480,12 +479,12 @@ fn is_ssl_config(name: &str) -> bool {
     CONFIGS.contains(&name) || (name.starts_with("ssl.") && EXTRA_SECURITY_PROPERTIES.iter().any(|(known, _)| *known == name))
 }
 
-/// Returns whether an open listener follows a change of this config, given without its prefix.
+/// Returns whether an open listener can apply a change to this (unprefixed) config.
 pub(crate) fn is_reconfigurable(name: &str) -> bool {
     is_ssl_config(name) || CLUSTER_WIDE_LISTENER_CONFIGS.contains(&name)
 }
 
-/// Returns whether this config must not be set for all brokers at once.
+/// Returns whether this config can only be set per broker.
 fn is_per_broker(name: &str) -> bool {
     match synonyms::without_listener_prefix(name) {
         Some(base) => !CLUSTER_WIDE_LISTENER_CONFIGS.contains(&base),
@@ -507,8 +506,8 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
         .try_for_each(|(definition, text)| definition.parse(text).and_then(|_| definition.check_effect(text)))
 }
 
-/// Returns the value of one of `configs`. Refuses static configs, invalid values, and per-broker
-/// configs that are set for all brokers.
+/// Resolves and validates a dynamic config. Rejects static configs, invalid values, and per-broker
+/// configs that are set cluster-wide.
 fn resolve_dynamic_value(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
     let value = references::resolve(name, text, configs, node)?;
     validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;

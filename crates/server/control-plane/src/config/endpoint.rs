@@ -11,14 +11,13 @@ pub struct Endpoint {
     /// The listener's name, in upper case.
     pub listener: String,
     pub security_protocol: SecurityProtocol,
-    /// `None` means all addresses of the machine.
+    /// The host to bind, or `None` for all interfaces.
     pub host: Option<String>,
     /// With 0, the operating system chooses the port.
     pub port: u16,
 }
 
-/// Splits `name://host:port` into its parts. The host has no brackets, even if it is an IPv6
-/// address.
+/// Splits `name://host:port` into its parts, removing the brackets from an IPv6 host.
 pub fn split(text: &str) -> Option<(&str, &str, &str)> {
     let (name, address) = text.rsplit_once("://")?;
     let (host, port) = split_host_port(address, BracketMode::Optional)?;
@@ -27,8 +26,7 @@ pub fn split(text: &str) -> Option<(&str, &str, &str)> {
     (has_host_characters(host) && is_port).then_some((name, host, port))
 }
 
-/// Returns whether `host` means all addresses of the machine. As in Java, each of these texts means
-/// IPv4 and IPv6.
+/// Returns whether `host` is a wildcard address. As in Java, each form binds IPv4 and IPv6.
 pub fn is_wildcard(host: &str) -> bool {
     matches!(host, "" | "0.0.0.0" | "::")
 }

@@ -1,25 +1,23 @@
 //! Safe fallback values for stored configs that a node cannot apply.
 //!
-//! Differs: Kafka falls back to the next default, which may delete records that the config keeps.
+//! Differs: Kafka falls back to the next default, whose retention may be shorter than intended.
 
 use ottla_log::metadata::config::{self, ConfigValue, Definition};
 
-/// Returns the safe fallback value of a topic config, if it has one.
 pub(super) fn topic_config_fallback(name: &str) -> Option<&'static str> {
     match name {
         "retention.ms" | "retention.bytes" => Some("-1"),
         "cleanup.policy" => Some(""),
         "min.compaction.lag.ms" => Some("9223372036854775807"),
-        // A year. The cleaner writes the deadline into batches, so an endless one could not be undone.
+        // One year, not unlimited: the cleaner writes the delete horizon into batches permanently.
         "delete.retention.ms" => Some("31536000000"),
-        // A partition never requires more replicas than it has.
+        // This requires all replicas, because the value is capped at the replication factor.
         "min.insync.replicas" => Some("2147483647"),
         "unclean.leader.election.enable" => Some("false"),
         _ => None,
     }
 }
 
-/// Returns the safe fallback value of a broker config, if it has one.
 pub(super) fn broker_config_fallback(name: &str) -> Option<&'static str> {
     match name {
         // A year.

@@ -1,10 +1,10 @@
-//! Checks that the limits which a node sets for group configs also allow the node's own defaults.
+//! Checks that the broker's group config defaults are within its own min/max bounds.
 //!
 //! Sources: `GroupCoordinatorConfig`, `ShareGroupConfig`.
 
 use ottla_log::metadata::config::{ConfigError, ConfigValue, ConfigValues};
 
-/// Refuses a default that is below its minimum or above its maximum.
+/// Rejects a default that is below its minimum or above its maximum.
 pub(super) fn validate(values: &ConfigValues) -> Result<(), ConfigError> {
     for kind in ["consumer", "share", "streams"] {
         for setting in ["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"] {

@@ -104,7 +104,6 @@ fn check_ports(endpoints: &[Endpoint], all: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns the name of the listener on which brokers talk to each other.
 pub(super) fn inter_broker_listener_name(
     originals: &BTreeMap<String, String>,
     values: &ConfigValues,
@@ -133,10 +132,10 @@ pub fn connections_max_idle(config: &BrokerConfig) -> Duration {
     Duration::from_millis(u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
 }
 
-/// Checks that the roles and the listeners of a node fit together.
+/// Checks that a node's listeners are consistent with its roles.
 ///
-/// Differs: if the properties do not set `process.roles`, the node is a quorum of its own that no
-/// other node joins. So it needs neither a listener for controllers nor `controller.quorum.*`.
+/// Differs: without `process.roles`, the node is a standalone quorum, and needs neither a
+/// controller listener nor `controller.quorum.*`.
 pub(super) fn validate(config: &BrokerConfig) -> Result<(), ConfigError> {
     let require = |holds: bool, text: &str| if holds { Ok(()) } else { Err(ConfigError::Requirement(text.to_owned())) };
     let bootstrap = config.value("controller.quorum.bootstrap.servers").as_list().unwrap_or_default();

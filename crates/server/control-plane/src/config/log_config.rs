@@ -13,7 +13,7 @@ use super::{BrokerConfig, fallbacks};
 pub(super) const SKIP_UPLOADED: &str = "follower.fetch.last.tiered.offset.enable";
 
 impl BrokerConfig {
-    /// Returns the configs of a topic on which `overrides` are set.
+    /// Returns the log config for a topic with the given overrides.
     ///
     /// The controller checks configs before it writes them to records. An override may still be
     /// invalid here, because another release wrote it or because only its own broker accepts it. It
@@ -62,8 +62,7 @@ pub(super) fn from_values(values: &ConfigValues) -> LogConfig {
     let policies = value("cleanup.policy").as_list().unwrap_or_default();
     let has_policy = |policy: &str| policies.iter().any(|set| set == policy);
     LogConfig {
-        // Kafka's own tests set the internal config, to get segments that are smaller than the
-        // public config allows.
+        // Kafka's tests use the internal config to go below the minimum of `segment.bytes`.
         segment_bytes: value("internal.segment.bytes").as_i32().unwrap_or_else(|| int("segment.bytes")),
         segment_ms: long("segment.ms"),
         segment_jitter_ms: long("segment.jitter.ms"),

@@ -1,4 +1,4 @@
-//! The settings of the endpoint for metrics, which Kafka does not have. They are read at the start.
+//! Metrics endpoint configs. They are ottla-only and are read at startup.
 //!
 //! Invariant: if a security setting of the endpoint cannot take effect, the node does not start.
 
@@ -12,7 +12,7 @@ const USERNAME: &str = "metrics.username";
 pub(super) const PASSWORD: &str = "metrics.password";
 const PER_PARTITION_ENABLE: &str = "metrics.per.partition.enable";
 
-/// What the node's properties say about the endpoint, besides its address.
+/// The metrics endpoint's settings, other than its address.
 pub struct MetricsConfig {
     /// The node's `ssl.*` settings, overridden by `metrics.ssl.*`. `None` without TLS.
     pub tls: Option<Settings>,

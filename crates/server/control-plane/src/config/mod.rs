@@ -63,8 +63,8 @@ use ottla_wire::common::{config_providers, suggest};
 
 use crate::config::authorizer as access_settings;
 
-/// The config that enables the endpoint for metrics, as `[https://]HOST:PORT`. Kafka does not have
-/// this config, and treats it as one of a plug-in.
+/// The ottla-only config that enables the metrics endpoint, as `[https://]HOST:PORT`. Kafka treats
+/// it as a plug-in config.
 #[doc(hidden)]
 pub const METRICS_LISTENER: &str = "metrics.listener";
 /// Validates compressed batches by their header alone. Not in Kafka.
@@ -84,7 +84,7 @@ pub enum ProcessRole {
     Controller,
 }
 
-/// A cluster of one node sets these configs to 1, because it has no brokers for more replicas.
+/// The replication configs that a single-node cluster sets to 1.
 #[doc(hidden)]
 pub const SINGLE_NODE_REPLICA_CONFIGS: [&str; 5] = [
     "offsets.topic.replication.factor",
@@ -101,21 +101,20 @@ pub const SINGLE_NODE_REPLICA_CONFIGS: [&str; 5] = [
 /// name ends, and sizes are in bytes.
 #[derive(Clone, Debug)]
 pub struct BrokerConfig {
-    /// Never negative.
+    /// `node.id`, which is never negative.
     pub node_id: i32,
     pub process_roles: Vec<ProcessRole>,
     pub broker_rack: Option<String>,
     /// All listeners of the node, including those for controllers.
     pub listeners: Vec<Endpoint>,
-    /// The addresses that clients are told, without the controllers' listeners. The host is never
-    /// empty or 0.0.0.0, unless `advertised.listeners` is not set and `listeners` has such a host.
+    /// The endpoints advertised to clients, excluding controller listeners. The host is never empty
+    /// or 0.0.0.0, unless `advertised.listeners` is not set and `listeners` has such a host.
     pub advertised_listeners: Vec<Endpoint>,
-    /// The addresses at which other nodes are told to reach this node's controller, if they are
-    /// configured.
+    /// The advertised controller endpoints, if configured.
     pub advertised_controller_listeners: Vec<Endpoint>,
     pub controller_listener_names: Vec<String>,
     pub inter_broker_listener_name: String,
-    /// There is at least one.
+    /// The log directories. Never empty.
     pub log_dirs: Vec<PathBuf>,
     pub metadata_log_dir: PathBuf,
 
@@ -193,15 +192,15 @@ pub struct BrokerConfig {
     originals: BTreeMap<String, String>,
     /// The unresolved provider references in `originals` that may yield renewed certificates.
     references: BTreeMap<String, String>,
-    /// Whether the properties set the roles. Otherwise this program has chosen them.
+    /// Whether `process.roles` was set explicitly.
     roles_are_given: bool,
     protocols: listeners::Protocols,
     values: ConfigValues,
-    /// The node's defaults for topics: the values, and the same in the form that logs use.
+    /// The default topic config values. The next field holds them as a log config.
     topic_values: ConfigValues,
     log_defaults: Arc<LogConfig>,
     warnings: Vec<String>,
-    /// The authorizer with which the node begins, before it has loaded any ACL.
+    /// The initial authorizer, with no ACLs loaded.
     #[doc(hidden)]
     pub authorizer: Option<Authorizer>,
     #[doc(hidden)]
@@ -221,7 +220,7 @@ impl BrokerConfig {
     /// Kafka's example file.
     pub fn from_properties(properties: &BTreeMap<String, String>) -> Result<BrokerConfig, ConfigError> {
         let mut originals = properties.clone();
-        // The start checks the names of directories, because it accepts those that exist.
+        // Directory names are validated at startup instead, which accepts existing directories.
         let matters = |name: &str| is_known(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name);
         let unresolved =
             config_providers::resolve_strictly(&mut originals, matters).map_err(|error| ConfigError::Config(error.to_string()))?;
@@ -245,7 +244,8 @@ impl BrokerConfig {
             }
         }
         if originals.get("remote.log.storage.system.enable").is_some_and(|text| text.trim().eq_ignore_ascii_case("true")) {
-            // Differs: Kafka has it off, so a new replica copies all that its leader has on the disk.
+            // Differs: Kafka defaults to false, so a new replica copies the leader's whole local
+            // log.
             originals.entry(log_config::SKIP_UPLOADED.to_owned()).or_insert_with(|| "true".to_owned());
         }
         originals.entry("process.roles".to_owned()).or_insert_with(|| "broker,controller".to_owned());
@@ -258,14 +258,13 @@ impl BrokerConfig {
         }
         config.warnings.extend(config.topic_policy.warning_for_roles(config.is_broker(), config.is_controller()));
         config.warnings.extend(balancer::check_static_configs(&config.originals, config.is_controller())?);
-        // A dynamic config may belong to a listener that a later change adds, and one that is stored
-        // must not keep all others from being applied. So only the properties are checked for these.
+        // Check listener prefixes only in static properties. A dynamic config may target a listener
+        // that is added later, and must not block the other dynamic configs.
         config.warnings.extend(prefixes::check(&config)?);
         structured::check_properties(&config)?;
         parse_trust_compressed_batches(&config.originals)?;
         parse_hang_timeout(&config.originals)?;
-        // Only the properties are checked for this, because Kafka accepts any lags in a change at
-        // runtime.
+        // Check only static properties, because Kafka does not validate dynamic compaction lags.
         config::rules::compaction_lags(&config.topic_values)?;
         Ok(config)
     }
@@ -282,8 +281,7 @@ impl BrokerConfig {
         parse_trust_compressed_batches(&self.originals).unwrap_or(false)
     }
 
-    /// Parses other properties for the same node. [`BrokerConfig::from_properties`] has already
-    /// added the missing ones.
+    /// Parses updated properties for the same node. `originals` already has the implicit defaults.
     fn reparse(originals: BTreeMap<String, String>, node: &BrokerConfig) -> Result<BrokerConfig, ConfigError> {
         let mut config = BrokerConfig::parse(originals, node.roles_are_given)?;
         // An old dynamic protocol map must not weaken the security set in the properties.
@@ -428,13 +426,13 @@ impl BrokerConfig {
         self.originals.iter().collect::<Settings>().with_references(self.references.clone())
     }
 
-    /// Returns the names of the configs that `other` does not set in the same way.
+    /// Returns the names of the configs whose values differ in `other`.
     #[doc(hidden)]
     pub fn differences<'a>(&'a self, other: &'a BrokerConfig) -> impl Iterator<Item = &'a String> {
         self.originals.keys().chain(other.originals.keys()).filter(|name| self.originals.get(*name) != other.originals.get(*name))
     }
 
-    /// Returns the protocol of a listener of this node or of another one.
+    /// Returns the security protocol of a local or remote listener.
     #[doc(hidden)]
     pub fn security_protocol(&self, listener: &str) -> SecurityProtocol {
         self.protocols.get(&listener.to_uppercase()).copied().unwrap_or(SecurityProtocol::Plaintext)
@@ -445,7 +443,7 @@ impl BrokerConfig {
         self.listeners.iter().any(|endpoint| endpoint.security_protocol != SecurityProtocol::Plaintext)
     }
 
-    /// Returns whether the properties set the node's roles.
+    /// Returns whether `process.roles` was set explicitly.
     pub fn roles_are_given(&self) -> bool {
         self.roles_are_given
     }
@@ -465,7 +463,7 @@ impl BrokerConfig {
         self.value(name).as_i64().unwrap_or_default()
     }
 
-    /// Returns whether a log directory takes no new replicas.
+    /// Returns whether a log directory is cordoned (accepts no new replicas).
     pub fn is_cordoned(&self, log_dir: &Path) -> bool {
         let cordoned = self.value("cordoned.log.dirs").as_list().unwrap_or_default();
         cordoned.iter().any(|dir| dir == "*" || Path::new(dir) == log_dir)
@@ -522,7 +520,7 @@ impl BrokerConfig {
         ms.max(-1)
     }
 
-    /// Returns the node's defaults for topics as texts, by the names of the topics' configs.
+    /// Returns the default topic configs as strings, keyed by topic config name.
     pub fn topic_defaults(&self) -> BTreeMap<String, String> {
         let text = |topic_config: &str, broker_config: &str| match topic_config {
             "retention.ms" => Some(self.log_retention_ms().to_string()),
@@ -541,7 +539,7 @@ impl BrokerConfig {
         self.value(ms).as_i64().unwrap_or_else(|| self.long(hours) * 3_600_000)
     }
 
-    /// Refuses settings that need what this program does not have, or that contradict each other.
+    /// Rejects unsupported or contradictory settings.
     fn validate(&self) -> Result<(), ConfigError> {
         if let Some(text) = self.originals.get(DEATH_WATCH_ENABLE)
             && !["true", "false"].iter().any(|valid| text.trim().eq_ignore_ascii_case(valid))
@@ -562,8 +560,7 @@ impl BrokerConfig {
         )?;
         require(self.log_retention_ms() != 0, "log.retention.ms must be unlimited (-1) or, greater than or equal to 1")?;
         require(!self.log_dirs.is_empty(), "At least one log directory must be defined via log.dirs or log.dir.")?;
-        // Kafka divides by the number of threads, so it cannot start with 0. Here the cleaner has
-        // at least one thread.
+        // Kafka cannot start with 0 cleaner threads (division by zero). ottla uses at least one.
         require(
             self.log_cleaner_dedupe_buffer_size / i64::from(self.log_cleaner_threads.max(1)) > 1024 * 1024,
             "log.cleaner.dedupe.buffer.size must be at least 1MB per cleaner thread.",
@@ -642,13 +639,13 @@ pub fn is_secret(name: &str) -> bool {
         || EXTRA_SECURITY_PROPERTIES.contains(&(variables::strip_prefixes(name), true))
 }
 
-/// As [`is_secret`], and true for the config of a plug-in, which may be anything.
+/// Like [`is_secret`], but also true for unknown configs, which may be a plug-in's secrets.
 #[doc(hidden)]
 pub fn may_be_secret(name: &str) -> bool {
     is_secret(name) || (definition(name).is_none() && !is_non_secret_extension(name))
 }
 
-/// Returns whether this is a config that Kafka does not have, and whose value may be shown.
+/// Returns whether this is an ottla-only config whose value is safe to display.
 fn is_non_secret_extension(name: &str) -> bool {
     topic_policy::CONFIG_NAMES.contains(&name) || balancer::NAMES.contains(&name)
 }
@@ -673,7 +670,6 @@ fn similar_config(name: &str) -> Option<&'static str> {
     config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::CONFIG_NAMES.into_iter().chain(balancer::NAMES)))
 }
 
-/// Returns the warning about a setting that a node does not know.
 fn unknown_config_warning(name: &str) -> String {
     let hint = similar_config(name).map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
     format!("unknown configuration '{name}' is ignored{hint}")

@@ -1,10 +1,10 @@
 //! Resolves `${provider:…}` in the configs that are set while a node runs. As in Kafka, these configs
 //! may name their own providers. Source: `DynamicBrokerConfig.resolveVariableConfigs`.
 //!
-//! Invariant: the right to change configs is not a right to read the node's files or variables. No
-//! error repeats what a provider has found, and DescribeConfigs never shows free text from one.
+//! Invariant: AlterConfigs permission must not expose the node's files or environment. Errors never
+//! include resolved values, and DescribeConfigs never shows resolved free-form strings.
 //!
-//! Differs: the node's own providers count too, and their limits hold for the providers of a request.
+//! Differs: static providers are available too, and their allowlists also limit dynamic providers.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -23,13 +23,13 @@ type Providers = BTreeMap<String, Properties>;
 const ALLOWED_VARIABLES: &str = "param.allowlist.pattern";
 const ALLOWED_PATHS: &str = "param.allowed.paths";
 
-/// Returns the configs with their references resolved, and without those that name providers.
+/// Resolves all references, and drops the provider definitions from the result.
 pub(super) fn resolve_all(configs: &Properties, node: &BrokerConfig) -> Result<Properties, ConfigError> {
     let values = configs.iter().filter(|(name, _)| !name.starts_with(PROVIDERS));
     values.map(|(name, text)| Ok((name.clone(), resolve(name, text, configs, node)?))).try_collect_map()
 }
 
-/// Returns the value of one of `configs`.
+/// Resolves the provider references in one config value.
 pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &BrokerConfig) -> Result<String, ConfigError> {
     let mut providers = providers_of(&node.originals);
     providers.extend(providers_of(configs));
@@ -43,8 +43,8 @@ pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &Broke
     Err(reference_error(name, "needs a valid value: a config provider may only supply a secret, a number, an enum value or a file path"))
 }
 
-/// Checks the references that a request adds to the `stored` configs. Stored ones stay in effect,
-/// because without them a retention time or a password would fall back to another.
+/// Validates only the references that a request adds. Already `stored` references stay in effect,
+/// or a retention time or password would silently change.
 pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &BrokerConfig) -> Result<(), ConfigError> {
     let (own, named) = (providers_of(&node.originals), providers_of(configs));
     if named != providers_of(stored) {
@@ -61,7 +61,7 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
     Ok(())
 }
 
-/// Requires a provider that the operator has restricted, since a number may be a PIN.
+/// Allows a numeric reference only with an allowlisted provider, since it could expose a PIN.
 pub fn check_numeric_reference(name: &str, text: &str, node: &BrokerConfig) -> Result<(), ConfigError> {
     use ConfigType::{Double, Int, Long, Short};
     if !has_reference(name, text, &Providers::new())
@@ -87,7 +87,8 @@ pub(super) fn certificate_references(layers: &[&Properties], node: &BrokerConfig
         for (key, text) in layer.iter().filter(|(key, _)| !key.starts_with(PROVIDERS) && key.contains("ssl.")) {
             let mut text = text.clone();
             for (name, provider) in &named {
-                // The node and each layer may use one name for different providers.
+                // Use an alias, because different layers may give different providers the same
+                // name.
                 let (start, alias) = (format!("${{{name}:"), format!("dynamic{at}-{name}"));
                 if text.contains(&start) {
                     text = text.replace(&start, &format!("${{{alias}:"));
@@ -111,7 +112,7 @@ fn has_reference(name: &str, text: &str, providers: &Providers) -> bool {
     !name.starts_with(PROVIDERS) && text.contains("${") && (names_provider() || matches!(look_up(name, text, &Providers::new()), Ok(None)))
 }
 
-/// Returns `None` if a reference stays unresolved.
+/// Resolves the references in `text`. Returns `None` if any cannot be resolved.
 fn look_up(name: &str, text: &str, providers: &Providers) -> Result<Option<String>, ConfigError> {
     let mut values = as_properties(providers);
     values.insert(name.to_owned(), text.to_owned());
@@ -119,7 +120,7 @@ fn look_up(name: &str, text: &str, providers: &Providers) -> Result<Option<Strin
     Ok(values.remove(name).filter(|_| unresolved.is_empty()))
 }
 
-/// Returns whether `value` is valid for a config that does not take just any text.
+/// Returns whether a resolved value is safe to show: it is valid and not a free-form string.
 fn may_be_shown(name: &str, value: &str) -> bool {
     if name.ends_with(".location") {
         Path::new(value.trim()).exists()
@@ -130,7 +131,7 @@ fn may_be_shown(name: &str, value: &str) -> bool {
     }
 }
 
-/// Returns the providers that `configs` name and give a class.
+/// Returns the providers that are declared in `configs` and have a class.
 fn providers_of(configs: &Properties) -> Providers {
     let settings = |name: &str| -> Properties {
         let prefix = format!("{PROVIDERS}.{name}.");
@@ -160,7 +161,7 @@ fn provider_allowlist(provider: &Properties) -> Option<&str> {
     provider.get(allowlist_key(provider)).map(|limit| limit.trim()).filter(|limit| !["", ".*"].contains(limit))
 }
 
-/// Restricts `provider` like the node's `own` providers of its kind, if all are restricted.
+/// Applies the allowlists of the node's `own` providers of the same kind, if all have one.
 fn apply_allowlists(mut provider: Properties, own: &Providers) -> Properties {
     let key = allowlist_key(&provider);
     let limits: Option<Vec<&str>> = own.values().filter(|own| allowlist_key(own) == key).map(provider_allowlist).collect();

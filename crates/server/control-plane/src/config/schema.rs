@@ -1,4 +1,4 @@
-//! Tells the controller how configs are defined, with the properties of this node as defaults.
+//! Implements the controller's config schema, with this node's properties as defaults.
 //!
 //! Sources: `KafkaConfigSchema`, `ControllerConfigurationValidator`.
 
@@ -20,9 +20,8 @@ type Properties = BTreeMap<String, String>;
 
 /// The definitions of all configs, with the values of one node.
 pub struct NodeConfigSchema {
-    /// The current configs decide what may be set on topics and groups. The values that a topic
-    /// inherits come only from the node's own properties, because the controller itself has the
-    /// dynamic configs of each broker.
+    /// Topic and group configs are validated against the current config. Inherited values use only
+    /// the static properties, because the controller supplies the dynamic broker configs.
     config: Arc<DynamicConfig>,
 }
 

@@ -1,5 +1,4 @@
-//! The names of the settings for schema validation, which Kafka does not have. They are read at the
-//! start, by the validator that the executable brings.
+//! The names of the ottla-only schema validation configs, which the validator reads at startup.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +16,7 @@ pub(super) fn is_secret(name: &str) -> bool {
     is_known(name) && [".user.info", ".token", ".password", ".secret", ".keystore.key", ".key.pem"].iter().any(|end| name.ends_with(end))
 }
 
-/// Returns these settings among a node's properties. An empty one counts only for TLS.
+/// Extracts the schema validation properties. Empty values are kept only for TLS settings.
 pub fn settings(properties: &BTreeMap<String, String>) -> BTreeMap<String, String> {
     let mut settings = properties.clone();
     settings.retain(|name, value| is_known(name) && (!value.trim().is_empty() || name.starts_with("confluent.ssl.")));

@@ -1,4 +1,4 @@
-//! The settings of the scrub, which Kafka does not have. They are read at the start.
+//! Configs of the background disk scrub. They are ottla-only and are read at startup.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +12,12 @@ pub(super) const CONFIG_NAMES: [&str; 2] = [INTERVAL_MS, BYTES_PER_SECOND];
 pub struct ScrubConfig {
     /// The time between scrub starts. `None` if scrubs are only started manually.
     pub interval_ms: Option<u64>,
-    /// For each log directory.
+    /// The scrub's read rate limit per log directory.
     pub bytes_per_second: u64,
 }
 
 impl Default for ScrubConfig {
-    /// Two weeks at this rate cover 20 TB.
+    /// The default rate scrubs 20 TB in two weeks.
     fn default() -> ScrubConfig {
         ScrubConfig { interval_ms: Some(14 * 24 * 3_600_000), bytes_per_second: 16 << 20 }
     }

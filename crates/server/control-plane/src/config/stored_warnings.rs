@@ -14,9 +14,9 @@ use super::{BrokerConfig, fallbacks};
 /// The config warnings that were already logged.
 #[derive(Debug, Default)]
 pub(super) struct LoggedWarnings {
-    /// Each config is mentioned once, because thousands of topics may have it.
+    /// The ignored configs logged so far. Each is logged once, not once per topic.
     ignored: Mutex<BTreeSet<String>>,
-    /// By broker: the warnings that still apply.
+    /// The logged warnings that still apply, by broker.
     unapplied: Mutex<BTreeMap<String, BTreeSet<String>>>,
 }
 

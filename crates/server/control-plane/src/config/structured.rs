@@ -1,5 +1,5 @@
-//! Checks the values that the definitions of configs let pass: texts with a structure of their own,
-//! and numbers behind the prefix of a listener. The code that uses them has no way to refuse one.
+//! Validates values that the config definitions do not check: structured strings and numeric
+//! configs with a listener prefix. The code that uses these values cannot reject them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, ToSocketAddrs};
@@ -10,10 +10,10 @@ use super::{BrokerConfig, definition};
 
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
-/// Lists of pairs, each with the character between a key and its value.
+/// The map-valued configs, each with its key-value separator.
 const MAP_VALUED_CONFIGS: [(&str, char); 3] = [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (PER_IP_OVERRIDES, ':')];
 
-/// Checks properties or dynamic configs, without asking the network.
+/// Validates static or dynamic configs, without DNS lookups.
 pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     for (name, text) in configs.iter().filter(|(name, text)| config::broker().get(name).is_none() && !text.trim().is_empty()) {
         let Some(definition) = definition(name) else { continue };
@@ -30,7 +30,6 @@ pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigErro
     configs.get(PER_IP_OVERRIDES).map_or(Ok(()), |text| split_pairs(text).try_for_each(|pair| parse_host_and_limit(pair).map(drop)))
 }
 
-/// Checks the properties of a node.
 pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError> {
     check(config.originals())?;
     for (name, separator) in MAP_VALUED_CONFIGS {
@@ -46,8 +45,7 @@ pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError>
     connection_overrides(config).into_iter().try_for_each(|limit| limit.map(drop))
 }
 
-/// Returns each entry of `max.connections.per.ip.overrides` as an address with its limit. Only a
-/// host name needs a request to the network.
+/// Parses `max.connections.per.ip.overrides` into (address, limit) pairs, resolving host names.
 pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize), ConfigError>> {
     let entry = |pair: &str| {
         let (host, limit) = parse_host_and_limit(pair)?;

@@ -1,5 +1,5 @@
-//! The settings of tiered storage that are read at the start: the store, and the topic that lists its
-//! segments. Sources: `RemoteLogManagerConfig`, `TopicBasedRemoteLogMetadataManagerConfig`.
+//! Static tiered storage configs, for the remote store and the remote log metadata topic. Sources:
+//! `RemoteLogManagerConfig`, `TopicBasedRemoteLogMetadataManagerConfig`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,14 +22,13 @@ pub struct TieringConfig {
     pub retention_ms: i64,
     /// How long a writer waits to read its records back.
     pub consume_wait: Duration,
-    /// The listener and the credentials for `__remote_log_metadata`, unless they are the brokers'
-    /// own.
+    /// The listener and credentials for `__remote_log_metadata`. `None` uses the inter-broker ones.
     pub client: Option<(String, Credentials)>,
     pub warnings: Vec<String>,
 }
 
 impl TieringConfig {
-    /// Returns `None` for a node that does not tier. It sends no request.
+    /// Parses the config without network access. Returns `None` if tiered storage is disabled.
     pub fn of(config: &BrokerConfig) -> Result<Option<TieringConfig>, String> {
         if !config.is_remote_storage_enabled() || !config.is_broker() {
             return Ok(None);
@@ -68,7 +67,7 @@ impl TieringConfig {
             client,
             storage,
         };
-        // Kafka stops a broker whose topic is not ready in time. This one serves on and keeps trying.
+        // Ignore the retry settings: unlike Kafka, ottla keeps running until the topic is ready.
         settings.retain(|name, _| !name.starts_with("initialization.retry.") && !CLIENT_CONFIG_PREFIXES.iter().any(|client| name.starts_with(client)));
         tiering.warnings.extend(settings.keys().map(|name| format!("unknown configuration '{prefix}{name}' is ignored")));
         Ok(Some(tiering))
@@ -95,7 +94,7 @@ fn metadata_client_config(config: &BrokerConfig, settings: &BTreeMap<String, Str
     Ok(Some((listener, credentials)))
 }
 
-/// Returns whether a setting belongs to the store or its topic, under a prefix that the user chose.
+/// Returns whether `name` has the user-defined prefix of the remote storage or metadata manager.
 pub(super) fn has_custom_prefix(properties: &BTreeMap<String, String>, name: &str) -> bool {
     let configs = ["remote.log.storage.manager.impl.prefix", "remote.log.metadata.manager.impl.prefix"];
     configs.iter().filter_map(|config| properties.get(*config)).any(|prefix| name.starts_with(prefix.trim()))

@@ -1,6 +1,6 @@
-//! How long a client's request waits for work of the controller that Kafka does in the background,
-//! such as creating a topic on demand. A short wait spares the client a retry and its pause. But the
-//! requests behind it on the connection wait too, and brokers must serve without a controller.
+//! Bounds how long a request waits for controller work that is asynchronous in Kafka, such as topic
+//! auto-creation. A short wait saves the client a retry and backoff, but it delays later requests
+//! on the connection, and brokers must keep serving without a controller.
 //!
 //! Invariant: no request waits while the controller is unreachable, or soon after a timeout.
 
@@ -17,12 +17,11 @@ const COOLDOWN: Duration = Duration::from_secs(30);
 /// How often a waiting request checks whether the controller is unreachable.
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A circuit breaker for waiting on the controller.
 #[derive(Debug, Default)]
 pub(crate) struct WaitCircuitBreaker {
-    /// The last attempt to reach a controller in another process has failed.
+    /// Whether the last attempt to reach a remote controller failed.
     is_unreachable: AtomicBool,
-    /// When a wait last ran out.
+    /// When a wait last timed out.
     last_timeout: Mutex<Option<Instant>>,
 }
 

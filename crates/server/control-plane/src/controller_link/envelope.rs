@@ -1,6 +1,5 @@
-//! The Envelope in which a broker passes a client's request on to the active controller, together
-//! with the client's name and address. Sources: `ForwardingManager`, `EnvelopeUtils`,
-//! `DefaultKafkaPrincipalBuilder`.
+//! Envelope requests, which forward a client's request, principal and address to the active
+//! controller. Sources: `ForwardingManager`, `EnvelopeUtils`, `DefaultKafkaPrincipalBuilder`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -42,12 +41,12 @@ const FORWARDABLE: &[Api] = &[
     Api::UpdateFeatures,
 ];
 
-/// Returns whether brokers pass requests of this API on to the controller.
+/// Returns whether brokers forward this API to the controller.
 pub fn is_forwardable(key: Api) -> bool {
     FORWARDABLE.contains(&key)
 }
 
-/// Puts `request` of the client of `ctx` into an Envelope.
+/// Wraps a client's request in an Envelope.
 pub(crate) fn wrap_request<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
     wrap_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
 }
@@ -58,7 +57,7 @@ fn wrap_frame(ctx: &RequestContext, frame: Frame) -> Result<EnvelopeRequest, Enc
         IpAddr::V6(address) => Bytes::copy_from_slice(&address.octets()),
     };
     Ok(EnvelopeRequest {
-        // Without the length of the frame.
+        // Strip the frame's 4-byte length prefix.
         request_data: frame.to_bytes().slice(4..),
         request_principal: Some(serialize(&ctx.principal, ctx.token_authenticated)?),
         client_host_address: address,
@@ -72,7 +71,6 @@ pub(crate) fn decode_response<Q: Request>(response: EnvelopeResponse, version: i
     Q::Response::decode(&mut reader, version).map_err(|_| ErrorCode::UnknownServerError)
 }
 
-/// Returns a reader at the body of the controller's response.
 fn response_body_reader(response: EnvelopeResponse, api: Api, version: i16) -> Result<Reader, ErrorCode> {
     match ErrorCode::from_code(response.error_code) {
         ErrorCode::None => {}
@@ -85,7 +83,7 @@ fn response_body_reader(response: EnvelopeResponse, api: Api, version: i16) -> R
     Ok(reader)
 }
 
-/// Returns the client whose request is in an Envelope that came with `ctx`.
+/// Returns the principal and address of the client whose request the Envelope forwards.
 pub fn original_client(ctx: &RequestContext, request: &EnvelopeRequest) -> Result<Peer, ErrorCode> {
     let principal = request.request_principal.clone().and_then(deserialize).ok_or(ErrorCode::PrincipalDeserializationFailure)?;
     let address = request.client_host_address.as_ref();

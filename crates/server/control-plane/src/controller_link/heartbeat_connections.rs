@@ -10,24 +10,24 @@ use tokio::sync::Notify;
 /// The connection of each broker, by the broker's id.
 #[derive(Debug, Default)]
 pub struct HeartbeatConnections {
-    /// `None` if the connection has ended.
+    /// Each broker's heartbeat connection, or `None` if it has closed.
     known: Mutex<BTreeMap<i32, Option<Weak<ConnectionFacts>>>>,
-    /// The brokers whose id another process has claimed since their last heartbeat, each with the
-    /// quorum's epoch and the monotonic time of the first claim in it.
+    /// Duplicate registration attempts since each broker's last heartbeat, as (quorum epoch,
+    /// monotonic time of the first attempt in that epoch).
     claimed: Mutex<BTreeMap<i32, (i32, u64)>>,
-    /// Notified when one of the connections has ended.
+    /// Notified when a heartbeat connection closes.
     ended: Notify,
 }
 
 impl HeartbeatConnections {
-    /// Notes that a heartbeat of this broker has come over `connection`.
+    /// Records that the broker sent a heartbeat on `connection`.
     pub fn record_heartbeat(&self, broker_id: i32, connection: &Arc<ConnectionFacts>) {
         self.known.lock().insert(broker_id, Some(Arc::downgrade(connection)));
         self.claimed.lock().remove(&broker_id);
     }
 
-    /// Notes that another process claims this broker's id in the quorum's `epoch`. Returns for how
-    /// long that has been so without a heartbeat of the broker.
+    /// Records a duplicate registration for this broker id in quorum `epoch`. Returns the time
+    /// since the first such attempt after the registered broker's last heartbeat.
     pub fn track_duplicate_id_ms(&self, broker_id: i32, epoch: i32, now_ms: u64) -> u64 {
         let mut claimed = self.claimed.lock();
         let first = claimed.entry(broker_id).or_insert((epoch, now_ms));
@@ -37,7 +37,7 @@ impl HeartbeatConnections {
         now_ms.saturating_sub(first.1)
     }
 
-    /// Notes that `connection` has ended, whatever it was used for.
+    /// Records that a connection closed. It need not be a heartbeat connection.
     pub fn closed(&self, connection: &Arc<ConnectionFacts>) {
         for known in self.known.lock().values_mut() {
             if known.take_if(|known| known.as_ptr() == Arc::as_ptr(connection)).is_some() {
@@ -51,17 +51,18 @@ impl HeartbeatConnections {
         matches!(self.known.lock().get(&broker_id), Some(Some(_)))
     }
 
-    /// Returns whether this broker had a connection for its heartbeats, and has none now.
+    /// Returns whether this broker's heartbeat connection has closed and not been replaced.
     pub fn is_lost(&self, broker_id: i32) -> bool {
         matches!(self.known.lock().get(&broker_id), Some(None))
     }
 
-    /// Forgets the connections that have ended. After a change of the leader they prove nothing.
+    /// Removes closed connections, which no longer indicate a dead broker after a leader change.
     pub fn remove_closed(&self) {
         self.known.lock().retain(|_, known| known.is_some());
     }
 
-    /// Waits until a connection ends. One that ended since the last call counts.
+    /// Waits until a heartbeat connection closes. Returns at once if any closed since the last
+    /// call.
     pub async fn ended(&self) {
         self.ended.notified().await;
     }

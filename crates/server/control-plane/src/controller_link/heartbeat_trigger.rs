@@ -20,17 +20,16 @@ pub(crate) struct HeartbeatTrigger {
     /// Whether metadata.version has begun to support log directories since the broker registered. It
     /// must then register them. Source: `BrokerRegistrationTracker`.
     pub(crate) lacks_directories: bool,
-    /// Whether another process with the addresses and directories of this one has registered since,
-    /// and has no session: a request that the broker's last process had sent has arrived late. The
-    /// controller refuses the heartbeats of this process until it registers again. A successor on
-    /// another machine keeps the id, also while it is fenced.
+    /// Whether a delayed registration from this broker's previous process has replaced the current
+    /// one (same endpoints and directories, no session). Heartbeats then fail until the broker
+    /// re-registers. A replacement on another machine keeps the id, even while fenced.
     pub(crate) is_replaced: bool,
-    /// The other brokers that are shutting down and have handed everything over, with their epochs.
+    /// The (id, epoch) of other brokers in controlled shutdown that have no partitions left.
     pub(crate) stopping: Vec<(i32, i64)>,
     pub(crate) cordoned: Option<Vec<Uuid>>,
 }
 
-/// Where a process of a broker listens and keeps its logs.
+/// A broker process's endpoints and log directories.
 #[derive(Clone, Copy)]
 pub(crate) struct BrokerLocation<'a> {
     pub(crate) listeners: &'a [Endpoint],
@@ -63,21 +62,21 @@ impl HeartbeatTrigger {
             lacks_directories: own.is_some_and(|broker| broker.directories.is_empty()) && supports(MetadataVersion::has_directories),
             is_replaced: image.cluster.broker(id).is_some_and(|broker| broker.epoch > epoch && broker.fenced && is_predecessor(broker)),
             stopping: stopping.map(|broker| (broker.id, broker.epoch)).collect(),
-            // Before the broker has read the metadata, it does not know its configs.
+            // The cordoned directories are unknown until the broker has loaded its dynamic configs.
             cordoned: (own.is_some() && supports(MetadataVersion::has_cordoned_directories)).then(cordoned),
         }
     }
 
-    /// Returns whether a broker that has registered must do so again.
+    /// Returns whether the broker must re-register.
     pub(crate) fn wants_registration(&self) -> bool {
         self.lacks_directories || self.is_replaced
     }
 }
 
-/// A topic's id, a partition's number, and the directory of the replica.
+/// (topic id, partition index, directory id).
 pub(crate) type ReplicaDirectory = (Uuid, i32, Uuid);
 
-/// Returns those of a broker's replicas that are in another directory than the metadata says.
+/// Returns the broker's replicas whose actual directory differs from the metadata.
 pub fn unreported_directories(
     broker_id: i32,
     image: &MetadataImage,
@@ -91,7 +90,7 @@ pub fn unreported_directories(
     replicas.filter(is_untold).collect()
 }
 
-/// Returns the request by which the broker `(id, epoch)` reports the directories of its replicas.
+/// Builds the AssignReplicasToDirs request for these replicas.
 pub(crate) fn directories_request((broker_id, broker_epoch): (i32, i64), replicas: &[ReplicaDirectory]) -> AssignReplicasToDirsRequest {
     let mut by_directory: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for &(topic, partition_index, directory) in replicas {
@@ -124,7 +123,7 @@ mod tests {
         delta.replay(&partition.into()).expect("a partition");
         let untold = |directory| unreported_directories(1, delta.next(), [(topic_id, 0, directory)].into_iter());
         assert_eq!(untold(old_disk), []);
-        // Also if the broker has no other directory: it has come back with an empty disk.
+        // A broker whose only disk was replaced must report the new directory too.
         assert_eq!(untold(new_disk), [(topic_id, 0, new_disk)]);
         assert_eq!(untold(Uuid::ZERO), []);
     }

@@ -1,9 +1,8 @@
-//! The life of a broker in its cluster: it registers with the active controller, reads the
-//! metadata, is unfenced, and sends heartbeats until the node stops. Source: Kafka's
-//! `BrokerLifecycleManager`.
+//! The broker lifecycle: a broker registers with the active controller, reads the metadata, is
+//! unfenced, and sends heartbeats until the node stops. Source: Kafka's `BrokerLifecycleManager`.
 //!
-//! In a cluster of one node the quorum registers the broker when it starts, so that a start takes
-//! one commit. The lifecycle then begins with the heartbeats.
+//! In a single-node cluster, the quorum registers the broker at startup to save a commit. The
+//! lifecycle then starts with the heartbeats.
 //!
 //! Differs: Kafka sends a heartbeat every `broker.heartbeat.interval.ms`. This broker also sends one
 //! as soon as it has read something that the controller waits for: its own registration, or the
@@ -28,15 +27,14 @@ use super::heartbeat_trigger::{HeartbeatTrigger, BrokerLocation};
 use crate::config::BrokerConfig;
 use crate::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 
-/// How long to wait before the next attempt to register.
 const REGISTRATION_BACKOFF: Duration = Duration::from_millis(500);
-/// How often a fenced broker asks to be unfenced.
+/// The heartbeat interval while the broker is waiting to be unfenced.
 const FENCED_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
-/// A heartbeat gets a new connection after one heartbeat interval without a response, but not before
-/// this time, because the response waits for a commit.
+/// The minimum wait for a heartbeat response before reconnecting. The timeout is normally one
+/// heartbeat interval, but must allow time for a commit.
 const MIN_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why the controller answers a registration with BROKER_ID_NOT_REGISTERED.
+/// The explanation for a BROKER_ID_NOT_REGISTERED registration error.
 pub const NOT_RESTORED_MESSAGE: &str = "the cluster was restored from a backup but this broker was not, so it joins only when restored brokers lead all its partitions; \
  start those brokers, or empty its directories and run 'ottla restore' with the cluster's id";
 
@@ -72,11 +70,11 @@ impl LifecycleOptions {
 enum State {
     Starting,
     Running,
-    /// No controller has registered the broker in time, or another process has taken its place.
+    /// The registration timed out, or another process registered with this broker id.
     NotRegistered(ErrorCode),
 }
 
-/// A broker that registers itself and sends heartbeats. It stops when this is dropped.
+/// The task that registers a broker and sends its heartbeats. Dropping it stops the task.
 pub struct Lifecycle {
     controller: ControllerHandle,
     metadata: Arc<MetadataCache>,
@@ -117,8 +115,8 @@ impl Lifecycle {
         }
     }
 
-    /// Hands over the partitions that this broker leads, and fences it. Gives up after `limit`, or
-    /// if no controller can be reached.
+    /// Moves leadership away from this broker and fences it. Gives up after `limit`, or if no
+    /// controller is reachable.
     pub async fn controlled_shutdown(&self, limit: Duration) {
         self.heartbeats.abort();
         if self.controller.broker_epoch() < 0 {
@@ -127,7 +125,8 @@ impl Lifecycle {
         let granted = async {
             tokio::select! {
                 granted = self.controller.controlled_shutdown() => granted,
-                // A whole cluster is being stopped, and nobody is left to take over.
+                // Without a quorum majority, the whole cluster is stopping and no handover is
+                // possible.
                 () = self.controller.wait_for_majority_loss() => Err(ErrorCode::BrokerNotAvailable),
             }
         };
@@ -163,8 +162,8 @@ impl LifecycleTask {
                 match self.register().await {
                     Ok(()) if trigger.lacks_directories => self.options.heartbeat_interval,
                     Ok(()) => continue,
-                    // A broker that was registered before goes on trying. Otherwise its heartbeats
-                    // would end.
+                    // Only the initial registration times out. Re-registration retries
+                    // indefinitely.
                     Err(code) if self.controller.broker_epoch() < 0 && started.elapsed() >= self.options.registration_timeout => {
                         self.state.send_replace(State::NotRegistered(code));
                         return;
@@ -199,8 +198,7 @@ impl LifecycleTask {
         let id = self.controller.node_id();
         let response = self.controller.register_broker(self.options.registration.registration_request(id)).await;
         let code = match ErrorCode::from_code(response.error_code) {
-            // The active controller is in this process, so the process that had the session is
-            // gone.
+            // The controller runs in this process, so the old session's process must be dead.
             ErrorCode::DuplicateBrokerRegistration
                 if self.controller.end_session(EndedBroker { broker_id: id, broker_epoch: None }).await == ErrorCode::None =>
             {
@@ -218,13 +216,12 @@ impl LifecycleTask {
         }
     }
 
-    /// Returns whether another process has registered with this id since this one did.
+    /// Returns whether another process has since registered with this broker id.
     fn is_replaced(&self) -> bool {
         let image = self.metadata.image();
         image.cluster.broker(self.controller.node_id()).is_some_and(|registered| registered.epoch > self.controller.broker_epoch())
     }
 
-    /// Logs why the broker is not registered yet.
     fn log_registration_failure(&self, code: ErrorCode) {
         let id = self.controller.node_id();
         match code {
@@ -255,9 +252,9 @@ impl LifecycleTask {
                 self.state.send_if_modified(|state| std::mem::replace(state, State::Running) != State::Running);
                 self.options.heartbeat_interval
             }
-            // No controller could be reached for a while. The session may run out soon.
+            // No controller was reachable. Retry quickly, before the session expires.
             ErrorCode::RequestTimedOut => FENCED_HEARTBEAT_INTERVAL,
-            // Two processes can register one after the other, because a session begins with a heartbeat.
+            // Another process can take the id before the first heartbeat starts a session.
             ErrorCode::StaleBrokerEpoch if *self.state.borrow() == State::Starting && self.is_replaced() => {
                 self.state.send_replace(State::NotRegistered(ErrorCode::DuplicateBrokerRegistration));
                 self.options.heartbeat_interval

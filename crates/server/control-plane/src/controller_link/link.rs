@@ -1,9 +1,9 @@
-//! Requests to the active controller when that is another node. Sources: `ForwardingManager`,
+//! Sends requests to a remote active controller. Sources: `ForwardingManager`,
 //! `NodeToControllerRequestThread`.
 //!
-//! A request is sent again after NOT_CONTROLLER, after a lost connection, and when another node has
-//! become the leader, until its time is up. So a change may be made twice, as in Kafka: a client
-//! can be told that the topic exists which its own request has created.
+//! A request is retried until its deadline after NOT_CONTROLLER, a disconnect or a leader change.
+//! As in Kafka, it may thus execute twice: a client can get TOPIC_ALREADY_EXISTS for a topic that
+//! its own request created.
 //!
 //! Invariant: a connection closes when a response is overdue, even if nobody waits for it any more.
 //! All later requests would queue behind it.
@@ -28,17 +28,17 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::envelope;
 use super::brief_wait::WaitCircuitBreaker;
 
-/// How long a request without a time limit of its own is tried. Source: `BrokerServer`.
+/// The retry deadline for requests that specify no timeout. Source: `BrokerServer`.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long to wait for a leader change before retrying.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);
-/// How long it may take to connect to a controller.
+/// The timeout for connecting to a controller.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// A longer response closes the connection.
+/// The response size limit. Exceeding it closes the connection.
 const MAX_RESPONSE_BYTES: usize = 100 << 20;
 /// A connection without a response for this long is closed (`controller.socket.timeout.ms`).
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a leader may still respond after another one has been elected.
+/// How long to keep waiting for the old leader's response after a leader change.
 const OLD_LEADER_GRACE: Duration = Duration::from_millis(500);
 /// The maximum time that a response waits for its change to be published locally.
 const METADATA_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ const METADATA_CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
 /// The leader of the metadata quorum, which is the active controller, as this node knows it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumLeader {
-    /// -1 when none is known.
+    /// The leader's node id, or -1 if unknown.
     pub id: i32,
     pub epoch: i32,
     /// The leader's first controller listener. `None` if the leader is unknown or this node.
@@ -56,7 +56,7 @@ pub struct QuorumLeader {
 /// Why a request to the active controller got no response.
 #[derive(Debug)]
 enum SendError {
-    /// Another attempt may succeed.
+    /// A retriable failure.
     Lost(String),
     Refused(ErrorCode),
 }
@@ -104,15 +104,15 @@ pub(crate) struct ControllerLink {
     wait_breaker: Arc<WaitCircuitBreaker>,
     /// The offset of the last record that this node has published.
     pub(crate) published_offset: watch::Receiver<i64>,
-    /// How long a request without a time limit of its own is tried.
+    /// The retry deadline for requests that specify no timeout.
     pub time_limit: Duration,
-    /// How long the controller may take to respond before the request goes over a new connection.
+    /// How long to wait for a response before retrying on a new connection.
     pub(crate) response_limit: Duration,
-    /// The request of a client that is passed on; `None` for requests of the node itself.
+    /// The context of the forwarded client request, or `None` for this node's own requests.
     pub(crate) client: Option<Arc<RequestContext>>,
 }
 
-/// The search for the active controller for one request.
+/// Tracks controller discovery across the retries of one request.
 pub(crate) struct LeaderSearch {
     leader: watch::Receiver<QuorumLeader>,
     deadline: Instant,
@@ -147,8 +147,8 @@ impl ControllerLink {
         }
     }
 
-    /// Returns whether another controller may be asked. A request that came on a controller's
-    /// listener is not passed on: its sender looks for the active controller itself.
+    /// Returns whether the request may be forwarded. Requests received on a controller listener are
+    /// not, because their senders discover the active controller themselves.
     pub(crate) fn may_forward(&self) -> bool {
         self.client.as_ref().is_none_or(|client| client.listener_kind == ListenerKind::Broker)
     }
@@ -217,8 +217,7 @@ impl ControllerLink {
         asked: &QuorumLeader,
         deadline: Instant,
     ) -> Result<Q::Response, SendError> {
-        // A caller that gives up leaves the connection open until the response is overdue, because
-        // others wait for responses on it.
+        // If the caller is cancelled, keep the shared connection open until the response times out.
         let response = tokio::select! {
             biased;
             response = self.exchange(address, request) => response?,
@@ -278,22 +277,22 @@ impl ControllerLink {
         })
     }
 
-    /// Returns the remote controller's versions of an API, or `None` without one.
+    /// Returns the remote controller's supported versions of an API, if known.
     pub(crate) fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
         let connection = self.last_connection.lock();
         let connection = connection.as_ref().filter(|_| self.leader.borrow().id != self.node_id)?;
         Some(connection.served().range_of(key).unwrap_or(VersionRange::new(0, -1)))
     }
 
-    /// Waits until this node has published all that the active controller has committed by now, so
-    /// that a client which was told of a change finds it here.
+    /// Waits until this node has published all committed metadata, for read-your-writes
+    /// consistency.
     pub(crate) async fn catch_up(&self) {
         if timeout(METADATA_CATCH_UP_TIMEOUT, self.read_committed()).await.is_err() {
             tracing::warn!("this node lags behind the active controller; a client may not see its own change yet");
         }
     }
 
-    /// Asks the active controller what it has committed, and waits until this node has published that.
+    /// Fetches the controller's committed offset, and waits until it is published locally.
     pub(crate) async fn read_committed(&self) -> ErrorCode {
         let leader = self.leader.borrow().clone();
         let Some((host, port)) = &leader.address else { return ErrorCode::NotController };

@@ -1,4 +1,4 @@
-//! A controller for tests. It listens on loopback and answers with a function.
+//! A mock controller that listens on loopback and responds through a callback.
 
 use bytes::Bytes;
 use ottla_wire::protocol::api_key::Api;
@@ -22,7 +22,7 @@ pub(crate) struct MockRequest {
 }
 
 impl MockRequest {
-    /// Answers the request if it is of this type.
+    /// Responds to the request if it has type `Q`.
     pub(crate) fn on<Q: Request>(&mut self, answer: impl FnOnce(Q) -> Q::Response) {
         let RequestHeader { request_api_key, request_api_version: version, correlation_id, .. } = self.header;
         if request_api_key == Q::API.code() {

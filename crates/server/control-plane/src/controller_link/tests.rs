@@ -254,7 +254,7 @@ async fn a_silent_connection_is_closed_even_after_its_caller_gave_up() {
         asked.stalls = is_first;
     });
     let mock = mock.await;
-    // Each heartbeat gives up long before its response is overdue.
+    // The request timeout is much shorter than the connection's response timeout.
     let controller = node(&mock.leader).controller.with_timeouts(Duration::from_millis(100), Duration::from_millis(500));
     let answered = async { while controller.heartbeat(controller.heartbeat_request()).await.error_code != ErrorCode::None.code() {} };
     tokio::time::timeout(Duration::from_secs(20), answered).await.expect("a heartbeat goes over a new connection");

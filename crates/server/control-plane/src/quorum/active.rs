@@ -1,8 +1,8 @@
 //! Runs the controller while this node leads the quorum: executes operations, appends their
 //! records, and holds the responses until the records are committed.
 //!
-//! Invariant: it starts from the committed image and ends with the leadership, so that records
-//! which were never committed leave no trace. Source: Kafka's `QuorumController`.
+//! Invariant: each leadership starts a new controller from the committed image, so uncommitted
+//! state is always discarded. Source: Kafka's `QuorumController`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,14 +28,13 @@ use super::metadata_log::MetadataLog;
 
 /// The largest batch that one operation may write. Raft's batches have the same limit.
 const MAX_BATCH_BYTES: usize = 8 << 20;
-/// The most records in one batch of an operation that may write several.
+/// The maximum number of records per batch for non-atomic operations.
 const MAX_RECORDS_PER_SPLIT_BATCH: usize = 20_000;
-/// The maximum number of config records in such a batch. Each value can have 96 KiB.
+/// The maximum number of config records per non-atomic batch. Each value can be 96 KiB.
 const MAX_CONFIGS_PER_SPLIT_BATCH: usize = 80;
-/// How long a periodic task waits after its records found no space on the disk.
+/// The retry backoff of a periodic task after a disk-full error.
 const DISK_FULL_RETRY_MS: u64 = 1000;
 
-/// The intervals of the controller's periodic tasks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PeriodicTaskIntervals {
     /// `leader.imbalance.check.interval.seconds`, or `None` if `auto.leader.rebalance.enable` is
@@ -47,7 +46,7 @@ pub(super) struct PeriodicTaskIntervals {
     pub(super) max_idle_ms: u64,
 }
 
-/// What a new controller starts with, besides the image.
+/// The parameters for starting a controller, other than the image.
 pub(super) struct ControllerParameters {
     pub(super) cluster_id: String,
     pub(super) schema: Arc<dyn ConfigSchema>,
@@ -57,12 +56,12 @@ pub(super) struct ControllerParameters {
     /// Whether the file system of the metadata log ignores case.
     pub(super) ignores_case: bool,
     pub(super) topic_policy: Arc<TopicPolicy>,
-    /// The first records of a new cluster.
+    /// The bootstrap records for a new cluster.
     pub(super) bootstrap: Vec<VersionedRecord>,
     pub(super) registration: ControllerRegistrationRequest,
 }
 
-/// The leadership for which a controller starts.
+/// The leader epoch and kraft.version with which a controller starts.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Leadership {
     pub(super) epoch: i32,
@@ -70,9 +69,9 @@ pub(super) struct Leadership {
 }
 
 impl ControllerParameters {
-    /// Starts the controller of this leader's epoch from the committed image, and completes what the
-    /// previous controller did not finish. `in_transaction` says that a metadata transaction is open,
-    /// none of whose records are in the image.
+    /// Starts this epoch's controller from the committed image, and finishes its predecessor's
+    /// incomplete work. `in_transaction` means that the image excludes an open metadata
+    /// transaction.
     pub(super) fn start(
         &self,
         leadership: Leadership,
@@ -106,8 +105,7 @@ impl ControllerParameters {
         let decision = Decision::from_restored_configs(&active.controller, &reconciled);
         active.decisions.extend(decision.map(|decision| (log.end_offset(), decision)));
         active.append_in_batches(reconciled, MAX_CONFIGS_PER_SPLIT_BATCH, usize::MAX, log)?;
-        // An old metadata.version does not know registrations of controllers and refuses this one.
-        // The cluster works without it.
+        // An old metadata.version rejects controller registrations, which is harmless.
         active.execute(&self.registration.clone().into(), &mut unlimited, usize::MAX, log)?;
         let elections = active.controller.missed_election_records();
         let decision = Decision::from_missed_elections(&active.controller, &elections);
@@ -117,7 +115,6 @@ impl ControllerParameters {
     }
 }
 
-/// The state of this node's controller.
 pub(super) enum ControllerState {
     /// Inactive, because this node is not the leader.
     No,
@@ -161,13 +158,13 @@ pub(super) struct ActiveController {
     epoch: i32,
     /// Batches that are in the log but not committed yet.
     uncommitted: VecDeque<ReplayedBatch>,
-    /// Responses that wait for a commit, each with the end offset that it needs.
+    /// Responses that wait for a commit, each with the high watermark that releases it.
     responses: VecDeque<(i64, WaitingResponse)>,
-    /// The lines for the node's log that wait for their batches, each with its batch's offset.
+    /// Decisions to log once committed, each with its batch's offset.
     decisions: VecDeque<(i64, Decision)>,
     intervals: PeriodicTaskIntervals,
     next_fencing_ms: u64,
-    /// Never reached if leaders are not balanced automatically.
+    /// The time of the next preferred leader election. Never reached if auto-rebalance is off.
     next_balance_ms: u64,
     next_unclean_election_ms: u64,
     last_append_ms: u64,
@@ -202,7 +199,7 @@ impl ActiveController {
                 None => self.execute(&operation, &mut unlimited, MAX_BATCH_BYTES, log),
             };
             match executed {
-                // Even an answer without records may depend on records that are not committed yet.
+                // Even a read-only response must wait, because it may reflect uncommitted records.
                 Ok(response) => {
                     self.responses.push_back((log.end_offset(), WaitingResponse { response, awaits_publication, reply }));
                     return Ok(());
@@ -217,16 +214,15 @@ impl ActiveController {
             }
         };
         tracing::debug!(operation = operation.name(), error = refusal.name(), "refused");
-        // The receiver no longer exists if the client has disconnected.
+        // The send fails harmlessly if the client has disconnected.
         let _ = reply.send(Err(refusal));
         Ok(())
     }
 
-    /// Lets the controller decide about `operation`, and appends the resulting records in one batch
-    /// of at most `max_batch_bytes`, or in several if the operation [`may_span_batches`].
+    /// Executes `operation`, and appends the resulting records in one batch of at most
+    /// `max_batch_bytes`, or in several if the operation [`may_span_batches`].
     ///
-    /// If the error concerns the records themselves or the space for them, their batch has changed
-    /// nothing. Any other error is fatal.
+    /// Invalid records or a full disk leave the failed batch unapplied. Any other error is fatal.
     pub(super) fn execute(
         &mut self,
         operation: &Operation,
@@ -246,7 +242,7 @@ impl ActiveController {
         Ok(response)
     }
 
-    /// Appends records in batches of at most `together`.
+    /// Appends records in batches of at most `together` records each.
     fn append_in_batches(
         &mut self,
         records: Vec<VersionedRecord>,
@@ -287,7 +283,7 @@ impl ActiveController {
     }
 
     /// Returns when [`ActiveController::tick`] is due, in monotonic milliseconds. `has_followers`
-    /// says whether other nodes copy the log.
+    /// is true if other nodes replicate the log.
     pub(super) fn next_deadline_ms(&self, has_followers: bool) -> u64 {
         let fencing = self.controller.next_session_expiry_ms().map_or(u64::MAX, |expiry_ms| expiry_ms.max(self.next_fencing_ms));
         fencing.min(self.next_balance_ms).min(self.next_unclean_election_ms).min(self.next_no_op_ms(has_followers))
@@ -330,7 +326,7 @@ impl ActiveController {
     fn run_periodic(&mut self, task: PeriodicTask, log: &mut MetadataLog) -> Result<bool, QuorumError> {
         match self.execute(&Operation::Periodic(task), &mut unlimited, usize::MAX, log) {
             Ok(response) => Ok(response == OperationResponse::Periodic(true)),
-            // The disk had no space for the records. The task tries again after its interval.
+            // The disk is full, so retry at the task's next interval.
             Err(QuorumError::Log(RaftLogError::Full(_))) => Ok(false),
             Err(error) => Err(error),
         }
@@ -347,7 +343,7 @@ impl ActiveController {
         CommittedWork { batches, responses, awaited_in: None }
     }
 
-    /// Ends the controller: the operations that still wait get this error.
+    /// Stops the controller, and fails all pending operations with `error`.
     pub(super) fn end(self, error: ErrorCode) {
         if let Some(&(offset, _)) = self.decisions.front() {
             let decisions = self.decisions.len();
@@ -374,7 +370,7 @@ fn may_span_batches(operation: &Operation) -> bool {
     )
 }
 
-/// Ignores the one append error that a node survives: the disk had no space for the log.
+/// Ignores a full disk, which is the only non-fatal append error.
 fn ignore_disk_full(appended: Result<(), QuorumError>) -> Result<(), QuorumError> {
     match appended {
         Err(QuorumError::Log(RaftLogError::Full(_))) => Ok(()),

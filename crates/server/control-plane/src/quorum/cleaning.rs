@@ -1,4 +1,4 @@
-//! Deletes old snapshots, and the part of the log that only they needed.
+//! Deletes old metadata snapshots and the log segments that become obsolete.
 //!
 //! Invariant: the log begins at or before the end of the oldest snapshot, and the newest snapshot
 //! is never deleted. Source: `KafkaRaftLog.maybeClean`.
@@ -10,8 +10,7 @@ use super::QuorumError;
 use super::metadata_log::MetadataLog;
 use super::snapshot_files::SnapshotFiles;
 
-/// Deletes the snapshots that the policy does not keep, oldest first. With each snapshot it deletes
-/// the segments before the next one, because nothing else needs them.
+/// Deletes snapshots past retention, oldest first, and the segments before the oldest retained.
 pub(super) fn delete_old_snapshots(policy: &SnapshotPolicy, snapshots: &SnapshotFiles, log: &mut MetadataLog, now_ms: i64) -> Result<(), QuorumError> {
     let mut stored = Vec::new();
     for (id, size_bytes) in snapshots.list()? {
@@ -87,7 +86,7 @@ mod tests {
         let policy = |retention_bytes| SnapshotPolicy { retention_bytes, retention_ms: -1, ..SnapshotPolicy::default() };
         delete_old_snapshots(&policy(whole as i64 * 2), &snapshots, &mut log, 0).expect("cleaned");
         assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![10, 20, 30, 40], 0));
-        // One snapshot is deleted, and with it the segments before the next one. That is enough.
+        // Deleting one snapshot and its segments is enough to meet the size limit.
         delete_old_snapshots(&policy(whole as i64 - 5000), &snapshots, &mut log, 0).expect("cleaned");
         assert_eq!((snapshot_end_offsets(&snapshots), log.start_offset()), (vec![20, 30, 40], 20));
         assert!(log.size_bytes() < whole - 5000, "{} of {whole}", log.size_bytes());

@@ -1,9 +1,9 @@
 //! The file `committed-offset`, which tells a restarted node how much of its metadata log is
 //! committed. Apache Kafka has no such file, and ignores it.
 //!
-//! The file is overwritten in place and without a sync whenever the offset grows, so it survives a
-//! kill and costs an idle node no sync. A power cut can leave an older offset or none, which is
-//! still true. The offset stands in the file twice, so that a torn write shows.
+//! The file is overwritten in place without a sync whenever the offset advances, so it survives a
+//! process kill. A power cut can leave an older offset or none, which is still a valid lower bound.
+//! The offset is stored twice to detect torn writes.
 //!
 //! Invariant: the offset in the file is never above what is durable in the log and its snapshots.
 
@@ -18,7 +18,7 @@ pub(super) const COMMITTED_OFFSET: &str = "committed-offset";
 /// The offset below which this node knows the metadata log to be committed.
 pub(super) struct CommittedOffset {
     path: PathBuf,
-    /// Opened with the first write.
+    /// The file, opened lazily on the first write.
     file: Option<File>,
     offset: i64,
 }
@@ -38,7 +38,7 @@ impl CommittedOffset {
         self.offset
     }
 
-    /// Writes `offset` if it is higher. On a full disk the file keeps the lower one.
+    /// Persists `offset` if it is higher than the stored offset. Ignores a full disk.
     pub(super) fn raise(&mut self, offset: i64) -> Result<(), StorageError> {
         if offset <= self.offset {
             return Ok(());

@@ -20,13 +20,13 @@ pub struct QuorumDescription {
     pub log_end_offset: i64,
     pub kraft_version: i16,
     pub voters: VoterSet,
-    /// The voters' progress, sorted by id. Only the leader knows that of the others.
+    /// The voters' progress, sorted by id. Only the leader knows the other voters' progress.
     pub voter_states: Vec<ReplicaDescription>,
-    /// The replicas without a vote. Only the leader knows them.
+    /// The observers' progress, known only on the leader.
     pub observer_states: Vec<ReplicaDescription>,
     /// The wall-clock time of the description, in milliseconds.
     pub now_ms: i64,
-    /// How long each commit has taken since the start of the node.
+    /// The commit latencies since startup.
     pub commit_times: Observations,
 }
 
@@ -37,7 +37,7 @@ pub struct ReplicaDescription {
     pub log_end_offset: i64,
     /// When the replica last fetched, in wall-clock milliseconds.
     pub last_fetch_ms: i64,
-    /// When the replica last had the whole log, in wall-clock milliseconds.
+    /// When the replica was last caught up, in wall-clock milliseconds.
     pub last_caught_up_ms: i64,
 }
 

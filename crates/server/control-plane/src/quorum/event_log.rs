@@ -7,9 +7,9 @@ use ottla_log::raft::voters::{Voter, VoterSet};
 /// The quorum state that was last logged.
 #[derive(Default)]
 pub(super) struct QuorumEventLog {
-    /// The last leader that this node was or has fetched from, and its epoch.
+    /// The id and epoch of the last confirmed leader: this node, or a node it fetched from.
     leader: Option<(i32, i32)>,
-    /// How that leader has ended, if this node knows it.
+    /// Why the previous leader was lost, if known.
     ending: Option<&'static str>,
     high_watermark: Option<i64>,
 }
@@ -27,7 +27,7 @@ impl QuorumEventLog {
         }
     }
 
-    /// Returns why the node `local_id` has stood for the election that it has just won.
+    /// Returns why this node started the election that it has just won.
     pub(super) fn cause_of_election(&self, local_id: i32) -> String {
         match self.leader {
             None => "this node has found no leader since its start".to_owned(),
@@ -36,7 +36,7 @@ impl QuorumEventLog {
         }
     }
 
-    /// Writes the lines for what has happened since the last call.
+    /// Logs the quorum state changes since the last call.
     pub(super) fn tell(&mut self, engine: &Engine) {
         let epoch = engine.epoch();
         let leader_id = match *engine.state() {
@@ -70,7 +70,7 @@ impl QuorumEventLog {
 
 /// Returns each difference between two sets of voters, with its cause.
 fn describe_voter_changes(old: &VoterSet, new: &VoterSet) -> Vec<(String, &'static str)> {
-    // The voters of a static quorum have no directories, and get them when it becomes dynamic.
+    // Static voters gain directory ids on the upgrade to a dynamic quorum, which is not a change.
     let is_same = |old: &Voter, new: &Voter| old.key.directory_id.is_zero() || old.key == new.key;
     let address = |voter: &Voter| voter.endpoints.first().map(|it| format!("{}:{}", it.host, it.port)).unwrap_or_default();
     let mut changes = Vec::new();
@@ -96,7 +96,7 @@ mod tests {
     use ottla_log::raft::voters::{ReplicaKey, VoterEndpoint};
     use ottla_wire::common::uuid::Uuid;
 
-    /// Each voter is an id, a directory and a port.
+    /// Builds a voter set from (node id, directory id, port) tuples.
     fn voters(voters: &[(i32, u128, u16)]) -> VoterSet {
         VoterSet::new(voters.iter().map(|&(id, directory, port)| Voter {
             key: ReplicaKey { id, directory_id: Uuid::from_u128(directory) },

@@ -1,8 +1,7 @@
 //! Turns committed records into published images and into snapshots, on a thread of its own.
 //!
-//! Publishers create and delete logs, and the snapshot of a large cluster takes seconds. The
-//! quorum's thread must not wait for either, because other voters think that a leader is dead if it
-//! does not answer.
+//! Publishers create and delete logs, and a large snapshot takes seconds. Neither may block the
+//! quorum thread, or the other voters would consider an unresponsive leader dead.
 //!
 //! Invariant: a response handed to the feed is sent after its records are published.
 
@@ -28,11 +27,10 @@ use super::metadata_log::MetadataLogReader;
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
 
-/// The time after which a snapshot is tried again if the disk had no space for it.
+/// The snapshot retry backoff after a disk-full error.
 const SNAPSHOT_RETRY_MS: u64 = 60_000;
-/// How often the feed checks whether the last snapshot is too old while no records arrive.
+/// How often to check for a due time-based snapshot while the log is idle.
 const SNAPSHOT_CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// How much of the log is read at once.
 const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// A batch of the metadata log that the controller has replayed.
@@ -47,14 +45,14 @@ pub(super) struct ReplayedBatch {
 /// A response that waits for the preceding records to be committed.
 pub(super) struct WaitingResponse {
     pub(super) response: OperationResponse,
-    /// Whether it also waits until they are published.
+    /// Whether the response also waits for the records to be published.
     pub(super) awaits_publication: bool,
     pub(super) reply: oneshot::Sender<Result<OperationResponse, ErrorCode>>,
 }
 
 impl WaitingResponse {
     pub(super) fn send(self) {
-        // The receiver no longer exists if the client has disconnected.
+        // The send fails harmlessly if the client has disconnected.
         let _ = self.reply.send(Ok(self.response));
     }
 }
@@ -87,7 +85,7 @@ pub(super) struct MetadataFeed {
 }
 
 impl MetadataFeed {
-    /// Publishes the records that arrive until no sender exists any more.
+    /// Publishes committed records until the channel closes.
     pub(super) fn run(&mut self, committed: &Receiver<CommitNotification>) -> Result<(), QuorumError> {
         loop {
             self.take_snapshot_if_due()?;
@@ -99,12 +97,12 @@ impl MetadataFeed {
         }
     }
 
-    /// Passes committed records to the publishers, and then sends the answers.
+    /// Passes committed records to the publishers, and then sends the responses.
     pub(super) fn publish(&mut self, committed: CommitNotification) -> Result<(), QuorumError> {
         for ReplayedBatch { base_offset, epoch, timestamp_ms, size_bytes, records } in committed.batches {
             self.read_log(base_offset)?;
             if base_offset < self.metadata.next_offset() {
-                // A snapshot that holds the batch has replaced the log while the batch waited here.
+                // A snapshot that covers this batch was loaded while it was queued.
                 continue;
             }
             let batch = CommittedBatch { base_offset, epoch, timestamp_ms, records: &records };
@@ -144,7 +142,7 @@ impl MetadataFeed {
                 continue;
             }
             let bytes = match self.log.read(offset, READ_CHUNK_BYTES) {
-                // The log was replaced between the two calls.
+                // A snapshot replaced the log concurrently, so retry.
                 Err(_) if offset < self.log.start_offset() => continue,
                 read => read?,
             };
@@ -176,7 +174,7 @@ impl MetadataFeed {
         if now_ms >= self.next_snapshot_ms && is_due { self.take_snapshot() } else { Ok(()) }
     }
 
-    /// Writes a snapshot of everything that is published.
+    /// Writes a snapshot of the last published image.
     fn take_snapshot(&mut self) -> Result<(), QuorumError> {
         let Some((id, snapshot)) = self.metadata.snapshot()? else { return Ok(()) };
         let content = snapshot.to_bytes(id.epoch, self.clock.now_ms())?;

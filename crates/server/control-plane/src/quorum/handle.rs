@@ -1,4 +1,4 @@
-//! The handle through which the rest of the node asks the controller for changes.
+//! The handle for submitting requests to the controller.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicI16, AtomicI64, AtomicU64, Ordering};
@@ -34,12 +34,12 @@ use ottla_wire::protocol::codec::{Message as _, Request, VersionRange};
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
-/// How often a broker that wants to stop asks whether it may.
+/// The heartbeat interval during a controlled shutdown.
 const SHUTDOWN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a request on a controller listener waits for its change to be published.
 const PUBLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// An operation that waits for the controller.
+/// An operation queued for the controller.
 pub(super) struct SubmittedOperation {
     pub(super) operation: Operation,
     /// The quota of the client that sent the request, or `None` if it has no quota.
@@ -69,10 +69,10 @@ pub(super) enum Message {
 /// code.
 #[derive(Clone)]
 pub struct ControllerHandle {
-    /// The quorum's thread ends when no handle is left, and its own tasks must not keep it alive.
+    /// The quorum thread exits when the last handle is dropped, so its own tasks must not own one.
     pub(super) sender: Arc<mpsc::Sender<Message>>,
     pub(super) snapshots: SnapshotFiles,
-    /// The finalized kraft.version, which is in no image.
+    /// The finalized kraft.version, which is not part of the metadata image.
     pub(super) kraft_version: Arc<AtomicI16>,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) broker_epoch: Arc<AtomicI64>,
@@ -95,8 +95,7 @@ struct RoutedResponse<R> {
 }
 
 impl ControllerHandle {
-    /// Returns a handle for requests on behalf of the client of `ctx`. If another node is the active
-    /// controller, it is told the client's name and address.
+    /// Returns a handle that forwards requests with the principal and address of `ctx`'s client.
     #[doc(hidden)]
     pub fn on_behalf_of(&self, ctx: &RequestContext) -> ControllerHandle {
         let mut handle = self.clone();
@@ -104,16 +103,14 @@ impl ControllerHandle {
         handle
     }
 
-    /// Returns a handle for requests that fail after `time_limit`, and that go over a new connection
-    /// when the controller has not responded within `response_limit`.
+    /// Returns a handle with an overall `time_limit` and a per-connection `response_limit`.
     pub(crate) fn with_timeouts(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
         let mut handle = self.clone();
         (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);
         handle
     }
 
-    /// Sends `operation` to the controller in this process and waits for the response. The error is
-    /// NOT_CONTROLLER if that controller is not the active one.
+    /// Executes `operation` on the local controller. Fails with NOT_CONTROLLER if it is inactive.
     async fn submit(&self, operation: Operation, quota: Option<PartitionChangeQuota>) -> Result<OperationResponse, ErrorCode> {
         let (reply, response) = oneshot::channel();
         let deadline_ms = operation.timeout_ms().map(|timeout_ms| self.clock.monotonic_ms().saturating_add(timeout_ms));
@@ -151,7 +148,7 @@ impl ControllerHandle {
         }
     }
 
-    /// Sends a request of the node itself.
+    /// Sends an internal request that originates from this node.
     async fn request<Q>(&self, request: Q) -> Q::Response
     where
         Q: Refuse + Into<Operation>,
@@ -179,14 +176,15 @@ impl ControllerHandle {
         response
     }
 
-    /// Waits until this node has published all that the active controller has committed by now.
-    /// Returns false if that cannot be known.
+    /// Waits until this node has published all currently committed metadata. Returns false if the
+    /// committed offset cannot be determined.
     #[doc(hidden)]
     pub async fn wait_until_caught_up(&self) -> bool {
         let confirmed = async {
             let leads = self.leader().borrow().id == self.node_id();
             let answer = if leads { None } else { Some(self.link.read_committed().await) };
-            // A node that may not describe the cluster relies on its last fetch from the quorum.
+            // Without Describe permission on the cluster, fall back to the last fetched high
+            // watermark.
             if matches!(answer, None | Some(ErrorCode::ClusterAuthorizationFailed)) {
                 self.wait_until_published().await;
                 return self.is_caught_up();
@@ -196,27 +194,25 @@ impl ControllerHandle {
         tokio::time::timeout(Duration::from_secs(10), confirmed).await.unwrap_or(false)
     }
 
-    /// Waits until this node has published all that it knows to be committed.
+    /// Waits until this node has published up to its local high watermark.
     async fn wait_until_published(&self) {
         let Some(quorum) = self.describe_quorum().await else { return };
         let _ = self.link.published_offset.clone().wait_for(|&offset| offset + 1 >= quorum.high_watermark).await;
     }
 
-    /// Returns the active controller's response to `request`, or `None` if this node is the active
-    /// controller and must answer the request itself.
+    /// Forwards `request` to the active controller. Returns `None` if that is this node.
     #[doc(hidden)]
     pub async fn forward<Q: Refuse>(&self, request: &Q) -> Option<Q::Response> {
         self.link.forward(request, &mut self.link.search(None)).await
     }
 
-    /// See [`ControllerLink::wait_briefly`].
+    /// Waits briefly for background controller work; see [`ControllerLink::wait_briefly`].
     #[doc(hidden)]
     pub async fn wait_briefly(&self, done: impl Future<Output = ()>) {
         self.link.wait_briefly(done).await;
     }
 
-    /// Returns the versions of an API that the active controller serves, or `None` if it is not known
-    /// to be another node.
+    /// Returns the remote active controller's supported versions of an API, if known.
     #[doc(hidden)]
     pub fn versions_at_controller(&self, key: Api) -> Option<VersionRange> {
         self.link.versions_at_controller(key)
@@ -242,14 +238,12 @@ impl ControllerHandle {
         self.change(request, quota, Into::into).await
     }
 
-    /// Changes configs of topics, brokers, groups and client metrics. The caller handles broker
-    /// loggers.
+    /// Alters topic, broker, group and client metrics configs. The caller handles broker loggers.
     pub async fn alter_configs(&self, request: AlterConfigsRequest) -> AlterConfigsResponse {
         self.change(request, None, Into::into).await
     }
 
-    /// Changes configs of topics, brokers, groups and client metrics. The caller handles broker
-    /// loggers.
+    /// Incrementally alters configs. The caller handles broker loggers.
     pub async fn incremental_alter_configs(&self, request: IncrementalAlterConfigsRequest) -> IncrementalAlterConfigsResponse {
         self.change(request, None, Into::into).await
     }
@@ -297,7 +291,7 @@ impl ControllerHandle {
         self.request(request).await
     }
 
-    /// Changes the in-sync replicas of partitions, which their leader asks for.
+    /// Sends a partition leader's ISR change request.
     pub async fn alter_partition(&self, request: AlterPartitionRequest) -> AlterPartitionResponse {
         self.request(request).await
     }
@@ -324,7 +318,7 @@ impl ControllerHandle {
         self.request(request).await
     }
 
-    /// Tells the controller in this process that the process of a broker has ended.
+    /// Notifies the local controller that a broker process has exited.
     #[doc(hidden)]
     pub async fn end_session(&self, ended: EndedBroker) -> ErrorCode {
         let response = self.submit(ended.into(), None).await;
@@ -344,8 +338,7 @@ impl ControllerHandle {
         self.link.connections.call(purpose, (host, *port), request, self.link.response_limit).await.ok()
     }
 
-    /// Removes a batch of expired delegation tokens if the controller in this process is the active
-    /// one. Returns their number.
+    /// Removes a batch of expired tokens if the local controller is active. Returns the count.
     #[doc(hidden)]
     pub async fn sweep_tokens(&self) -> usize {
         let response = self.submit(TokenSweep { now_ms: self.clock.now_ms() }.into(), None).await;
@@ -356,8 +349,7 @@ impl ControllerHandle {
         self.link.node_id
     }
 
-    /// Returns the epoch of this node's broker, which is the offset of its registration, or -1 if it
-    /// has not registered yet.
+    /// Returns the local broker's epoch (its registration offset), or -1 before it registers.
     pub fn broker_epoch(&self) -> i64 {
         self.broker_epoch.load(Ordering::SeqCst)
     }
@@ -366,7 +358,7 @@ impl ControllerHandle {
         self.broker_epoch.store(broker_epoch, Ordering::SeqCst);
     }
 
-    /// Returns a heartbeat of this node's broker that only reports how far it has read the metadata.
+    /// Builds a heartbeat that reports only the local broker's metadata offset.
     pub(crate) fn heartbeat_request(&self) -> BrokerHeartbeatRequest {
         BrokerHeartbeatRequest {
             broker_id: self.link.node_id,
@@ -381,8 +373,8 @@ impl ControllerHandle {
         self.heartbeat(BrokerHeartbeatRequest { offline_log_dirs: directories, ..self.heartbeat_request() }).await
     }
 
-    /// Hands over the partitions that this broker leads and fences the broker. When the function
-    /// returns, the broker leads nothing and every active broker knows it, so its logs may be closed.
+    /// Moves leadership away from this broker and fences it. On return, all active brokers have
+    /// seen the change, so the logs can be closed.
     pub async fn controlled_shutdown(&self) -> Result<(), ErrorCode> {
         let mut pause = Duration::ZERO;
         loop {
@@ -392,7 +384,7 @@ impl ControllerHandle {
             if response.should_shut_down {
                 return Ok(());
             }
-            // The only broker of a cluster may stop at the second request.
+            // A single-broker cluster completes the shutdown on the second heartbeat.
             tokio::time::sleep(pause).await;
             pause = SHUTDOWN_POLL_INTERVAL;
         }
@@ -408,8 +400,7 @@ impl ControllerHandle {
         self.failure.borrow().is_some()
     }
 
-    /// Returns how many leaders of the quorum this node has refused because they lack committed
-    /// metadata.
+    /// Returns how many quorum leaders this node has rejected for lacking committed metadata.
     #[doc(hidden)]
     pub fn refused_leaders(&self) -> u64 {
         self.refused_leaders.load(Ordering::Relaxed)
@@ -426,9 +417,8 @@ impl ControllerHandle {
         self.measuring.is_caught_up(self.clock.monotonic_ms())
     }
 
-    /// Waits until the controller has failed and cannot continue, and returns the reason: a disk
-    /// error, for example, or a record that it does not understand. The node must then stop. If the
-    /// controller is closed without a failure, this function never returns.
+    /// Waits for a fatal controller error, such as a disk failure or an unknown record, and returns
+    /// its message. The node must then stop. Never returns after a normal close.
     pub async fn failed(&self) -> String {
         let mut failure = self.failure.clone();
         let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
@@ -445,8 +435,7 @@ impl ControllerHandle {
         answer.await.ok()
     }
 
-    /// Closes the metadata log. Returns when the controller's thread has released it. Later
-    /// operations are refused.
+    /// Closes the metadata log and waits for the quorum thread. Later operations are rejected.
     pub async fn close(&self) {
         let (reply, closed) = oneshot::channel();
         if self.sender.send(Message::Close(reply)).is_ok() {
@@ -457,7 +446,6 @@ impl ControllerHandle {
 
 #[cfg(test)]
 impl ControllerHandle {
-    /// Returns the handle of a node whose active controller is another node.
     pub(crate) fn with_remote_controller(
         node_id: i32,
         leader: watch::Receiver<QuorumLeader>,
@@ -478,7 +466,7 @@ impl ControllerHandle {
     }
 }
 
-/// Returns the same quota for another attempt.
+/// Returns a shared handle to the quota, so that retries can reuse it.
 fn share_quota(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota {
     let quota = Arc::clone(quota);
     Box::new(move |partitions| {
@@ -487,13 +475,12 @@ fn share_quota(quota: &Arc<Mutex<PartitionChangeQuota>>) -> PartitionChangeQuota
     })
 }
 
-/// Returns the response to `request`, or a refusal in the form of its response.
+/// Converts an operation's result into a response to `request`, or an error response.
 fn response_or_refusal<Q: Refuse>(response: Result<OperationResponse, ErrorCode>, request: &Q) -> Q::Response
 where
     Q::Response: TryFrom<OperationResponse>,
 {
-    // The controller answers an operation with the response of the same name, so the conversion
-    // does not fail.
+    // The conversion cannot fail, because each operation has a matching response type.
     let response = response.and_then(|response| response.try_into().map_err(|_| ErrorCode::UnknownServerError));
     response.unwrap_or_else(|code| request.refuse(code))
 }

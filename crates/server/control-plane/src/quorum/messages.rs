@@ -1,4 +1,4 @@
-//! The messages that the quorum thread receives from other nodes and from the feed.
+//! The messages that the quorum thread receives from peers and from the metadata publisher thread.
 
 use std::sync::Arc;
 
@@ -18,11 +18,11 @@ pub type Address = (String, u16);
 pub(super) enum RaftMessage {
     Request(PeerRequest),
     Answer(PeerResponse),
-    /// The feed has published everything before `epoch`, whose controller starts from this image.
+    /// All records before `epoch` are published, so its controller can start from this image.
     ImagePublished {
         epoch: i32,
         image: Arc<MetadataImage>,
-        /// Whether a metadata transaction is open, none of whose records are in the image.
+        /// Whether a metadata transaction is open. The image excludes its records.
         in_transaction: bool,
     },
     SnapshotWritten,
@@ -35,11 +35,11 @@ pub(super) type Reply<T> = oneshot::Sender<ResponseWithLeader<T>>;
 #[derive(Debug)]
 pub struct ResponseWithLeader<T> {
     pub answer: T,
-    /// The address of the leader that the answer names, if it is known.
+    /// The address of the leader in the response, if known.
     pub leader_address: Option<Address>,
 }
 
-/// A request of another node.
+/// A Raft request from another node.
 pub(super) enum PeerRequest {
     Vote {
         asked: VoteAsked,
@@ -47,13 +47,13 @@ pub(super) enum PeerRequest {
     },
     Fetch {
         asked: FetchAsked,
-        /// The high watermark that the other node knows; `i64::MAX` if it does not say.
+        /// The sender's high watermark, or `i64::MAX` if the request omits it.
         high_watermark: i64,
         /// How long the request may wait for new records or a higher high watermark.
         max_wait_ms: u64,
         reply: Reply<FetchAnswer>,
     },
-    /// Asks whether a snapshot may be read here.
+    /// Checks whether this node may serve a FetchSnapshot request.
     FetchSnapshot {
         from: ReplicaKey,
         epoch: i32,
@@ -94,9 +94,8 @@ pub struct LeaderResponse {
     pub leader_id: Option<i32>,
 }
 
-/// A peer's response to a request of this node.
 pub(super) struct PeerResponse {
-    /// The leader that the answer names, and its address.
+    /// The id and address of the leader in the response.
     pub(super) leader: Option<(i32, Address)>,
     pub(super) content: ResponseBody,
 }
@@ -116,35 +115,33 @@ pub(super) enum ResponseBody {
     VoterUpdate {
         epoch: i32,
     },
-    /// The answer to the fetch with this number.
+    /// A Fetch response, tagged with the request's sequence number.
     Fetch {
         number: u64,
         asked: FetchAsked,
         answer: Result<FetchAnswer, NoResponseReason>,
     },
-    /// The answer to the fetch with this number; `None` if the node could not be reached.
+    /// A FetchSnapshot response (`None` if unreachable), tagged with the request's sequence number.
     SnapshotPart {
         number: u64,
         part: Option<SnapshotChunk>,
     },
 }
 
-/// Why a node did not answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum NoResponseReason {
-    /// No process listens at its address.
+    /// The connection was refused.
     Refused,
     Lost,
 }
 
-/// A part of the leader's snapshot.
 #[derive(Debug)]
 pub(super) struct SnapshotChunk {
     pub(super) leader: LeaderResponse,
     pub(super) id: SnapshotId,
     /// The size of the whole snapshot.
     pub(super) size_bytes: u64,
-    /// Where in the snapshot the part begins.
+    /// The chunk's byte position in the snapshot.
     pub(super) position: u64,
     pub(super) content: bytes::Bytes,
 }

@@ -1,7 +1,7 @@
 //! The metadata log on disk, `__cluster_metadata-0`. It has the format of any partition's log, but
 //! follows the rules of Raft.
 //!
-//! Invariant: the log is always opened as after a crash, so every batch is checked before it is
+//! Invariant: the log always goes through crash recovery, so every batch is checked before it is
 //! used. Source: Kafka's `KafkaMetadataLog` (`KafkaRaftLog` in 4.3).
 
 use std::path::Path;
@@ -24,7 +24,7 @@ pub const METADATA_DIR: &str = "__cluster_metadata-0";
 /// The metadata log's topic ID.
 pub const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 
-/// The settings that divide the metadata log into segments.
+/// The metadata log's segment rolling configs.
 #[derive(Debug, Clone, Copy)]
 pub struct MetadataLogConfig {
     /// `metadata.log.segment.bytes`.
@@ -43,13 +43,13 @@ impl Default for MetadataLogConfig {
 /// The metadata log, stored by [`ottla_log::storage`].
 pub(super) struct MetadataLog {
     log: Arc<Log>,
-    /// Locked while a snapshot replaces the log, so that readers find it as it was before or after.
+    /// Held while a snapshot replaces the log, so that readers never see an intermediate state.
     replacement: Arc<RwLock<()>>,
     /// The number of appends and snapshot downloads that failed on a full disk.
     pub(super) writes_without_space: Arc<AtomicU64>,
 }
 
-/// Reads the metadata log while its owner writes.
+/// Reads the metadata log concurrently with its writer.
 #[derive(Clone)]
 pub(super) struct MetadataLogReader {
     log: Arc<Log>,
@@ -63,7 +63,6 @@ impl MetadataLogReader {
         self.log.read_verified(offset, max_bytes).map_err(to_raft_log_error)
     }
 
-    /// Returns the first offset that can be read.
     pub(super) fn start_offset(&self) -> i64 {
         self.log.log_start_offset()
     }
@@ -74,8 +73,7 @@ fn to_raft_log_error(error: impl std::fmt::Display) -> RaftLogError {
 }
 
 impl MetadataLog {
-    /// Opens or creates the log below `metadata_log_dir`. Records before `start_offset` no longer
-    /// belong to it.
+    /// Opens or creates the log in `metadata_log_dir`, with `start_offset` as its log start offset.
     pub(super) fn open(
         metadata_log_dir: &Path,
         start_offset: i64,
@@ -108,12 +106,12 @@ impl MetadataLog {
         MetadataLogReader { log: Arc::clone(&self.log), replacement: Arc::clone(&self.replacement) }
     }
 
-    /// Notes up to where the log is committed: only segments below may be deleted.
+    /// Updates the high watermark, above which segments are never deleted.
     pub(super) fn note_high_watermark(&mut self, offset: i64) {
         self.log.maybe_increment_high_watermark(offset);
     }
 
-    /// Removes the files of segments that were deleted some time ago.
+    /// Unlinks the files of deleted segments once their deletion delay has passed.
     pub(super) fn remove_deleted_files(&mut self) -> Result<(), RaftLogError> {
         self.log.remove_deleted_files().map_err(to_raft_log_error)
     }
@@ -132,7 +130,7 @@ impl MetadataLog {
         }
     }
 
-    /// Writes everything to disk and closes the log, so that the next start finds it complete.
+    /// Flushes and closes the log.
     pub(super) fn close(&mut self) -> Result<(), RaftLogError> {
         self.log.flush().map_err(to_raft_log_error)?;
         self.log.close().map_err(to_raft_log_error)

@@ -1,5 +1,5 @@
-//! Measures the quorum for the metrics and the probes, by looking at the engine between its steps.
-//! Readers never wait for the quorum's thread, whose disk may hang. Source: `KafkaRaftMetrics`.
+//! Samples the Raft engine for metrics and health probes. Readers never block on the quorum thread,
+//! whose disk may hang. Source: `KafkaRaftMetrics`.
 
 use std::collections::VecDeque;
 use std::sync::MutexGuard;
@@ -13,15 +13,15 @@ use ottla_wire::internal::sync::Mutex;
 /// The quorum metrics since the node started.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumMetrics {
-    /// The node that this one has voted for in the current epoch.
+    /// The candidate that this node voted for in the current epoch.
     pub vote: Option<i32>,
     /// The records that this node has appended as the leader.
     pub appended: i64,
-    /// The records that it has got from a leader, in the log or as a snapshot.
+    /// The number of records fetched from leaders, including through snapshots.
     pub fetched: i64,
     /// The commit latencies.
     pub commits: Observations,
-    /// The times from this node's first request for votes until it knew a leader.
+    /// The election latencies, from this node's first vote request until a leader was known.
     pub elections: Observations,
 }
 
@@ -38,10 +38,10 @@ struct State {
     elections: Histogram,
     /// The log end offset at the last sample.
     end_offset: Option<i64>,
-    /// Where each append ends that is not committed yet, and when it was made.
+    /// The end offset and time of each uncommitted append.
     uncommitted: VecDeque<(i64, Instant)>,
     election_began: Option<Instant>,
-    /// The high watermark in the leader's last answer.
+    /// The high watermark in the leader's last response.
     leader_high_watermark: i64,
     /// The monotonic time (ms) until which this node counts as caught up.
     caught_up_until_ms: u64,
@@ -52,13 +52,12 @@ impl MetricsRecorder {
         self.0.lock()
     }
 
-    /// Notes the high watermark with which a leader has answered a fetch.
+    /// Records the high watermark from the leader's Fetch response.
     pub(super) fn on_leader_response(&self, high_watermark: Option<i64>) {
-        // A new leader has none until a majority follows it.
+        // A new leader has no high watermark until a majority has replicated its epoch.
         self.state().leader_high_watermark = high_watermark.unwrap_or(i64::MAX);
     }
 
-    /// Samples the engine and updates the metrics.
     pub(super) fn sample_engine(&self, engine: &Engine) {
         let mut state = self.state();
         let (end_offset, high_watermark) = (engine.log_end().end_offset, engine.high_watermark());
@@ -94,7 +93,7 @@ impl MetricsRecorder {
             _ => {}
         }
         state.caught_up_until_ms = match engine.state() {
-            // A leader resigns when it no longer hears from a majority.
+            // A leader always counts as caught up, because it resigns if it loses its majority.
             EpochState::Leader(_) if high_watermark.is_some() => u64::MAX,
             EpochState::Follower { has_fetched: true, fetch_deadline_ms, .. } if end_offset >= state.leader_high_watermark => {
                 *fetch_deadline_ms

@@ -1,11 +1,11 @@
-//! The node's part in the metadata quorum: the I/O for [`ottla_log::raft`] and [`ottla_controller`].
+//! Runs this node's metadata quorum replica: the I/O for [`ottla_log::raft`] and
+//! [`ottla_controller`].
 //!
-//! One thread owns the metadata log and the Raft engine (`thread`). It copies the log of the
-//! quorum's leader, or leads itself and then has the controller too (`active.rs`): that receives
-//! operations as data ([`ottla_controller::operation`]), and the records that it decides on are
-//! committed with one fsync for all operations that have waited. A second thread (`feed.rs`)
-//! publishes the new image and only then answers this node's own clients; other nodes are answered
-//! at the commit. Tasks talk to the other nodes (`peers.rs`).
+//! One thread owns the metadata log and the Raft engine (`thread`). As a follower it replicates the
+//! leader's log. As the leader it also runs the controller (`active.rs`), and commits the records
+//! of all queued operations ([`ottla_controller::operation`]) with one fsync. A second thread, the
+//! feed (`feed.rs`), publishes each new image before responding to local clients. Other nodes get
+//! their responses on commit. Async tasks handle peer requests (`peers.rs`).
 //!
 //! How a node starts:
 //! 1. [`ottla_log::metadata::format::format_if_new`] formats a new directory, and
@@ -24,8 +24,8 @@
 //! Invariant: [`Quorum::open`] only reads the directory until it knows that this build can serve
 //! the directory's content.
 //!
-//! Differs: the controller does not write a NoOpRecord while nothing happens and no other node
-//! copies the log, because that would cost an idle node two fsyncs a second.
+//! Differs: the controller writes NoOpRecords only if other nodes replicate the log, because they
+//! would cost an idle single node two fsyncs a second.
 
 mod active;
 mod cleaning;
@@ -99,22 +99,22 @@ use ottla_wire::protocol::messages::{
     BrokerRegistrationRequest, ControllerRegistrationRequest, broker_registration_request, controller_registration_request,
 };
 
-/// The parameters of a node's part in the quorum.
+/// The configuration of this node's quorum replica.
 #[derive(Clone)]
 pub struct QuorumOptions {
     pub node_id: i32,
     /// `metadata.log.dir`. The caller has formatted and locked it.
     pub metadata_log_dir: PathBuf,
-    /// Whether the node has the controller's role, and so may vote and lead.
+    /// Whether the node has the controller role, and so may vote and lead.
     pub is_controller: bool,
-    /// `controller.quorum.voters`, which decides who votes only under kraft.version 0; empty if it
-    /// is not set.
+    /// `controller.quorum.voters`, or empty if unset. It defines the voters only under
+    /// kraft.version 0.
     pub static_voters: VoterSet,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_servers: Vec<Address>,
     /// `controller.quorum.auto.join.enable`.
     pub auto_join: bool,
-    /// Whether the node may join a multi-node cluster. If not, such a directory is rejected.
+    /// Whether the node may join a multi-node cluster. If false, multi-node metadata is rejected.
     pub joins_others: bool,
     pub timeouts: QuorumTimeouts,
     pub connections: Arc<NodeConnections>,
@@ -172,7 +172,7 @@ pub struct BrokerOptions {
     pub directories: Vec<Uuid>,
     /// The epoch from the clean-shutdown file, or -1 after an unclean stop.
     pub previous_broker_epoch: i64,
-    /// Every process has a new one.
+    /// A unique id for each run of the broker process.
     pub incarnation_id: Uuid,
 }
 
@@ -267,8 +267,7 @@ impl std::fmt::Debug for Quorum {
 }
 
 impl Quorum {
-    /// Checks whether [`Quorum::open`] would accept the directory. The function reads all of it and
-    /// changes nothing.
+    /// Checks whether [`Quorum::open`] would accept the directory, without modifying it.
     pub fn check(options: QuorumOptions) -> Result<(), QuorumError> {
         Quorum::check_with_log_dirs(&options, std::slice::from_ref(&options.metadata_log_dir))
     }
@@ -328,7 +327,7 @@ impl Quorum {
         let oldest = snapshot_ids.iter().map(|id| id.end_offset).find(|&offset| offset >= read.start_offset).unwrap_or(0);
         let mut log = MetadataLog::open(dir, oldest, &options.log_config, Arc::clone(&options.clock))?;
         if log.end_offset() == start_offset && ![0, newest.map_or(0, |id| id.epoch)].contains(&log.last_epoch()) {
-            // The leader epochs are still those of the log that the snapshot has replaced.
+            // Reset the log, whose leader epochs predate the installed snapshot.
             log.truncate_fully_and_start_at(start_offset)?;
         }
         // A snapshot holds committed records only.
@@ -342,8 +341,8 @@ impl Quorum {
             .into());
         }
 
-        // A killed process leaves records and a vote that are readable but perhaps not durable, and
-        // the other nodes will treat them as durable. The only voter syncs with its first commit.
+        // After a kill, records and the vote may be unsynced, yet peers will treat them as durable,
+        // so sync now. A single voter can wait for its first commit.
         let is_alone = whole.voters.latest().is_some_and(|voters| voters.is_only(local));
         if !is_alone {
             log.flush()?;
@@ -382,7 +381,7 @@ impl Quorum {
                 engine,
                 log,
                 committed_offset,
-                // The feed counts what it reads itself.
+                // Avoid double counting the records that the publisher thread will read again.
                 bytes_since_snapshot: if committed.next_offset() < read.end_offset { 0 } else { read.size_bytes },
                 metadata: committed,
                 snapshots,
@@ -428,21 +427,20 @@ impl Quorum {
         self.parts.engine.is_only_voter()
     }
 
-    /// Returns the counter of the metadata log's writes that have found no space.
+    /// Returns the counter of metadata log writes that failed on a full disk.
     #[doc(hidden)]
     pub fn writes_without_space(&self) -> Arc<AtomicU64> {
         Arc::clone(&self.parts.log.writes_without_space)
     }
 
-    /// Replaces the controller's address from the format step with another one, which the other
-    /// nodes and clients are told.
+    /// Sets the advertised controller endpoint, overriding the endpoint from format time.
     pub fn advertise_controller(&mut self, endpoint: VoterEndpoint) {
         self.parts.controller.registration.listeners = vec![controller_listener(&endpoint)];
         self.parts.engine.set_local_endpoints(vec![endpoint.clone()]);
         self.parts.endpoint = endpoint;
     }
 
-    /// Sets the protocol that the controller's registration names for its listener.
+    /// Sets the security protocol in the controller's registration.
     #[doc(hidden)]
     pub fn advertise_security_protocol(&mut self, protocol: SecurityProtocol) {
         self.parts.controller.registration.listeners.iter_mut().for_each(|listener| listener.security_protocol = protocol.code());
@@ -453,14 +451,14 @@ impl Quorum {
         stored_state::scram_users(&self.image, &self.parts.controller.bootstrap)
     }
 
-    /// Returns what this node reports of itself as a controller.
+    /// Builds this node's ControllerRegistration request.
     #[doc(hidden)]
     pub fn controller_registration(&self) -> ControllerRegistrationRequest {
         self.parts.controller.registration.clone()
     }
 
-    /// Returns the image of the log before this node adds to it. Unless this node is the only voter,
-    /// the last records may not be committed.
+    /// Returns the image loaded at startup. With several voters, it may include uncommitted
+    /// records.
     pub fn image(&self) -> &MetadataImage {
         &self.image
     }
@@ -469,8 +467,8 @@ impl Quorum {
     /// function returns, and if there is a broker, it is registered and unfenced. Any other node
     /// publishes its first image once it has found the leader, and its broker registers itself.
     ///
-    /// If the caller is within a tokio runtime, the publishers run within it too, now and later on a
-    /// thread of their own. Only there can this node talk to others.
+    /// If called within a tokio runtime, the publishers also run in that runtime's context,
+    /// including later on their own thread. Communication with other nodes requires a runtime.
     pub fn start(self, broker: Option<BrokerOptions>, publishers: Vec<Arc<dyn Publisher>>) -> Result<ControllerHandle, QuorumError> {
         let is_alone = self.is_alone();
         let runtime = tokio::runtime::Handle::try_current().ok();
@@ -512,7 +510,7 @@ impl Quorum {
     }
 }
 
-/// Returns the features with which this node registers.
+/// Returns the supported features that this node advertises when it registers.
 fn supported_features() -> impl Iterator<Item = (&'static str, VersionRange)> {
     features::SUPPORTED.into_iter().chain(registry::supported_feature())
 }

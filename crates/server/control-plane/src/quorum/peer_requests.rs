@@ -1,5 +1,5 @@
-//! How the handlers of the controller's listeners pass the requests of other nodes to the quorum's
-//! thread. Every method returns `None` once the thread has ended.
+//! Passes peer requests from the controller listener to the quorum thread. Every method returns
+//! `None` once that thread has exited.
 
 use std::fs::File;
 use std::sync::atomic::Ordering;
@@ -20,10 +20,9 @@ use tokio::sync::oneshot;
 use super::handle::{ControllerHandle, Message};
 use super::messages::{QuorumEpochRequest, ResponseWithLeader, LeaderResponse, PeerRequest, RaftMessage, Reply};
 
-/// How long a change of the voters may take.
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How often [`ControllerHandle::wait_for_majority_loss`] looks for the voters.
+/// How often [`ControllerHandle::wait_for_majority_loss`] probes the voters.
 const MAJORITY_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 impl ControllerHandle {
@@ -45,14 +44,14 @@ impl ControllerHandle {
         self.call_quorum_thread(|reply| PeerRequest::Vote { asked, reply }).await
     }
 
-    /// Returns what follows another replica's log. If there is nothing new, this waits at most
-    /// `max_wait_ms` for records or for a high watermark above `high_watermark`.
+    /// Handles a replica's Fetch request. If there is no new data, waits up to `max_wait_ms` for
+    /// records or for a high watermark above `high_watermark`.
     #[doc(hidden)]
     pub async fn fetch_metadata_log(&self, asked: FetchAsked, high_watermark: i64, max_wait_ms: u64) -> Option<ResponseWithLeader<FetchAnswer>> {
         self.call_quorum_thread(|reply| PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply }).await
     }
 
-    /// Decides whether another replica may read a snapshot here.
+    /// Validates another replica's FetchSnapshot request.
     #[doc(hidden)]
     pub async fn fetch_snapshot(&self, from: ReplicaKey, epoch: i32) -> Option<ResponseWithLeader<LeaderResponse>> {
         self.call_quorum_thread(|reply| PeerRequest::FetchSnapshot { from, epoch, reply }).await
@@ -64,7 +63,8 @@ impl ControllerHandle {
         self.snapshots.open(id)
     }
 
-    /// Verifies a snapshot, or without an id the newest. A damaged one is soon replaced.
+    /// Verifies snapshot `id` (default: the latest). A corrupt snapshot is scheduled for
+    /// replacement.
     #[doc(hidden)]
     pub async fn is_snapshot_damaged(&self, id: Option<SnapshotId>) -> bool {
         let snapshots = self.snapshots.clone();
@@ -90,7 +90,7 @@ impl ControllerHandle {
     pub async fn change_voters(&self, change: VoterChange, waits_for_commit: bool) -> Result<(), (ErrorCode, String)> {
         let (reply, answer) = oneshot::channel();
         let request = PeerRequest::ChangeVoters { change, waits_for_commit, reply };
-        // The reply is dropped when the thread ends.
+        // If the thread has exited, the dropped reply channel reports the failure.
         let _ = self.sender.send(Message::Raft(RaftMessage::Request(request)));
         let error = |(code, text): (ErrorCode, &str)| (code, text.to_owned());
         match tokio::time::timeout(VOTER_CHANGE_TIMEOUT, answer).await {
@@ -100,8 +100,8 @@ impl ControllerHandle {
         }
     }
 
-    /// Asks a controller that may become a voter which levels of kraft.version it supports. Returns
-    /// `None` if it does not answer, and the level 0 if it does not know the feature.
+    /// Queries a prospective voter's supported kraft.version range. Returns `None` if it does not
+    /// respond, and level 0 if it does not know the feature.
     #[doc(hidden)]
     pub async fn supported_kraft_versions(&self, (host, port): (&str, u16)) -> Option<(i16, i16)> {
         let answered = self.link.connections.call(Purpose::Changes, (host, port), &api_versions_request(), VOTER_CHANGE_TIMEOUT).await;

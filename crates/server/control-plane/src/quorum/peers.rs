@@ -1,8 +1,7 @@
-//! Carries requests to the other nodes of the quorum, and their answers back to the quorum's
-//! thread, which never waits for the network itself.
+//! Sends Raft requests to peers asynchronously, so the quorum thread never blocks on the network.
 //!
-//! Each voter has one task for votes and announcements. Only the newest of them matters, so it
-//! replaces one that was not delivered yet. Source: Kafka's `RequestManager`, `KafkaNetworkChannel`.
+//! One task per voter sends Vote, BeginQuorumEpoch and EndQuorumEpoch requests. A newer request
+//! replaces any undelivered request. Source: Kafka's `RequestManager`, `KafkaNetworkChannel`.
 
 mod raft_rpc;
 
@@ -28,14 +27,14 @@ use tokio::time::{Instant, sleep};
 use super::handle::Message;
 use super::messages::{Address, ResponseBody, NoResponseReason, PeerResponse, RaftMessage};
 
-/// The first version of Vote that knows pre-votes (KIP-996).
+/// The first version of Vote that supports pre-votes (KIP-996).
 const PRE_VOTE_VERSION: i16 = 2;
 
-/// What all requests of this node have in common.
+/// The settings shared by all requests to peers.
 pub(super) struct PeerOptions {
     pub(super) cluster_id: String,
     pub(super) local: ReplicaKey,
-    /// Where this node listens for the others.
+    /// This node's controller endpoint.
     pub(super) endpoint: VoterEndpoint,
     /// `controller.quorum.request.timeout.ms`.
     pub(super) request_timeout: Duration,
@@ -62,12 +61,11 @@ pub(super) enum ElectionRequest {
     },
 }
 
-/// A request that awaits delivery.
 #[derive(Debug, Clone)]
 struct PendingRequest {
     to: ReplicaKey,
     notice: ElectionRequest,
-    /// The node is not tried again after this time.
+    /// The deadline for retrying the request.
     until: Instant,
 }
 
@@ -83,7 +81,7 @@ struct PeerChannel {
 pub(super) struct Peers {
     runtime: Handle,
     line: Arc<PeerChannel>,
-    /// The newest notice for each voter, and where the voter listens.
+    /// Each voter's address and latest pending election request.
     deliveries: BTreeMap<i32, (Address, watch::Sender<Option<PendingRequest>>)>,
 }
 
@@ -109,7 +107,7 @@ impl Peers {
         }
     }
 
-    /// Fetches records. The answer has the same `number`.
+    /// Sends a Fetch request. Its response is tagged with `number`.
     pub(super) fn fetch(&self, (host, port): Address, number: u64, asked: FetchAsked, high_watermark: Option<i64>) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
@@ -124,7 +122,8 @@ impl Peers {
         }));
     }
 
-    /// Fetches the part of a snapshot that begins at `position`. The answer has the same `number`.
+    /// Sends a FetchSnapshot request for the chunk at `position`. Its response is tagged with
+    /// `number`.
     pub(super) fn fetch_snapshot(&self, (host, port): Address, number: u64, epoch: i32, id: SnapshotId, position: u64) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
@@ -136,7 +135,7 @@ impl Peers {
         }));
     }
 
-    /// Tells the leader this voter's directory, address and levels of kraft.version.
+    /// Sends UpdateRaftVoter with this voter's directory id, endpoint and kraft.version range.
     pub(super) fn update_voter(&self, (host, port): Address, epoch: i32) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
@@ -165,7 +164,7 @@ impl Peers {
         self.send(leader, raft_rpc::remove_voter_request(&self.line.options, voter));
     }
 
-    /// Sends a request whose answer changes nothing here. Errors are logged.
+    /// Sends a fire-and-forget request, and logs any error.
     fn send<R: Request + Send + Sync + 'static>(&self, (host, port): Address, request: R) {
         let line = Arc::clone(&self.line);
         self.runtime.spawn(boxed(async move {
@@ -181,7 +180,7 @@ impl Peers {
     }
 }
 
-/// Delivers the notices for one voter, one after the other.
+/// Sends one voter's election requests sequentially.
 async fn run_delivery_loop(line: Arc<PeerChannel>, address: Address, mut deliveries: watch::Receiver<Option<PendingRequest>>) {
     while deliveries.changed().await.is_ok() {
         loop {
@@ -203,7 +202,7 @@ async fn run_delivery_loop(line: Arc<PeerChannel>, address: Address, mut deliver
 }
 
 impl PeerChannel {
-    /// Sends a notice and passes the answer on. Returns whether there was one.
+    /// Sends an election request and forwards the response. Returns false if none arrived.
     async fn notify(&self, to: ReplicaKey, address: &Address, notice: &ElectionRequest) -> bool {
         let (host, port) = (address.0.as_str(), address.1);
         let answered = match notice {
@@ -279,7 +278,7 @@ impl PeerChannel {
     }
 
     fn tell(&self, leader: Option<(i32, Address)>, content: ResponseBody) {
-        // The thread has ended if nobody needs it any more.
+        // Drop the response if the quorum thread has already exited.
         if let Some(thread) = self.thread.upgrade() {
             let _ = thread.send(Message::Raft(RaftMessage::Answer(PeerResponse { leader, content })));
         }

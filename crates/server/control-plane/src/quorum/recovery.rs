@@ -1,8 +1,7 @@
 //! Builds an image and the history of the voters from the metadata log and its snapshots.
 //!
-//! Invariant: nothing here writes. At the start, this code reads the log's files before the log is
-//! recovered, and stops where recovery would truncate the log. So a directory that this build cannot
-//! serve does not change.
+//! Invariant: this module is read-only. At startup it reads the log before recovery, and stops
+//! where recovery would truncate. An unsupported directory is therefore never modified.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -40,7 +39,6 @@ impl RecoveredMetadata {
         self.loader.last_offset() + 1
     }
 
-    /// Replaces the state by the one in a snapshot.
     pub(super) fn load_snapshot(&mut self, snapshots: &SnapshotFiles, id: SnapshotId) -> Result<(), QuorumError> {
         let snapshot = snapshots.read(id)?;
         let mut records = Vec::with_capacity(snapshot.values.len());
@@ -76,8 +74,7 @@ impl RecoveredMetadata {
         Ok(Some((id, snapshot)))
     }
 
-    /// Replays the log in `dir` that follows `snapshot`, which must be loaded. `None` if the log has
-    /// no snapshot.
+    /// Replays the log in `dir` on top of `snapshot`, if any, which must already be loaded.
     pub(super) fn load_log(&mut self, dir: &Path, snapshot: Option<SnapshotId>) -> Result<LogAfterSnapshot, QuorumError> {
         segments::read(dir, snapshot.unwrap_or(SnapshotId { end_offset: 0, epoch: 0 }), |batch| self.load_batch(batch))
     }

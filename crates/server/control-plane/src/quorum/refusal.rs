@@ -18,8 +18,7 @@ pub enum Refusal {
     ZooKeeperMigration { state: i8 },
 }
 
-/// The states of a ZooKeeper migration in which a node may start: there was no migration, or it is
-/// complete.
+/// The ZooKeeper migration states that allow startup: none, or completed.
 const SUPPORTED_MIGRATION_STATES: [i8; 2] = [0, 3];
 
 /// Checks whether this build can serve a cluster with this image.
@@ -35,7 +34,7 @@ pub(super) fn check(image: &MetadataImage) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Checks whether this build can serve a cluster that begins with these records.
+/// Checks that this build supports these bootstrap records.
 pub(super) fn check_bootstrap(records: &[VersionedRecord]) -> Result<(), Refusal> {
     records.iter().try_for_each(|versioned| match &versioned.record {
         MetadataRecord::FeatureLevel(record) => check_feature_level(&record.name, record.feature_level),

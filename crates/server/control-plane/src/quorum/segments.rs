@@ -1,10 +1,8 @@
-//! Finds the part of the metadata log on disk that continues the newest snapshot, and removes the
-//! rest.
+//! Finds the metadata log segments that follow the latest snapshot, and removes the others.
 //!
-//! A kill or a power cut can interrupt the installation of a snapshot, a truncation or the cleaning
-//! of the log, and keep any subset of the segments that were to go. So neither the length of the
-//! log nor the names of its files prove that it belongs to the snapshot. Source:
-//! `KafkaRaftLog.truncateToLatestSnapshot`.
+//! A crash during snapshot installation, truncation or log cleaning can leave any subset of the
+//! obsolete segments. So neither the log's length nor its file names prove that it matches the
+//! snapshot. Source: `KafkaRaftLog.truncateToLatestSnapshot`.
 //!
 //! Invariant: a record after the snapshot counts only if the log has the snapshot's last record,
 //! with the same epoch, or begins where the snapshot ends. Invariant: [`read`] changes nothing.
@@ -20,23 +18,22 @@ use ottla_log::storage::inspect::{InspectError, LogFile};
 
 use super::QuorumError;
 
-/// The part of the log that continues a snapshot.
 #[derive(Debug)]
 pub(super) struct LogAfterSnapshot {
-    /// The base offset of its first segment, or the snapshot's end if it has none.
+    /// The first segment's base offset, or the snapshot's end offset if there is no segment.
     pub(super) start_offset: i64,
-    /// The offset after its last record.
+    /// The log end offset.
     pub(super) end_offset: i64,
     /// The size of the batches after the snapshot.
     pub(super) size_bytes: u64,
-    /// The segments that do not belong to it, oldest first.
+    /// The obsolete segments to remove, oldest first.
     surplus: Vec<PathBuf>,
     /// The closed segments with trailing garbage, each with its valid size.
     overlong: Vec<(PathBuf, u64)>,
 }
 
 impl LogAfterSnapshot {
-    /// Removes leftover segments and bytes, which recovery would adopt or truncate at.
+    /// Removes obsolete segments and trailing garbage, which would mislead log recovery.
     pub(super) fn remove_leftovers(&self, dir: &Path) -> Result<(), StorageError> {
         for (path, size_bytes) in &self.overlong {
             let file = fs::open_for_writing(path)?;
@@ -46,7 +43,7 @@ impl LogAfterSnapshot {
         if self.surplus.is_empty() {
             return Ok(());
         }
-        // The last process may have ended before the name of its newest snapshot was durable.
+        // Sync first, because the latest snapshot's rename may not be durable after a crash.
         fs::sync_dir(dir)?;
         for path in self.surplus.iter().rev() {
             tracing::info!(path = %path.display(), "deleting a segment that does not continue the newest metadata snapshot");
@@ -56,15 +53,14 @@ impl LogAfterSnapshot {
     }
 }
 
-/// Segments that follow each other without a gap.
 struct ContiguousSegments {
-    /// The index of the first one.
+    /// The index of the first segment in this run.
     first: usize,
     start_offset: i64,
     end_offset: i64,
-    /// Whether the records from the snapshot's end on follow from the snapshot.
+    /// Whether these segments are a valid continuation of the snapshot.
     continues: bool,
-    /// For each segment, the size of its whole batches if the file is longer.
+    /// Each segment's valid size, or `None` if it has no trailing garbage.
     lengths: Vec<Option<u64>>,
 }
 
@@ -88,7 +84,7 @@ pub(super) fn read(
             if *base_offset > snapshot.end_offset || size_bytes > 0 {
                 break;
             }
-            // The snapshot holds everything up to this segment, so nothing is missing.
+            // The gap is harmless, because the snapshot covers everything before this segment.
             (run, is_stale) = (ContiguousSegments::new(index, *base_offset, snapshot), false);
         }
         let file = LogFile::open(path)?;

@@ -17,13 +17,13 @@ use ottla_log::storage::fs;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::Batches;
 
-/// The first batch of a snapshot, which names the voters too, is not larger than this.
+/// The maximum size of a snapshot's first batch, which includes the voter set.
 const MAX_HEADER_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone)]
 pub(super) struct SnapshotFiles {
     dir: PathBuf,
-    /// A corrupt snapshot, until one with at least its end offset is written.
+    /// A snapshot known to be corrupt, until an equal or newer snapshot replaces it.
     damaged: Arc<Mutex<Option<SnapshotId>>>,
 }
 
@@ -37,8 +37,7 @@ pub enum SnapshotFileError {
 }
 
 impl SnapshotFiles {
-    /// Returns the snapshots in the directory of the metadata log. The directory need not exist
-    /// yet.
+    /// Creates a handle for the snapshots in `dir`, which need not exist yet.
     pub(super) fn new(dir: PathBuf) -> SnapshotFiles {
         SnapshotFiles { dir, damaged: Arc::default() }
     }
@@ -80,7 +79,7 @@ impl SnapshotFiles {
         read
     }
 
-    /// Returns whether a snapshot's bytes are corrupt or unreadable. The feed then writes another.
+    /// Returns whether a snapshot is corrupt or unreadable, and if so schedules a replacement.
     pub(super) fn is_damaged(&self, id: SnapshotId) -> bool {
         if *self.damaged.lock() == Some(id) {
             return true;
@@ -99,7 +98,7 @@ impl SnapshotFiles {
         is_damaged
     }
 
-    /// Returns whether a snapshot that ends at `end_offset` is needed in place of a damaged one.
+    /// Returns whether a new snapshot at `end_offset` would replace a corrupt snapshot.
     pub(super) fn awaits_replacement(&self, end_offset: i64) -> bool {
         self.damaged.lock().is_some_and(|id| id.end_offset <= end_offset)
     }
@@ -141,7 +140,7 @@ impl SnapshotFiles {
         Ok(())
     }
 
-    /// Begins a snapshot that arrives in parts.
+    /// Creates a partial snapshot file, to be written in chunks.
     pub(super) fn begin(&self, id: SnapshotId) -> Result<PartialSnapshot, StorageError> {
         let path = self.dir.join(id.file_name());
         let part = fs::with_suffix(&path, ".part");
@@ -149,8 +148,8 @@ impl SnapshotFiles {
         Ok(PartialSnapshot { id, file: fs::open_or_create(&part)?, path, part, size_bytes: 0, is_finished: false })
     }
 
-    /// Deletes the snapshots that end before `offset`. A leader takes its oldest snapshot for the
-    /// one at the start of its log, so it must have none that the log does not continue.
+    /// Deletes the snapshots that end before `offset`. A leader assumes that its oldest snapshot is
+    /// contiguous with the log, so older snapshots must not remain.
     pub(super) fn delete_before(&self, offset: i64) -> Result<(), StorageError> {
         let older: Vec<_> = self.list()?.into_iter().filter(|(id, _)| id.end_offset < offset).collect();
         if !older.is_empty() {
@@ -178,7 +177,7 @@ impl PartialSnapshot {
         Ok(())
     }
 
-    /// Reads what has arrived.
+    /// Parses the bytes received so far.
     pub(super) fn read(&self) -> Result<Snapshot, SnapshotFileError> {
         read_snapshot(&self.part)
     }
@@ -201,7 +200,6 @@ impl Drop for PartialSnapshot {
     }
 }
 
-/// Reads a file in the form of a snapshot.
 pub(super) fn read_snapshot(path: &Path) -> Result<Snapshot, SnapshotFileError> {
     let bytes = Bytes::from(fs::read(path)?);
     Snapshot::parse(&bytes).map_err(|source| SnapshotFileError::Malformed { path: path.to_owned(), source })

@@ -2,7 +2,7 @@
 //! listener, so in a larger cluster it would wait for votes forever or fork the metadata log. A
 //! node must also not bootstrap a cluster that already exists.
 //!
-//! The quorum refuses the metadata directory before it writes anything there.
+//! These checks run before anything is written to the metadata directory.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -16,11 +16,10 @@ use ottla_wire::protocol::messages::LeaderChangeMessage;
 
 use super::metadata_log::METADATA_DIR;
 
-/// The file in the log's directory which says that the cluster has another quorum. Apache Kafka
-/// ignores it.
+/// The marker file that records that the cluster has another quorum. Apache Kafka ignores it.
 const OTHER_QUORUM_MARKER_FILE: &str = "other-quorum";
 
-/// The node belongs to a cluster of several nodes.
+/// The error for a standalone node whose data belongs to a multi-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{found}; {advice}")]
 pub struct OtherNodes {
@@ -37,9 +36,9 @@ impl OtherNodes {
     }
 }
 
-/// Returns why the only voter of the log in `dir` must stop: `leader_id` leads the cluster's real
-/// quorum. The reason is stored, because with each restart the node would serve an empty cluster for
-/// a moment, and raise its epoch towards that of the real one.
+/// Persists that `leader_id` leads the cluster's real quorum, and returns the error that stops this
+/// single voter. Without the marker, each restart would briefly serve an empty cluster and bump
+/// this node's epoch towards the real quorum's epoch.
 pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNodes {
     if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM_MARKER_FILE), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
         tracing::error!(%error, "failed to write the marker file for a conflicting quorum");
@@ -47,7 +46,7 @@ pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNode
     other_quorum_error(dir)
 }
 
-/// Checks that no leader of another quorum has claimed the node whose log is in `dir`.
+/// Fails if `dir` has the marker left by contact with another quorum's leader.
 pub(super) fn check_no_other_quorum(dir: &Path) -> Result<(), OtherNodes> {
     if fs::exists(&dir.join(OTHER_QUORUM_MARKER_FILE)) { Err(other_quorum_error(dir)) } else { Ok(()) }
 }
@@ -65,7 +64,7 @@ fn other_quorum_error(dir: &Path) -> OtherNodes {
     }
 }
 
-/// Checks that `quorum-state`, the file at `path`, names no other node.
+/// Checks that the `quorum-state` file mentions no other node.
 pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32], node_id: i32) -> Result<(), OtherNodes> {
     let others = |ids: &[i32]| ids.iter().any(|&id| id != node_id);
     let found = match (state.leader_id, state.voted) {
@@ -77,8 +76,8 @@ pub(super) fn check_quorum_state(path: &Path, state: &QuorumState, voters: &[i32
     Err(OtherNodes::with_default_advice(format!("{} {found}, and this is node {node_id}", path.display())))
 }
 
-/// Checks that this node was the only voter when the last leader was elected. With kraft.version 0
-/// the log does not contain the voters themselves, but the record of the election names them.
+/// Checks that this node was the only voter in the last election. Under kraft.version 0, the
+/// LeaderChange record is the log's only list of voters.
 pub(super) fn check_last_election(dir: &Path, election: &LeaderChangeMessage, node_id: i32) -> Result<(), OtherNodes> {
     let voters: BTreeSet<i32> = election.voters.iter().map(|voter| voter.voter_id).chain([election.leader_id]).collect_set();
     check_voters(dir, &voters, node_id)
@@ -93,8 +92,8 @@ pub(super) fn check_voters(dir: &Path, voters: &BTreeSet<i32>, node_id: i32) -> 
     Err(OtherNodes::with_default_advice(found))
 }
 
-/// Returns the refusal of a directory that was formatted without voters. Such a node gets the
-/// voters from the controllers of its cluster, unless the properties name them.
+/// Returns the error for a directory that was formatted without voters. Such a node needs static
+/// voters or an existing quorum to join.
 pub(super) fn no_voters_error(dir: &Path, node_id: i32) -> OtherNodes {
     OtherNodes {
         found: format!("{} was formatted without controllers, to join those of a cluster", dir.display()),
@@ -119,8 +118,8 @@ pub(super) fn check_no_partitions(dir: &Path, log_dirs: &[PathBuf]) -> Result<()
     })
 }
 
-/// Checks that the cluster has no other brokers. A broker that is fenced and has no replicas does
-/// not count, because it has very probably been removed for good.
+/// Checks that the cluster has no other brokers. Fenced brokers without replicas are ignored,
+/// because they were most likely decommissioned.
 pub(super) fn check_brokers(dir: &Path, image: &MetadataImage, node_id: i32) -> Result<(), OtherNodes> {
     let registered: BTreeSet<i32> = image.cluster.brokers.keys().copied().filter(|&id| id != node_id).collect_set();
     if registered.is_empty() {

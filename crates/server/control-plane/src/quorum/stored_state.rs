@@ -27,18 +27,18 @@ use super::{QuorumError, QuorumOptions, refusal, sole_node};
 /// The file with the epoch, its leader and this node's vote.
 pub(super) const QUORUM_STATE: &str = "quorum-state";
 
-/// The content of a metadata directory that this node can serve.
+/// The validated content of a metadata directory.
 pub(super) struct StoredQuorum {
     pub(super) meta: MetaProperties,
     pub(super) metadata_dir: PathBuf,
     pub(super) local: ReplicaKey,
     pub(super) snapshots: SnapshotFiles,
-    /// Oldest first.
+    /// The snapshots on disk, oldest first.
     pub(super) snapshot_ids: Vec<SnapshotId>,
     /// The state at the end of the log.
     pub(super) whole: RecoveredMetadata,
-    /// The newest state that is known to be committed. In a quorum of several that is the one in
-    /// the newest snapshot, because a leader may still truncate the records after it.
+    /// The latest state known to be committed. With several voters this is the latest snapshot,
+    /// because later records may still be truncated.
     pub(super) committed: RecoveredMetadata,
     pub(super) committed_offset: CommittedOffset,
     pub(super) read: LogAfterSnapshot,
@@ -46,7 +46,7 @@ pub(super) struct StoredQuorum {
     pub(super) quorum_state: Option<QuorumState>,
 }
 
-/// What the rest of a node learns from the metadata directory before the quorum runs.
+/// The metadata available to the rest of the node before the quorum starts.
 pub struct StoredMetadata {
     pub image: MetadataImage,
     pub users: ScramImage,
@@ -61,14 +61,14 @@ pub(super) fn scram_users(image: &MetadataImage, bootstrap: &[VersionedRecord]) 
     }
     let mut formatted = MetadataDelta::new(Arc::default());
     for versioned in bootstrap {
-        // The record of a user cannot fail, and the controller reports any other that does.
+        // Ignore errors: SCRAM records cannot fail, and the controller reports other failures.
         let _ = formatted.replay(&versioned.record);
     }
     formatted.next().scram.clone()
 }
 
 impl StoredQuorum {
-    /// `log_dirs` are the directories for partitions.
+    /// Reads and validates the metadata directory. `log_dirs` are the data directories.
     pub(super) fn read(options: &QuorumOptions, log_dirs: &[PathBuf]) -> Result<StoredQuorum, QuorumError> {
         let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
         let meta = MetaProperties::read(dir)?.ok_or_else(|| QuorumError::NotFormatted(dir.clone()))?;
@@ -78,8 +78,8 @@ impl StoredQuorum {
 
         sole_node::check_no_other_quorum(&metadata_dir)?;
         let quorum_state_path = metadata_dir.join(QUORUM_STATE);
-        // A node that waits for its cluster's controllers has this file too, but without a leader,
-        // a vote or voters.
+        // A node that never joined also has a `quorum-state` file, but with no leader, vote or
+        // voters.
         let mut was_voter = false;
         let quorum_state = match fs::read_if_exists(&quorum_state_path)? {
             Some(content) => {
@@ -169,8 +169,7 @@ fn has_other_controllers(options: &QuorumOptions, local: ReplicaKey, metadata: &
     }
 }
 
-/// Returns the voters of a cluster of kraft.version 0, whose log does not name them. `None` if this
-/// node has to ask the bootstrap servers.
+/// Returns the static voters (kraft.version 0), or `None` to use the bootstrap servers.
 fn configured_voters(options: &QuorumOptions, metadata: &RecoveredMetadata, was_voter: bool) -> Result<Option<VoterSet>, QuorumError> {
     let (dir, node_id) = (&options.metadata_log_dir, options.node_id);
     if options.joins_others && !options.static_voters.is_empty() {
@@ -210,9 +209,8 @@ fn check_voters(options: &QuorumOptions, local: ReplicaKey, metadata: &Recovered
     }
 }
 
-/// Returns the records that the format step wrote for a new cluster. Kafka 4.4 puts them into
-/// the snapshot at offset 0 (KIP-1170). Earlier releases and ottla give them a file of their own,
-/// which every release reads.
+/// Reads a new cluster's bootstrap records. Kafka 4.4 stores them in the snapshot at offset 0
+/// (KIP-1170). Earlier releases and ottla use a separate file, which every release reads.
 fn bootstrap_records(dir: &Path) -> Result<Vec<VersionedRecord>, QuorumError> {
     let first_snapshot = dir.join(METADATA_DIR).join(SnapshotId { end_offset: 0, epoch: 0 }.file_name());
     let records = if fs::exists(&first_snapshot) { read_records(&first_snapshot)? } else { Vec::new() };

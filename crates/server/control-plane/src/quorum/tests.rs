@@ -16,7 +16,6 @@ use super::*;
 use crate::config::{BrokerConfig, DynamicConfig, NodeConfigSchema};
 use crate::controller_link::link::connection_options;
 
-/// Records what is published.
 #[derive(Default)]
 struct RecordingPublisher {
     published: Mutex<Vec<(i64, Vec<String>)>>,
@@ -33,7 +32,7 @@ impl Publisher for RecordingPublisher {
     }
 }
 
-/// The quorum of a node over a directory, without the rest of the node.
+/// A test node that runs only the quorum.
 struct Node {
     handle: ControllerHandle,
     cache: Arc<MetadataCache>,
@@ -203,8 +202,7 @@ async fn snapshots_replace_the_log() {
 
 #[tokio::test]
 async fn a_node_starts_from_a_live_copy_of_its_directory() {
-    // When a node is killed, its files stay as they are. A copy between two operations has the same
-    // effect.
+    // Simulate a kill by copying the directory between two operations.
     let dir = tempfile::tempdir().expect("temporary directory");
     let policy = SnapshotPolicy { max_new_record_bytes: 800, ..SnapshotPolicy::default() };
     let node = Node::start(dir.path(), 7, policy, -1).expect("started");
@@ -213,7 +211,7 @@ async fn a_node_starts_from_a_live_copy_of_its_directory() {
         let copy = tempfile::tempdir().expect("temporary directory");
         copy_dir(dir.path(), copy.path());
         if i % 2 == 1 {
-            // The last write is incomplete.
+            // Simulate a torn last write.
             let log = copy.path().join(METADATA_DIR).join("00000000000000000000.log");
             let mut bytes = std::fs::read(&log).expect("read");
             bytes.extend_from_slice(&[0, 0, 0, 0, 0, 0, 0, 99, 0, 0, 1]);
@@ -228,8 +226,7 @@ async fn a_node_starts_from_a_live_copy_of_its_directory() {
     node.handle.close().await;
 }
 
-/// Copies a directory while a node writes to it. If a file is renamed after the listing and before
-/// its copy, the copy would mix two states, so the function starts again.
+/// Copies a live node's directory. Restarts the copy if a file is renamed concurrently.
 fn copy_dir(from: &Path, to: &Path) {
     loop {
         match try_copy_dir(from, to) {

@@ -3,12 +3,12 @@
 //! "Committed" has the same meaning as in Raft: a majority of the voters has synced the record to
 //! disk. If this node is the only voter, a record is committed when this node's fsync has returned.
 //!
-//! Invariant: an answer is sent after its records and those of every earlier operation are
-//! committed. Invariant: operations that wait at the same time share one
-//! fsync. Invariant: only an append may fail because the disk is full. Its operation is then
-//! refused with KAFKA_STORAGE_ERROR, and nothing has changed. After any other disk error the
-//! content of the disk is unknown, so the node stops. Invariant: the thread waits for its own disk
-//! and for nothing else, or the other voters would think that it is dead.
+//! Invariant: a response is sent after its records and those of every earlier operation are
+//! committed. Invariant: operations that wait at the same time share one fsync. Invariant: only an
+//! append may fail because the disk is full. Its operation is then refused with
+//! KAFKA_STORAGE_ERROR, and nothing has changed. After any other disk error the content of the disk
+//! is unknown, so the node stops. Invariant: the thread waits for its own disk and for nothing
+//! else, or the other voters would think that it is dead.
 
 mod activation;
 mod answering;
@@ -62,22 +62,21 @@ use super::stored_state::QUORUM_STATE;
 use super::event_log::QuorumEventLog;
 use super::{BrokerOptions, QuorumError};
 
-/// The largest number of operations that share one fsync.
+/// The maximum number of operations that share one fsync.
 const MAX_OPERATIONS_PER_COMMIT: usize = 256;
 /// How often old snapshots are deleted.
 const CLEANING_INTERVAL_MS: u64 = 60_000;
 /// The timeout for each step of a leader's shutdown: replication, then EndQuorumEpoch.
 const RESIGNATION_TIMEOUT_MS: u64 = 1000;
 
-/// Receives the committed records. During the start the records go directly to the feed, so that
-/// everything is published before the node continues. Later they go to the feed's thread.
+/// The destination for committed records. During startup they are published inline, so that the
+/// node waits for them. Afterwards they are sent to the publisher thread.
 enum FeedHandle {
     Starting(Box<MetadataFeed>),
     Running { sender: Sender<CommitNotification>, thread: JoinHandle<()> },
     Closed,
 }
 
-/// The state of the thread's shutdown.
 struct ShutdownState {
     reply: oneshot::Sender<()>,
     /// The number of outstanding EndQuorumEpoch responses. `None` before resigning.
@@ -101,7 +100,7 @@ pub(super) struct QuorumThread {
     pub(super) leader: watch::Sender<QuorumLeader>,
     pub(super) kraft_version: Arc<AtomicI16>,
     pub(super) failure: watch::Sender<Option<String>>,
-    /// How many leaders this node has refused because they lack committed records.
+    /// The number of leaders that this node rejected for lacking committed records.
     pub(super) refused_leaders: Arc<AtomicU64>,
     pub(super) measuring: Arc<MetricsRecorder>,
 
@@ -110,7 +109,8 @@ pub(super) struct QuorumThread {
     controller: ControllerParameters,
     pub(super) broker_epoch: Arc<AtomicI64>,
 
-    /// `None` outside of a tokio runtime, where only a quorum of this node alone can run.
+    /// The peer connections. `None` outside a tokio runtime, which allows only a single-node
+    /// quorum.
     peers: Option<Peers>,
     endpoint: VoterEndpoint,
     /// `controller.quorum.bootstrap.servers`.
@@ -118,32 +118,32 @@ pub(super) struct QuorumThread {
     /// `controller.quorum.voters`.
     static_voters: Option<VoterSet>,
     election_timeout: Duration,
-    /// The pause after the first fetch that fails (`controller.quorum.retry.backoff.ms`).
+    /// The initial backoff after a failed fetch (`controller.quorum.retry.backoff.ms`).
     retry_backoff_ms: u64,
-    /// Whether the node has the role in which it may vote.
+    /// Whether the node has the controller role.
     is_controller: bool,
     auto_join: bool,
     /// The monotonic time (ms) of the next check of this node's entry in the voter set.
     next_vote_check_ms: u64,
-    /// How often this node has asked for pre-votes since it last had a leader.
+    /// The number of pre-vote rounds since this node last had a leader.
     rounds_without_leader: u64,
-    /// The last leader that another node named, and its address.
+    /// The id and address of the last leader that a peer reported.
     named_leader: Option<(i32, Address)>,
     fetching: FetchState,
     waiting_fetches: Vec<WaitingFetch>,
-    /// The offset of the last change of the voters, while its request waits for the answer.
+    /// The pending voter change: its record's offset and its response channel.
     voter_change: Option<(i64, oneshot::Sender<Result<(), VoterChangeRefusal>>)>,
 
-    /// The high watermark that the feed knows.
+    /// The last high watermark sent to the publisher thread.
     published_high_watermark: i64,
-    /// Nothing is published before this offset is committed, so that the first image is not an old
-    /// one. `None` until a leader has named its high watermark.
+    /// Publishing waits until this offset is committed, so that the first image is not stale.
+    /// `None` until a leader has reported its high watermark.
     first_image_offset: Option<i64>,
     /// When a new leader stops waiting for the feed's image, in monotonic milliseconds.
     image_deadline_ms: Option<u64>,
     /// Sends messages to this thread.
     own_sender: Weak<Sender<Message>>,
-    /// The next commit writes this state to disk.
+    /// The quorum state to persist with the next commit.
     unwritten_state: Option<QuorumState>,
     next_cleaning_ms: u64,
     /// How long batches took to become durable.
@@ -151,7 +151,7 @@ pub(super) struct QuorumThread {
     closing: Option<ShutdownState>,
 }
 
-/// A quorum that is open but does not run yet: the parts with which its thread begins.
+/// A quorum that was opened but not started: the initial state of its thread.
 pub(super) struct OpenedQuorum {
     pub(super) node_id: i32,
     pub(super) clock: Arc<dyn Clock>,
@@ -159,7 +159,7 @@ pub(super) struct OpenedQuorum {
     pub(super) engine: Engine,
     pub(super) log: MetadataLog,
     pub(super) committed_offset: CommittedOffset,
-    /// Contains only records that are committed.
+    /// The metadata built from committed records only.
     pub(super) metadata: RecoveredMetadata,
     pub(super) snapshots: SnapshotFiles,
     pub(super) policy: SnapshotPolicy,
@@ -253,7 +253,7 @@ impl QuorumThread {
         let (FeedHandle::Starting(feed), &ControllerState::Elected { epoch, .. }) = (&self.feed, &self.controlling) else {
             return Err(QuorumError::NotOnlyVoter { node_id: self.node_id });
         };
-        // All that is in the log of the only voter is committed.
+        // With a single voter, the entire log is committed.
         let (image, in_transaction) = (Arc::new(feed.metadata.loader.next().clone()), feed.metadata.loader.in_transaction());
         self.activate(epoch, image, in_transaction)?;
         if let Some(broker) = broker {
@@ -266,8 +266,8 @@ impl QuorumThread {
 
     fn register_broker(&mut self, broker: &BrokerOptions) -> Result<(), QuorumError> {
         let ControllerState::Active(active) = &mut self.controlling else { return Ok(()) };
-        // The process of the broker's last session no longer runs, so the session can end now.
-        // Differs: Kafka's combined node waits until the session expires if it was killed.
+        // The broker's previous process is dead, so expire its session now.
+        // Differs: a killed Kafka combined node waits for the session timeout.
         active.controller.expire_session(self.node_id);
         let registration = broker.registration_request(self.node_id);
         let response = active.execute(&registration.into(), &mut unlimited, usize::MAX, &mut self.log)?;
@@ -279,8 +279,7 @@ impl QuorumThread {
             return Err(QuorumError::RegistrationRefused { code });
         }
         self.broker_epoch.store(response.broker_epoch, Ordering::SeqCst);
-        // The heartbeat says that the broker has read all records. This becomes true with the next
-        // commit, which publishes them.
+        // Report the broker as caught up, which becomes true when the next commit publishes.
         let heartbeat = BrokerHeartbeatRequest {
             broker_id: self.node_id,
             broker_epoch: response.broker_epoch,
@@ -322,7 +321,7 @@ impl QuorumThread {
         Ok(self.log.close()?)
     }
 
-    /// Moves the feed to a thread of its own.
+    /// Moves metadata publishing to its own thread.
     fn start_feed(&mut self) -> Result<(), QuorumError> {
         let FeedHandle::Starting(mut feed) = std::mem::replace(&mut self.feed, FeedHandle::Closed) else { return Ok(()) };
         let (sender, committed) = mpsc::channel();
@@ -340,8 +339,7 @@ impl QuorumThread {
         Ok(())
     }
 
-    /// Waits until everything that is committed has been published. Returns an error if the feed's
-    /// thread has panicked.
+    /// Waits until all committed records are published. Fails if the publisher thread panicked.
     fn close_feed(&mut self) -> Result<(), QuorumError> {
         let FeedHandle::Running { sender, thread } = std::mem::replace(&mut self.feed, FeedHandle::Closed) else { return Ok(()) };
         drop(sender);
@@ -374,7 +372,7 @@ impl QuorumThread {
         }
     }
 
-    /// Schema validation and feature levels depend on the voters, which only the Raft engine knows.
+    /// Passes the voter set to the controller, which needs it for config and feature changes.
     fn maybe_update_voters(&mut self, operation: &Operation) {
         let needs_voters = matches!(
             operation,
@@ -462,7 +460,7 @@ impl QuorumThread {
         self.waiting_fetches.iter().map(|waiting| waiting.deadline_ms).fold(deadline, u64::min)
     }
 
-    /// Returns whether other nodes copy the log of this leader.
+    /// Returns whether any other node replicates this leader's log.
     fn has_followers(&self) -> bool {
         let (EpochState::Leader(leadership), Some(voters)) = (self.engine.state(), self.engine.voters().latest()) else { return false };
         voters.len() > 1 || leadership.observers(voters, self.clock.monotonic_ms()).next().is_some()
@@ -487,16 +485,16 @@ impl QuorumThread {
         self.commit()
     }
 
-    /// Tells the engine where the log of this leader ends now.
+    /// Notifies the Raft engine of the leader's new log end offset.
     fn appended(&mut self) -> Result<(), QuorumError> {
         let log_end = LogEnd { last_epoch: self.engine.epoch(), end_offset: self.log.end_offset() };
         if self.engine.is_leader() && self.engine.log_end() != log_end { self.handle(Event::Appended(log_end)) } else { Ok(()) }
     }
 
-    /// Syncs the log. Then publishes the records that are committed and sends their answers.
+    /// Syncs the log, then publishes the committed records and sends their responses.
     fn commit(&mut self) -> Result<(), QuorumError> {
         self.appended()?;
-        // The other replicas can write the records to their disks at the same time as this one.
+        // Serve fetches before the local fsync, so that followers sync in parallel.
         self.answer_waiting_fetches()?;
         let state = self.unwritten_state.take();
         if state.is_some() || !self.engine.is_flushed() {
@@ -530,11 +528,11 @@ impl QuorumThread {
         let mut commands = commands.into_iter().peekable();
         while let Some(command) = commands.next() {
             match command {
-                // Nothing relies on a state that is replaced at once.
+                // Skip a state that the next command overwrites.
                 Command::Persist(_) if matches!(commands.peek(), Some(Command::Persist(_))) => {}
-                // Differs: Kafka writes the state before the log. The only voter answers only when
-                // both are durable, and it can find out its epoch from its log. So it writes both
-                // at the same time.
+                // Differs: Kafka persists the state before the log. A single voter writes both
+                // together, because it responds only when both are durable and can recover its
+                // epoch from the log.
                 Command::Persist(state) if self.engine.is_only_voter() => self.unwritten_state = Some(state),
                 Command::Persist(state) => self.persist(state)?,
                 Command::AppendControl { epoch, records } => {
@@ -579,7 +577,7 @@ impl QuorumThread {
         Ok(())
     }
 
-    /// Returns where a voter, or the leader that another node has named, listens.
+    /// Returns the address of a voter, or of the leader that a peer reported.
     fn address_of(&self, id: i32) -> Option<Address> {
         let named = self.named_leader.as_ref().filter(|(leader, _)| *leader == id).map(|(_, address)| address.clone());
         named.or_else(|| {
@@ -589,9 +587,9 @@ impl QuorumThread {
     }
 
     fn notify(&mut self, voter: ReplicaKey, notice: ElectionRequest) {
-        // Differs: Kafka ignores controller.quorum.voters once the log names the voters. But only a
-        // leader can correct the log, so every second election tries the configured address. A node
-        // with another directory refuses the request.
+        // Differs: Kafka ignores controller.quorum.voters once the voters are in the log. But only
+        // a leader can fix a stale address there, so every second election tries the configured
+        // address. This is safe, because a node with a different directory id rejects the request.
         let is_turn_of_config = self.rounds_without_leader > 0 && self.rounds_without_leader.is_multiple_of(2);
         let configured =
             self.static_voters.as_ref().filter(|_| is_turn_of_config).and_then(|voters| voters.get(voter.id)?.endpoints.first());
@@ -605,7 +603,7 @@ impl QuorumThread {
     /// Durably writes `quorum-state`, before any other node learns of its content.
     fn persist(&mut self, state: QuorumState) -> Result<(), QuorumError> {
         self.unwritten_state = None;
-        // Only a new leader can cause a truncation, so the offset must be durable now.
+        // Sync the committed offset now, because a new leader may request a truncation.
         self.committed_offset.raise(self.engine.committed_offset())?;
         if state.leader_id.is_some() {
             self.committed_offset.sync()?;
@@ -621,13 +619,13 @@ impl QuorumThread {
     }
 
     fn refresh_snapshot_range(&mut self) -> Result<(), QuorumError> {
-        // The feed may have finished a snapshot after a newer one from the leader replaced the log.
+        // An old local snapshot may have completed after the leader's snapshot was installed.
         self.snapshots.delete_before(self.log.start_offset())?;
         self.engine.set_snapshots(self.snapshots.range()?);
         Ok(())
     }
 
-    /// Passes committed records to the feed, with the answers that waited for them.
+    /// Passes committed records and their pending responses to the publisher thread.
     fn publish(&mut self) -> Result<(), QuorumError> {
         self.event_log.tell(&self.engine);
         self.answer_voter_change();
@@ -655,7 +653,7 @@ impl QuorumThread {
     /// Publishes changes of the leader and the kraft.version to the rest of the node.
     fn publish_leader(&self) {
         self.kraft_version.store(self.engine.voters().kraft_version(), Ordering::Relaxed);
-        // A leader that has resigned is still the leader of its epoch, but serves nobody.
+        // Report no leader after resigning, although the epoch's leader id is unchanged.
         let id = self.engine.leader_id().filter(|_| !matches!(self.engine.state(), EpochState::Resigned { .. }));
         let address = id.filter(|&id| id != self.node_id).and_then(|id| self.address_of(id));
         let leader = QuorumLeader { id: id.unwrap_or(-1), epoch: self.engine.epoch(), address };
@@ -663,7 +661,7 @@ impl QuorumThread {
     }
 }
 
-/// Stores the reason why the node must stop, unless there is one already.
+/// Stores the fatal error that stops the node. Only the first error is kept.
 fn report_fatal_error(failure: &watch::Sender<Option<String>>, error: &QuorumError) {
     failure.send_if_modified(|reason| {
         let is_first = reason.is_none();

@@ -15,7 +15,7 @@ use crate::config::schema_validation::{REGISTRY_URL, settings};
 type Properties = BTreeMap<String, String>;
 
 static VALIDATOR: OnceLock<Box<dyn Validator>> = OnceLock::new();
-/// How to open the registry of `--with schema-registry` once it runs, and the user's settings.
+/// The validator factory and user settings for the co-located registry (`--with schema-registry`).
 static COLOCATED_SETUP: OnceLock<(ValidatorFactory, Properties)> = OnceLock::new();
 
 /// Sets up validation before registration. A configured URL overrides a co-located registry.
@@ -28,7 +28,7 @@ pub fn init_validator(open: ValidatorFactory, properties: &Properties, has_own: 
     }
 }
 
-/// Logs the warnings that [`init_validator`] would for a node without a registry of its own.
+/// Logs the same warnings as [`init_validator`] on a node without a co-located registry.
 pub fn log_config_warnings(open: ValidatorFactory, properties: &Properties) {
     try_open(open, &settings(properties));
 }
@@ -49,8 +49,8 @@ pub fn use_colocated_registry(own: &Properties) {
     }
 }
 
-/// A mistake does not stop the node, because files from Confluent have these settings even if no topic
-/// needs them. The node then refuses validation, or the records that need it.
+/// Creates the validator. Errors are not fatal, because Confluent configs include these settings
+/// even when unused. The node then rejects enabling validation, and records that require it.
 fn try_open(open: ValidatorFactory, settings: &Properties) -> Option<Box<dyn Validator>> {
     if !settings.contains_key(REGISTRY_URL) {
         if !settings.is_empty() {
@@ -73,12 +73,12 @@ pub fn warn_rate_limited(line: &str) {
     }
 }
 
-/// Returns the feature with which the node registers if it has a registry, or is about to.
+/// Returns the feature to advertise if a schema registry is configured or starting.
 pub(crate) fn supported_feature() -> Option<(&'static str, VersionRange)> {
     (VALIDATOR.get().is_some() || COLOCATED_SETUP.get().is_some()).then_some((VALIDATION_FEATURE, VersionRange::new(0, 1)))
 }
 
-/// Returns the validator, or why there is none.
+/// Returns the validator, or the reason that it is unavailable.
 pub fn validator() -> Result<&'static dyn Validator, &'static str> {
     match (VALIDATOR.get(), COLOCATED_SETUP.get()) {
         (Some(validator), _) => Ok(&**validator),

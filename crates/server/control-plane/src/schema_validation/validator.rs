@@ -7,15 +7,14 @@ use ottla_controller::schema_validation::ValidationRules;
 use ottla_wire::protocol::batch::{BatchError, BatchView, DecompressionLimits};
 use tokio::time::Instant;
 
-/// Returns a validator for a node's settings without connecting, or what is wrong with them. It gives
-/// `warn` its lines for the log.
+/// Creates a validator from a node's settings, without connecting. `warn` receives log messages.
 pub type ValidatorFactory = fn(settings: &BTreeMap<String, String>, warn: fn(&str)) -> Result<Box<dyn Validator>, String>;
 
-/// A node's client of its registry.
+/// Validates records against a Schema Registry.
 pub trait Validator: Send + Sync {
     fn for_topic(&self, topic: &str, rules: ValidationRules) -> Box<dyn TopicValidator>;
 
-    /// Returns how many ids were looked up, and how many of those lookups have failed.
+    /// Returns the total and failed counts of schema id lookups.
     fn lookups(&self) -> (u64, u64);
 }
 
@@ -27,28 +26,28 @@ pub trait TopicValidator: Send + Sync {
 /// The parameters of one validation attempt.
 #[derive(Clone, Copy)]
 pub struct ValidationAttempt {
-    /// When the batch arrived. Older registry responses are never grounds for rejection.
+    /// When the batch arrived. Registry responses cached before this time cannot reject it.
     pub arrived: Instant,
     pub limits: DecompressionLimits,
     /// The maximum number of invalid records to report.
     pub max_errors: usize,
     /// Whether the check must be quick, because other requests wait for this thread.
     pub is_brief: bool,
-    /// Whether the verdict may be [`SchemaCheck::Pending`].
+    /// Whether the result may be [`SchemaCheck::Pending`].
     pub may_wait: bool,
 }
 
 pub enum SchemaCheck {
     Valid,
-    /// `errors` has the index and the reason of the first of `count` records.
+    /// `count` records are invalid. `errors` has the index and reason for the first few.
     Invalid {
         count: usize,
         errors: Vec<(i32, String)>,
     },
     /// A registry lookup is in progress. Await it and check again.
     Pending(Pin<Box<dyn Future<Output = ()> + Send>>),
-    /// Validation is impossible for now, for this reason.
+    /// Validation is temporarily unavailable. Holds the reason.
     Unavailable(String),
-    /// The check needs more time than the attempt has.
+    /// The validation would exceed this attempt's time budget.
     TooLong,
 }

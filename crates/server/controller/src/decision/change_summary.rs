@@ -1,6 +1,6 @@
 //! Summarizes metadata records as a count and a few examples for each kind of change.
 //!
-//! Invariant: no password, key or salt gets into the text, nor the value of an unknown config.
+//! Invariant: a summary never contains passwords, keys, salts or values of unknown configs.
 
 use std::collections::BTreeMap;
 use std::fmt::Arguments;
@@ -31,7 +31,7 @@ macro_rules! change_kinds {
             $($name,)*
         }
 
-        /// The words for each [`ChangeKind`].
+        /// The log text for each [`ChangeKind`].
         pub(crate) const WORDS: &[&str] = &[$($words,)*];
     };
 }
@@ -79,7 +79,6 @@ struct ChangeTally {
     examples: Vec<String>,
 }
 
-/// A summary of the changes in one decision.
 #[derive(Default)]
 pub(super) struct ChangeSummary {
     tallies: BTreeMap<ChangeKind, ChangeTally>,
@@ -88,8 +87,8 @@ pub(super) struct ChangeSummary {
 }
 
 impl ChangeSummary {
-    /// Returns `None` if the records do nothing that is worth a line. `is_from_leader` says that
-    /// their ISRs come from the partitions' leaders, so that even a new member has all records.
+    /// Summarizes `records`, or returns `None` if there is nothing to log. `is_from_leader` means
+    /// that partition leaders requested the ISRs, so new members are known to be caught up.
     pub(super) fn from_records(image: &MetadataImage, records: &[VersionedRecord], is_from_leader: bool) -> Option<ChangeSummary> {
         let mut change_kinds = ChangeSummary::default();
         // The number of new partitions of each topic, and their replication factor.
@@ -205,9 +204,9 @@ impl ChangeSummary {
                     self.add(ChangeKind::UnregisteredController, format_args!("{}", controller.controller_id));
                 }
             }
-            // The caller sums these up.
+            // The caller aggregates topic and partition records.
             MetadataRecord::Topic(_) | MetadataRecord::Partition(_) | MetadataRecord::PartitionChange(_) => {}
-            // These are bookkeeping, or only older controllers write them.
+            // Bookkeeping and legacy records are not logged.
             MetadataRecord::ProducerIds(_)
             | MetadataRecord::BeginTransaction(_)
             | MetadataRecord::EndTransaction(_)
@@ -229,7 +228,7 @@ impl ChangeSummary {
         if change.in_controlled_shutdown == 1 {
             self.add(ChangeKind::BeganShutdown, format_args!("{id}"));
         }
-        // An empty list means that the directories stay.
+        // An empty list means that the directories are unchanged.
         if !change.log_dirs.is_empty() {
             self.add_directories(ChangeKind::FailedDirectory, id, &broker.directories, &change.log_dirs);
         }
@@ -299,7 +298,7 @@ impl ChangeSummary {
             let is_clean = is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
             self.add(if is_clean { ChangeKind::Elected } else { ChangeKind::ElectedUnclean }, format_args!("{name}-{index} on broker {leader}"));
         }
-        // The ISR changes with every move that ends, and that is not a sign of trouble.
+        // Do not report the ISR change that normally accompanies a completed reassignment.
         let (Some(isr), None) = (&change.isr, &moved) else { return };
         if before.isr.iter().any(|id| !isr.contains(id)) {
             self.add(ChangeKind::ShrankIsr, format_args!("{name}-{index} to {isr:?}"));

@@ -1,10 +1,10 @@
-//! The lines that the decisions of the controller leave in the log.
+//! Tests of the log lines for controller decisions.
 
 use super::*;
 use crate::decision::{Decision, WORDS};
 use crate::operation::{EndedBroker, Operation, PeriodicTask};
 
-/// A cluster, and the texts of all its decisions.
+/// A test cluster that records its decision log lines.
 struct LoggedCluster {
     cluster: Cluster,
     texts: Vec<String>,
@@ -15,7 +15,7 @@ impl LoggedCluster {
         LoggedCluster { cluster: Cluster::new(brokers), texts: Vec::new() }
     }
 
-    /// Returns the line of an operation as `LEVEL text | cause | partitions`, or an empty one.
+    /// Runs an operation, and returns its log line (`LEVEL text | cause | partitions`) or "".
     fn decide(&mut self, operation: Operation) -> String {
         let records = self.cluster.controller.execute(&operation, &mut unlimited).records;
         self.commit(&operation, &records)
@@ -30,7 +30,7 @@ impl LoggedCluster {
         line
     }
 
-    /// Asserts the text for a record, whatever has caused it.
+    /// Asserts that `record` is logged as `text`.
     fn expect(&mut self, record: impl Into<MetadataRecord>, text: &str) {
         self.commit(&Operation::from(CreateAclsRequest::default()), &[VersionedRecord::new(record, 0)]);
         assert_eq!(self.texts.last().map(String::as_str), Some(text));

@@ -1,8 +1,8 @@
-//! A stopping broker hands many partitions over in steps.
+//! Tests of gradual partition handover during controlled shutdown.
 
 use super::*;
 
-/// Returns a cluster in which broker 1 has led 500 partitions, followed 500, and taken its first step.
+/// Broker 1 starts as leader of 500 partitions and follower of 500, then takes one handover step.
 fn cluster_with_stopping_broker() -> Cluster {
     let mut cluster = Cluster::new(&[1, 2, 3]);
     for (name, replicas) in [("followed", [2, 1]), ("led", [1, 2])] {

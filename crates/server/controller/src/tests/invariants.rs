@@ -36,8 +36,8 @@ impl ExecutedOperation {
         match &self.operation {
             // Each request gets a new block.
             Operation::AllocateProducerIds(_) => false,
-            // Each of these takes the next of several steps. If a reassignment elects a leader, for
-            // example, only the next change completes it.
+            // These operations advance one step at a time. For example, a reassignment that elects
+            // a leader is completed only by the next change.
             Operation::AlterPartitionReassignments(_) | Operation::BrokerHeartbeat(_) | Operation::Periodic(_) => false,
             _ => true,
         }
@@ -53,7 +53,7 @@ fn error_codes(response: &OperationResponse) -> Vec<i16> {
         Response::AlterConfigs(response) => response.responses.iter().map(|it| it.error_code).collect(),
         Response::AlterPartition(response) if response.error_code != 0 => vec![response.error_code],
         Response::AlterPartition(response) => {
-            // This error says that the change was made, and that it moved the leadership.
+            // NEW_LEADER_ELECTED counts as success, because the change was applied.
             let code = |code: i16| if code == ErrorCode::NewLeaderElected.code() { 0 } else { code };
             response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| code(it.error_code)).collect()
         }

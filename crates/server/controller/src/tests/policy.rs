@@ -64,7 +64,7 @@ fn restart_with(cluster: &mut Cluster, properties: &[(&str, &str)]) {
     cluster.controller.schema = Arc::new(LayeredSchema { file: properties });
 }
 
-/// Replaces all configs of the resource by one.
+/// Replaces all configs of the resource with a single config.
 fn replace_configs(cluster: &mut Cluster, resource: ConfigResource, name: &str, value: &str) -> ErrorCode {
     let configs = vec![AlterableConfig { name: name.to_owned(), value: Some(value.to_owned()), ..Default::default() }];
     let resource =
@@ -156,7 +156,7 @@ fn min_isr_policy_covers_future_brokers_but_not_removed_ones() {
     for (default, wanted) in [("1", POLICY_ERROR), ("2", ErrorCode::None)] {
         let mut cluster = Cluster::new(&[1, 2, 3]);
         restart_with(&mut cluster, &[("topic.policy.min.insync.replicas", "2")]);
-        // A request can set these only without ELR.
+        // A request can set per-broker values only while ELR is disabled.
         for (broker, value) in [("", default), ("1", "2"), ("2", "2"), ("3", "1")] {
             let resource = ConfigResource { type_: ConfigResourceType::Broker, name: broker.to_owned() };
             cluster.apply(&[config_record(&resource, config_names::MIN_ISR, Some(value.to_owned()))]);

@@ -1,6 +1,6 @@
-//! A simulation with a seed. It runs random valid and invalid operations of every kind on a cluster
-//! whose brokers start and stop and whose controller fails over. After each operation it checks
-//! every invariant in [`super::invariants`]. If a check fails, its message contains the seed.
+//! A seeded simulation that runs random valid and invalid operations with broker restarts and
+//! controller failovers. It checks [`super::invariants`] after each, and prints the seed on
+//! failure.
 
 use ottla_wire::common::histories;
 
@@ -22,7 +22,7 @@ struct Sim {
     cluster: Cluster,
     log: Vec<(i64, Vec<MetadataRecord>)>,
     now_ms: u64,
-    /// The number of each broker's current process.
+    /// Each broker's current incarnation number.
     incarnations: BTreeMap<i32, u64>,
 }
 
@@ -43,7 +43,7 @@ impl Sim {
         sim
     }
 
-    /// Executes `operation`, appends its records, and checks everything.
+    /// Executes `operation`, appends its records, and checks all invariants.
     fn perform(&mut self, operation: Operation) {
         let before = Arc::clone(self.cluster.controller.image());
         let limit = if self.random.one_in(4) { self.random.below(6) as usize } else { usize::MAX };
@@ -85,8 +85,7 @@ impl Sim {
         self.log.push((base_offset, records.iter().map(|record| record.record.clone()).collect()));
     }
 
-    /// Makes another node the active controller. It knows only what the snapshot and the log
-    /// contain.
+    /// Fails over to a new controller, which rebuilds its state from the snapshot and the log.
     fn fail_over(&mut self) {
         let (image, next_offset) = (Arc::clone(self.cluster.controller.image()), self.cluster.controller.next_offset());
         self.cluster.controller = controller(self.random.next_u64());
@@ -166,7 +165,7 @@ impl Sim {
         }
     }
 
-    /// Ends a broker's process, cleanly or not, and registers the next one.
+    /// Stops a broker, cleanly or not, and returns its next registration request.
     fn restart_broker(&mut self) -> BrokerRegistrationRequest {
         let id = self.pick(&BROKERS);
         if self.random.one_in(2) {
@@ -285,7 +284,7 @@ impl Sim {
         AlterPartitionReassignmentsRequest { topics: vec![topic], allow_replication_factor_change, ..Default::default() }
     }
 
-    /// A leader, or another broker in its place, asks for an ISR of any kind.
+    /// Generates an AlterPartition request with a random ISR, sometimes from a non-leader.
     fn alter_partition(&mut self) -> AlterPartitionRequest {
         use alter_partition_request::{BrokerState, PartitionData, TopicData};
         let (name, partition_index) = (self.pick(&TOPICS), self.random.below(2) as i32);

@@ -1,4 +1,4 @@
-//! The life of a delegation token.
+//! Tests of the delegation token lifecycle.
 
 use bytes::Bytes;
 use ottla_security::delegation_token::TokenKey;

@@ -29,7 +29,7 @@ fn config_map(configs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 impl Cluster {
-    /// Returns a cluster whose topic `a` checks whole values.
+    /// Creates a cluster with full value validation on topic `a`.
     fn with_validated_topic() -> Cluster {
         let mut cluster = Cluster::new(&[]);
         let mut request = registration(1, 1, -1);
@@ -40,7 +40,7 @@ impl Cluster {
         cluster
     }
 
-    /// Returns what a node has after it has loaded Apache Kafka's snapshot of this cluster.
+    /// Returns the image that a snapshot written by Apache Kafka would produce.
     fn image_from_kafka_snapshot(&self) -> Arc<MetadataImage> {
         let mut delta = MetadataDelta::new(Arc::default());
         for VersionedRecord { record, .. } in snapshot::records(self.controller.image()) {
@@ -57,7 +57,7 @@ impl Cluster {
         Arc::new(delta.next().clone())
     }
 
-    /// Lets a controller take over that has `image`. Returns the line that it logs.
+    /// Fails over to a controller that starts from `image`. Returns its log line.
     fn fail_over_with_image(&mut self, image: Arc<MetadataImage>) -> Option<String> {
         self.controller.load_snapshot(image, self.controller.next_offset());
         let records = self.controller.reconcile_backups();
@@ -72,7 +72,7 @@ impl Cluster {
         ErrorCode::from_code(response.responses[0].error_code)
     }
 
-    /// Sets a config as a controller does that knows no backups.
+    /// Sets a config without its backup entry, like an older controller.
     fn change_without_backup(&mut self, topic: &str, name: &str, value: &str) {
         self.apply(&[config_record(&ConfigResource::topic(topic), name, Some(value.to_owned()))]);
     }
@@ -185,7 +185,7 @@ fn no_request_changes_a_backup() {
 #[test]
 fn backup_records_do_not_count_toward_the_request_limit() {
     let mut cluster = Cluster::with_validated_topic();
-    // A topic takes a record, and so do its partition and its two configs.
+    // Each topic needs four records: the topic, its partition and two configs.
     let count = MAX_RECORDS_PER_OPERATION / 4;
     cluster.create((0..count).map(|index| topic_with_configs(&format!("t{index}"), &FULL_VALIDATION_CONFIGS)).collect());
     assert_eq!(cluster.backed_up_configs(), 2 * (count + 1));

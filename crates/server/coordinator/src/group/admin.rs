@@ -1,4 +1,4 @@
-//! Describes, lists and deletes groups for tools. Source: `describeGroups`, `listGroups` of
+//! DescribeGroups, ListGroups and DeleteGroups. Source: `describeGroups`, `listGroups` of
 //! `GroupMetadataManager`, `deleteGroups` of `GroupCoordinatorShard`.
 
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -39,8 +39,7 @@ impl GroupShard {
         }
     }
 
-    /// Returns the groups with one of these states and one of these types, in any letter case. An
-    /// empty filter accepts everything.
+    /// Lists the groups that match both filters, ignoring case. An empty filter matches all.
     pub fn list_groups(&self, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
         list_matching_groups(self.groups(), states_filter, types_filter)
     }

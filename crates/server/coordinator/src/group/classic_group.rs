@@ -82,15 +82,15 @@ pub struct ClassicGroupMember {
     pub member_id: String,
     pub group_instance_id: Option<String>,
     pub client_id: String,
-    /// The address in Java's format: `/127.0.0.1`.
+    /// The client's IP address in Java's format: `/127.0.0.1`.
     pub client_host: String,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
     pub protocol_type: String,
-    /// In the member's order of preference.
+    /// The supported protocols, most preferred first.
     pub protocols: Vec<MemberProtocol>,
     pub assignment: Bytes,
-    /// The member joined in this rebalance and has no response yet, so it has no session either.
+    /// Whether the member is still awaiting its first JoinGroup response, and so has no session.
     pub is_new: bool,
     pub(super) awaiting_join: Option<WaiterId>,
     pub(super) awaiting_sync: Option<WaiterId>,
@@ -114,8 +114,8 @@ impl ClassicGroupMember {
         self.protocols.iter().find(|p| p.name == protocol).map(|p| &p.metadata)
     }
 
-    /// Returns whether the member is exempt from heartbeats, because it waits for the coordinator.
-    /// A new member is not exempt, because it may have disappeared.
+    /// Returns whether the member is exempt from heartbeats because it is waiting for a coordinator
+    /// response. New members are never exempt, since the client may have disconnected.
     pub fn has_satisfied_heartbeat(&self) -> bool {
         !self.is_new && (self.is_awaiting_join() || self.is_awaiting_sync())
     }
@@ -143,7 +143,7 @@ pub struct ClassicGroup {
     pub(super) pending_sync_members: BTreeSet<String>,
     pub(super) awaiting_join: usize,
     pub(super) supported_protocols: HashMap<String, usize>,
-    /// `None` if unknown; the group may then read any topic.
+    /// `None` if the subscriptions are unknown, in which case any topic may be subscribed.
     pub(super) subscribed_topics: Option<BTreeSet<String>>,
     pub(super) new_member_added: bool,
 }
@@ -237,7 +237,7 @@ impl ClassicGroup {
         format!("{prefix}-{}-{}-{}-{}-{}", &hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..])
     }
 
-    /// Changes the state. Requests cannot cause an invalid transition, so one would be a bug here.
+    /// Changes the state. An invalid transition is a coordinator bug; no request can cause one.
     pub(super) fn transition_to(&mut self, now: Now, state: ClassicGroupState) {
         debug_assert!(state.may_follow(self.state), "invalid group state transition to {} from {}", state, self.state);
         self.previous_state = self.state;
@@ -318,8 +318,8 @@ impl ClassicGroup {
         Some(())
     }
 
-    /// Replaces a static member's id. Requests that wait under the old id are fenced. The member
-    /// keeps its assignment. Returns `None` if the old member is unknown.
+    /// Gives a static member a new member id, keeping its assignment, and fences requests parked
+    /// under the old id. Returns `None` if the old member is unknown.
     pub(super) fn replace_static_member(&mut self, instance: &str, old_id: &str, new_id: &str, effects: &mut Effects) -> Option<()> {
         let mut member = self.members.remove(old_id)?;
         if let Some(waiter) = member.awaiting_join.take() {
@@ -351,7 +351,6 @@ impl ClassicGroup {
         Some(())
     }
 
-    /// Responds to the member's parked JoinGroup, if it has one.
     pub(super) fn complete_join(&mut self, member_id: &str, response: JoinGroupResponse, effects: &mut Effects) {
         if let Some(waiter) = self.members.get_mut(member_id).and_then(|member| member.awaiting_join.take()) {
             self.awaiting_join -= 1;
@@ -391,7 +390,6 @@ impl ClassicGroup {
         self.members.len() == self.awaiting_join && self.pending_join_members.is_empty()
     }
 
-    /// Returns the longest rebalance timeout of all members in milliseconds.
     pub(super) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0).max(0)
     }
@@ -472,8 +470,8 @@ impl ClassicGroup {
         };
     }
 
-    /// Returns whether a member reads this topic. If the subscriptions of a consumer group are
-    /// unknown, the answer is yes.
+    /// Returns whether the group subscribes to `topic`. Assumes so for a group of consumers whose
+    /// subscriptions are unknown.
     pub fn is_subscribed_to_topic(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),
@@ -481,7 +479,6 @@ impl ClassicGroup {
         }
     }
 
-    /// Returns the members for the leader's JoinGroup response.
     pub(super) fn members_for_leader(&self) -> Vec<JoinGroupResponseMember> {
         let protocol = self.protocol_name.as_deref().unwrap_or("");
         self.members

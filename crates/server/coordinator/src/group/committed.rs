@@ -1,7 +1,7 @@
 //! Lists and describes the groups that exist at the high watermark.
 //!
-//! As in Kafka, a classic group is shown as it is now. Its rebalances leave no records until they
-//! are complete, so the log would show members that have long gone.
+//! As in Kafka, classic groups are reported from the latest in-memory state. A rebalance writes no
+//! record until it completes, so the committed state could list members that left long ago.
 
 use ottla_wire::protocol::messages::describe_groups_response::DescribedGroup;
 use ottla_wire::protocol::messages::list_groups_response::ListedGroup;

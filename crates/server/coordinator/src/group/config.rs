@@ -29,19 +29,17 @@ pub struct GroupCoordinatorConfig {
     pub offsets_topic_segment_bytes: i32,
     /// `offsets.commit.timeout.ms`: how long a write may wait until it is committed.
     pub offsets_commit_timeout_ms: u64,
-    /// `group.consumer.session.timeout.ms`, with the limits for a group's own value.
+    /// `group.consumer.session.timeout.ms`, with the bounds for per-group overrides.
     pub consumer_session_timeout_ms: Bounded,
-    /// `group.consumer.heartbeat.interval.ms`, with its limits.
+    /// `group.consumer.heartbeat.interval.ms`, with the bounds for per-group overrides.
     pub consumer_heartbeat_interval_ms: Bounded,
-    /// `group.consumer.assignment.interval.ms`, with its limits: the shortest time between two
-    /// target assignments of a group.
+    /// `group.consumer.assignment.interval.ms`: the minimum time between target assignments.
     pub consumer_assignment_interval_ms: Bounded,
-    /// `group.streams.session.timeout.ms`, with its limits.
+    /// `group.streams.session.timeout.ms`, with the bounds for per-group overrides.
     pub streams_session_timeout_ms: Bounded,
-    /// `group.streams.heartbeat.interval.ms`, with its limits.
+    /// `group.streams.heartbeat.interval.ms`, with the bounds for per-group overrides.
     pub streams_heartbeat_interval_ms: Bounded,
-    /// `group.streams.assignment.interval.ms`, with its limits: the shortest time between two
-    /// target assignments of a group.
+    /// `group.streams.assignment.interval.ms`: the minimum time between target assignments.
     pub streams_assignment_interval_ms: Bounded,
     /// `group.streams.initial.rebalance.delay.ms`: how long the first assignment of an empty group
     /// waits for more members.
@@ -58,11 +56,11 @@ pub struct GroupCoordinatorConfig {
     pub consumer_migration_policy: MigrationPolicy,
     /// `group.consumer.regex.refresh.interval.ms`
     pub consumer_regex_refresh_interval_ms: i64,
-    /// `group.share.session.timeout.ms`, with the limits for a group's own value.
+    /// `group.share.session.timeout.ms`, with the bounds for per-group overrides.
     pub share_session_timeout_ms: Bounded,
-    /// `group.share.heartbeat.interval.ms`, with its limits.
+    /// `group.share.heartbeat.interval.ms`, with the bounds for per-group overrides.
     pub share_heartbeat_interval_ms: Bounded,
-    /// `group.share.assignment.interval.ms`, with its limits.
+    /// `group.share.assignment.interval.ms`, with the bounds for per-group overrides.
     pub share_assignment_interval_ms: Bounded,
     /// `group.share.max.size`: the maximum number of members in a share group.
     pub share_max_size: usize,
@@ -99,7 +97,7 @@ pub enum MigrationPolicy {
 }
 
 impl MigrationPolicy {
-    /// Returns the policy with this name, in any letter case. An unknown name disables migration.
+    /// Parses a policy name, ignoring case. An unknown name disables migration.
     pub fn parse(name: &str) -> MigrationPolicy {
         match name.to_ascii_lowercase().as_str() {
             "bidirectional" => MigrationPolicy::Bidirectional,

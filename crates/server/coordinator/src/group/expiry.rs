@@ -43,7 +43,7 @@ impl ClassicGroup {
             (None, _) => offset.commit_timestamp_ms,
             // Retention counts from when the last member left.
             (Some(_), ClassicGroupState::Empty) => self.current_state_timestamp.unwrap_or(offset.commit_timestamp_ms),
-            // Topics that no member reads any more, if the subscriptions are known.
+            // In a stable group, only offsets of topics known to be unsubscribed can expire.
             (Some(_), ClassicGroupState::Stable) if self.uses_consumer_group_protocol() && self.subscribed_topics.is_some() => {
                 offset.commit_timestamp_ms
             }

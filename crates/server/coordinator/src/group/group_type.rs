@@ -8,7 +8,7 @@ use super::share::SHARE_PROTOCOL_TYPE;
 use super::streams::{self, StreamsGroup};
 use super::{CONSUMER_PROTOCOL_TYPE, ClassicGroup, ClassicGroupState, ConsumerGroup, GroupShard, ShareGroup};
 
-/// The protocol that a group uses. Its name is the one in ListGroups.
+/// The group type, as reported by ListGroups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum GroupType {
     Classic,
@@ -90,7 +90,7 @@ impl Group {
         }
     }
 
-    /// Returns whether the group has no members, including members that are just joining.
+    /// Returns whether the group has no members. A joining member counts as a member.
     pub fn is_empty(&self) -> bool {
         match self {
             Group::Classic(group) => group.is_in(ClassicGroupState::Empty),
@@ -118,7 +118,6 @@ impl Group {
         }
     }
 
-    /// Returns whether a member reads this topic.
     pub fn is_subscribed_to_topic(&self, topic: &str) -> bool {
         match self {
             Group::Classic(group) => group.is_subscribed_to_topic(topic),
@@ -128,10 +127,10 @@ impl Group {
         }
     }
 
-    /// Requests that the next heartbeat checks the metadata of the group's topics.
+    /// Forces a topic metadata refresh on the next heartbeat.
     pub(super) fn request_metadata_refresh(&mut self) {
         match self {
-            // Classic members watch their topics themselves.
+            // Classic members detect topic metadata changes on the client side.
             Group::Classic(_) => {}
             Group::Consumer(group) => group.common.request_metadata_refresh(),
             Group::Share(group) => group.common.request_metadata_refresh(),
@@ -160,8 +159,7 @@ impl Group {
         }
     }
 
-    /// Checks whether a request may read offsets. A request that names a member must have that
-    /// member's epoch. One without a member is always allowed.
+    /// Validates the member epoch of an OffsetFetch. Requests without a member id always pass.
     pub(super) fn validate_offset_fetch(&self, member_id: Option<&str>, member_epoch: i32) -> Result<(), ErrorCode> {
         match self {
             // Classic OffsetFetch names no member, and a dead group has no offsets.
@@ -172,8 +170,7 @@ impl Group {
         }
     }
 
-    /// Checks whether single offsets of the group may be deleted. Offsets of topics that members
-    /// read are protected elsewhere.
+    /// Checks that the group allows OffsetDelete. Subscribed topics are checked separately.
     pub(super) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Group::Classic(group) => group.validate_offset_delete(),
@@ -190,8 +187,7 @@ impl Group {
         }
     }
 
-    /// Returns whether the offset of this topic has exceeded its retention. Offsets of topics that
-    /// members read never expire.
+    /// Returns whether the offset is past its retention. Subscribed topics never expire.
     pub(super) fn is_offset_expired(&self, topic: &str, offset: &OffsetAndMetadata, now_ms: i64, retention_ms: i64) -> bool {
         match self {
             Group::Classic(group) => group.is_offset_expired(topic, offset, now_ms, retention_ms),
@@ -210,9 +206,8 @@ impl Group {
 }
 
 impl GroupShard {
-    /// Returns the group that a stored record belongs to. If the record creates a group, `create`
-    /// is set, and `new` returns the empty group. Returns None if the group does not exist or has
-    /// another type.
+    /// Looks up a group during replay, creating it with `new` if `create` is set. Returns `None` if
+    /// the group does not exist or has a different type.
     pub(super) fn persisted_group(
         &mut self,
         group_id: &str,

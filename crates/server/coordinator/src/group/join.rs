@@ -14,10 +14,10 @@ use super::{
 };
 use crate::timers::Now;
 
-/// The member id in the request of a member that has none yet.
+/// The member id that a client sends before it has been assigned one.
 const UNKNOWN_MEMBER_ID: &str = "";
 
-/// Validates a request without regard to the group's state.
+/// Performs the request validation that does not depend on group state.
 pub fn validate_join_group(config: &GroupCoordinatorConfig, request: &JoinGroupRequest) -> Result<(), ErrorCode> {
     if request.group_id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
@@ -79,8 +79,7 @@ impl GroupShard {
         effects
     }
 
-    /// Removes a group whose first record could not be written, and responds to the requests that
-    /// wait in it. Only members have waiting requests.
+    /// Removes a group whose first record failed to write, and fails its members' parked requests.
     pub(super) fn revert_group_creation(&mut self, group_id: &str, error: ErrorCode) -> Effects {
         let mut effects = Effects::default();
         if self.classic_group(group_id).is_some()
@@ -116,9 +115,8 @@ impl OpContext<'_> {
 }
 
 impl ClassicGroup {
-    /// Returns whether the group has room for the member. During a rebalance only waiting members
-    /// are counted: if the limit was lowered, the group may exceed it already, and then the last
-    /// members to rejoin are refused.
+    /// Returns whether `group.max.size` allows the member to join. During a rebalance only rejoined
+    /// members count, so if the limit was lowered, the last members to rejoin are rejected.
     fn accepts_joining_member(&self, member_id: &str, config: &GroupCoordinatorConfig) -> bool {
         match self.state {
             ClassicGroupState::Empty | ClassicGroupState::Dead => true,
@@ -146,8 +144,8 @@ impl ClassicGroup {
                 self.replace_static_member_and_rejoin(client, request, &existing, new_member_id, waiter, step);
             }
             Some(None) => self.add_member(client, request, new_member_id, waiter, step),
-            // KIP-394: without this, a client that cannot return with its id would leave a new
-            // member behind at every retry.
+            // KIP-394: require a rejoin with an assigned member id, so that client retries do not
+            // each leave an orphaned member.
             None if client.api_version >= 4 => {
                 tracing::debug!(group = self.group_id, member = new_member_id, "assigned a member id");
                 self.pending_join_members.insert(new_member_id.clone());
@@ -169,7 +167,7 @@ impl ClassicGroup {
         }
         if self.pending_join_members.contains(&member_id) {
             if request.group_instance_id.is_some() {
-                // Only dynamic members get an id in advance.
+                // Unexpected: a static member is never a pending member.
                 return step.answer_join(waiter, join_error(&member_id, ErrorCode::UnknownServerError));
             }
             return self.add_member(client, request, member_id, waiter, step);
@@ -182,7 +180,7 @@ impl ClassicGroup {
         let is_leader = self.is_leader(&member_id);
         match self.state {
             ClassicGroupState::PreparingRebalance => self.rejoin(&request, protocols, waiter, step),
-            // The member may have missed the response. The generation is still the same for it.
+            // The member probably missed the JoinGroup response, so resend the current generation.
             ClassicGroupState::CompletingRebalance if unchanged => {
                 let members = if is_leader { self.members_for_leader() } else { Vec::new() };
                 step.answer_join(waiter, self.join_response(&member_id, members));
@@ -198,15 +196,14 @@ impl ClassicGroup {
         }
     }
 
-    /// A known member joins the next generation.
+    /// Handles a JoinGroup from an existing member for the next generation.
     fn rejoin(&mut self, request: &JoinGroupRequest, protocols: Vec<MemberProtocol>, waiter: WaiterId, step: &mut OpContext<'_>) {
         self.fence_earlier_join(&request.member_id, step);
         self.update_member(&request.member_id, protocols, request.rebalance_timeout_ms, request.session_timeout_ms, Some(waiter));
         self.maybe_prepare_rebalance_or_complete_join(&format_join_reason("member rejoins", request), step);
     }
 
-    /// Ends the member's earlier JoinGroup, which it has abandoned by sending a new one. The old
-    /// request still needs a response.
+    /// Fails the member's parked JoinGroup, which a newer JoinGroup has superseded.
     fn fence_earlier_join(&mut self, member_id: &str, step: &mut OpContext<'_>) {
         self.complete_join(member_id, join_error(member_id, ErrorCode::RebalanceInProgress), &mut step.effects);
     }
@@ -286,9 +283,8 @@ impl ClassicGroup {
 
     /// Responds to a replaced static member once its new id is stored, or restores the old id.
     ///
-    /// Differs: if the request already has its response, because of a rebalance in between or
-    /// because the member was replaced again, the new id is in use and stays. Kafka restores the
-    /// old id even then, and the member is fenced by its own former id.
+    /// Differs: if the JoinGroup was already completed by a rebalance or another replacement, the
+    /// new id is in use and is kept. Kafka restores the old id even then, which fences the member.
     pub(super) fn static_member_replaced(&mut self, replaced: StaticMemberReplaced, result: Result<(), ErrorCode>, step: &mut OpContext<'_>) {
         let new_id = replaced.new_member_id.as_str();
         if self.member(new_id).is_none_or(|member| member.awaiting_join != Some(replaced.waiter)) {
@@ -343,7 +339,7 @@ fn protocols(request: &JoinGroupRequest) -> Vec<MemberProtocol> {
     request.protocols.iter().map(copy).collect()
 }
 
-/// Returns the reason for the log: what happened, and the reason that the client gave.
+/// Formats the rebalance reason for logging, including the client-supplied reason.
 fn format_join_reason(what: &str, request: &JoinGroupRequest) -> String {
     let client_reason = request.reason.as_deref().filter(|reason| !reason.is_empty()).unwrap_or("not provided");
     format!("{what}; client reason: {client_reason}")

@@ -12,8 +12,8 @@
 //!   ([`streams`], KIP-1071), which share [`modern`]: all state is durable, and only replay changes
 //!   it.
 //!
-//! A request for one type that names a group of another is handled as if the group did not exist,
-//! or as the migration between the types requires.
+//! A request for a group of the wrong type treats the group as nonexistent, unless a migration
+//! between the two types applies.
 //!
 //! The cluster's topics arrive as metadata images, which the shard's owner passes in
 //! ([`GroupShard::on_new_metadata_image`]).
@@ -79,7 +79,6 @@ pub struct ClientContext {
     pub client_id: String,
     /// The client's address in Java's format: `/127.0.0.1`.
     pub client_host: String,
-    /// The version of the request.
     pub api_version: i16,
 }
 
@@ -97,21 +96,20 @@ pub type Completed = runtime::Completed<ParkedResponse>;
 /// classic group are not replayed, because the group already has that state.
 pub type Effects = runtime::Effects<GroupRecord, AfterCommit, ParkedResponse>;
 
-/// A step that waits until its records are committed.
+/// An action to run once an operation's records are committed or fail to be written.
 #[derive(Clone, Debug)]
 pub enum AfterCommit {
     /// A new group's first record. If it could not be written, the group is removed.
     GroupCreated { group_id: String },
-    /// A generation without members. If its record could not be written, the log keeps the previous
-    /// one, which does no harm.
+    /// The group became empty. A failed write is harmless: the log keeps the previous generation.
     GroupEmptied { group_id: String },
-    /// The leader's assignment, which the members get now.
+    /// Sends the leader's assignment to the members once it is stored.
     AssignmentStored { group_id: String, generation_id: i32, assignment: HashMap<String, Bytes> },
-    /// A static member's new id in a stable group.
+    /// Completes the JoinGroup of a static member that got a new id in a stable group.
     StaticMemberReplaced(Box<StaticMemberReplaced>),
-    /// A classic member that joined a consumer group.
+    /// Completes the JoinGroup of a classic member of a consumer group.
     ClassicMemberJoined(Box<ClassicMemberJoined>),
-    /// A consumer group that becomes a classic group.
+    /// Completes the downgrade of a consumer group to a classic group.
     ConvertedToClassic(Box<ConversionToClassic>),
 }
 
@@ -162,11 +160,11 @@ enum TimerKey {
     Sync { group_id: String },
     /// The next check for expired offsets.
     Expiration,
-    /// The session of a member in a group that is not classic.
+    /// The session timeout of a consumer, share or streams group member.
     Session { group_id: String, member_id: String },
     /// The timeout for a member of a non-classic group to revoke its partitions.
     Rebalance { group_id: String, member_id: String },
-    /// The end of a streams group's wait for more members before its first assignment.
+    /// The initial rebalance delay of a streams group.
     InitialRebalance { group_id: String },
     /// The timeout for a classic member of a consumer group to rejoin.
     ClassicJoin { group_id: String, member_id: String },
@@ -223,8 +221,8 @@ pub struct GroupShard {
     /// Groups whose regular expressions are being resolved.
     resolving: HashSet<String>,
     requested_resolutions: Vec<RegexResolution>,
-    /// For each share group the topics that the share coordinator is initializing, with the start
-    /// in monotonic milliseconds.
+    /// The monotonic start time (ms) of each pending share state initialization, by group and
+    /// topic.
     share_initializing: HashMap<String, BTreeMap<Uuid, u64>>,
 }
 
@@ -265,7 +263,7 @@ impl GroupShard {
         }
     }
 
-    /// Returns the consumer group with this id, or an error that says there is none.
+    /// Returns the consumer group with this id, or GROUP_ID_NOT_FOUND.
     pub fn consumer_group(&self, group_id: &str) -> Result<&ConsumerGroup, GroupError> {
         match self.groups.get(group_id) {
             Some(Group::Consumer(group)) => Ok(group),
@@ -283,7 +281,7 @@ impl GroupShard {
         &self.topics
     }
 
-    /// Changes the settings. Deadlines that are already set stay.
+    /// Replaces the config. Timers that are already scheduled are unaffected.
     pub fn set_config(&mut self, config: GroupCoordinatorConfig) {
         self.config = config;
     }
@@ -297,8 +295,7 @@ impl GroupShard {
         }
     }
 
-    /// Returns the value of a setting for a group: its own value within the broker's limits, or the
-    /// broker's default. `config` is the name of the group config.
+    /// Returns the group's override of `config`, clamped to the bounds, or the broker default.
     fn group_setting(&self, group_id: &str, config: &str, setting: Bounded) -> i32 {
         setting.for_group(self.topics.image().configs.value(&ConfigResource::group(group_id), config))
     }
@@ -319,7 +316,6 @@ impl GroupShard {
         self.group_setting(group_id, "streams.session.timeout.ms", self.config.streams_session_timeout_ms)
     }
 
-    /// Returns the heartbeat interval for members of this streams group.
     pub fn streams_heartbeat_interval_ms(&self, group_id: &str) -> i32 {
         self.group_setting(group_id, "streams.heartbeat.interval.ms", self.config.streams_heartbeat_interval_ms)
     }
@@ -344,7 +340,7 @@ impl GroupShard {
         step.effects
     }
 
-    /// Cancels all deadlines of a member in a group that is not classic.
+    /// Cancels all timers of a consumer, share or streams group member.
     fn cancel_member_timers(&mut self, group_id: &str, member_id: &str) {
         let ids = || (group_id.to_owned(), member_id.to_owned());
         let (group_id, member_id) = ids();
@@ -357,7 +353,7 @@ impl GroupShard {
         self.timers.cancel(&TimerKey::ClassicSync { group_id, member_id });
     }
 
-    /// Handles a deadline of a member in a group that is not classic.
+    /// Handles an expired timer of a consumer, share or streams group member.
     fn on_member_timer(&mut self, now: Now, key: TimerKey, action: TimerAction) -> Effects {
         let effects = match (&key, &action) {
             (TimerKey::Session { group_id, member_id }, _) => self.fence_on_timeout(now, group_id, member_id, "the member session expired"),
@@ -373,13 +369,12 @@ impl GroupShard {
             _ => Effects::default(),
         };
         if !effects.records.is_empty() {
-            // Retry in case the write fails. Otherwise the member is gone, making it a no-op.
+            // Schedule a retry in case the write fails. It is a no-op once the member is removed.
             self.timers.schedule(now, key, FENCE_RETRY_MS, action);
         }
         effects
     }
 
-    /// Handles a member's expired deadline according to its group's type.
     fn fence_on_timeout(&mut self, now: Now, group_id: &str, member_id: &str, reason: &str) -> Effects {
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.fence_consumer_member(now, group_id, member_id, reason),
@@ -393,7 +388,7 @@ impl GroupShard {
     fn on_rebalance_timeout(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.end_consumer_rebalance(now, group_id, member_id, member_epoch),
-            // Members of share groups have nothing to release.
+            // Share group members never have to revoke partitions.
             Some(Group::Classic(_) | Group::Share(_)) | None => Effects::default(),
             Some(Group::Streams(_)) => self.end_streams_rebalance(group_id, member_id, member_epoch),
         }

@@ -35,7 +35,7 @@ pub struct OffsetAndMetadata {
     pub commit_timestamp_ms: i64,
     /// Only set for commits with their own retention time (OffsetCommit up to version 4).
     pub expire_timestamp_ms: Option<i64>,
-    /// Zero in commits from before topic ids.
+    /// Zero if the offset was committed without a topic id.
     pub topic_id: Uuid,
 }
 
@@ -89,7 +89,7 @@ pub struct Offsets {
     committed: OffsetMap,
     /// The offsets of open transactions, by producer id.
     pending: HashMap<i64, OffsetMap>,
-    /// The open transactions with an offset for a group's partition.
+    /// The producer ids with a pending transactional commit, by group and partition.
     open: HashMap<String, BTreeMap<(String, i32), BTreeSet<i64>>>,
 }
 
@@ -153,7 +153,7 @@ impl Offsets {
         }
     }
 
-    /// Applies a record. `producer_id` is that of the record's transaction, if it belongs to one.
+    /// Replays an offset record. `producer_id` is set if the record is transactional.
     fn replay(
         &mut self,
         record_offset: i64,
@@ -194,8 +194,8 @@ impl Offsets {
 }
 
 impl GroupShard {
-    /// Applies a record of the log to the state. Only this function creates and removes offsets and
-    /// groups. `producer_id` is that of the record's transaction, if it belongs to one.
+    /// Replays a log record. Only this function creates and removes offsets and groups.
+    /// `producer_id` is set if the record is transactional.
     pub fn replay_record(&mut self, record_offset: i64, producer_id: Option<i64>, record: GroupRecord) {
         match record {
             GroupRecord::OffsetCommit(key, value) => {
@@ -280,9 +280,9 @@ impl GroupShard {
         Ok((response, effects))
     }
 
-    /// Handles one partition of a commit. Adds its record, or returns the error for this partition
-    /// alone. `Err` refuses the whole request, as Kafka does for a partition that the member may
-    /// not commit. `partition` is the topic, its id if known, and the partition's number.
+    /// Adds the commit record for one partition, or returns a partition-level error. As in Kafka,
+    /// `Err` fails the whole request if the member may not commit the partition. `partition` is
+    /// (topic name, topic id if known, partition index).
     pub(super) fn commit_offset(
         &self,
         permission: &CommitPermission,
@@ -308,8 +308,8 @@ impl GroupShard {
         let (member_id, instance) = (request.member_id.as_str(), request.group_instance_id.as_deref());
         let epoch = request.generation_id_or_member_epoch;
         match self.groups.get(&request.group_id) {
-            // A negative generation comes from a tool or from a consumer that assigns its own
-            // partitions. The commit creates its group.
+            // Admin clients and standalone consumers send a negative generation. Their commit
+            // implicitly creates the group.
             None => match epoch {
                 ..0 => Ok(CommitPermission::Everything),
                 _ if client.api_version >= 9 => Err(ErrorCode::GroupIdNotFound),
@@ -437,7 +437,7 @@ impl GroupShard {
             for (group_id, topics) in &map.0 {
                 for (name, id) in deleted {
                     for (&partition, offset) in topics.get(name).into_iter().flatten() {
-                        // Commits from before topic ids can only be matched by name.
+                        // Offsets committed without a topic id can only be matched by name.
                         if offset.topic_id.is_zero() || offset.topic_id == *id {
                             gone.insert((group_id.as_str(), name.as_str(), partition));
                         }
@@ -453,7 +453,7 @@ impl GroupShard {
 }
 
 impl ClassicGroup {
-    /// Checks whether this member, with this generation, may commit. The checks have Kafka's order.
+    /// Validates the member and generation of an offset commit, in the same order as Kafka.
     pub(super) fn validate_offset_commit(
         &self,
         member_id: &str,
@@ -492,7 +492,6 @@ impl ClassicGroup {
     }
 }
 
-/// Returns whether `text` is longer than `limit`, in characters as Java counts them.
 fn utf16_len_exceeds(text: &str, limit: usize) -> bool {
     // A string has at least as many bytes as UTF-16 units, so most need not be counted.
     text.len() > limit && text.encode_utf16().count() > limit

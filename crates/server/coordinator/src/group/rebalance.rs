@@ -3,8 +3,8 @@
 //! `tryCompleteInitialRebalanceElseSchedule`, `expire*` of `GroupMetadataManager`; KIP-134 (initial
 //! delay).
 //!
-//! Invariant: a group in PreparingRebalance has a Join deadline, unless all members have joined,
-//! which ends the state at once.
+//! Invariant: a group in PreparingRebalance has a Join timer. The state ends immediately once all
+//! members have joined.
 
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -171,7 +171,7 @@ impl ClassicGroup {
         self.prepare_rebalance("members have not synced in time", step);
     }
 
-    /// Starts the sessions of the members in a group that replay has restored.
+    /// Starts the members' session timers after the group is loaded from the log.
     pub(super) fn on_loaded(&mut self, step: &mut OpContext<'_>) {
         for member in self.members.values() {
             step.schedule_heartbeat(&self.group_id, &member.member_id, member.session_timeout_ms);

@@ -26,14 +26,14 @@ use super::{ClassicGroup, ClassicGroupMember, Group, OffsetAndMetadata};
 const LEGACY_OFFSET_COMMIT: i16 = 0;
 const OFFSET_COMMIT: i16 = 1;
 const OFFSET_COMMIT_VALUE_VERSION: i16 = 4;
-/// The only version with an expiry time, which clients can request up to OffsetCommit 4.
+/// The only record version with an expiry time, which OffsetCommit v4 and older can set.
 const OFFSET_COMMIT_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
 /// Each record has a line `Variant(Key, Value) = record type, version of the value to write;`, in
 /// the order of the types.
 macro_rules! group_records {
     ($($variant:ident($key:ident, $value:ident) = $type:literal, $version:literal;)*) => {
-        /// A record of a group's state. Without a value it removes what its key names.
+        /// A `__consumer_offsets` record. A record without a value is a tombstone.
         #[derive(Clone, Debug, PartialEq)]
         pub enum GroupRecord {
             OffsetCommit(OffsetCommitKey, Option<OffsetCommitValue>),
@@ -156,7 +156,6 @@ pub(super) fn group_metadata_record(group: &ClassicGroup, assignment: impl Fn(&C
     GroupRecord::GroupMetadata(group_key(&group.group_id), Some(value))
 }
 
-/// Returns the first record of a new group.
 pub(super) fn empty_group_metadata_record(group_id: &str, current_state_timestamp: Option<i64>) -> GroupRecord {
     let value = GroupMetadataValue {
         protocol_type: String::new(),

@@ -13,7 +13,7 @@ use super::tests::acknowledged::Acknowledged;
 use super::*;
 
 const RUN_COUNT: u64 = 1_000;
-/// One in this many random runs is long. Many short runs find more bugs than a few long ones.
+/// Every Nth random run is long. Many short runs find more bugs than a few long ones.
 const LONG_RUN_INTERVAL: u64 = 200;
 const STEPS_PER_RUN: [usize; 2] = [40, 1_500];
 
@@ -105,7 +105,7 @@ impl Sim {
         let client = self.clients[at].clone();
         match client.doing {
             ClientState::Nothing => self.join(at),
-            // The client's connection may break, and it sends the request again.
+            // Simulate a disconnect, after which the client resends its JoinGroup.
             ClientState::Joining(_) if self.random.one_in(8) => self.join(at),
             ClientState::Joined if self.random.one_in(10) => {}
             ClientState::Joined => self.sync(at),
@@ -188,12 +188,11 @@ impl Sim {
         }
     }
 
-    /// Commits the waiting records, or lets them fail.
+    /// Commits or fails the pending writes.
     fn release(&mut self) {
         let result = if self.random.one_in(5) { Err(ErrorCode::NotEnoughReplicas) } else { Ok(()) };
         for after in self.h.held.take().unwrap_or_default() {
-            // A failed record should not be in the log, but the harness has added it, which can
-            // also happen in a real log.
+            // The record stays in the log even if its commit fails, as can happen in a real log.
             let effects = self.h.shard.committed(after, result, self.h.now);
             self.h.apply(effects);
         }
@@ -223,7 +222,6 @@ impl Sim {
         }
     }
 
-    /// Delivers the available responses to the clients.
     fn deliver_responses(&mut self) {
         for at in 0..self.clients.len() {
             match self.clients[at].doing {
@@ -274,7 +272,6 @@ impl Sim {
         }
     }
 
-    // The invariants.
 
     fn check(&mut self) {
         if let Some(group) = self.h.shard.classic_group("g") {
@@ -299,7 +296,7 @@ impl Sim {
         }
         let assignment = String::from_utf8_lossy(&response.assignment).into_owned();
         assert!(self.sent.contains(&assignment), "seed {}: {assignment} was never sent by a leader", self.seed);
-        // A static member's assignment names the id that the member had at that time.
+        // Skip static members, whose assignment may refer to a previous member id.
         if client.instance.is_none() {
             let expected = format!("{} of {}", client.generation, client.member_id);
             assert_eq!(assignment, expected, "seed {}: someone else's assignment", self.seed);

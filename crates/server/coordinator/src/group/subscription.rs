@@ -1,9 +1,8 @@
 //! Reads and writes the consumer protocol inside classic groups: subscriptions and assignments.
 //! Source: `ConsumerProtocol`.
 //!
-//! For a classic group only the topics matter. They are read as version 0, with which all later
-//! versions begin, so the coordinator does not depend on later fields. A group that migrates
-//! (KIP-848) needs those as well.
+//! Classic groups need only the subscribed topics. These are decoded as version 0, which is a
+//! prefix of all later versions. Migration (KIP-848) also needs the newer fields.
 
 use bytes::Bytes;
 use ottla_wire::protocol::codec::{Message, Reader, Writer};
@@ -33,7 +32,7 @@ fn decode<M: Message>(bytes: &Bytes) -> Option<M> {
     M::decode(&mut reader, version.min(M::VERSIONS.max)).ok()
 }
 
-/// Encodes an assignment in this version, or in the newest known one.
+/// Encodes an assignment at `version`, capped at the latest supported version.
 pub(super) fn encode_assignment(assignment: &ConsumerProtocolAssignment, version: i16) -> Bytes {
     let version = version.min(ConsumerProtocolAssignment::VERSIONS.max);
     let mut writer = Writer::new();

@@ -109,7 +109,7 @@ impl ClassicGroup {
             Some(AfterCommit::AssignmentStored { group_id: self.group_id.clone(), generation_id: self.generation_id, assignment });
     }
 
-    /// Handles the result of storing an assignment, unless the group has moved on since.
+    /// Handles the result of writing an assignment. Ignored if another rebalance has started.
     pub(super) fn assignment_stored(
         &mut self,
         generation_id: i32,
@@ -135,7 +135,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Responds with an error to all members that wait for an assignment.
+    /// Fails all parked SyncGroup requests with `error`.
     pub(super) fn reset_assignment_with_error(&mut self, error: ErrorCode, step: &mut OpContext<'_>) {
         for member in self.members.values_mut() {
             member.assignment = Bytes::new();
@@ -159,8 +159,8 @@ impl ClassicGroup {
                 ..SyncGroupResponse::default()
             };
             if self.complete_sync(&member_id, response, &mut step.effects) {
-                // The member's session may have expired while it waited, which was ignored then. It
-                // counts again from now on.
+                // Restart the session timeout, which was not enforced while the SyncGroup was
+                // parked.
                 step.schedule_heartbeat(&self.group_id, &member_id, session_timeout_ms);
             }
         }

@@ -13,7 +13,7 @@ use super::consumer::CommitPermission;
 use super::{Effects, GroupShard, OffsetAndMetadata};
 use crate::timers::Now;
 
-/// Before this version, ILLEGAL_GENERATION also stands for an unknown group and a stale epoch.
+/// Before this version, an unknown group or stale epoch is reported as ILLEGAL_GENERATION.
 const PRECISE_ERRORS_VERSION: i16 = 6;
 
 impl GroupShard {
@@ -81,7 +81,7 @@ impl GroupShard {
     }
 }
 
-/// Replaces an error that producers of this version do not know.
+/// Maps an error code to an equivalent that `api_version` supports.
 fn error_for_version(api_version: i16, error: ErrorCode) -> ErrorCode {
     if error == ErrorCode::StaleMemberEpoch && api_version < PRECISE_ERRORS_VERSION { ErrorCode::IllegalGeneration } else { error }
 }

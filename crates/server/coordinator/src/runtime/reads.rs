@@ -7,7 +7,7 @@
 //!
 //! Invariant: a read sees every write that this shard had acknowledged when the read arrived.
 //!
-//! Differs: Kafka keeps a snapshot for each uncommitted batch, which every write pays for.
+//! Differs: Kafka snapshots the state for each uncommitted batch, adding overhead to every write.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use tokio::task::JoinHandle;
 
 use super::{ShardFactory, PartitionLoader, Shard, operation_error};
 
-/// Reads stop waiting for a batch that has been uncommitted for this time.
+/// How long a batch may stay uncommitted before reads stop waiting for it.
 const COMMIT_STALL_MS: u64 = 200;
-/// The committed copy is dropped when no read has needed it for this time.
+/// How long an unused copy of the committed state is kept.
 const COPY_IDLE_TIMEOUT_MS: u64 = 60_000;
 /// The backoff after a committed copy failed to load.
 const LOAD_BACKOFF_MS: u64 = 5000;
@@ -31,7 +31,7 @@ pub struct View<'a, S> {
     pub committed: &'a S,
     /// The state at the end of the log.
     pub latest: &'a S,
-    /// The log had records above the high watermark when it was loaded, and still has. An earlier
+    /// Whether some records loaded from the log are still above the high watermark. A previous
     /// leader may have acknowledged them.
     may_lack_acknowledged: bool,
 }
@@ -75,7 +75,7 @@ impl<S, T: Send, F: Fn(&View<'_, S>) -> Option<T> + Send> Read<S> for ReadOperat
     }
 }
 
-/// A read whose answer depends on records that are not committed yet.
+/// A read whose result depends on uncommitted records.
 struct WaitingRead<S> {
     read: Box<dyn Read<S>>,
     /// The result may be sent once everything below this offset is committed.
@@ -86,7 +86,7 @@ struct WaitingRead<S> {
     deadline_ms: u64,
 }
 
-/// The state of the log below `end_offset`, all of which is committed.
+/// A second copy of the shard that holds only the committed records below `end_offset`.
 pub(super) struct CommittedCopy<S> {
     shard: S,
     end_offset: i64,
@@ -97,17 +97,17 @@ pub(super) struct PendingReads<S> {
     partition: i32,
     new_shard: ShardFactory<S>,
     loads: Arc<Semaphore>,
-    /// In the order of their arrival.
+    /// The waiting reads, oldest first.
     waiting: Vec<WaitingRead<S>>,
     committed_offset: i64,
-    /// Where the log ended when the shard was loaded.
+    /// The log end offset at the time the shard was loaded.
     pub(super) loaded_offset: i64,
     copy: Option<CommittedCopy<S>>,
     /// The task that owns the committed copy while loading it up to the high watermark.
     loading: Option<JoinHandle<Result<CommittedCopy<S>, ErrorCode>>>,
     /// When a read last needed the committed copy, because a commit was stalled.
     needed_ms: u64,
-    /// No load begins before this time.
+    /// The earliest time to retry loading the committed copy.
     retry_ms: u64,
 }
 
@@ -152,9 +152,9 @@ impl<S: Shard> PendingReads<S> {
         self.waiting.is_empty() && self.copy.is_none()
     }
 
-    /// Answers the reads that need not or must not wait any longer, and loads, renews or drops the
-    /// copy. `since_ms` is when the oldest uncommitted batch was appended. Returns when it must be
-    /// called next. All times are monotonic.
+    /// Completes reads that are ready or timed out, and loads, refreshes or drops the committed
+    /// copy. `since_ms` is the append time of the oldest uncommitted batch. Returns the next poll
+    /// time. All times are monotonic.
     pub(super) fn poll(&mut self, log: &Arc<impl PartitionLoader>, latest: &S, since_ms: Option<u64>, now_ms: u64) -> Option<u64> {
         let overdue_ms = since_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(COMMIT_STALL_MS));
         if !self.waiting.is_empty() && overdue_ms <= now_ms {
@@ -201,7 +201,7 @@ impl<S: Shard> PendingReads<S> {
         })));
     }
 
-    /// Waits for the end of the copy's load, or for ever if there is none. It may be cancelled.
+    /// Waits for the committed copy to load. Never resolves if no load is running. Cancel safe.
     pub(super) async fn wait_for_load(&mut self) -> Result<CommittedCopy<S>, ErrorCode> {
         let Some(loading) = &mut self.loading else { return std::future::pending().await };
         let loaded = loading.await.unwrap_or(Err(ErrorCode::UnknownServerError));
@@ -221,7 +221,7 @@ impl<S: Shard> PendingReads<S> {
         }
     }
 
-    /// Refuses all reads, because another broker now leads the partition.
+    /// Fails all pending reads after this broker loses leadership.
     pub(super) fn close(self) {
         self.waiting.into_iter().for_each(|it| it.read.finish(Err(ErrorCode::NotCoordinator)));
     }

@@ -21,20 +21,20 @@ use super::{
 };
 use crate::timers::Now;
 
-/// The size in bytes at which a batch ends, even if more operations wait. Only indivisible records
-/// can exceed it. It keeps batches below the default of `max.message.bytes`.
+/// The batch size limit, chosen to stay below the default `max.message.bytes`. Only records that
+/// must be written atomically can exceed it.
 const MAX_BATCH_BYTES: usize = 512 * 1024;
 
 /// How often a shard checks whether its partition's missing log has become available.
 const LOG_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A response or a step that waits for a commit.
+/// A response or post-commit action that is waiting for a commit.
 enum CommitWaiter<S: Shard> {
     Reply(Reply),
     After(S::AfterCommit),
 }
 
-/// Records to be appended, and the responses and steps that wait for them.
+/// Records to append, with the responses and actions waiting for their commit.
 struct Batch<S: Shard> {
     records: Vec<(Bytes, Option<Bytes>)>,
     size_bytes: usize,
@@ -57,14 +57,13 @@ impl<S: Shard> Default for Batch<S> {
     }
 }
 
-/// The end offset of a part of the log that is not known to be committed, and the responses and
-/// steps that wait for its commit.
+/// An appended batch awaiting commit, with the responses and actions that depend on it.
 struct UncommittedBatch<S: Shard> {
     end_offset: i64,
-    /// When it was appended, in monotonic milliseconds.
+    /// The batch's append time, in monotonic milliseconds.
     since_ms: u64,
     pending: Vec<CommitWaiter<S>>,
-    /// When `pending` stops waiting, in monotonic milliseconds.
+    /// When the waiters in `pending` time out, in monotonic milliseconds.
     deadline_ms: u64,
 }
 
@@ -82,8 +81,8 @@ pub(super) struct ShardTask<S: Shard, W> {
     next_waiter: u64,
     /// The batches to append next, in order.
     batches: VecDeque<Batch<S>>,
-    /// In the order of the log. An entry stays until it is committed, even if nothing waits for it
-    /// any more, because readers must not see what it contains.
+    /// Uncommitted batches in log order. Batches without waiters are tracked too, so that reads
+    /// never expose uncommitted state.
     uncommitted: VecDeque<UncommittedBatch<S>>,
 }
 
@@ -145,7 +144,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         match loaded {
             Ok((mut task, Ok(end_offset))) => {
                 tracing::debug!(partition, epoch = task.since_epoch, "coordinator shard loaded");
-                // The last records may still be lost, so no client may learn of them yet.
+                // The log's tail may be uncommitted, so hide it from clients until it commits.
                 task.add_uncommitted(end_offset, Vec::new());
                 task.reads.loaded_offset = end_offset;
                 let now = task.now();
@@ -155,9 +154,9 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                 state.store(ACTIVE, Ordering::Release);
                 task.serve(jobs).await;
             }
-            // After a restart the metadata may still name the broker's last process as the leader.
-            // The registration of this one ends that leadership, and the next election loads again.
-            // Differs: Kafka logs an error whenever a load finds that the broker does not lead.
+            // Expected after a restart: stale metadata may list this broker as leader until it
+            // re-registers. The next election reloads the shard.
+            // Differs: Kafka logs this as an error.
             Ok((_, Err(ErrorCode::NotLeaderOrFollower))) => {
                 tracing::info!(partition, "not loading the coordinator's partition, because this process does not lead it");
             }
@@ -177,7 +176,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
             // Poll timers on every iteration, so that a busy queue does not delay them.
             while let Some(effects) = self.shard.poll(self.now()) {
                 self.take(effects, None);
-                // The next deadline may depend on these records.
+                // Flush first, because the next timer may depend on these records.
                 self.flush().await;
             }
             self.expire_waits();
@@ -213,7 +212,6 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.uncommitted.push_back(UncommittedBatch { end_offset, since_ms, pending, deadline_ms: self.commit_deadline(since_ms) });
     }
 
-    /// Serves pending reads. Returns when to poll them next.
     fn poll_reads(&mut self) -> Option<u64> {
         if self.reads.is_idle() {
             return None;
@@ -246,7 +244,6 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         self.uncommitted.iter().find(|it| !it.pending.is_empty()).map(|it| it.deadline_ms)
     }
 
-    /// Fails the operations whose commit timeout has expired.
     fn expire_waits(&mut self) {
         let now_ms = self.clock.monotonic_ms();
         while self.next_expiry().is_some_and(|deadline_ms| deadline_ms <= now_ms) {
@@ -275,7 +272,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
                     }
                 }
                 Some(ShardJob::RunInTransaction { operation, producer }) => {
-                    // A batch belongs to one transaction or to none.
+                    // Flush first, because a transaction's records need a batch of their own.
                     self.flush().await;
                     let now = self.now();
                     let (effects, reply) = operation(&mut self.shard, now);
@@ -356,8 +353,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         &mut self.batches[last]
     }
 
-    /// Begins another batch if the last one would become too large, because a failure of the new
-    /// records must not affect the others.
+    /// Starts a new batch at the size limit, so that oversized records cannot fail other writes.
     fn roll_batch_if_full(&mut self, size_bytes: usize) {
         let last = self.last_batch();
         if !last.records.is_empty() && last.size_bytes + size_bytes > MAX_BATCH_BYTES {
@@ -440,7 +436,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> ShardTask<S, W> {
         }
     }
 
-    /// Responds to all waiting requests, because another broker now leads the partition.
+    /// Fails all pending requests after this broker loses leadership.
     fn close(mut self) {
         let now = self.now();
         let effects = self.shard.on_unloaded(now);

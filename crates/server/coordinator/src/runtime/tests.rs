@@ -14,7 +14,7 @@ use super::*;
 use crate::group::config::GroupCoordinatorConfig;
 use crate::group::{ClientContext, GroupShard, ParkedResponse};
 
-/// The same as the default of a topic's `max.message.bytes`.
+/// The default `max.message.bytes`.
 const MAX_MESSAGE_BYTES: usize = 1 << 20;
 
 type Batches = Vec<Vec<(Bytes, Option<Bytes>)>>;
@@ -24,13 +24,13 @@ struct MemoryLog {
     refuse: Mutex<Option<ErrorCode>>,
     /// Offsets below this are committed.
     committed: watch::Sender<i64>,
-    /// Another broker has led the partition.
+    /// Set to simulate losing leadership to another broker.
     deposed: watch::Sender<bool>,
     /// Appends are blocked while this is false.
     appends_open: watch::Sender<bool>,
     /// Loading is blocked until a message arrives here.
     load_open: Mutex<std::sync::mpsc::Receiver<()>>,
-    /// The log is created when it has been asked for this many times.
+    /// The number of lookups for which the log is reported as missing.
     missing_for: AtomicU8,
 }
 
@@ -150,7 +150,7 @@ impl Fixture {
         })
     }
 
-    /// Starts a commit whose batch is the log's first one, and waits until it is in the log.
+    /// Starts the first offset commit and waits until it is appended.
     async fn commit_in_log(&self, offset: i64) -> tokio::task::JoinHandle<Result<(), ErrorCode>> {
         let commit = self.commit(offset);
         while self.log.batches().is_empty() {
@@ -325,7 +325,7 @@ async fn after_a_load_readers_see_only_what_is_committed() {
     let fixture = Fixture::loaded().await;
     fixture.log.commit_everything();
     assert_eq!(fixture.commit(7).await.expect("no panic"), Ok(()));
-    // The next leader does not know how much the other replicas have.
+    // After a leader change, the high watermark is not known yet.
     fixture.runtime.unload(0);
     fixture.log.committed.send_replace(0);
     fixture.runtime.load(0, 5);
@@ -360,7 +360,7 @@ async fn timed_out_writes_are_invisible_to_reads() {
 async fn shard_stops_after_another_broker_led_its_partition() {
     let fixture = Fixture::loaded().await;
     let commit = fixture.commit_in_log(7).await;
-    // The log has as many records again, but they are another leader's.
+    // The log regains its old length, but with records from another leader.
     fixture.log.deposed.send_replace(true);
     fixture.log.commit_everything();
     assert_eq!(commit.await.expect("no panic"), Err(ErrorCode::NotCoordinator));
@@ -371,7 +371,7 @@ async fn shard_stops_after_another_broker_led_its_partition() {
     assert_eq!(fixture.offset().await, Ok(Some(7)));
 }
 
-/// Returns a commit of that many partitions, each of about four thousand bytes.
+/// Builds an OffsetCommit with about 4 KB of data per partition.
 fn large_request(group_id: &str, partitions: i32) -> OffsetCommitRequest {
     let partition = |partition_index| OffsetCommitRequestPartition {
         partition_index,

@@ -1,9 +1,8 @@
 //! The delivery states of ranges of offsets, and how new ones replace old ones. Source:
 //! `PersisterStateBatch`, `PersisterStateBatchCombiner`.
 //!
-//! Invariant of [`combine`]: the result is sorted and without overlaps, and neighbours with the
-//! same state are one batch. Where batches overlap, the one with more deliveries counts, and
-//! between equal numbers the one with the later state.
+//! Invariant: [`combine`] returns sorted, non-overlapping batches and merges adjacent ones with the
+//! same state. On overlap, the higher delivery count wins, then the later delivery state.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
@@ -29,7 +28,7 @@ pub mod delivery_state {
     }
 }
 
-/// The state of all records from `first_offset` to `last_offset`, including both.
+/// The delivery state of the records from `first_offset` to `last_offset`, inclusive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateBatch {
     pub first_offset: i64,
@@ -89,8 +88,8 @@ impl PartialEq for ActiveBatch {
 
 impl Eq for ActiveBatch {}
 
-/// Combines `new` with `old`, without the part before `start_offset` (-1 keeps everything). Ignores
-/// batches that end before they begin.
+/// Merges `new` into `old` and drops offsets below `start_offset` (-1 keeps everything). Ignores
+/// batches with an inverted offset range.
 pub fn combine(old: &[StateBatch], new: &[StateBatch], start_offset: i64) -> Vec<StateBatch> {
     let mut batches: Vec<StateBatch> = old.iter().chain(new).copied().filter(|it| it.first_offset <= it.last_offset).collect();
     if start_offset != -1 {

@@ -20,10 +20,10 @@
 //!
 //! Differs: an epoch of -1 skips its check, as in Kafka 4.3. Kafka 4.4 refuses it.
 //!
-//! Differs: a write to a new state is fenced until a leader has read that state. A group that is
-//! deleted and created again repeats its epochs, so they cannot fence a leader's old copy. Such a
-//! state is stored with the leader epoch -1. Kafka's coordinator accepts that, but keeps it until it
-//! sees a higher epoch than ever before, so a leader may be fenced once when this one takes over.
+//! Differs: writes to newly initialized state are fenced until a leader has read it. A recreated
+//! group reuses its epochs, so epochs alone cannot fence a leader's stale cache. Unread state is
+//! stored with leader epoch -1. Kafka's coordinator keeps that value until it sees a new highest
+//! epoch, so a leader may be fenced once when ottla takes over from Kafka.
 
 pub mod batches;
 mod offsets;
@@ -51,7 +51,7 @@ use super::timers::{Now, Timers};
 pub const UNINITIALIZED_START_OFFSET: i64 = -1;
 /// The delivery complete count of a state without a start offset.
 pub const UNINITIALIZED_DELIVERY_COMPLETE_COUNT: i32 = -1;
-/// The leader epoch of a state that no leader has read.
+/// The leader epoch stored until a partition leader first reads the share state.
 const UNREAD_LEADER_EPOCH: i32 = -1;
 
 /// The key of a share group's state for one partition.
@@ -87,7 +87,7 @@ pub struct ShareGroupOffset {
     pub leader_epoch: i32,
     /// -1 if it was not chosen yet; in an update, -1 means unchanged.
     pub start_offset: i64,
-    /// The number of records from the start offset on that are never delivered again (KIP-1226), or
+    /// The number of records at or after the start offset whose delivery is complete (KIP-1226), or
     /// -1 if unknown.
     pub delivery_complete_count: i32,
     /// Sorted and without overlaps.
@@ -101,11 +101,11 @@ pub struct ShareGroupOffset {
 /// The share partition state that a leader sends in WriteShareGroupState.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteState {
-    /// -1 skips the check.
+    /// The state epoch, or -1 to skip the fencing check.
     pub state_epoch: i32,
-    /// -1 skips the check.
+    /// The leader epoch, or -1 to skip the fencing check.
     pub leader_epoch: i32,
-    /// -1 leaves it unchanged.
+    /// The new start offset, or -1 to leave it unchanged.
     pub start_offset: i64,
     pub delivery_complete_count: i32,
     pub state_batches: Vec<StateBatch>,
@@ -119,7 +119,7 @@ pub struct ReadState {
     pub state_batches: Vec<StateBatch>,
 }
 
-/// The data for describing a group.
+/// The share partition state returned by ReadShareGroupStateSummary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StateSummary {
     pub state_epoch: i32,
@@ -128,7 +128,7 @@ pub struct StateSummary {
     pub delivery_complete_count: i32,
 }
 
-/// Why a request was refused.
+/// The error for a rejected share state request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ShareStateError {
@@ -148,7 +148,7 @@ impl From<ErrorCode> for ShareStateError {
     }
 }
 
-/// The settings of a shard.
+/// The share coordinator's settings.
 #[derive(Clone, Debug)]
 pub struct ShareCoordinatorConfig {
     /// `share.coordinator.snapshot.update.records.per.snapshot`.
@@ -158,7 +158,7 @@ pub struct ShareCoordinatorConfig {
     pub cold_partition_snapshot_interval_ms: i64,
 }
 
-/// The effects of an operation.
+/// The side effects of a share coordinator operation.
 pub type Effects = runtime::Effects<ShareRecord, (), ()>;
 
 fn record_effects(record: ShareRecord) -> Effects {
@@ -211,8 +211,8 @@ impl ShareShard {
         self.offsets.last_redundant_offset()
     }
 
-    /// Initializes a state, or resets it with a higher state epoch. `topic_exists` says that the
-    /// metadata has the topic and the partition.
+    /// Initializes a share partition, or resets it with a higher state epoch. `topic_exists` is
+    /// whether the topic partition is in the cluster metadata.
     pub fn initialize_state(
         &self,
         now: Now,
@@ -224,7 +224,7 @@ impl ShareShard {
         check_partition(&key)?;
         let current = self.states.get(&key);
         if state_epoch != -1 && current.is_some_and(|current| current.state_epoch > state_epoch) {
-            // Kafka returns the text of its exception, which is that of the error code.
+            // Use the error code's default message, as Kafka does.
             return Err(ErrorCode::FencedStateEpoch.into());
         }
         check_exists(topic_exists)?;
@@ -242,8 +242,8 @@ impl ShareShard {
         Ok(record_effects(ShareRecord::Snapshot(key, Some(state))))
     }
 
-    /// As [`ShareShard::initialize_state`]. Unless the state epoch fences every earlier copy of the
-    /// state, a leader must then read before it may write.
+    /// Like [`ShareShard::initialize_state`], but also requires the leader to read the state before
+    /// writing it, unless the state epoch already fences all stale writers.
     #[doc(hidden)]
     pub fn initialize_and_fence(
         &self,
@@ -344,7 +344,7 @@ impl ShareShard {
         })
     }
 
-    /// Deletes a state, if it exists.
+    /// Deletes a share partition's state, if it exists.
     pub fn delete_state(&self, key: SharePartitionKey, topic_exists: bool) -> Result<Effects, ShareStateError> {
         check_partition(&key)?;
         check_exists(topic_exists)?;

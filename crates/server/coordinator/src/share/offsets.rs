@@ -1,13 +1,14 @@
 //! Determines which part of a partition of `__share_group_state` is redundant. Source:
 //! `ShareCoordinatorOffsetsManager`.
 //!
-//! A state needs only its last snapshot onwards, so the log before the oldest one is redundant.
+//! Recovery starts from each share partition's latest snapshot, so everything before the oldest of
+//! these snapshots can be deleted.
 
 use std::collections::{BTreeSet, HashMap};
 
 use super::SharePartitionKey;
 
-/// The offset of each state's last snapshot.
+/// The log offset of each share partition's latest snapshot.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotOffsets {
     by_key: HashMap<SharePartitionKey, i64>,

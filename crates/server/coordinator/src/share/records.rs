@@ -14,7 +14,7 @@ const SHARE_UPDATE: i16 = 1;
 /// One record of a share partition's state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ShareRecord {
-    /// The whole state, or without a value the tombstone of the partition.
+    /// A share partition's full state, or a tombstone if `None`.
     Snapshot(SharePartitionKey, Option<ShareGroupOffset>),
     /// The changes since the snapshot with the same epoch. The state epoch and the timestamps in
     /// [`ShareGroupOffset`] are not written.
@@ -49,7 +49,7 @@ impl ShareRecord {
             }
             SHARE_UPDATE => {
                 let ShareUpdateKey { group_id, topic_id, partition, .. } = ShareUpdateKey::decode(&mut key, 0)?;
-                // Tombstones are snapshots without a value. An update always has one.
+                // Only snapshot records can be tombstones, so ignore an update without a value.
                 let Some(value) = value.map(decode_versioned::<ShareUpdateValue>).transpose()? else { return Ok(None) };
                 Some(ShareRecord::Update(SharePartitionKey { group_id, topic_id, partition }, from_update(value)))
             }

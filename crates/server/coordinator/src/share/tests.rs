@@ -19,7 +19,7 @@ fn write(start_offset: i64, state_batches: Vec<StateBatch>) -> WriteState {
     WriteState { state_epoch: 0, leader_epoch: 0, start_offset, delivery_complete_count: 0, state_batches }
 }
 
-/// A shard and its log. Records are encoded and decoded.
+/// A shard with an in-memory log. Records are round-tripped through serialization.
 struct Fixture {
     shard: ShareShard,
     log: Vec<(Bytes, Option<Bytes>)>,

@@ -1,5 +1,5 @@
-//! Adds partitions to a transaction, and verifies for a partition's leader that it belongs to one
-//! (KIP-890). Source: `TransactionCoordinator.handleAddPartitionsToTransaction`,
+//! AddPartitionsToTxn, including verification requests from partition leaders (KIP-890). Source:
+//! `TransactionCoordinator.handleAddPartitionsToTransaction`,
 //! `handleVerifyPartitionsInTransaction`.
 
 use std::collections::BTreeSet;
@@ -12,8 +12,8 @@ use super::{Effects, TransactionShard};
 use crate::timers::Now;
 
 impl TransactionShard {
-    /// Adds partitions to the producer's transaction. The first ones begin it. `client_version` is
-    /// the transaction.version that the client uses.
+    /// Adds partitions to the producer's transaction. Starts the transaction if necessary.
+    /// `client_version` is the transaction.version that the client uses.
     pub fn add_partitions(
         &mut self,
         now: Now,
@@ -24,8 +24,8 @@ impl TransactionShard {
     ) -> Result<((), Effects), ErrorCode> {
         let metadata = self.find(transactional_id)?;
         if metadata.state.is_prepared() {
-            // Checked first, because the end of this transaction may have given the producer a new
-            // id that is not valid yet.
+            // Check the state before the producer id, which a completing transaction may be
+            // rotating.
             return Err(ErrorCode::ConcurrentTransactions);
         }
         check_producer(metadata, producer)?;
@@ -35,7 +35,7 @@ impl TransactionShard {
         Ok(((), self.step(transactional_id, metadata.with_partitions(partitions, client_version, now.wall_ms))))
     }
 
-    /// Checks that each partition is in the producer's transaction, with an error code each.
+    /// Checks that the partitions are in the producer's transaction. Returns per-partition errors.
     pub fn verify_partitions(
         &self,
         transactional_id: &str,

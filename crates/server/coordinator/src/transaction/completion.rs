@@ -14,7 +14,7 @@ use super::{AfterCommit, Effects, RESUME_BACKOFF_MS, TimerKey, TransactionShard}
 use crate::runtime::TransactionMarker;
 use crate::timers::Now;
 
-/// A marker, and the partitions that must get it.
+/// A transaction marker and the partitions to write it to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionMarkers {
     pub transactional_id: String,
@@ -35,14 +35,13 @@ pub struct MarkersWritten {
 enum MarkerOutcome {
     Done,
     Retry,
-    /// Another coordinator or a later transaction of the same producer has written there, so this
-    /// coordinator must not continue.
+    /// Stop sending markers: a newer coordinator or producer epoch has fenced this write.
     Abandon,
 }
 
 fn marker_outcome(error: ErrorCode) -> MarkerOutcome {
     match error {
-        // A log in a format without transactions has no data of this one.
+        // A log whose format does not support transactions needs no marker.
         ErrorCode::None | ErrorCode::UnsupportedForMessageFormat | ErrorCode::UnsupportedVersion => MarkerOutcome::Done,
         ErrorCode::InvalidProducerEpoch | ErrorCode::TransactionCoordinatorFenced => MarkerOutcome::Abandon,
         _ => MarkerOutcome::Retry,
@@ -90,13 +89,13 @@ impl TransactionShard {
         }
     }
 
-    /// Handles a report of markers that were written or have failed.
+    /// Handles the results of writing transaction markers.
     pub fn markers_written(&mut self, now: Now, report: &MarkersWritten) -> Effects {
         let id = &report.transactional_id;
         let Some(metadata) = self.transactions.get(id) else { return Effects::default() };
         let marker = &report.marker;
         let producer = ProducerIdAndEpoch { producer_id: marker.producer_id, producer_epoch: marker.producer_epoch };
-        // The report may be late and belong to an earlier transaction or coordinator.
+        // Ignore stale results from an earlier transaction or coordinator epoch.
         let is_current = metadata.state.is_prepared() && metadata.producer() == producer && marker.coordinator_epoch == self.leader_epoch;
         let Some(waiting) = self.awaiting_markers.get_mut(id).filter(|_| is_current) else { return Effects::default() };
         for (partition, error) in &report.results {

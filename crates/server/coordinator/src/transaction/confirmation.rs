@@ -13,8 +13,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::metadata::ProducerIdAndEpoch;
 use super::{Effects, TransactionShard};
 
-/// Returns a request's outcome. An error that a newer coordinator might not return comes with a
-/// record to commit first, as proof of leadership.
+/// Passes a request's result through. If an error could be due to stale state, adds a record that
+/// must commit before the response is sent, which proves leadership.
 pub fn confirm_leadership_on_error<T>(
     shard: &TransactionShard,
     transactional_id: &str,
@@ -28,7 +28,7 @@ pub fn confirm_leadership_on_error<T>(
     let metadata = shard.transaction(transactional_id).ok_or(error)?;
     let may_be_outdated = match error {
         ErrorCode::InvalidTxnState | ErrorCode::InvalidProducerIdMapping => true,
-        // Epochs only increase, so any newer coordinator would also fence a lower one.
+        // A lower epoch needs no confirmation, since any newer coordinator would also fence it.
         ErrorCode::ProducerFenced => producer.producer_epoch > metadata.producer_epoch,
         _ => false,
     };

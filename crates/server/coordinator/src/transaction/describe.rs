@@ -13,13 +13,13 @@ use regex::Regex;
 use super::TransactionShard;
 use super::metadata::{TransactionMetadata, TransactionState};
 
-/// The conditions that a listed transaction must meet.
+/// The filters of a ListTransactions request.
 #[derive(Clone, Debug, Default)]
 pub struct TransactionFilter {
     pub producer_ids: BTreeSet<i64>,
     /// `None` for all states.
     pub states: Option<BTreeSet<TransactionState>>,
-    /// Only transactions that are open for longer, in ms. Negative for all.
+    /// Matches only transactions open for longer than this. Negative disables the filter.
     pub duration_ms: i64,
     /// Must match the whole transactional id.
     pub transactional_id_pattern: Option<Regex>,
@@ -53,7 +53,7 @@ impl TransactionShard {
             let error_code = ErrorCode::TransactionalIdNotFound.code();
             return DescribedTransaction { transactional_id: id, error_code, ..DescribedTransaction::default() };
         };
-        // Partitions that have their marker no longer belong to the transaction.
+        // Omit partitions whose marker has already been written.
         let partitions = self.awaiting_markers.get(transactional_id).unwrap_or(&metadata.partitions);
         let topics = by_topic(partitions.iter().map(|it| (&it.topic, it.partition))).into_iter();
         let topics = topics.map(|(topic, partitions)| TopicData { topic: topic.clone(), partitions, ..TopicData::default() });

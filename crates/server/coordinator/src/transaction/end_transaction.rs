@@ -1,10 +1,8 @@
-//! EndTxn, and aborts without a client's request: of a transaction that timed out, or whose
-//! producer has a successor. Source: `TransactionCoordinator.endTransaction`,
-//! `endTransactionWithTV1`, KIP-890.
+//! EndTxn, and coordinator-initiated aborts after a timeout or when a producer is fenced. Source:
+//! `TransactionCoordinator.endTransaction`, `endTransactionWithTV1`, KIP-890.
 //!
-//! With transaction.version 2 every end increases the epoch, so each epoch belongs to one
-//! transaction. A client that missed the response to its EndTxn repeats it with its old epoch,
-//! which is one below the current one. With the current epoch it asks for the end of its next
+//! With transaction.version 2, every EndTxn bumps the epoch, so each transaction has its own. A
+//! request with the previous epoch is a retry; a request with the current epoch ends the next
 //! transaction:
 //!
 //! | state          | abort again | abort      | commit again | commit |
@@ -13,9 +11,9 @@
 //! | CompleteAbort  | as before   | next epoch | wrong        | wrong  |
 //! | CompleteCommit | wrong       | next epoch | as before    | wrong  |
 //!
-//! Differs: an epoch one below the current one counts as a repetition only if the current one came
-//! from the end of a transaction with epoch bump. In Kafka a zombie of the newer protocol can get
-//! the identity of a successor that uses the classic one.
+//! Differs: the previous epoch counts as a retry only if an EndTxn caused the last epoch bump. In
+//! Kafka, a zombie producer on the new protocol can obtain the id and epoch of a successor on the
+//! old protocol.
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
@@ -54,7 +52,8 @@ impl TransactionShard {
     ) -> Result<(ProducerIdAndEpoch, Option<TransactionMetadata>), ErrorCode> {
         let ProducerIdAndEpoch { producer_id, producer_epoch } = request.producer;
         if metadata.state.is_prepared() {
-            // Checked first, because the producer may have a new id that is not valid yet.
+            // Check the state before the producer id, which a completing transaction may be
+            // rotating.
             return Err(ErrorCode::ConcurrentTransactions);
         }
         let asks_after_rotation =
@@ -86,12 +85,12 @@ impl TransactionShard {
         Ok((next.completed(now.wall_ms).producer(), Some(next)))
     }
 
-    /// Returns the next producer id if epochs are bumped and this id's are exhausted.
+    /// Allocates a new producer id if the epoch bump would exhaust the current id's epochs.
     fn producer_id_after(&self, metadata: &TransactionMetadata) -> Result<i64, ErrorCode> {
         if metadata.is_epoch_exhausted() { self.environment.next_producer_id() } else { Ok(NO_PRODUCER_ID) }
     }
 
-    /// Aborts an open transaction without its producer's request, and fences the producer.
+    /// Returns the metadata for a coordinator-initiated abort, which fences the producer.
     pub(super) fn fenced(&self, metadata: &TransactionMetadata, now: Now) -> Result<TransactionMetadata, ErrorCode> {
         let version = self.environment.transaction_version();
         if version < EPOCH_BUMP_VERSION {
@@ -118,7 +117,7 @@ impl TransactionShard {
 
     /// Aborts the transactions that have exceeded their timeout.
     ///
-    /// Differs: Kafka uses the wall clock, and aborts all transactions if that is set forward.
+    /// Differs: Kafka uses the wall clock, so a forward clock jump aborts all transactions.
     pub(super) fn abort_timed_out(&mut self, now: Now) -> Effects {
         self.track_open_transactions(now);
         let now_ms = i64::try_from(now.monotonic_ms).unwrap_or(i64::MAX);
@@ -146,7 +145,7 @@ impl TransactionShard {
     }
 }
 
-/// Ends a transaction before transaction.version 2.
+/// Handles EndTxn for transaction.version < 2, which does not bump the epoch.
 fn end_with_same_epoch(
     metadata: &TransactionMetadata,
     now: Now,

@@ -1,4 +1,4 @@
-//! Forgets unused transactional ids. Source:
+//! Expires unused transactional ids. Source:
 //! `TransactionStateManager.removeExpiredTransactionalIds`.
 
 use super::metadata::TransactionMetadata;
@@ -6,7 +6,7 @@ use super::{Effects, IDS_PER_SWEEP, TimerKey, TransactionShard};
 use crate::timers::Now;
 
 impl TransactionShard {
-    /// Returns tombstones for the ids without a transaction for `transactional.id.expiration.ms`.
+    /// Writes tombstones for transactional ids idle for `transactional.id.expiration.ms`.
     pub(super) fn remove_expired(&mut self, now: Now) -> Effects {
         let oldest_ms = now.wall_ms.saturating_sub(self.config.transactional_id_expiration_ms);
         let is_expired =

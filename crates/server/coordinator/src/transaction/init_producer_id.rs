@@ -20,7 +20,7 @@ pub struct InitProducerId {
     pub expected: Option<ProducerIdAndEpoch>,
 }
 
-/// Validates a request without regard to the state of its transactional id.
+/// Performs the request validation that does not depend on transaction state.
 pub fn validate_init_producer_id(config: &TransactionCoordinatorConfig, request: &InitProducerId) -> Result<(), ErrorCode> {
     if request.transactional_id.is_empty() {
         return Err(ErrorCode::InvalidRequest);
@@ -38,9 +38,8 @@ pub fn validate_init_producer_id(config: &TransactionCoordinatorConfig, request:
 }
 
 impl TransactionShard {
-    /// Returns a producer's identity. If the previous producer has an open transaction, that is
-    /// aborted first. The response is then CONCURRENT_TRANSACTIONS, with effects, and the producer
-    /// retries.
+    /// Assigns a producer id and epoch. If the previous producer has an open transaction, starts
+    /// aborting it and responds with CONCURRENT_TRANSACTIONS so that the client retries.
     pub fn init_producer_id(
         &mut self,
         now: Now,
@@ -71,7 +70,8 @@ impl TransactionShard {
             let producer_id = self.environment.next_producer_id()?;
             metadata.with_new_producer_id(producer_id, timeout_ms, expected_epoch.is_some(), now.wall_ms)
         } else if metadata.is_epoch_exhausted() {
-            // As in Kafka: the epochs are exhausted, and the producer's is not the last one.
+            // As in Kafka, fail if the epochs are exhausted and the producer's epoch is not the
+            // latest.
             return Err(ErrorCode::UnknownServerError);
         } else {
             metadata.with_next_epoch(timeout_ms, expected_epoch, now.wall_ms).ok_or(ErrorCode::ProducerFenced)?
@@ -80,8 +80,7 @@ impl TransactionShard {
     }
 }
 
-/// Returns whether a producer with this identity may continue with the transactional id. Its epoch
-/// is checked later, when it is increased.
+/// Validates the producer id of a re-initializing producer. The epoch is validated when bumped.
 fn is_valid_producer_id(metadata: &TransactionMetadata, expected: ProducerIdAndEpoch) -> bool {
     // The transactional id expired and was recreated, so its producer may get a new id.
     metadata.producer_epoch == NO_PRODUCER_EPOCH

@@ -1,5 +1,5 @@
-//! The data of one transactional id, and the transitions between its states. Source:
-//! `TransactionMetadata`, `TransactionState`.
+//! Transaction metadata and its state transitions. Source: `TransactionMetadata`,
+//! `TransactionState`.
 //!
 //! ```text
 //!             InitProducerId        AddPartitions           EndTxn                 all markers written
@@ -8,23 +8,23 @@
 //!                                |  transaction.version 2 `---------> PrepareAbort ------------------> CompleteAbort
 //!                                `----- abort of nothing -------------^
 //! ```
-//! After a Complete state a new transaction (Ongoing) or a new producer (Empty) begins.
+//! CompleteCommit and CompleteAbort lead to Ongoing (new transaction) or Empty (new producer).
 //!
-//! Invariant: each step returns complete new metadata and leaves the old ones unchanged. They take
-//! effect through replay, after they are in the log.
+//! Invariant: transitions return new metadata instead of mutating it. The new metadata takes effect
+//! through replay, after it is appended to the log.
 
 use std::collections::BTreeSet;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 
-/// The values for no producer id and no epoch.
+/// Sentinel values for an unset producer id and epoch.
 pub const NO_PRODUCER_ID: i64 = -1;
 pub const NO_PRODUCER_EPOCH: i16 = -1;
 /// From this level of transaction.version on, each transaction has its own epoch (KIP-890).
 pub const EPOCH_BUMP_VERSION: i16 = 2;
 
-/// The state of a transactional id. Kafka also has `Dead` and `PrepareEpochFence` between two
-/// appends; here such a step is a single one.
+/// The state of a transactional id. Kafka's transient `Dead` and `PrepareEpochFence` states are not
+/// needed, because those transitions take a single step here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum TransactionState {
     Empty,
@@ -77,13 +77,12 @@ impl TransactionState {
         TransactionState::ALL.into_iter().find(|state| state.name() == name)
     }
 
-    /// Returns whether the transaction is decided but some partitions lack their marker. Nothing
-    /// else can happen to the id meanwhile.
+    /// Returns whether the state is PrepareCommit or PrepareAbort, which block other operations.
     pub fn is_prepared(self) -> bool {
         matches!(self, TransactionState::PrepareCommit | TransactionState::PrepareAbort)
     }
 
-    /// Returns whether the transactional id may be forgotten.
+    /// Returns whether the transactional id may expire in this state.
     pub fn is_expiration_allowed(self) -> bool {
         !self.is_prepared() && self != TransactionState::Ongoing
     }
@@ -100,7 +99,7 @@ impl ProducerIdAndEpoch {
     pub const NONE: ProducerIdAndEpoch = ProducerIdAndEpoch { producer_id: NO_PRODUCER_ID, producer_epoch: NO_PRODUCER_EPOCH };
 }
 
-/// The data of one transactional id.
+/// The coordinator's state for one transactional id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TransactionMetadata {
     pub producer_id: i64,
@@ -109,8 +108,7 @@ pub struct TransactionMetadata {
     /// The producer id to use after this transaction, because the current one has no epochs left.
     pub next_producer_id: i64,
     pub producer_epoch: i16,
-    /// The epoch that a producer may pass when it repeats a request whose response it missed. It is
-    /// not in the log, so a restart forgets it.
+    /// The previous epoch, accepted on retried requests. Not persisted, so lost on restart.
     pub last_producer_epoch: i16,
     /// `i32::MAX` for a two-phase commit, which does not time out.
     pub timeout_ms: i32,
@@ -130,7 +128,7 @@ pub fn is_epoch_exhausted(epoch: i16) -> bool {
 }
 
 impl TransactionMetadata {
-    /// Returns the data of a new transactional id, before its producer has an epoch.
+    /// Creates the metadata for a new transactional id, with no producer epoch yet.
     pub fn new(producer_id: i64, timeout_ms: i32, now_ms: i64) -> TransactionMetadata {
         TransactionMetadata {
             producer_id,
@@ -163,9 +161,8 @@ impl TransactionMetadata {
         TransactionMetadata { state, previous_producer_id: self.producer_id, ..self.clone() }
     }
 
-    /// Returns the next epoch for a producer that starts, or that continues after an error and
-    /// names its epoch. `None` if that epoch is neither the current nor the last one, because
-    /// another producer has started since.
+    /// Bumps the epoch for InitProducerId. Returns `None` if the producer is fenced, that is, if
+    /// `expected_epoch` is neither the current nor the previous epoch.
     pub fn with_next_epoch(&self, timeout_ms: i32, expected_epoch: Option<i16>, now_ms: i64) -> Option<TransactionMetadata> {
         let bumped = self.producer_epoch.saturating_add(1);
         let (producer_epoch, last_producer_epoch) = match expected_epoch {
@@ -200,7 +197,7 @@ impl TransactionMetadata {
         }
     }
 
-    /// Adds partitions to the transaction. The first ones begin it.
+    /// Adds partitions to the transaction, starting it if necessary.
     pub fn with_partitions(&self, added: &BTreeSet<TopicPartition>, client_version: i16, now_ms: i64) -> TransactionMetadata {
         let begins = self.state != TransactionState::Ongoing;
         TransactionMetadata {

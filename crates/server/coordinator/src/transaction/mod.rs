@@ -2,22 +2,22 @@
 //! `__transaction_state`. Source: `TransactionCoordinator`, `TransactionStateManager`,
 //! `TransactionMarkerChannelManager`; KIP-98, KIP-360, KIP-890.
 //!
-//! A transaction is decided by one record (PrepareCommit, PrepareAbort). Once that is committed,
-//! every partition of the transaction gets a marker. When all have it, a second record
-//! (CompleteCommit, CompleteAbort) makes room for the next transaction. A coordinator that finds a
-//! decided transaction in its log continues with the markers, so a decision is always carried out.
+//! A PrepareCommit or PrepareAbort record fixes a transaction's outcome. Once it is committed,
+//! markers are written to all of the transaction's partitions. A CompleteCommit or CompleteAbort
+//! record then allows the next transaction to start. A new coordinator resends the markers of
+//! prepared transactions, so they always complete.
 //!
 //! A [`TransactionShard`] handles requests, deadlines and reports of markers. It returns
 //! [`Effects`]: records to append, and a step to run once they are committed. It uses its broker
 //! through [`Environment`].
 //!
-//! Invariant: no marker is requested before the record that decides it is committed.
+//! Invariant: markers are sent only after the Prepare record is committed.
 //!
-//! Invariant: while a transaction is decided but not complete, nothing else happens to its
-//! transactional id, and clients get CONCURRENT_TRANSACTIONS.
+//! Invariant: while a transaction is prepared but not complete, other operations on its
+//! transactional id fail with CONCURRENT_TRANSACTIONS.
 //!
-//! Differs: Kafka also returns CONCURRENT_TRANSACTIONS while any record is being appended. Here a
-//! request waits for its turn.
+//! Differs: Kafka also returns CONCURRENT_TRANSACTIONS while any record is being appended. Here the
+//! request is queued instead.
 
 mod add_partitions;
 mod completion;
@@ -63,7 +63,7 @@ pub trait Environment: Send + Sync + 'static {
     /// Returns the finalized level of the feature transaction.version.
     fn transaction_version(&self) -> i16;
 
-    /// Requests markers in partitions of this and other brokers. The results are passed to
+    /// Starts writing markers to local and remote partitions. The results are passed to
     /// [`TransactionShard::markers_written`].
     fn write_markers(&self, markers: TransactionMarkers);
 }
@@ -72,7 +72,7 @@ pub trait Environment: Send + Sync + 'static {
 /// replayed, and no request is parked.
 pub type Effects = runtime::Effects<TransactionRecord, AfterCommit, Infallible>;
 
-/// A step that waits until its records are committed, with the transactional ids that it concerns.
+/// A post-commit action, with the transactional ids it applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AfterCommit {
     /// The transactions' Prepare records are committed, so their markers can be sent.
@@ -93,7 +93,7 @@ enum TimerKey {
 
 /// The backoff before retrying a prepared transaction's failed marker or record write.
 const RESUME_BACKOFF_MS: i64 = 100;
-/// The maximum number of transactional ids changed per sweep. A full sweep runs again.
+/// The maximum number of transactional ids changed per sweep. Reaching it triggers another sweep.
 const IDS_PER_SWEEP: usize = 1000;
 
 /// The transactional ids of one partition of `__transaction_state`.
@@ -105,8 +105,8 @@ pub struct TransactionShard {
     transactions: BTreeMap<String, TransactionMetadata>,
     /// For each prepared transaction, the partitions that have not acknowledged their marker.
     awaiting_markers: BTreeMap<String, BTreeSet<TopicPartition>>,
-    /// For each open transaction, when it began on the wall clock, which identifies it, and on the
-    /// monotonic clock, in ms.
+    /// The start time in ms of each open transaction, as (wall clock, monotonic). The wall-clock
+    /// time identifies the transaction.
     open: BTreeMap<String, (i64, i64)>,
     /// When open transactions were last checked, in monotonic milliseconds.
     last_check_ms: Option<i64>,

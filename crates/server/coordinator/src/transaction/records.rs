@@ -29,7 +29,7 @@ impl TransactionRecord {
         let value = self.metadata.as_ref().map(|metadata| {
             let mut value = to_value(metadata);
             if self.value_version == 0 {
-                // This version does not have these fields.
+                // Version 0 lacks these fields, so reset them to their defaults.
                 value.previous_producer_id = TransactionLogValue::default().previous_producer_id;
                 value.next_producer_id = TransactionLogValue::default().next_producer_id;
                 value.client_transaction_version = 0;
@@ -89,7 +89,7 @@ fn to_value(metadata: &TransactionMetadata) -> TransactionLogValue {
     }
 }
 
-/// Returns `None` for a state that no record should contain.
+/// Converts a record value. Returns `None` if its transaction state is invalid.
 fn from_value(value: TransactionLogValue) -> Option<TransactionMetadata> {
     let state = TransactionState::from_id(value.transaction_status)?;
     let topics = value.transaction_partitions.into_iter().flatten();

@@ -20,7 +20,7 @@ const PARTITIONS: u64 = 4;
 const PRODUCERS: usize = 4;
 const STEPS: usize = 200;
 const RUN_COUNT: u64 = 1_000;
-/// Replaying the whole log after every step would take most of the time.
+/// How often invariants are checked. Replaying the log after every step would be too slow.
 const CHECK_INTERVAL_STEPS: usize = 10;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -33,7 +33,7 @@ enum Entry {
 struct KnownProducer {
     epoch: i16,
     coordinator_epoch: i32,
-    /// The offset at which its open transaction began.
+    /// The first offset of the producer's open transaction.
     open_since: Option<usize>,
 }
 
@@ -152,7 +152,7 @@ impl PartitionLog {
 #[derive(Clone, Debug, Default)]
 struct Reader {
     position: usize,
-    /// The transaction of every record that it has read.
+    /// The transaction number of each consumed record.
     read: Vec<u64>,
 }
 
@@ -198,7 +198,7 @@ enum Response {
 #[derive(Clone, Debug)]
 struct Producer {
     transactional_id: String,
-    /// 0, or 2 for epoch bumps.
+    /// The producer's transaction.version: 0 or 2.
     version: i16,
     /// Changes with every InitProducerId.
     incarnation: u64,
@@ -207,7 +207,6 @@ struct Producer {
     is_waiting: bool,
 }
 
-/// A batch on its way to the partition's leader.
 #[derive(Clone, Debug)]
 struct InFlightWrite {
     at: usize,
@@ -350,7 +349,7 @@ impl Sim {
         reader.fetch(log, max);
     }
 
-    /// Takes the requested markers. Each must belong to a committed decision.
+    /// Drains the requested markers, asserting that each has a committed Prepare record.
     fn take_decided_markers(&self) -> Vec<TransactionMarkers> {
         let taken = self.h.take_markers();
         for markers in &taken {
@@ -425,7 +424,8 @@ impl Sim {
                 let target = partition(self.random.below(PARTITIONS));
                 let wrote = self.written.contains_key(&transaction);
                 let is_pending = self.writes.iter().any(|write| write.transaction == transaction);
-                // Otherwise no transaction would ever finish and be committed.
+                // Rarely write while a batch is in flight, or transactions would never get to
+                // commit.
                 let writes_more = !is_pending || self.random.one_in(6);
                 match self.random.below(9) {
                     0 | 1 if producer.version == 0 && !added.contains(&target) => {
@@ -446,7 +446,7 @@ impl Sim {
                     4..=7 if !has_failed && !is_pending && wrote && (producer.version == 2 || !added.is_empty()) => {
                         self.producers[at].doing = ProducerState::Ending { transaction, commit: true };
                     }
-                    // An abort does not wait for batches that are on their way.
+                    // An abort does not wait for in-flight batches.
                     8 if (wrote || self.random.one_in(4)) && (producer.version == 2 || !added.is_empty()) => {
                         self.producers[at].doing = ProducerState::Ending { transaction, commit: false };
                     }
@@ -491,7 +491,7 @@ impl Sim {
     fn answer(&mut self, at: usize, incarnation: u64, answer: Response) {
         let producer = &mut self.producers[at];
         if let Response::Identity(identity) = answer {
-            // From now on the id belongs to this incarnation, whether it learns of it or not.
+            // This incarnation now owns the transactional id, even if the response is lost.
             self.owners.insert(producer.transactional_id.clone(), incarnation);
             let before = self.given.insert(identity, incarnation);
             assert!(before.is_none_or(|it| it == incarnation), "seed {}: {identity:?} was allocated twice", self.seed);
@@ -517,7 +517,8 @@ impl Sim {
                 producer.doing = ProducerState::Idle;
             }
             (Response::Failed, _) => {
-                // Most producers start again; some continue with their identity (KIP-360).
+                // Most producers restart; some re-initialize with their current id and epoch
+                // (KIP-360).
                 let goes_on = self.random.one_in(3);
                 let kept = producer.identity.filter(|_| goes_on);
                 self.crash_producer(at);
@@ -638,7 +639,6 @@ impl Sim {
         }
     }
 
-    /// No reader has received a record of a transaction that was not committed.
     fn readers_get_only_what_is_committed(&self, outcomes: &BTreeMap<u64, bool>) {
         for (partition, reader) in &self.readers {
             let wrong = reader.read.iter().find(|transaction| outcomes.get(transaction) != Some(&true));
@@ -646,8 +646,7 @@ impl Sim {
         }
     }
 
-    /// In the end the readers have received every record of each committed transaction in order and
-    /// once, and nothing else.
+    /// Invariant: consumers eventually read exactly the committed records, once and in order.
     fn every_reader_gets_all_of_a_transaction_or_nothing(&mut self) {
         for n in 0..PARTITIONS {
             self.fetch(&partition(n), usize::MAX / 2);
@@ -665,14 +664,14 @@ impl Sim {
         }
     }
 
-    /// The log contains all that the coordinator knows, except the last epochs.
+    /// Invariant: replaying the log reproduces the live state, except for `last_producer_epoch`.
     fn replay_equals_live(&self) {
         let forget = |shard: &TransactionShard| -> Vec<(String, TransactionMetadata)> {
             let transactions =
                 shard.transactions().map(|(id, it)| (id.to_owned(), TransactionMetadata { last_producer_epoch: -1, ..it.clone() }));
             transactions
                 .map(|(id, it)| match self.level {
-                    // Records of that version do not contain these fields.
+                    // Version 0 records do not store these fields.
                     0 => (id, TransactionMetadata { previous_producer_id: -1, next_producer_id: -1, client_transaction_version: 0, ..it }),
                     _ => (id, it),
                 })

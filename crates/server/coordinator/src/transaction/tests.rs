@@ -83,7 +83,7 @@ impl Harness {
         harness
     }
 
-    /// Another coordinator loads the log.
+    /// Simulates a failover by reloading the shard from the log.
     pub(super) fn restart(&mut self) {
         self.leader_epoch += 1;
         self.held = None;
@@ -94,13 +94,13 @@ impl Harness {
         self.apply(effects);
     }
 
-    /// The coordinator's broker leads its partition in a new epoch.
+    /// Bumps the leader epoch without changing the leader.
     pub(super) fn continue_in_next_epoch(&mut self) {
         self.leader_epoch += 1;
         self.shard.continue_in_epoch(self.leader_epoch);
     }
 
-    /// Returns a shard with the state in the log.
+    /// Returns a new shard loaded from the log.
     pub(super) fn loaded(&self) -> TransactionShard {
         let mut shard = TransactionShard::new(self.config.clone(), Arc::clone(&self.environment) as _);
         shard.begin_epoch(self.leader_epoch);
@@ -180,7 +180,6 @@ impl Harness {
         self.apply(effects);
     }
 
-    /// Writes all markers that the shard has requested.
     fn finish_markers(&mut self) {
         for markers in self.take_markers() {
             self.report(&markers, ErrorCode::None);
@@ -221,7 +220,7 @@ impl Harness {
         self.metadata().state
     }
 
-    /// Sets a state that would otherwise take long to reach.
+    /// Modifies the metadata directly, to set up states that are slow to reach.
     fn set(&mut self, change: impl FnOnce(&mut TransactionMetadata)) {
         let mut metadata = self.metadata().clone();
         change(&mut metadata);
@@ -358,7 +357,7 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
     let next = h.init(Some(last)).expect("a new producer id");
     assert_eq!(next, identity(101, 0));
     assert_eq!(h.init(Some(last)), Ok(identity(101, 0)), "asked again");
-    // The same happens at the end of a transaction.
+    // Epoch exhaustion also rotates the producer id on EndTxn.
     h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     let last = identity(101, i16::MAX - 1);
     h.add(last, &["a"], 2).expect("added");
@@ -369,7 +368,7 @@ fn epoch_exhaustion_allocates_a_new_producer_id() {
     h.report(&markers[0], ErrorCode::None);
     assert_eq!(h.end(last, true, 2), Ok(next), "asked again");
     h.add(next, &["a"], 2).expect("added");
-    // Without an available producer id nothing happens.
+    // If no new producer id is available, the state is unchanged.
     h.set(|metadata| metadata.producer_epoch = i16::MAX - 1);
     h.environment.is_out_of_ids.store(true, Ordering::Relaxed);
     assert_eq!(h.end(identity(102, i16::MAX - 1), true, 2), Err(ErrorCode::CoordinatorLoadInProgress));
@@ -509,7 +508,7 @@ fn markers_wait_for_the_decision_to_be_committed() {
     h.held = Some(Vec::new());
     h.end(producer, true, 2).expect("decided");
     assert_eq!(h.take_markers(), []);
-    // It is unknown whether the decision is committed, so it is written again.
+    // The Prepare record's commit times out, so the record is rewritten.
     h.release(Err(ErrorCode::RequestTimedOut));
     assert_eq!(h.take_markers(), []);
     let records = h.log.len();

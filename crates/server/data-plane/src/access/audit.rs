@@ -21,7 +21,7 @@ pub(super) enum AuditPolicy {
 pub(super) struct Action<'a> {
     pub(super) operation: AclOperation,
     pub(super) resource: Resource<'a>,
-    /// How often the request names the resource.
+    /// The number of times the resource appears in the request.
     pub(super) references: usize,
     pub(super) logged: AuditPolicy,
 }

@@ -33,7 +33,7 @@ const OTHER_PRINCIPALS: &str = "other";
 /// Authorizes the requests of all connections against the current ACLs.
 pub struct AccessControl {
     authorizer: RwLock<Arc<Authorizer>>,
-    /// Is 0 until the ACLs are loaded, and grows after each change of `authorizer`.
+    /// The ACL version: 0 until the ACLs are loaded, then incremented when `authorizer` changes.
     version: AtomicU64,
     denials: Mutex<BTreeMap<String, u64>>,
     early_requests: WarningLimiter,
@@ -54,7 +54,6 @@ impl AccessControl {
         self.version.load(Ordering::Acquire)
     }
 
-    /// Returns the number of denied operations per principal.
     pub fn denials(&self) -> BTreeMap<String, u64> {
         self.denials.lock().clone()
     }

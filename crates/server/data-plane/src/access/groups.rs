@@ -7,11 +7,10 @@ use ottla_wire::protocol::messages::*;
 
 use super::{Access, Resource};
 
-/// A group's entry in a describe-groups response.
 pub trait GroupDescription {
     fn denied(group_id: String) -> Self;
 
-    /// Returns as much of the description as the client may see.
+    /// Returns the description with everything removed that the client is not authorized to see.
     fn shown(self, access: Access<'_>, with_operations: bool) -> Self;
 }
 

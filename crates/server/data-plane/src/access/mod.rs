@@ -25,13 +25,13 @@ use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// Returns whether a client may see the topic of this name.
+/// A predicate for whether the client is authorized to describe a topic, given its name.
 pub(crate) type TopicFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// Checks the permissions of a request's client.
 #[derive(Clone, Copy)]
 pub struct Access<'a> {
-    /// `None` if everything is allowed.
+    /// The authorizer, or `None` if all operations are allowed.
     control: Option<&'a Arc<AccessControl>>,
     ctx: &'a RequestContext,
     logged: AuditPolicy,
@@ -48,7 +48,7 @@ impl<'a> Access<'a> {
         Access { logged: AuditPolicy::IfAllowed, ..self }
     }
 
-    /// Logs all results only at TRACE. For checks that do not lead to a use of the resource.
+    /// Logs all results only at TRACE. For permission queries that do not access the resource.
     pub fn without_audit_log(self) -> Access<'a> {
         Access { logged: AuditPolicy::Never, ..self }
     }
@@ -58,7 +58,7 @@ impl<'a> Access<'a> {
         Access { references: count, ..self }
     }
 
-    /// Returns an access that allows everything if the client may do `operation` on the cluster.
+    /// Skips all further checks if the client is authorized for `operation` on the cluster.
     pub fn with_cluster_override(self, operation: AclOperation) -> Access<'a> {
         Access { control: self.control.filter(|_| !self.without_denial_log().may(operation, Resource::CLUSTER)), ..self }
     }
@@ -74,7 +74,7 @@ impl<'a> Access<'a> {
         self.control.map(|control| (control.version(), self.ctx.client_address.ip()))
     }
 
-    /// Returns the error for the client if it may not do this.
+    /// Returns an authorization error unless the client may perform `operation` on `resource`.
     #[inline]
     pub fn check(self, operation: AclOperation, resource: Resource<'_>) -> Result<(), ErrorCode> {
         match self.control {
@@ -107,7 +107,7 @@ impl<'a> Access<'a> {
         result
     }
 
-    /// Checks an operation on the configs of a resource. The caller refuses unknown types.
+    /// Authorizes an operation on a resource's configs. The caller rejects unknown resource types.
     pub fn check_configs(self, operation: AclOperation, resource_type: i8, name: &str) -> Result<(), ErrorCode> {
         use ConfigResourceType::*;
         match ConfigResourceType::from_code(resource_type) {
@@ -118,7 +118,7 @@ impl<'a> Access<'a> {
         }
     }
 
-    /// Removes the items on whose resource the client may not do `operation`, and returns them.
+    /// Removes and returns the items for which the client is denied `operation`.
     pub fn take_denied<T>(self, operation: AclOperation, items: &mut Vec<T>, resource: impl Fn(&T) -> Resource<'_>) -> Vec<T> {
         let mut check = self.memoized_checker(operation);
         if self.is_restricted() { items.extract_if(.., |item| check(resource(item)).is_err()).collect() } else { Vec::new() }
@@ -140,7 +140,7 @@ impl<'a> Access<'a> {
         allowed.fold(0, |bits, operation| bits | 1 << operation.code())
     }
 
-    /// As [`Access::operations`]. A client that may not describe the cluster learns none of them.
+    /// Returns the authorized operations on the cluster, or none if the client lacks DESCRIBE.
     pub fn cluster_operations(self) -> i32 {
         if self.may(AclOperation::Describe, Resource::CLUSTER) { self.operations(Resource::CLUSTER) } else { 0 }
     }

@@ -24,7 +24,7 @@ pub(crate) struct AddPartitions {
     pub(crate) transactional_id: String,
     pub(crate) producer: ProducerIdAndEpoch,
     pub(crate) partitions: BTreeSet<TopicPartition>,
-    /// Add nothing, and fail if a partition is missing.
+    /// Only verify that the partitions are already in the transaction, without adding them.
     pub(crate) verify_only: bool,
 }
 
@@ -47,7 +47,7 @@ impl AddPartitionsToTxn {
             Some(LeaderLocation::ThisBroker) => self.call_local(call).await,
             Some(LeaderLocation::Other(broker)) => {
                 let partitions = call.partitions.clone();
-                // There is no answer if the request ended with an internal error.
+                // The result channel closes if the request failed with an internal error.
                 self.others.submit(broker, call).await.unwrap_or_else(|_| with_each(partitions, |_| ErrorCode::NetworkException))
             }
             None => call.all(ErrorCode::CoordinatorNotAvailable),
@@ -103,7 +103,7 @@ impl BatchedCall for AddPartitions {
         };
         match ErrorCode::from_code(response.error_code) {
             ErrorCode::None => {}
-            // The producer did nothing wrong, so it must not get this error.
+            // The broker lacks the permission, not the producer, so return a different error.
             ErrorCode::ClusterAuthorizationFailed => return self.all(ErrorCode::InvalidTxnState),
             error => return self.all(error),
         }

@@ -25,16 +25,15 @@ use crate::context::Broker;
 /// Asks for the controller's default number of partitions or replicas.
 const USE_DEFAULT: i16 = -1;
 
-/// Begins to create those of `names` that may be created, with the broker's defaults, and waits
-/// briefly for them to be in the metadata image. Returns the others, each with the reason.
+/// Starts auto-creating the eligible topics in `names` with the broker's defaults, and waits
+/// briefly for them to appear in the metadata. Returns the error for each rejected topic.
 ///
-/// The ACLs and the quota of the `client` that named the topics apply. It is `None` for the
-/// coordinators' topics, because the broker creates those for itself.
+/// The ACLs and quota of `client` apply. It is `None` for the coordinators' internal topics.
 pub async fn create_topics(broker: &Arc<Broker>, client: Option<&RequestContext>, names: &[&str]) -> Vec<(String, ErrorCode)> {
     create_with_configs(broker, client, names, &[]).await
 }
 
-/// As [`create_topics`], and sets these configs on the new topics.
+/// Auto-creates topics like [`create_topics`], with the given topic configs.
 pub(crate) async fn create_with_configs(
     broker: &Arc<Broker>,
     client: Option<&RequestContext>,

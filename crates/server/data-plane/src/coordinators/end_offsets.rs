@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 
-/// Each partition with its high watermark.
+/// The high watermark of each partition, or the error from looking it up.
 pub(crate) type EndOffsets = BTreeMap<TopicPartition, Result<i64, ErrorCode>>;
 
 pub async fn end_offsets(brokers: &Arc<InterBrokerClient>, replicas: &Replicas, partitions: BTreeSet<TopicPartition>) -> EndOffsets {

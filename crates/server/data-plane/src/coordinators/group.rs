@@ -2,10 +2,9 @@
 //! owns the group; each shard keeps its state in one partition of `__consumer_offsets`. Source:
 //! `GroupCoordinatorService`.
 //!
-//! The coordinator learns from the metadata which partitions this broker leads ([`Publisher`]). It
-//! loads the shard of each from the log, and answers COORDINATOR_LOAD_IN_PROGRESS until the shard
-//! is loaded. For partitions that another broker leads it answers NOT_COORDINATOR. It must be
-//! registered after [`Replicas`], because it reads the partitions of [`Replicas`].
+//! As a metadata [`Publisher`], the coordinator loads a shard for each partition that this broker
+//! leads. It returns COORDINATOR_LOAD_IN_PROGRESS while loading, and NOT_COORDINATOR for other
+//! partitions. It must be registered after [`Replicas`], whose partitions it reads.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -56,19 +55,18 @@ use crate::access::TopicFilter;
 
 /// The delay of a heartbeat response that changes the assignment after a subscription change.
 ///
-/// The wait works around a fault in librdkafka (2.16, KIP-848). If a client calls `subscribe()` and
-/// `unsubscribe()` in quick succession, and an answer that takes partitions away arrives between
-/// the calls, the client leaves the group, never joins again and stays without partitions for ever.
-/// Apache Kafka's coordinator is mostly too slow to answer between the calls; this one is fast
-/// enough, so it waits. The wait costs little, because the next assignment takes far longer.
+/// Works around a bug in librdkafka (2.16, KIP-848): if a response that revokes partitions arrives
+/// between back-to-back `subscribe()` and `unsubscribe()` calls, the client leaves the group and
+/// never rejoins. Kafka's coordinator is usually too slow to trigger this. The delay is cheap,
+/// because the next assignment takes far longer.
 const RESUBSCRIPTION_LINGER: Duration = Duration::from_millis(50);
 
 pub struct GroupCoordinator {
     pub(crate) runtime: Arc<Runtime<GroupShard, CoordinatorLog>>,
     config: GroupCoordinatorConfig,
-    /// Whether `group.coordinator.rebalance.protocols` names the consumer protocol.
+    /// Whether `group.coordinator.rebalance.protocols` includes the consumer protocol.
     consumer_protocol_enabled: bool,
-    /// Whether `group.coordinator.rebalance.protocols` names the streams protocol.
+    /// Whether `group.coordinator.rebalance.protocols` includes the streams protocol.
     streams_protocol_enabled: bool,
     keeps_topology_descriptions: bool,
     newest: Arc<Mutex<ShardInputs>>,
@@ -77,7 +75,7 @@ pub struct GroupCoordinator {
     tasks: tokio::runtime::Handle,
 }
 
-/// The metadata and the configs with which a new shard begins.
+/// The metadata and configs used to initialize a new shard.
 struct ShardInputs {
     image: Arc<MetadataImage>,
     config: GroupCoordinatorConfig,
@@ -91,7 +89,6 @@ pub struct CommittedGroupOffset {
     pub offset: i64,
 }
 
-/// A group's type, state and member count, for metrics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSize {
     pub group_id: String,
@@ -139,8 +136,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns a group's `__consumer_offsets` partition, by the configured count if there is no
-    /// topic.
+    /// Returns a group's `__consumer_offsets` partition. Uses the configured partition count until
+    /// the topic exists.
     pub(crate) fn partition_for(&self, group_id: &str) -> i32 {
         let image = self.replicas.image();
         let count = image.topics.topic(topic_name::CONSUMER_OFFSETS).map(|topic| topic.partition_count());
@@ -148,8 +145,8 @@ impl GroupCoordinator {
         java_hash::partition_for(group_id, count)
     }
 
-    /// Returns a function that resolves a shard's pending regex subscriptions in background tasks.
-    /// They match only the topics `visible` to the member that triggered the resolution.
+    /// Returns a function that resolves a shard's pending regex subscriptions in the background,
+    /// matching only the topics `visible` to the member that triggered it.
     fn regex_resolver(&self, partition: i32, visible: Option<TopicFilter>) -> impl FnOnce(&mut GroupShard) + Send + 'static {
         let (runtime, tasks) = (Arc::clone(&self.runtime), self.tasks.clone());
         move |shard| {
@@ -201,7 +198,8 @@ impl GroupCoordinator {
         // Skips the wait for replication, so that a slow replica cannot expire a member.
         match self.runtime.run_now(partition, move |shard, now| shard.heartbeat(now, &request)).await {
             Ok(answer) => answer,
-            // A loading shard cannot check the member, which most likely exists.
+            // Accept the heartbeat: a loading shard cannot check the member, but it most likely
+            // exists.
             Err(ErrorCode::CoordinatorLoadInProgress) => Ok(()),
             Err(error) => Err(error),
         }
@@ -353,8 +351,8 @@ impl GroupCoordinator {
         self.runtime.write_in_transaction(partition, producer, commit).await
     }
 
-    /// Ends a producer's transaction in a partition of `__consumer_offsets`. The shard begins at
-    /// once, and the future returns when the marker is committed.
+    /// Writes a transaction marker to a `__consumer_offsets` partition. The write starts
+    /// immediately, and the future resolves when the marker is committed.
     pub(crate) fn end_transaction(&self, partition: i32, marker: TransactionMarker) -> impl Future<Output = Result<(), ErrorCode>> + use<> {
         let ended = self.runtime.end_transaction(partition, marker);
         async move {
@@ -368,8 +366,8 @@ impl GroupCoordinator {
         }
     }
 
-    /// Returns the offsets that a group has committed. `request` must name the topics by name. If
-    /// the whole group has an error, the caller must put it into the response.
+    /// Returns a group's committed offsets. `request` must identify topics by name. The caller must
+    /// add any group-level error to the response.
     pub async fn fetch_offsets(
         &self,
         request: OffsetFetchRequestGroup,
@@ -425,8 +423,7 @@ impl GroupCoordinator {
         Ok(groups)
     }
 
-    /// Returns the size of every group on this broker, except those of shards that are still
-    /// loading. It does not wait for replication, so it may show what is not committed yet.
+    /// Returns the size of every group in the loaded shards. May reflect unreplicated state.
     pub async fn group_sizes(&self) -> Vec<GroupSize> {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
@@ -444,8 +441,7 @@ impl GroupCoordinator {
         all
     }
 
-    /// Returns every offset that the groups on this broker have committed, except those of shards
-    /// that are still loading. It does not wait for replication either.
+    /// Returns all committed offsets in the loaded shards. May reflect unreplicated state.
     pub async fn committed_offsets(&self) -> Vec<CommittedGroupOffset> {
         let mut all = Vec::new();
         for partition in self.runtime.partitions() {
@@ -590,7 +586,6 @@ fn int_config(config: &BrokerConfig, name: &str) -> i32 {
     i32::try_from(config.long(name)).unwrap_or(i32::MAX)
 }
 
-/// Returns whether `group.coordinator.rebalance.protocols` names this protocol.
 fn is_protocol_enabled(config: &BrokerConfig, protocol: &str) -> bool {
     config.value("group.coordinator.rebalance.protocols").as_list().is_some_and(|names| names.iter().any(|name| name == protocol))
 }

@@ -21,9 +21,8 @@ pub(crate) struct CoordinatorLog {
     pub(crate) topic: &'static str,
     pub(crate) replicas: Arc<Replicas>,
     pub(crate) clock: Arc<dyn Clock>,
-    /// The compression of the batches that the coordinator appends.
     pub(crate) compression: Compression,
-    /// The number of bytes in each read while a partition is loaded.
+    /// The read size for loading a partition.
     pub(crate) load_buffer_bytes: usize,
 }
 
@@ -58,7 +57,6 @@ impl CoordinatorLog {
     }
 }
 
-/// Returns the control batch that contains a marker.
 pub(crate) fn marker_batch(marker: &TransactionMarker, now_ms: i64) -> Result<BatchBuilder, ErrorCode> {
     let mut builder =
         BatchBuilder::new(Compression::None).producer(marker.producer_id, marker.producer_epoch, -1).transactional(true).control(true);
@@ -103,12 +101,12 @@ impl CoordinatorLog {
     /// Visits entries from `from` to the log end or high watermark. Returns the offset reached.
     fn visit_log(&self, partition: i32, from: i64, up_to: FetchIsolation, visit: &mut dyn FnMut(LogEntry)) -> Result<i64, ErrorCode> {
         let log = self.partition(partition)?.leader_log(-1)?;
-        // The high watermark can move meanwhile.
+        // Re-read the limit each time, because the high watermark can advance during the scan.
         let limit = || if up_to == FetchIsolation::LogEnd { log.log_end_offset() } else { log.high_watermark() };
         let end_offset = limit();
         let mut offset = if from == 0 { log.log_start_offset() } else { from };
         if offset < log.log_start_offset() {
-            // The part that was pruned may have had tombstones.
+            // Fail rather than skip ahead, because the deleted log prefix may have held tombstones.
             return Err(ErrorCode::OffsetOutOfRange);
         }
         while offset < end_offset {
@@ -145,8 +143,8 @@ impl PartitionLoader for CoordinatorLog {
     }
 }
 
-/// Passes the records of all whole batches to `visit`. `bytes` must begin with a whole batch.
-/// Returns the offset after the last one, which is in `range` or at its end.
+/// Calls `visit` for the records of each complete batch. `bytes` must start with a complete batch.
+/// Returns the offset after the last batch, which is within `range` or equals its end.
 ///
 /// Differs: Kafka accepts every batch that it can parse. Here a corrupt batch fails the load, so
 /// that no client gets an offset that was never committed.

@@ -33,7 +33,7 @@ pub(crate) struct MarkerWriter {
     replicas: Arc<Replicas>,
     groups: Arc<GroupCoordinator>,
     clock: Arc<dyn Clock>,
-    /// How long a marker may take to be replicated.
+    /// The timeout for replicating a marker.
     timeout: Duration,
     others: Arc<CallBatcher<SentMarker>>,
 }
@@ -68,7 +68,7 @@ impl MarkerWriter {
             results.extend(self.write_local(vec![(marker, here)]).await.into_iter().flatten());
         }
         for answer in sent {
-            // Partitions without a result get the marker again.
+            // The coordinator retries the marker for partitions without a result.
             results.extend(answer.await.unwrap_or_default());
         }
         results
@@ -118,7 +118,7 @@ impl MarkerWriter {
     }
 }
 
-/// A marker on its way to the broker that leads its partitions.
+/// A transaction marker to send to a remote partition leader.
 struct SentMarker {
     marker: TransactionMarker,
     partitions: Vec<TopicPartition>,
@@ -172,7 +172,8 @@ impl BatchedCall for SentMarker {
                 let error = |it: &TopicPartition| errors.get(it).copied().unwrap_or(ErrorCode::NetworkException);
                 with_each(self.partitions, error)
             }
-            // Per partition, this code would mean "no data of the transaction".
+            // Map to a retriable error: per partition, UNSUPPORTED_VERSION means that no marker is
+            // needed.
             Err(ErrorCode::UnsupportedVersion) => self.all(ErrorCode::NetworkException),
             Err(error) => self.all(error),
         }

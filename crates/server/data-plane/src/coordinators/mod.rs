@@ -1,9 +1,8 @@
 //! Runs the state machines of [`ottla_coordinator`] on the partitions that this broker leads.
 //!
-//! [`group`], [`transaction`] and [`share`] each follow the metadata, load the state of a partition
-//! when this broker begins to lead it, and pass requests on. All three write and read their
-//! partitions through [`log`]. The other files contain what they also need: producer ids, topics
-//! that do not exist yet, and the check of a transaction's first records.
+//! [`group`], [`transaction`] and [`share`] each load a partition's state when this broker becomes
+//! its leader, and route requests to it. They read and write through [`log`]. The other modules
+//! provide producer ids, topic auto-creation and transaction verification.
 
 pub mod add_partitions_to_txn;
 pub mod auto_topic_creation;

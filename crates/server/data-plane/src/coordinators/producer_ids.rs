@@ -1,8 +1,7 @@
 //! Hands out producer ids, which this broker gets from the controller in blocks. The next block is
 //! fetched in the background before the current one is used up. Source: `RPCProducerIdManager`.
 //!
-//! Invariant: every id is used only once in the life of a cluster. The unused ids of a block are
-//! lost when the process ends.
+//! Invariant: ids are unique for the life of a cluster. Unused ids are discarded on exit.
 //!
 //! Differs: a request that finds no id waits briefly for the block if the controller is healthy.
 //! Kafka makes the client retry.
@@ -19,7 +18,7 @@ use tokio::sync::Notify;
 /// The next block is prefetched when fewer ids than this are left (a tenth of a block).
 const PREFETCH_THRESHOLD: i64 = 100;
 
-/// The unused ids. `next` is empty if `current` is.
+/// The unused producer ids. `next` is non-empty only while `current` is non-empty.
 #[derive(Debug, Default)]
 struct IdBlocks {
     current: Range<i64>,
@@ -92,7 +91,7 @@ impl ProducerIds {
         self.blocks.lock().add(start..start.saturating_add(i64::from(response.producer_id_len)));
     }
 
-    /// Fetches a block whenever one is needed, for ever.
+    /// Fetches a block of producer ids whenever one is needed. Never returns.
     pub async fn run_prefetch_loop(self: Arc<Self>, controller: ControllerHandle) {
         loop {
             self.wanted.notified().await;

@@ -2,9 +2,8 @@
 //! one partition of `__share_group_state`, and deletes the parts of these logs that are no longer
 //! needed. Source: `ShareCoordinatorService`.
 //!
-//! The coordinator learns from the metadata which partitions this broker leads ([`Publisher`]), as
-//! the group coordinator does. It must be registered after [`Replicas`], because it reads the
-//! partitions of [`Replicas`].
+//! As a metadata [`Publisher`], the coordinator tracks which partitions this broker leads. It must
+//! be registered after [`Replicas`], whose partitions it reads.
 //!
 //! Redundant records are pruned every `share.coordinator.state.topic.prune.interval.ms`.
 
@@ -40,7 +39,7 @@ pub struct ShareCoordinator {
     replicas: Arc<Replicas>,
     num_partitions: i32,
     writes: AtomicU64,
-    /// The offset at which each partition's log now begins, as of its last pruning.
+    /// The log start offset of each partition after it was last pruned.
     pruned: Mutex<BTreeMap<i32, i64>>,
     tasks: tokio::runtime::Handle,
 }
@@ -78,7 +77,6 @@ impl ShareCoordinator {
         coordinator
     }
 
-    /// Returns whether `__share_group_state` exists.
     pub fn topic_exists(&self) -> bool {
         self.replicas.image().topics.topic(topic_name::SHARE_GROUP_STATE).is_some()
     }
@@ -158,7 +156,7 @@ impl ShareCoordinator {
         }
     }
 
-    /// Returns the number of writes that were requested since the start.
+    /// Returns the number of state writes requested since startup.
     pub fn writes(&self) -> u64 {
         self.writes.load(Ordering::Relaxed)
     }

@@ -20,18 +20,16 @@ use ottla_wire::protocol::messages::{
 use super::share::ShareCoordinator;
 use crate::inter_broker::{InterBrokerClient, LeaderLocation};
 
-/// The exponential backoff between retries.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::MAX);
 /// All attempts take about 13 seconds, which is longer than a broker's default session.
 const MAX_ATTEMPTS: u32 = 9;
 
-/// A client for the local and remote share coordinators.
 pub struct SharePersister {
     coordinator: Arc<ShareCoordinator>,
     brokers: Arc<InterBrokerClient>,
 }
 
-/// Takes the result of the only partition out of a response.
+/// Extracts the result from a single-partition response.
 macro_rules! result_of {
     ($response:expr) => {
         $response.results.into_iter().flat_map(|topic| topic.partitions).next().ok_or(ShareStateError::from(ErrorCode::UnknownServerError))
@@ -43,7 +41,7 @@ impl SharePersister {
         Arc::new(SharePersister { coordinator, brokers })
     }
 
-    /// Creates a state, or resets it with a higher state epoch.
+    /// Creates a share partition's state, or resets it with a higher state epoch.
     pub(crate) async fn initialize(&self, key: &SharePartitionKey, state_epoch: i32, start_offset: i64) -> Result<(), ShareStateError> {
         with_retries(|| self.try_initialize(key, state_epoch, start_offset)).await
     }
@@ -59,7 +57,7 @@ impl SharePersister {
         self.check(key, result.error_code, result.error_message)
     }
 
-    /// Reads a state for the partition's leader with this epoch, which fences earlier leaders.
+    /// Reads a share partition's state, and fences leaders with an epoch below `leader_epoch`.
     pub(crate) async fn read(&self, key: &SharePartitionKey, leader_epoch: i32) -> Result<ReadState, ShareStateError> {
         with_retries(|| self.try_read(key, leader_epoch)).await
     }
@@ -103,7 +101,7 @@ impl SharePersister {
         self.check(key, result.error_code, result.error_message)
     }
 
-    /// Deletes a state, if there is one.
+    /// Deletes a share partition's state, if it exists.
     pub(crate) async fn delete(&self, key: &SharePartitionKey) -> Result<(), ShareStateError> {
         with_retries(|| self.try_delete(key)).await
     }
@@ -154,7 +152,7 @@ impl SharePersister {
     fn check(&self, key: &SharePartitionKey, error_code: i16, message: Option<String>) -> Result<(), ShareStateError> {
         let code = match ErrorCode::from_code(error_code) {
             ErrorCode::None => return Ok(()),
-            // The coordinator has not read the newest metadata yet.
+            // The partition exists, so the coordinator's metadata is stale. Retry.
             ErrorCode::UnknownTopicOrPartition if self.coordinator.has_topic_partition(key) => ErrorCode::CoordinatorNotAvailable,
             code => code,
         };
@@ -162,7 +160,7 @@ impl SharePersister {
     }
 }
 
-/// Repeats a request while its error says that the coordinator is not available now.
+/// Retries a request while the coordinator is unavailable.
 async fn with_retries<T, F: Future<Output = Result<T, ShareStateError>>>(mut request: impl FnMut() -> F) -> Result<T, ShareStateError> {
     let is_retriable = |code| {
         use ErrorCode::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NetworkException, NotCoordinator};

@@ -2,9 +2,8 @@
 //! missing. The heartbeat does not wait for the topics; a later one finds them. Source:
 //! `AutoTopicCreationManager.createStreamsInternalTopics`, `ExpiringErrorCache`.
 //!
-//! Invariant: there is at most one request to the controller for a topic at a time, and no new one
-//! before the topic's last error has expired. So the heartbeats of many members do not flood the
-//! controller.
+//! Invariant: at most one controller request per topic is in flight, and none is sent until the
+//! topic's cached error expires. This keeps heartbeats from flooding the controller.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, MutexGuard};
@@ -22,7 +21,7 @@ use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 /// The maximum number of cached errors. Those that expire first are evicted.
 const MAX_CACHED_ERRORS: usize = 1000;
 
-/// Creates topics, and remembers which are being created and which could not be created.
+/// Creates Streams internal topics, and tracks in-flight and failed creations.
 pub struct StreamsTopics {
     controller: ControllerHandle,
     clock: Arc<dyn Clock>,
@@ -37,7 +36,7 @@ struct CreationState {
 
 #[derive(Debug)]
 struct TopicError {
-    /// In monotonic milliseconds.
+    /// The expiry time, on the monotonic clock.
     expires_ms: u64,
     text: String,
 }
@@ -56,9 +55,8 @@ impl StreamsTopics {
         self.state().errors(topics, self.clock.monotonic_ms())
     }
 
-    /// Asks the controller to create the topics of `request` on behalf of the client of `ctx`,
-    /// within its `quota`. The function does not wait for the answer. Errors are remembered for
-    /// `keep_ms`.
+    /// Creates the topics in the background, on behalf of the requesting client and subject to its
+    /// `quota`. Errors are cached for `keep_ms`.
     pub fn create(self: &Arc<Self>, ctx: &RequestContext, quota: Option<PartitionChangeQuota>, request: CreateTopicsRequest, keep_ms: u64) {
         let topics = self.state().begin(request.topics, self.clock.monotonic_ms());
         if topics.is_empty() {

@@ -4,8 +4,7 @@
 //! The coordinator learns from the metadata which partitions this broker leads, as the group
 //! coordinator does. It must be registered after [`Replicas`] and the group coordinator.
 //!
-//! Invariant: the result of every marker that a shard wants written is reported to the shard, as
-//! long as the shard is on this broker.
+//! Invariant: every marker's result is reported to the requesting shard, unless it was unloaded.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -93,8 +92,8 @@ impl TransactionCoordinator {
         TransactionCoordinator { runtime, config: transaction_config, replicas, markers, completed }
     }
 
-    /// Returns an id's `__transaction_state` partition, by the configured count if there is no
-    /// topic.
+    /// Returns a transactional id's `__transaction_state` partition. Uses the configured partition
+    /// count until the topic exists.
     pub(crate) fn partition_for(&self, transactional_id: &str) -> i32 {
         partition_for(&self.replicas.image(), self.config.state_log_num_partitions, transactional_id)
     }
@@ -136,14 +135,15 @@ impl TransactionCoordinator {
         let all: Vec<TopicPartition> = partitions.iter().cloned().collect();
         let partition = self.partition_for(&transactional_id);
         let verified = self.runtime.read_committed(partition, move |view| {
-            // An older state could admit records to a transaction that is being ended.
+            // Verifying against stale state could let records into a transaction that is already
+            // ending.
             view.stable(|shard| shard.verify_partitions(&transactional_id, producer, &partitions))
         });
         verified.await.unwrap_or_else(|error| all.into_iter().map(|partition| (partition, error)).collect())
     }
 
-    /// Ends a transaction with the producer's decision. With transaction.version 2 it returns the
-    /// identity for the next transaction, otherwise none.
+    /// Commits or aborts a transaction. Returns the producer id and epoch for the next transaction
+    /// only with transaction.version 2.
     pub(crate) async fn end_transaction(&self, request: EndTransaction) -> Result<ProducerIdAndEpoch, ErrorCode> {
         if request.transactional_id.is_empty() {
             return Err(ErrorCode::InvalidRequest);
@@ -189,7 +189,6 @@ impl TransactionCoordinator {
         described.unwrap_or_else(|error| failed(transactional_id, error))
     }
 
-    /// Writes markers for WriteTxnMarkers.
     pub(crate) fn markers(&self) -> &MarkerWriter {
         &self.markers
     }
@@ -240,7 +239,6 @@ fn transaction_config(config: &BrokerConfig) -> TransactionCoordinatorConfig {
     }
 }
 
-/// The broker services that a transaction shard uses.
 struct BrokerEnvironment {
     producer_ids: Arc<ProducerIds>,
     replicas: Arc<Replicas>,

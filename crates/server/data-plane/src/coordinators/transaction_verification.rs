@@ -1,15 +1,14 @@
 //! Checks that a partition belongs to a producer's transaction before it takes the transaction's
 //! first records (KIP-890). Source: `ReplicaManager.handleProduceAppend`.
 //!
-//! An older client has added the partition with AddPartitionsToTxn, and this file asks the
-//! transaction coordinator whether it has. A newer client does not send that request, so this file
-//! adds the partition on its behalf. In both cases the append needs a guard that the log issued
-//! before the coordinator was asked. If the transaction ends in the meantime, the guard becomes
-//! invalid and the log refuses the records.
+//! Older clients add the partition with AddPartitionsToTxn, which this module verifies with the
+//! coordinator. For newer clients it adds the partition itself. In both cases the append needs a
+//! verification guard, obtained from the log before the coordinator call. If the transaction ends
+//! in between, the guard is invalidated and the log rejects the records.
 //!
-//! Differs: while the producer's previous transaction is being completed, Kafka asks the
-//! coordinator again every `add.partitions.to.txn.retry.backoff.ms`. This broker also asks again as
-//! soon as a transaction that it coordinates is complete.
+//! Differs: while the previous transaction is completing, Kafka retries every
+//! `add.partitions.to.txn.retry.backoff.ms`. This broker also retries as soon as a locally
+//! coordinated transaction completes.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
@@ -22,15 +21,15 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::add_partitions_to_txn::AddPartitions;
 use crate::context::Broker;
 
-/// How a client takes part in transactions, as the version of its request shows. Source:
+/// The transaction features that a client supports, derived from its request version. Source:
 /// `TransactionSupportedOperation`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TransactionSupport {
-    /// The client knows INVALID_TXN_STATE, but no later error.
+    /// The client supports INVALID_TXN_STATE, but not TRANSACTION_ABORTABLE.
     DefaultError,
-    /// The client knows TRANSACTION_ABORTABLE.
+    /// The client supports TRANSACTION_ABORTABLE.
     AbortableError,
-    /// The client's partitions join the transaction with their first records.
+    /// The broker adds a partition to the transaction implicitly on the first write.
     AddPartition,
 }
 

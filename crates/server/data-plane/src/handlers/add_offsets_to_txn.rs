@@ -4,8 +4,7 @@
 //! The group's partition of `__consumer_offsets` joins the transaction like any other partition.
 //! Clients no longer send this request when the cluster has transaction.version 2.
 //!
-//! - From version 2 on, a fenced producer gets PRODUCER_FENCED; before, it gets
-//!   INVALID_PRODUCER_EPOCH.
+//! - A fenced producer gets PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before version 2.
 
 use std::sync::Arc;
 

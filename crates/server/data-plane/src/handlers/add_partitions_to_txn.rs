@@ -6,8 +6,7 @@
 //! partition does not exist, none of its transaction's partitions is added: the others get
 //! OPERATION_NOT_ATTEMPTED.
 //!
-//! - From version 2 on, a fenced producer gets PRODUCER_FENCED; before, it gets
-//!   INVALID_PRODUCER_EPOCH.
+//! - A fenced producer gets PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before version 2.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -100,7 +99,7 @@ async fn add_partitions(
     AddPartitionsToTxnResult { transactional_id: transaction.transactional_id, topic_results: topic_results(errors), ..Default::default() }
 }
 
-/// Returns an error for each partition. A name is copied only once, because it may be very long.
+/// Builds an error result per partition. Each topic name is copied only once, as it may be huge.
 fn error_results(transaction: &AddPartitionsToTxnTransaction, error: impl Fn(&str, i32) -> ErrorCode) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in transaction.topics.iter().filter(|topic| !topic.partitions.is_empty()) {

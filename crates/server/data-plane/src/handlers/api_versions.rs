@@ -6,13 +6,13 @@
 //! (KAFKA-18659). Up to version 3, the response omits supported features whose lowest level is 0
 //! (KAFKA-17492).
 //!
-//! From version 5 on, a client may name the cluster and the node that it expects. Any other broker
-//! answers REBOOTSTRAP_REQUIRED; controllers do not check (KIP-1242).
+//! Since version 5, a client may send the expected cluster id and node id. On a mismatch brokers
+//! return REBOOTSTRAP_REQUIRED; controllers do not check (KIP-1242).
 //!
-//! Differs: Kafka checks these ids only after a SASL login. This broker also does so before.
+//! Differs: Kafka checks the cluster and node ids only after a SASL login; ottla always does.
 //!
-//! Differs: Kafka announces the telemetry APIs if it has a plugin for them. This broker does while a
-//! subscription exists, and serves them always, for clients that connected earlier.
+//! Differs: Kafka advertises the telemetry APIs if a plugin is configured. This broker advertises
+//! them while a subscription exists, but always serves them, for clients that connected earlier.
 
 use std::sync::atomic::Ordering;
 
@@ -75,7 +75,6 @@ pub(crate) fn unsupported_version(ctx: &RequestContext) -> ApiVersionsResponse {
     ApiVersionsResponse { error_code: ErrorCode::UnsupportedVersion.code(), api_keys, ..Default::default() }
 }
 
-/// Returns the served APIs with the version ranges advertised to clients.
 fn advertised_apis(served: &[ApiVersion]) -> Vec<ApiVersion> {
     let mut announced = served.to_vec();
     if let Some(produce) = announced.iter_mut().find(|api| api.api_key == Api::Produce.code()) {

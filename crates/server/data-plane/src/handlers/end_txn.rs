@@ -1,8 +1,7 @@
 //! EndTxn, versions 0-5: commits or aborts a producer's transaction. Source:
 //! `KafkaApis.handleEndTxnRequest`.
 //!
-//! The coordinator answers as soon as its decision is in its log, and writes the markers to the
-//! partitions afterwards.
+//! The coordinator responds once the commit or abort is in its log, and writes the markers later.
 //!
 //! - From version 2 on, a fenced producer gets PRODUCER_FENCED; before, it gets
 //!   INVALID_PRODUCER_EPOCH.

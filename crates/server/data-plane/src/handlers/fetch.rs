@@ -2,24 +2,23 @@
 //! there are not enough. Sources: `KafkaApis.handleFetchRequest`, `ReplicaManager.fetchMessages`,
 //! `DelayedFetch`, KIP-74 (limits), KIP-227 (sessions), KIP-320 and KIP-595 (epochs), KIP-951.
 //!
-//! - The broker answers at once if it has `min_bytes`, if a partition has an error, if the reader's
-//!   log has diverged, or if the request does not want to wait. Otherwise it answers as soon as
-//!   enough records arrive, and after `max_wait_ms` at the latest.
-//! - The broker always returns the whole first batch of the first partition that has records, even
-//!   if the batch exceeds the limits. Otherwise the reader could never get past a large batch.
-//! - From version 13 on, requests name topics by id.
-//! - From version 11 on, a consumer can read from followers too. If `replica.selector.class` is set,
-//!   the leader names a replica in the consumer's rack (KIP-392).
-//! - A follower reads up to the log's end, and no client quota holds it back. Its first read shows
-//!   the leader how far it has come.
-//! - Offsets that only the bucket has are left to [`remote`].
-//! - In a session, the broker does not read a partition again whose end the reader has reached, until
-//!   the partition changes. One with an error, or with records that were left out, is read each time.
+//! - The broker responds immediately if `min_bytes` are available, a partition has an error, the
+//!   reader's log has diverged, or `max_wait_ms` is 0. Otherwise it waits up to `max_wait_ms`.
+//! - The first batch of the first non-empty partition is returned even if it exceeds the limits, so
+//!   that the reader can make progress.
+//! - Since version 13, topics are identified by id.
+//! - Since version 11, consumers can fetch from followers. If `replica.selector.class` is set, the
+//!   leader returns a preferred replica in the consumer's rack (KIP-392).
+//! - A follower reads up to the log end offset and is exempt from client quotas. The first read of
+//!   each request records its fetch offset.
+//! - Offsets that exist only in remote storage are handled by [`remote`].
+//! - In a session, a partition where the reader has caught up is skipped until it changes.
+//!   Partitions with errors or unsent records are read every time.
 //!
 //! Differs: a follower without CLUSTER_ACTION cannot evict client sessions.
 //!
-//! Differs: a follower that knows a new leader epoch before this broker does is not refused at once.
-//! It would pause before its next try, and writes with `acks=all` would wait for it.
+//! Differs: a follower fetch with a newer leader epoch than this broker's waits briefly instead of
+//! failing. An error would make the follower back off, which delays `acks=all` writes.
 
 pub mod remote;
 
@@ -53,13 +52,12 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 /// normally reaches all brokers within milliseconds.
 pub const LEADER_EPOCH_WAIT_MS: u32 = 50;
 
-/// The result of reading all partitions once.
 pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
     bytes: usize,
     /// Whether to respond at once, because a partition has an error or the reader's log diverged.
     urgent: bool,
-    /// The follower knows newer metadata of a partition than this broker does.
+    /// Whether the follower has newer partition metadata than this broker.
     is_early: bool,
     /// The session partitions where the reader has caught up, as (index in the request, wake-up
     /// count before the read).
@@ -73,14 +71,15 @@ pub type PartitionLookup = Result<Arc<Partition>, ErrorCode>;
 pub struct FetchLimits {
     max_bytes: usize,
     min_bytes: usize,
-    /// If this is 0, the reader wants only the records that are already there.
+    /// The maximum time to wait for new records. 0 means respond immediately.
     max_wait_ms: u32,
     isolation: FetchIsolation,
-    /// The id and epoch of the broker that fetches as a follower.
+    /// The follower's broker id and broker epoch, or `None` for a consumer.
     follower: Option<(i32, i64)>,
     /// Whether the reader is a follower with CLUSTER_ACTION permission.
     is_privileged: bool,
-    /// Whether the reader is a broker repairing a log or comparing a stray. Needs CLUSTER_ACTION.
+    /// Whether the reader is a broker repairing a log or checking a stray log. Needs
+    /// CLUSTER_ACTION.
     is_peer: bool,
     /// Whether topic ACLs and client quotas apply: the reader is not a follower or peer broker.
     is_client: bool,
@@ -184,7 +183,7 @@ pub fn has_rack_aware_selector(broker: &Broker) -> bool {
 pub async fn serve_fetch(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &FetchLimits) -> FetchResponse {
     let (mut pass, mut partitions) = read_or_wait(broker, ctx, context, limits).await;
     if pass.urgent && remote::needs_remote_read(&pass) {
-        // The box keeps the future of all other requests small.
+        // Boxed, so that the remote path does not enlarge the future of every fetch.
         Box::pin(remote::complete_fetch(broker, ctx, context, limits, &mut pass, &mut partitions)).await;
     }
     let ReadPass { results, exhausted, .. } = pass;
@@ -223,14 +222,14 @@ pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Pa
     }
 }
 
-/// Reads until there is enough to answer, or the time is up. Partitions of the session that wake
-/// meanwhile join the request.
+/// Reads until `min_bytes` are available or the wait times out. Session partitions that change
+/// during the wait are added to the request.
 pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &FetchLimits) -> (ReadPass, Vec<PartitionLookup>) {
     let mut partitions = look_up_partitions(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
     let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
     let mut waiting = None;
-    // The waiter is registered with the partitions before this position.
+    // The number of partitions with which the waiter is already registered.
     let mut registered = 0;
     // Stays true while the follower's epoch is ahead, as its fetch offset is not yet recorded.
     let mut is_first = true;
@@ -253,7 +252,7 @@ pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut F
         for partition in partitions[registered..].iter().flatten() {
             registrations.push(partition.waiters(is_follower).register(waiter));
         }
-        // Records that arrived before the registration woke nobody, so they must be read now.
+        // Wait only if nothing was appended before the waiter was registered; otherwise read again.
         if count_wake_ups(&partitions[registered..], is_follower) == seen {
             let asleep = Instant::now();
             let _waiting = broker.metrics.requests.waits(ctx.api);
@@ -384,7 +383,7 @@ pub fn read_partitions(broker: &Broker, context: &FetchContext, partitions: &[Pa
     pass
 }
 
-/// Returns what to read of a partition if the response already has `bytes` of records.
+/// Returns a partition's read parameters, given that the response already holds `bytes` of records.
 #[inline(always)]
 pub fn fetch_params(wanted: &PartitionFetch, limits: &FetchLimits, bytes: usize) -> FetchParams {
     FetchParams {
@@ -400,7 +399,7 @@ pub fn fetch_params(wanted: &PartitionFetch, limits: &FetchLimits, bytes: usize)
 /// Returns a partition's part of the response, and adds the size of its records to `bytes`.
 #[inline(always)]
 pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize) -> PartitionData {
-    // A reader cannot use a part of a batch, and since KIP-74 it never gets one.
+    // A partial batch is useless to the reader, so return no records (KIP-74).
     let records = if info.first_entry_incomplete { Records::default() } else { info.records };
     *bytes += records.len();
     PartitionData {
@@ -422,7 +421,8 @@ pub fn to_partition_data(partition_index: i32, info: ReadInfo, bytes: &mut usize
 /// Returns whether the reader has caught up, so that nothing changes until the next wake-up.
 pub fn is_caught_up(info: &ReadInfo, fetch_offset: i64, isolation: FetchIsolation) -> bool {
     match isolation {
-        // A new high watermark does not wake followers, so it must have reached the end too.
+        // High watermark changes do not wake followers, so the high watermark must be at the log
+        // end too.
         FetchIsolation::LogEnd => fetch_offset == info.log_end_offset && fetch_offset == info.high_watermark,
         FetchIsolation::HighWatermark => fetch_offset >= info.high_watermark,
         FetchIsolation::TransactionCommitted => fetch_offset >= info.last_stable_offset,
@@ -451,7 +451,6 @@ pub fn apply_replication_quota(broker: &Broker, partition: &Partition, replica_i
     }
 }
 
-/// Returns the approximate size of a response with these results.
 pub fn response_bytes(results: &[(TopicKey, PartitionData)]) -> usize {
     /// The approximate size of a partition's fields without its records.
     const PARTITION_BYTES: usize = 50;
@@ -465,7 +464,6 @@ pub fn find_topic<'a>(image: &'a MetadataImage, topic: &TopicKey) -> Option<&'a 
     }
 }
 
-/// Updates the per-topic metrics for fetched bytes and failed fetches.
 pub fn record_fetch_metrics(broker: &Broker, image: &MetadataImage, results: &[(TopicKey, PartitionData)]) {
     for of_topic in results.chunk_by(|a, b| a.0 == b.0) {
         let Some(topic) = find_topic(image, &of_topic[0].0) else { continue };
@@ -477,12 +475,12 @@ pub fn record_fetch_metrics(broker: &Broker, image: &MetadataImage, results: &[(
     }
 }
 
-/// Counts the bytes sent to a follower.
 pub fn record_replicated_bytes(broker: &Broker, follower: i32, results: &[(TopicKey, PartitionData)]) {
     for (topic, data) in results {
         let bytes = data.records.as_ref().map_or(0, Records::len);
         if bytes > 0 {
-            // A partition serves a new replica before `broker.image()` has it.
+            // Use the replica host's image: a new replica can fetch before `broker.image()`
+            // includes it.
             let image = broker.replicas.host().image();
             let registration = find_topic(&image, topic).and_then(|topic| topic.partition(data.partition_index));
             broker.replicas.host().counters.outgoing.add(bytes, registration.is_some_and(|it| it.adding_replicas.contains(&follower)));
@@ -505,8 +503,8 @@ pub fn build_response(
         if ctx.api_version >= 16 && stale {
             let leader =
                 find_topic(image, &topic).and_then(|topic| leader_endpoints::leader_of(broker, image, &topic.name, data.partition_index));
-            // Differs: Kafka also sends the epoch of a partition without a leader. If another one
-            // has a leader, librdkafka then reads uninitialized memory, and may crash.
+            // Differs: Kafka also sends the epoch of a leaderless partition. If another partition
+            // has a leader, librdkafka then reads uninitialized memory and may crash.
             if let Some((leader_id @ 0.., leader_epoch)) = leader {
                 data.current_leader = LeaderIdAndEpoch { leader_id, leader_epoch, ..Default::default() };
                 leaders.push(leader_id);

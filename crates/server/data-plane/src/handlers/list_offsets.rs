@@ -37,7 +37,6 @@ use crate::access::Resource;
 use crate::context::Broker;
 use crate::remote_reads::RemoteReads;
 
-/// The replica id of a consumer.
 const CONSUMER_REPLICA_ID: i32 = -1;
 
 type OffsetResult = Result<Option<TimestampAndOffset>, ErrorCode>;
@@ -52,12 +51,12 @@ struct OffsetSearch {
     partition: Arc<Partition>,
     timestamp: i64,
     last_fetchable: i64,
-    /// The high watermark has not reached the leader's epoch.
+    /// Whether the high watermark is still below the start offset of the current leader epoch.
     is_behind: bool,
 }
 
 impl OffsetSearch {
-    /// Returns what the client may see of the result.
+    /// Filters a lookup result down to the offsets visible to the client.
     fn visible(&self, found: Option<TimestampAndOffset>) -> OffsetResult {
         match found.filter(|found| found.offset < self.last_fetchable) {
             None if self.is_behind => Err(ErrorCode::OffsetNotAvailable),
@@ -105,7 +104,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
-/// Each search comes with the positions of its topic and partition in `topics`.
+/// Runs the pending local and remote offset searches, and stores their results in `topics`.
 async fn search_both_tiers(
     reads: &RemoteReads,
     ctx: &RequestContext,

@@ -1,5 +1,4 @@
-//! OffsetCommit, versions 2-10: a group stores how far it has read. Source:
-//! `KafkaApis.handleOffsetCommitRequest`.
+//! OffsetCommit, versions 2-10: commits offsets. Source: `KafkaApis.handleOffsetCommitRequest`.
 //!
 //! Unknown topics and partitions are rejected here. The rest go to the group coordinator.
 //!
@@ -24,7 +23,7 @@ use ottla_wire::protocol::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use crate::access::{Access, Resource};
 use crate::context::Broker;
 
-/// The answers for the partitions, by the name and the id of their topic.
+/// Partition results, keyed by topic name and id.
 type ResultsByTopic = IndexMap<(String, Uuid), Vec<OffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: OffsetCommitRequest) -> OffsetCommitResponse {

@@ -52,16 +52,15 @@ use crate::schema_validation::topic::{ProducedBatch, Rejection, RETRIABLE_ERROR}
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// Why the records of one partition were rejected.
 #[derive(Debug)]
 struct ProduceError {
     code: ErrorCode,
-    /// Set only if Kafka sends more than the text of the error code.
+    /// A custom error message, set only where Kafka sends one.
     message: Option<String>,
     record_errors: Vec<RecordError>,
-    /// -1 if Kafka does not look it up for this error.
+    /// The log start offset, or -1 for errors where Kafka omits it.
     log_start_offset: i64,
-    /// The cause for the broker's log, if the response does not carry it.
+    /// The error cause to log, if the response does not include it.
     cause: Option<String>,
     /// Whether to skip logging, because the error is routine or was logged elsewhere.
     is_silent: bool,
@@ -96,7 +95,7 @@ impl ProduceError {
     fn from_schema_rejection(partition: &Partition, rejection: Rejection) -> ProduceError {
         match rejection {
             Rejection::Records(error) => ProduceError::from_append_error(partition, PartitionAppendError::Log(error)),
-            // Schema validation logs why it asks for a retry.
+            // Schema validation already logs its retriable errors.
             Rejection::Batch(code, message) => ProduceError { message, is_silent: code == RETRIABLE_ERROR, ..code.into() },
         }
     }
@@ -170,7 +169,6 @@ fn finish_acks_zero(responses: &[TopicProduceResponse]) -> OptionalResponse<Prod
     }
 }
 
-/// Refuses every partition of a request with the same error.
 fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<ProduceResponse> {
     let topics = request.topic_data.into_iter();
     let responses: Vec<TopicProduceResponse> = topics
@@ -187,10 +185,10 @@ fn reject_all(request: ProduceRequest, error: ErrorCode) -> OptionalResponse<Pro
     OptionalResponse::Response(ProduceResponse { responses, ..Default::default() })
 }
 
-/// The transaction to which a request's batches belong. The default is for a request without one.
+/// The transaction state of a produce request. The default means non-transactional.
 #[derive(Default)]
 struct Transaction {
-    /// Whether the log must refuse batches of a transaction that is not verified.
+    /// Whether the log must reject batches from an unverified transaction.
     verify: bool,
     verified: HashMap<TopicPartition, VerificationResult>,
     support: Option<TransactionSupport>,
@@ -220,7 +218,7 @@ impl Transaction {
                     13.. => image.topics.topic_by_id(topic.topic_id).map(|topic| topic.name.as_str()),
                     _ => Some(topic.name.as_str()),
                 };
-                // A batch that will be refused must not add its partition to the transaction.
+                // A batch that will be rejected must not add its partition to the transaction.
                 let may_join = |name: &&str| {
                     image.topics.partition(name, data.index).is_some()
                         && validate(ctx.api_version, records).is_ok()
@@ -254,8 +252,8 @@ impl Transaction {
                     let message = Some("Partition was not added to the transaction".to_owned());
                     ProduceError { message, ..error.into() }
                 }
-                // Older clients do not retry after these errors. After NOT_ENOUGH_REPLICAS they do,
-                // without fetching the metadata first.
+                // Older clients do not retry these errors, so map them to NOT_ENOUGH_REPLICAS,
+                // which they retry without a metadata refresh.
                 ErrorCode::NetworkException
                 | ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::CoordinatorNotAvailable
@@ -301,8 +299,8 @@ async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topi
         refusal = broker.access(ctx).for_partitions(topic.partition_data.len()).check(Write, Resource::topic(&response.name)).err();
     }
     let is_counted = refusal.is_none() && image.topics.topic(&response.name).is_some();
-    // Differs: in Kafka, mirroring all topics can write another cluster's segment deletions into
-    // the remote log metadata.
+    // Differs: only brokers may write remote log metadata. In Kafka, mirroring all topics can copy
+    // another cluster's segment deletions into it.
     let is_of_broker = || ctx.client_id.as_deref().is_some_and(|id| id.starts_with(CLIENT_ID_PREFIX));
     if (topic_name::is_internal(&response.name) || (broker.tiering.is_some() && is_tiering_topic(&response.name) && !is_of_broker()))
         && image.topics.topic(&response.name).is_some()
@@ -342,7 +340,6 @@ async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topi
     response
 }
 
-/// The result of appending one partition's records.
 struct AppendedBatch {
     response: PartitionProduceResponse,
     records: usize,
@@ -409,12 +406,12 @@ async fn append_partition(
         ..Default::default()
     };
     let wait_for = (!is_done).then_some((partition, info.last_leader_epoch, info.last_offset));
-    // Records that were in the log already must not be counted again.
+    // Exclude duplicate batches from the metrics.
     let records = if info.duplicate { 0 } else { usize::try_from(info.record_count).unwrap_or(0) };
     Ok(AppendedBatch { response, records, wait_for })
 }
 
-/// Returns whether the records up to and including `last_offset` are as safe as `acks` demands.
+/// Returns whether the records up to and including `last_offset` satisfy the `acks` setting.
 fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
     match acks {
         -1 => partition.is_replicated(last_offset, leader_epoch),
@@ -423,8 +420,8 @@ fn is_acknowledged(partition: &Partition, acks: i16, last_offset: i64, leader_ep
     }
 }
 
-/// Returns whether the response to this error says where the log starts. It does not for errors
-/// that Kafka expects. Source: `ReplicaManager.appendToLocalLog`.
+/// Returns whether the error response includes the log start offset. Kafka omits it for expected
+/// errors. Source: `ReplicaManager.appendToLocalLog`.
 fn should_report_log_start(error: &PartitionAppendError) -> bool {
     use AppendError::{CorruptMessage, MessageTooLarge, RecordListTooLarge, Storage};
     match error {
@@ -433,7 +430,7 @@ fn should_report_log_start(error: &PartitionAppendError) -> bool {
     }
 }
 
-/// Returns the one batch of magic 2 that a produce request may have for a partition.
+/// Checks that a partition's records are exactly one batch with magic 2, and returns that batch.
 fn validate(version: i16, records: &[u8]) -> Result<BatchView<'_>, ProduceError> {
     let invalid = |cause: &str| Err(ProduceError { cause: Some(cause.to_owned()), ..ErrorCode::InvalidRecord.into() });
     let corrupt = |message| Err(ProduceError { message: Some(message), ..ErrorCode::CorruptMessage.into() });
@@ -478,11 +475,11 @@ fn error_response(index: i32, refusal: ProduceError) -> PartitionProduceResponse
     }
 }
 
-/// Waits until every pending partition is acknowledged or has an error, or until the time is up.
+/// Waits until every pending partition is acknowledged or fails, or the timeout expires.
 async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending: Vec<PendingAck>, acks: i16, timeout_ms: i32) {
     let waiter = Waiter::new();
     let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();
-    // The timeout is only for the replicas, as in Kafka.
+    // As in Kafka, the request timeout applies only to replication (`acks=all`).
     let timeout_ms = if acks == -1 { timeout_ms } else { i32::MAX };
     let deadline = tokio::time::Instant::now() + Duration::from_millis(u64::try_from(timeout_ms).unwrap_or(0));
     loop {

@@ -58,7 +58,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let context = match opened {
         Ok(context) => context,
         Err(ErrorCode::ShareSessionLimitReached) => {
-            // The wait keeps a client without a session from asking again at once.
+            // Delay the error, so that a client that got no session does not retry in a tight loop.
             tokio::time::sleep(Duration::from_millis(max_wait_ms)).await;
             return error_response(ErrorCode::ShareSessionLimitReached);
         }
@@ -171,7 +171,7 @@ async fn fetch(
     fetched
 }
 
-/// Selects the partitions for the response: after a session's first, only those with updates.
+/// Selects the partitions to return. Incremental responses include only partitions with updates.
 fn select_response_partitions(
     broker: &Broker,
     key: &SessionKey,

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit, versions 0-6: stores how far a group has read. The offsets take effect when the
+//! TxnOffsetCommit, versions 0-6: commits a group's offsets. The offsets take effect when the
 //! producer commits its transaction. Source: `KafkaApis.handleTxnOffsetCommitRequest`.
 //!
 //! - Before version 2, a coordinator that is still loading answers COORDINATOR_NOT_AVAILABLE,
@@ -30,10 +30,10 @@ use crate::access::Resource;
 use crate::context::Broker;
 use crate::coordinators::transaction_verification::{self, TransactionSupport};
 
-/// Means "no sequence number": the batches of a coordinator have none that could be checked.
+/// The sequence number for coordinator batches, whose sequences are not checked.
 const NO_SEQUENCE: i32 = -1;
 
-/// The answers for the partitions, by the name and the id of their topic.
+/// Partition results, keyed by topic name and id.
 type ResultsByTopic = IndexMap<(String, Uuid), Vec<TxnOffsetCommitResponsePartition>>;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
@@ -93,8 +93,8 @@ async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCo
     )
     .await;
     let guard = verified.get(&partition).copied().unwrap_or(Ok(None)).map_err(|error| match error {
-        // Older clients do not know NETWORK_EXCEPTION here. After this error they ask again without
-        // looking for the coordinator.
+        // Older clients do not expect NETWORK_EXCEPTION here. COORDINATOR_LOAD_IN_PROGRESS makes
+        // them retry without rediscovering the coordinator.
         ErrorCode::NetworkException => ErrorCode::CoordinatorLoadInProgress,
         error => operation_error(error),
     })?;

@@ -61,7 +61,7 @@ fn add_partition_result(result: &mut WritableTxnMarkerResult, partition: TopicPa
         result.topics.len() - 1
     });
     let partitions = &mut result.topics[at].partitions;
-    // If a request has two markers for one partition, the response has the result of the later one.
+    // If a request has two markers for one partition, keep only the last result.
     partitions.retain(|known| known.partition_index != partition.partition);
     let partition_index = partition.partition;
     partitions.push(WritableTxnMarkerPartitionResult { partition_index, error_code: error.code(), ..Default::default() });

@@ -12,10 +12,9 @@ use tokio::sync::oneshot;
 
 use super::InterBrokerClient;
 
-/// The maximum number of calls in one request.
 const MAX_CALLS_PER_BATCH: usize = 500;
 
-/// A call that can share its request with others.
+/// A call that can be batched with others into one request.
 pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
     type Request: Request;
     type Answer: Send + 'static;
@@ -25,7 +24,7 @@ pub(crate) trait BatchedCall: Send + Sync + Sized + 'static {
 
     fn request(calls: &[Self]) -> Self::Request;
 
-    /// Returns the part of the response that answers this call.
+    /// Extracts this call's result from the batch response.
     fn answer(self, response: Result<&<Self::Request as Request>::Response, ErrorCode>) -> Self::Answer;
 }
 
@@ -49,7 +48,7 @@ impl<C: BatchedCall> CallBatcher<C> {
         self.waiting.lock()
     }
 
-    /// Queues a call, whose answer the receiver gets. It must be called within a tokio runtime.
+    /// Queues a call and returns a receiver for its result. Requires a tokio runtime.
     pub(crate) fn submit(self: &Arc<Self>, broker: i32, call: C) -> oneshot::Receiver<C::Answer> {
         let (sender, answer) = oneshot::channel();
         let mut waiting = self.waiting();
@@ -66,7 +65,7 @@ impl<C: BatchedCall> CallBatcher<C> {
         while let Some((calls, senders)) = self.next_batch(broker) {
             let response = self.brokers.call(broker, &C::request(&calls)).await;
             for (call, sender) in calls.into_iter().zip(senders) {
-                // The send fails if nobody waits for the answer any more.
+                // Ignore the error if the caller has dropped the receiver.
                 let _ = sender.send(call.answer(response.as_ref().map_err(|error| *error)));
             }
         }

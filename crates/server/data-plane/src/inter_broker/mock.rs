@@ -1,4 +1,4 @@
-//! Another broker for tests: it listens on loopback, and answers one API from a closure.
+//! A mock broker for tests, which listens on loopback and serves one API with a closure.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ use super::InterBrokerClient;
 pub const PEER_BROKER_ID: i32 = 2;
 
 pub struct MockBroker {
-    /// Calls the mock. Its metadata has that broker only.
+    /// A client whose metadata contains only the mock broker.
     pub brokers: Arc<InterBrokerClient>,
     pub metadata: Arc<MetadataCache>,
     port: u16,

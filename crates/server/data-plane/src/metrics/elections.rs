@@ -1,8 +1,8 @@
 //! Counts unclean elections, ELR elections and ISR changes from metadata deltas. Sources:
 //! `ControllerMetricsChanges`, `TopicDelta`, `AlterPartitionListener`.
 //!
-//! Differs: Kafka's leader counts only the changes of an ISR that it has asked for. Here it also
-//! counts those of the controller, which removes a broker that is fenced or stops.
+//! Differs: Kafka counts only the ISR changes requested by the leader. This also counts changes
+//! made by the controller when a broker is fenced or shuts down.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,7 +26,7 @@ impl ElectionCounters {
         ElectionCounters { node_id, ..ElectionCounters::default() }
     }
 
-    /// Returns how many replicas have left, and how many have joined, an ISR that this node leads.
+    /// Returns the number of ISR shrinks and expansions, in replicas, for locally led partitions.
     pub fn isr_changes(&self) -> (u64, u64) {
         (self.isr_shrinks.load(Ordering::Relaxed), self.isr_expands.load(Ordering::Relaxed))
     }

@@ -56,9 +56,9 @@ pub struct Metrics {
 /// Caches the last scrape's lookups of each group's next unread record.
 #[derive(Debug, Default)]
 pub struct NextRecordCache {
-    /// By partition and committed offset.
+    /// The cached lookups, keyed by partition and committed offset.
     pub positions: BTreeMap<(TopicPartition, Option<i64>), Position>,
-    /// The topics that other leaders do not let this broker read.
+    /// The topics for which remote leaders denied this broker read access.
     pub denied: BTreeSet<String>,
     pub denied_since: Option<tokio::time::Instant>,
 }
@@ -78,7 +78,6 @@ impl ListenerMetrics {
     }
 }
 
-/// Counts one connection as open until it is dropped.
 #[derive(Debug)]
 pub(crate) struct OpenConnection(Arc<ListenerMetrics>);
 
@@ -89,7 +88,6 @@ impl Drop for OpenConnection {
 }
 
 impl Metrics {
-    /// Returns counters that begin at zero. `elections` follows the metadata.
     pub fn new(elections: Arc<ElectionCounters>) -> Metrics {
         Metrics { elections, ..Metrics::default() }
     }

@@ -1,8 +1,7 @@
 //! Keeps earlier values of the counters, for metrics about the last minutes: quantiles and rates.
 //!
-//! It keeps the readings of a few scrapes that are at least a minute apart, so that scrapes by
-//! several readers do not shorten the period of a metric. It keeps nothing for a broker that nobody
-//! scrapes.
+//! Retained snapshots are at least a minute apart, so that multiple scrapers do not shorten the
+//! window. Nothing is retained if the broker is never scraped.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -18,14 +17,13 @@ use super::requests::ApiSnapshot;
 const WINDOW_MS: u64 = 5 * 60_000;
 const INTERVAL_MS: u64 = 60_000;
 
-/// The values of the counters at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct CounterSnapshot {
-    /// In monotonic milliseconds.
+    /// The snapshot time, on the monotonic clock.
     pub at_ms: u64,
     pub requests: Vec<ApiSnapshot>,
     pub flushes: Observations,
-    /// The total working time of all threads that serve requests.
+    /// The total busy time of all request handler threads.
     pub busy: Duration,
     pub quorum: QuorumMetrics,
 }
@@ -43,15 +41,14 @@ impl CounterSnapshot {
     }
 }
 
-/// The readings of earlier scrapes, oldest first.
+/// Counter snapshots from earlier scrapes, oldest first.
 #[derive(Debug, Default)]
 pub struct ScrapeHistory {
     earlier: VecDeque<Arc<CounterSnapshot>>,
 }
 
 impl ScrapeHistory {
-    /// Returns the readings with which `now` must be compared: the newest ones that are at least as
-    /// old as the window, or else those of the start, when every value was 0.
+    /// Returns the baseline for `now`: the newest snapshot at least one window old, or all zeros.
     pub fn compare(&mut self, now: &Arc<CounterSnapshot>) -> Arc<CounterSnapshot> {
         if self.earlier.is_empty() {
             self.earlier.push_back(Arc::default());

@@ -1,10 +1,9 @@
 //! Counts the requests of each API by version, their errors, and how long each stage took.
 //!
-//! The stages are Kafka's, as far as they exist here. No request waits in a queue, because the
-//! connection's task serves it at once. LocalTimeMs is the handler's own time. RemoteTimeMs is its
-//! wait for other replicas or for data (Produce, Fetch). ResponseSendTimeMs is the time until the
-//! kernel has accepted the response. TotalTimeMs is the sum of these. ThrottleTimeMs is the time
-//! for which a quota then keeps the connection from being read. Source: `RequestMetrics`.
+//! The stages match Kafka's, except that there is no queue time: the connection's task handles each
+//! request directly. LocalTimeMs is time in the handler, RemoteTimeMs the wait for replicas or data
+//! (Produce, Fetch), and ResponseSendTimeMs the time to write to the socket. TotalTimeMs is their
+//! sum. ThrottleTimeMs is how long a quota mutes the connection. Source: `RequestMetrics`.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -15,7 +14,7 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 use ottla_wire::protocol::error_code::{ErrorCode, LaterErrorCode};
 
-/// Greater than any version of any API.
+/// The number of per-version counters. Must exceed the highest version of every API.
 const VERSION_SLOTS: usize = 24;
 
 #[derive(Debug, Default)]
@@ -34,21 +33,20 @@ struct ApiMetrics {
     waiting: AtomicI64,
 }
 
-/// The counters of all APIs, by their keys.
+/// Request metrics for all APIs, indexed by API key.
 #[derive(Debug)]
 pub struct RequestMetrics {
     by_key: Box<[ApiMetrics]>,
-    /// The fetches of followers. Those in `by_key` are the consumers'.
+    /// Metrics for follower fetches. The Fetch entry in `by_key` covers only consumers.
     follower_fetches: ApiMetrics,
 }
 
 /// A request's API, and whether its connection fetches as a follower.
 type RequestKind = (Api, bool);
 
-/// The values of an API's counters at one moment.
 #[derive(Clone, Debug)]
 pub struct ApiSnapshot {
-    /// Kafka's value of the label `request`.
+    /// The value of the `request` label, as in Kafka.
     pub name: &'static str,
     /// The number of requests for each version that clients have used.
     pub requests: Vec<(usize, u64)>,
@@ -102,8 +100,7 @@ impl RequestMetrics {
         }
     }
 
-    /// Counts a response that was sent in `send`, `total` after its request had arrived. `throttle`
-    /// is the time for which the connection is not read afterwards.
+    /// Records a response's send time, total request time and throttle time.
     pub(crate) fn sent(&self, kind: RequestKind, send: Duration, total: Duration, throttle: Duration) {
         let Some(api) = self.metrics_for_kind(kind) else { return };
         api.send.observe(send);
@@ -139,9 +136,8 @@ impl RequestMetrics {
         api.successes.fetch_add(successes, Ordering::Relaxed);
     }
 
-    /// Returns the counters of the APIs that clients have used, by key. Produce and Fetch are
-    /// always included, because every dashboard shows them. A Fetch counts twice: once under its own
-    /// name, and once under the kind of its sender.
+    /// Returns snapshots of the APIs used so far, in key order. Produce and Fetch are always
+    /// included for dashboards. Fetches are also reported as FetchConsumer or FetchFollower.
     pub fn read(&self) -> Vec<ApiSnapshot> {
         let mut readings = Vec::new();
         for key in Api::all() {
@@ -167,7 +163,7 @@ impl ApiMetrics {
     }
 }
 
-/// Returns the counters of `parts` added up, without the errors.
+/// Returns the sum of the counters in `parts`, excluding error counts.
 fn sum(name: &'static str, parts: &[&ApiMetrics]) -> ApiSnapshot {
     let durations = |of: fn(&ApiMetrics) -> &Histogram| {
         let mut all = Observations::default();

@@ -1,17 +1,15 @@
 //! Client telemetry (KIP-714): matches clients to subscriptions, and receives their metrics.
 //!
-//! A subscription is a set of configs of the type CLIENT_METRICS. It has prefixes of metric names,
-//! an interval, and patterns that a client must match. A client gets the metrics of all
-//! subscriptions that it matches, with the shortest of their intervals. It then sends OpenTelemetry
-//! data, which may be compressed. The broker counts the data and mentions it in the log (at DEBUG),
-//! but does not examine it.
+//! A subscription is a CLIENT_METRICS config resource with metric name prefixes, a push interval
+//! and client match patterns. A client pushes the metrics of all matching subscriptions at the
+//! shortest of their intervals, as optionally compressed OpenTelemetry data. The broker counts each
+//! push and logs it at DEBUG, but does not parse it.
 //!
-//! Invariant: the broker remembers a limited number of clients for a limited time, and forgets each
-//! when its connection closes. Source: Kafka's `ClientMetricsManager`, `ClientMetricsInstance`,
-//! `ClientMetricsConfigs`.
+//! Invariant: the client cache is bounded in size and age, and a client is removed when it
+//! disconnects. Source: `ClientMetricsManager`, `ClientMetricsInstance`, `ClientMetricsConfigs`.
 //!
-//! Differs: Kafka serves these two APIs only if a plug-in receives the metrics. Here they are
-//! always served, and the metrics are always counted.
+//! Differs: Kafka serves the telemetry APIs only if a receiver plugin is configured. This broker
+//! always serves them and counts the pushes.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -35,14 +33,14 @@ use tracing::{debug, warn};
 /// The interval if no subscription sets `interval.ms`.
 const DEFAULT_INTERVAL_MS: i32 = 300_000;
 const ALL_METRICS: &str = "*";
-/// The largest number of clients that are remembered.
+/// The maximum number of cached client instances.
 const MAX_INSTANCES: usize = 16_384;
-/// The shortest time for which a client is remembered.
+/// The minimum time before a cached client instance expires.
 const MIN_EXPIRY_MS: i64 = 60_000;
 /// The accepted compression types by preference: zstd, lz4, gzip, snappy. None (0) also works.
 const COMPRESSION_TYPES: [i8; 4] = [4, 3, 1, 2];
 
-/// Counts what clients have pushed since the start.
+/// Counters for client telemetry pushes since startup.
 #[derive(Debug, Default)]
 pub struct TelemetryCounters {
     pub pushes: AtomicU64,
@@ -54,8 +52,8 @@ pub struct TelemetryCounters {
 struct Subscription {
     metrics: BTreeSet<String>,
     interval_ms: i32,
-    /// The property of the client that each pattern is for, and the pattern. A client must match
-    /// all of them. A pattern that is invalid or takes too long does not match.
+    /// (client attribute, regex) pairs that must all match. An invalid or too slow regex never
+    /// matches.
     patterns: Vec<(String, Option<Regex>)>,
 }
 
@@ -110,12 +108,12 @@ impl Subscription {
     }
 }
 
-/// A client that has asked for its subscriptions.
+/// The cached state of a client that has sent GetTelemetrySubscriptions.
 #[derive(Debug)]
 struct ClientInstance {
     facts: ClientAttributes,
     subscription_id: i32,
-    /// The version of the subscriptions from which this was computed.
+    /// The subscriptions version that this client's settings were computed from.
     version: u64,
     metrics: BTreeSet<String>,
     interval_ms: i32,
@@ -161,8 +159,8 @@ impl ClientInstance {
         may
     }
 
-    /// Returns whether the client may push now. After it has asked for its subscriptions it may
-    /// push once at any time, because clients delay their first push at random.
+    /// Returns whether the client may push now. The first push after GetTelemetrySubscriptions is
+    /// allowed at any time, because clients add jitter to it.
     fn may_push(&mut self, now_ms: i64) -> bool {
         let since_last = self.last_push_ms.is_none_or(|last| now_ms - last >= i64::from(self.interval_ms));
         let may = self.last_get_ms > self.last_push_ms || since_last;
@@ -173,7 +171,7 @@ impl ClientInstance {
     }
 }
 
-/// Returns an id that changes only when the client must send other metrics or use another interval.
+/// Returns a subscription id that changes only when the client's metrics or push interval change.
 fn subscription_id(id: Uuid, metrics: &BTreeSet<String>, interval_ms: i32) -> i32 {
     let names: Vec<&str> = metrics.iter().map(String::as_str).collect();
     let text = format!("[{}]{interval_ms}", names.join(", "));
@@ -185,12 +183,11 @@ fn subscription_id(id: Uuid, metrics: &BTreeSet<String>, interval_ms: i32) -> i3
 #[derive(Default)]
 struct TelemetryState {
     subscriptions: Vec<Subscription>,
-    /// Increases with every change of the subscriptions.
+    /// Incremented whenever the subscriptions change.
     version: u64,
     instances: HashMap<Uuid, ClientInstance>,
 }
 
-/// Manages client metrics subscriptions and pushes (KIP-714).
 pub struct Telemetry {
     clock: Arc<dyn Clock>,
     /// `telemetry.max.bytes`.
@@ -221,7 +218,7 @@ impl Telemetry {
         self.state.lock().instances.len()
     }
 
-    /// Forgets a client whose connection has ended.
+    /// Removes a disconnected client from the cache.
     pub(crate) fn forget(&self, id: Uuid) {
         self.state.lock().instances.remove(&id);
     }
@@ -307,7 +304,7 @@ impl Telemetry {
 }
 
 impl TelemetryState {
-    /// Returns what is known of a client, updated to the current subscriptions.
+    /// Returns a client's cached state, refreshed against the current subscriptions.
     fn instance(&mut self, id: Uuid, ctx: &RequestContext, now_ms: i64) -> &mut ClientInstance {
         ctx.connection.set_telemetry_instance(id);
         let known = self.instances.get(&id).filter(|instance| instance.expires_ms > now_ms);
@@ -328,7 +325,7 @@ impl TelemetryState {
         instance
     }
 
-    /// Forgets the clients that have expired. If none has, forgets the one that expires next.
+    /// Evicts all expired clients or, if there are none, the client closest to expiry.
     fn evict_clients(&mut self, now_ms: i64) {
         self.instances.retain(|_, instance| instance.expires_ms > now_ms);
         if self.instances.len() >= MAX_INSTANCES

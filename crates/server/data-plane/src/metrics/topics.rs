@@ -23,7 +23,6 @@ macro_rules! counters {
                 [$(self.$name.load(Ordering::Relaxed)),*]
             }
 
-            /// Adds the counts of another topic.
             fn merge_counts(&self, other: &TopicCounters) {
                 $(self.$name.fetch_add(other.$name.load(Ordering::Relaxed), Ordering::Relaxed);)*
             }
@@ -43,8 +42,7 @@ counters! {
 }
 
 impl TopicCounters {
-    /// Counts a partition of a Produce request that had `bytes`. `records` is the number of
-    /// appended records, or `None` if the request was refused.
+    /// Records a produce of `bytes` to one partition. `records` is `None` if it was rejected.
     pub(crate) fn produced(&self, bytes: usize, records: Option<usize>) {
         add(&self.total_produce_requests, 1);
         match records {
@@ -59,7 +57,7 @@ impl TopicCounters {
         }
     }
 
-    /// Counts a partition of a Fetch request that got `bytes`, or `None` if it was refused.
+    /// Records a fetch from one partition. `bytes` is `None` if the fetch failed.
     pub(crate) fn fetched(&self, bytes: Option<usize>) {
         add(&self.total_fetch_requests, 1);
         match bytes {
@@ -89,8 +87,7 @@ impl TopicMetrics {
         Arc::clone(self.by_topic.write().entry(topic.to_owned()).or_default())
     }
 
-    /// Returns the counts of all topics together, including deleted ones, and the counts of every
-    /// topic that `exists`, by name.
+    /// Returns the broker-wide totals (including deleted topics) and the counts per existing topic.
     pub fn read(&self, exists: impl Fn(&str) -> bool) -> ([u64; METRICS.len()], Vec<(String, [u64; METRICS.len()])>) {
         let mut by_topic = self.by_topic.write();
         by_topic.retain(|topic, counters| {

@@ -1,9 +1,8 @@
 //! Serves one client connection: reads a request, answers it, and reads the next one.
 //!
-//! Invariants: a connection has only one request in progress at a time, so that the responses have
-//! the order of the requests. Kafka does the same by muting the channel. The exception is a produce
-//! request that waits for a sync or the replicas; see [`pipeline`]. An error here ends this
-//! connection and affects no other.
+//! Invariants: a connection handles one request at a time, so responses are sent in request order.
+//! Kafka does the same by muting the channel. The exception is a produce request waiting for fsync
+//! or replication; see [`pipeline`]. An error closes only its own connection.
 
 mod pipeline;
 
@@ -68,14 +67,14 @@ pub fn serve(role: Role, stream: TcpStream, peer: Peer, held: impl Send + 'stati
     }
 }
 
-/// As [`serve`], after the TLS handshake and SASL authentication that the listener requires.
+/// Runs the listener's TLS handshake and SASL authentication, then serves the connection.
 pub(crate) async fn serve_secured(role: Role, gate: Arc<ListenerSecurity>, stream: TcpStream, mut peer: Peer, held: impl Send + 'static) {
     let mut shutdown = role.shutdown_signal();
     let serving = async move {
         let may_be_follower =
             |config: Arc<BrokerConfig>| config.log_dirs.len() > 1 && config.inter_broker_listener_name == *peer.listener_name;
         let handle = if may_be_follower(role.node().config()) { SocketHandle::duplicate_socket(&stream) } else { SocketHandle::None };
-        // The future is boxed, so that its memory is free again after the login.
+        // Boxed, so that the future's memory is freed after authentication.
         match Box::pin(handshake::authenticate(&role, &gate, stream, &mut peer)).await {
             Ok((mut socket, mut session)) => {
                 debug!(address = %peer.address, principal = ?peer.principal.name, "authenticated");
@@ -174,7 +173,6 @@ fn reject_connection(node: &Node, peer: &Peer, failure: AuthFailure) {
     }
 }
 
-/// Logs a rate-limited warning that a client sent invalid data.
 fn warn_invalid_data(node: &Node, address: &SocketAddr, error: &dyn std::fmt::Display) {
     match node.warning_limiter.admit(node.clock.monotonic_ms()) {
         Some(0) => warn!("closing the connection from {address}: {error}"),

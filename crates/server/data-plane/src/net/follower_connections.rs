@@ -1,9 +1,8 @@
 //! Closes follower connections from outside their tasks when a disk stalls.
 //!
-//! A follower asks for the partitions of all disks in one request. If that is stuck in one of them,
-//! the follower would copy nothing for `replica.socket.timeout.ms`, and leave the ISRs on the
-//! healthy disks too. Over a new connection it gets errors for the stalled disk, and records from
-//! the others.
+//! A follower fetches partitions from all disks in one request. If one disk hangs, the follower
+//! would replicate nothing for `replica.socket.timeout.ms` and drop out of the ISR on healthy disks
+//! too. After reconnecting it gets errors only for the stalled disk.
 
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::{Arc, Weak};
@@ -15,14 +14,14 @@ use ottla_wire::internal::sync::Mutex;
 #[derive(Default)]
 pub struct FollowerConnections(Mutex<Vec<Weak<OwnedFd>>>);
 
-/// A second descriptor of a connection's socket, through which another thread can end it.
+/// A duplicate of a connection's file descriptor, which lets another thread shut the socket down.
 #[derive(Debug, Default)]
 pub(super) enum SocketHandle {
     #[default]
     None,
     /// Duplicated before TLS wraps the socket, and kept until a request identifies the client.
     Spare(OwnedFd),
-    /// The client is a follower. It is listed until this is dropped.
+    /// The client is a follower. Its socket stays registered until this value is dropped.
     Listed { _socket: Option<Arc<OwnedFd>> },
 }
 
@@ -44,7 +43,7 @@ impl FollowerConnections {
     pub fn close_all(&self) {
         let sockets = std::mem::take(&mut *self.0.lock());
         for socket in sockets.iter().filter_map(Weak::upgrade) {
-            // This fails only if the connection has ended already.
+            // Ignore the error: shutdown fails only if the connection is already closed.
             let _ = rustix::net::shutdown(&*socket, rustix::net::Shutdown::Both);
         }
     }

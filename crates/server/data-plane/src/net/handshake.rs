@@ -1,8 +1,8 @@
 //! Authenticates a new connection: first the TLS handshake, then SASL. Sources:
 //! `KafkaChannel.prepare`, `Selector.maybeDelayCloseOnAuthenticationFailure`.
 //!
-//! Invariant: all of this runs in the connection's own task and each step has a time limit, so a
-//! slow or silent client delays nobody else.
+//! Invariant: each step runs in the connection's task with a timeout, so slow clients block no
+//! others.
 
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub(super) async fn authenticate(
 async fn accept_tls(gate: &ListenerSecurity, stream: TcpStream, peer: &mut Peer, deadline: Instant) -> Result<Transport, AuthFailure> {
     let Some(tls) = &gate.tls else { return Ok(Transport::Plain(stream)) };
     let mut first = [0];
-    // A health check connects and says nothing, which is not worth a warning.
+    // Health checks connect without sending data, so do not log a warning.
     let Ok(Ok(1)) = timeout_at(deadline, stream.peek(&mut first)).await else { return Err(AuthFailure::Disconnected) };
     let time_left = deadline.saturating_duration_since(Instant::now());
     gate.yield_before_handshake().await;

@@ -1,9 +1,8 @@
 //! Accepts connections.
 //!
-//! Invariants: there are never more connections than `max.connections`; the next one waits in the
-//! kernel's queue. One address never has more than `max.connections.per.ip`; its next connection is
-//! closed. The rate of new connections is limited too, see [`crate::quota`]. A panic in a
-//! connection's task ends only that connection.
+//! Invariants: at `max.connections`, new connections wait in the listen backlog. At
+//! `max.connections.per.ip`, new connections from that address are closed. The creation rate is
+//! limited too; see [`crate::quota`]. A panic in a connection's task closes only that connection.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, MutexGuard, Weak};
@@ -36,7 +35,7 @@ const LIMIT_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct ConnectionLimiter {
     quotas: Arc<Quotas>,
     configs: Arc<DynamicConfig>,
-    /// The configs from which the limits were taken.
+    /// The broker config that the current limits were read from.
     known: Mutex<Weak<BrokerConfig>>,
     left: Notify,
     open: OpenConnections,
@@ -58,7 +57,7 @@ impl ConnectionLimiter {
         connections
     }
 
-    /// Waits until `listener` may have one more connection.
+    /// Waits until `listener` is below its connection limit.
     async fn room(&self, listener: &str) {
         loop {
             let left = self.left.notified();
@@ -176,7 +175,7 @@ async fn accept_next(listener: &TcpListener, name: &str, admissions: &Connection
     admissions.room(name).await;
     match listener.accept().await {
         Ok((stream, address)) if ottla_log::storage::fs::is_reserved(&stream) => {
-            // Keep descriptors for the logs: a failed open takes a directory offline.
+            // Reserve file descriptors for log segments: a failed open takes a directory offline.
             warn!("closing the connection from {address}: the last file descriptors are kept for the logs; raise the limit (ulimit -n)");
             if !ottla_log::storage::fs::close_idle_files() {
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
@@ -196,8 +195,7 @@ async fn accept_next(listener: &TcpListener, name: &str, admissions: &Connection
     }
 }
 
-/// Counts a new connection, after the pause that the limit for the rate of connections may require.
-/// Returns the reason if the connection is refused.
+/// Admits a new connection after any rate-limit delay, or returns why it is rejected.
 async fn admit(admissions: &Arc<ConnectionLimiter>, name: &Arc<str>, ip: IpAddr) -> Result<ConnectionSlot, Admission> {
     let pause_ms = admissions.connections().arrived(name, admissions.quotas.now_ms());
     if pause_ms > 0 {

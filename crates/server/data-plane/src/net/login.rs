@@ -1,11 +1,11 @@
 //! SASL authentication and re-authentication of a connection. Sources: `SaslServerAuthenticator`,
 //! `KafkaChannel.maybeBeginServerReauthentication`; KIP-152, KIP-368.
 //!
-//! Invariants: during a login, no request but ApiVersions reaches a handler. The principal of a
-//! connection never changes. A refused client learns no more than from Kafka; the log has the reason.
+//! Invariants: only ApiVersions reaches a handler during authentication. A connection's principal
+//! never changes. Error responses reveal no more than Kafka's; the full reason is logged.
 //!
-//! Differs: a client may repeat ApiVersions a few times. Another request in the middle of a login
-//! closes the connection without the response ILLEGAL_SASL_STATE.
+//! Differs: a client may repeat ApiVersions a few times. Any other unexpected request during
+//! authentication closes the connection without an ILLEGAL_SASL_STATE response.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -29,17 +29,15 @@ use crate::context::Role;
 use crate::dispatch;
 use crate::reply::Reply;
 
-/// A client that looks for a common version may ask several times.
+/// The maximum number of ApiVersions requests before authentication. Negotiation may take several.
 const MAX_API_VERSIONS: usize = 8;
 /// The minimum interval between re-authentications of a connection.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(1);
-/// The longest name of a mechanism (RFC 4422).
+/// The length limit for SASL mechanism names, from RFC 4422.
 const MAX_MECHANISM_NAME_CHARS: usize = 20;
 
-/// Why a connection failed its TLS handshake or SASL authentication.
 #[derive(Debug)]
 pub(super) enum AuthFailure {
-    /// The client disconnected.
     Disconnected,
     /// `reason` is logged, and `response` is sent to the client.
     Refused { reason: String, response: Option<Frame> },
@@ -61,7 +59,7 @@ impl AuthFailure {
 pub(super) struct Session {
     gate: Arc<ListenerSecurity>,
     mechanism: &'static str,
-    /// `None` if the last re-authentication set no expiry.
+    /// When the session expires, or `None` if the last re-authentication set no expiry.
     ends_at: Option<Instant>,
     renewed_at: Option<Instant>,
 }
@@ -84,7 +82,7 @@ impl Session {
     }
 }
 
-/// One login in progress.
+/// The state of a SASL authentication in progress.
 pub(super) struct Login<'a> {
     role: &'a Role,
     gate: &'a Arc<ListenerSecurity>,
@@ -92,11 +90,11 @@ pub(super) struct Login<'a> {
     peer: &'a Peer,
     /// Empty until the client has chosen a mechanism.
     mechanism: &'static str,
-    /// The mechanism of the session that this login renews.
+    /// For a re-authentication, the SASL mechanism of the existing session.
     renews: Option<&'static str>,
 }
 
-/// Who has logged in, and when the session ends.
+/// The authenticated identity and the session's expiry time.
 type AuthenticatedLogin = (sasl::Login, Option<Instant>);
 
 impl<'a> Login<'a> {
@@ -104,8 +102,8 @@ impl<'a> Login<'a> {
         Login { role, gate, socket, peer, mechanism: "", renews: None }
     }
 
-    /// Serves a new connection until it has logged in. `deadline` is for the first request. Only
-    /// `connections.max.idle.ms` limits the others, because a consumer may send one in each poll.
+    /// Runs a connection's initial authentication. `deadline` applies only to the first request.
+    /// Later ones get `connections.max.idle.ms`, because a consumer may send only one per poll.
     pub(super) async fn first(mut self, deadline: Option<Instant>) -> Result<(sasl::Login, Option<Session>), AuthFailure> {
         let gate = self.gate;
         let request = match deadline {
@@ -186,7 +184,7 @@ impl<'a> Login<'a> {
         }
     }
 
-    /// Answers SaslHandshake.
+    /// Handles SaslHandshake, and starts the exchange for the requested mechanism.
     async fn choose_mechanism(&mut self, header: &RequestHeader, wanted: &str) -> Result<ServerExchange, AuthFailure> {
         let offered = self.gate.mechanisms();
         let response = |code: ErrorCode| {
@@ -207,8 +205,8 @@ impl<'a> Login<'a> {
         }
     }
 
-    /// Refuses a renewal that ends with another identity. A token of the same user is another
-    /// identity, because it may not create further tokens.
+    /// Rejects a re-authentication that changes the identity. A delegation token of the same user
+    /// counts as a different identity, because it cannot create tokens.
     fn require_same_identity(&self, step: Step) -> Step {
         let Step::Done { login, .. } = &step else { return step };
         let (old, new) = (&*self.peer.principal, &login.principal);
@@ -230,7 +228,7 @@ impl<'a> Login<'a> {
         AuthFailure::Refused { reason: format!("the login by {} failed: {reason}", self.mechanism), response }
     }
 
-    /// Returns the next message of the mechanism.
+    /// Reads the client's next SASL token.
     async fn read_message(&mut self, is_bare: bool) -> Result<(SaslFraming, Bytes), AuthFailure> {
         let frame = self.read().await?;
         if is_bare {
@@ -240,7 +238,7 @@ impl<'a> Login<'a> {
         Ok((SaslFraming::Request(header), request.auth_bytes))
     }
 
-    /// Decodes the request that must come next. The body of any other is not looked at.
+    /// Decodes the expected request `R`. Fails without parsing the body if the API differs.
     fn decode<R: Request>(&self, frame: Bytes) -> Result<(RequestHeader, R), AuthFailure> {
         let key = api_key(&frame);
         if key != Some(R::API) {
@@ -272,9 +270,9 @@ impl<'a> Login<'a> {
 
 /// How a SASL token and its reply are framed.
 enum SaslFraming {
-    /// With only its length in front, after version 0 of SaslHandshake.
+    /// A raw length-prefixed token, used after SaslHandshake version 0.
     Bare,
-    /// In SaslAuthenticate.
+    /// A token wrapped in a SaslAuthenticate request.
     Request(RequestHeader),
 }
 

@@ -1,4 +1,4 @@
-//! Turns the bytes that arrive at a node's ports into whole requests, and sends the responses.
+//! The network layer: reads request frames from client connections and writes the responses.
 //!
 //! [`listener`] accepts connections, [`connection`] serves one, [`socket`] reads its requests and
 //! [`sending`] writes its responses. On a secured listener, [`handshake`] and [`login`] run first.

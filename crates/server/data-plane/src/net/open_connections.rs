@@ -11,7 +11,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::task::AbortHandle;
 use tracing::info;
 
-/// The number of entries at which the entries of ended connections are first removed.
+/// The entry count that triggers the first cleanup of closed connections.
 const ENTRIES_BEFORE_SWEEP: usize = 64;
 
 #[derive(Debug, Default)]

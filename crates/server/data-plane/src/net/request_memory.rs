@@ -1,14 +1,12 @@
 //! Limits the memory that all large requests use together: `queued.max.request.bytes`. Source:
 //! `SimpleMemoryPool`, as `SocketServer` uses it.
 //!
-//! When a connection knows the length of its request, it reserves memory for it, and then reads the
-//! rest. Connections get memory in the order in which they asked, so that small requests cannot
-//! delay a large one for ever. A request reserves all its memory at once, so requests cannot block
-//! each other.
+//! A connection reserves memory after reading the request's length, then reads the rest.
+//! Reservations are granted in FIFO order, so small requests cannot starve a large one. Each
+//! request reserves all its memory at once, which prevents deadlock.
 //!
-//! Differs: the first few KiB of a request, which a connection reads at once, are not counted. So
-//! an operator's small requests get through while large ones wait, and they cost nothing extra.
-//! Kafka lets the last request exceed the limit; here the limit is exact.
+//! Differs: the first few KiB of each request are exempt, so small admin requests proceed while
+//! large ones wait. Kafka lets the last request exceed the limit; here the limit is strict.
 
 use std::sync::Arc;
 
@@ -16,7 +14,6 @@ use bytes::Bytes;
 use ottla_control_plane::config::BrokerConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Memory is counted in pieces of this many bytes.
 const BYTES_PER_PERMIT: usize = 1024;
 
 #[derive(Clone, Debug)]
@@ -25,13 +22,12 @@ pub struct RequestMemory {
     pieces: u32,
 }
 
-/// The memory of one request. It is free again when this value is dropped.
+/// Memory reserved for one request, released on drop.
 #[derive(Debug)]
 pub(crate) struct Reservation {
     _permit: OwnedSemaphorePermit,
 }
 
-/// A request with the memory that was reserved for it.
 struct ReservedFrame {
     frame: Bytes,
     _reserved: Reservation,
@@ -58,13 +54,13 @@ impl RequestMemory {
     /// Waits to reserve `bytes`. A request above the limit reserves the whole pool.
     pub(crate) async fn reserve(&self, bytes: usize) -> Option<Reservation> {
         let pieces = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(u32::MAX).min(self.pieces);
-        // This fails only if the semaphore is closed, and it never is.
+        // Acquiring cannot fail, because the semaphore is never closed.
         Arc::clone(&self.free).acquire_many_owned(pieces).await.ok().map(|permit| Reservation { _permit: permit })
     }
 }
 
 impl Reservation {
-    /// Returns the same bytes. They keep the memory reserved as long as any part of them is in use.
+    /// Attaches the reservation to `frame`, so that it is released when the last slice is dropped.
     pub(crate) fn with(self, frame: Bytes) -> Bytes {
         Bytes::from_owner(ReservedFrame { frame, _reserved: self })
     }

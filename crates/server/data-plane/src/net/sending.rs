@@ -19,16 +19,15 @@ use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// A file region up to this size is copied into the bytes around it, because that is cheaper than
-/// the two additional system calls for sending it from the file.
+/// File regions up to this size are copied into the response buffer, which is cheaper than the two
+/// extra system calls for `sendfile`.
 const SMALL_REGION_BYTES: usize = 16 * 1024;
 /// The maximum bytes of file regions copied for one response.
 const COPIED_REGIONS_BYTES: usize = 128 * 1024;
-/// The maximum number of buffers in one vectored write.
 const MAX_IO_SLICES: usize = 64;
-/// Keeps the bytes for TLS away from the start of a page. rustls copies them behind a header of five
-/// bytes, and some AMD processors copy 25 times slower if the target's offset in its page is just
-/// above the source's. That doubled the cost of a fetch.
+/// Offsets the TLS plaintext buffer from the page boundary. rustls copies it to just after a 5-byte
+/// header, and some AMD processors copy 25 times slower if the destination's page offset is
+/// slightly above the source's. That doubled the cost of a fetch.
 const TLS_BUFFER_OFFSET_BYTES: usize = 128;
 
 /// Sends `frame` in full TLS records, however small its chunks are.
@@ -56,7 +55,6 @@ pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: D
     timeout(idle, stream.flush()).await?
 }
 
-/// A plaintext socket with its write timeout.
 pub(super) struct PlainSender<'a> {
     pub(super) stream: &'a TcpStream,
     pub(super) idle: Duration,
@@ -168,7 +166,6 @@ impl PlainSender<'_> {
     }
 }
 
-/// Returns `len` bytes of the slice's file from `position` on.
 fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result<Bytes> {
     let mut bytes = vec![0; len];
     read_into(&mut bytes, slice, position)?;
@@ -183,7 +180,7 @@ fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<(
     })
 }
 
-/// Propagates a read error. After an I/O error the next fetch is verified, to find a bad block.
+/// Propagates a read error. An I/O error makes the next fetch verify its data, to find bad blocks.
 fn handle_read_error(error: io::Error) -> io::Error {
     if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) {
         ottla_log::internal::damage::start_verifying_recent_writes();

@@ -1,12 +1,10 @@
 //! Reads and writes length-prefixed request and response frames on a socket.
 //!
 //! Invariants:
-//! - The length that a frame claims is first compared with `socket.request.max.bytes`. The memory
-//!   for the frame then grows with the bytes that arrive, and not with the length that was claimed.
-//! - A connection that waits for its next request holds no buffer. The first bytes are read into a
-//!   buffer that all connections of a thread share.
-//! - If `queued.max.request.bytes` sets a limit, memory for the part of a request after the first
-//!   read is reserved before that part is read.
+//! - A frame's declared length is first checked against `socket.request.max.bytes`. Its buffer then
+//!   grows with the bytes received, not with the declared length.
+//! - An idle connection holds no buffer. The first read uses a thread-local buffer.
+//! - With `queued.max.request.bytes`, memory is reserved before the rest of a request is read.
 
 use std::cell::RefCell;
 use std::io;
@@ -27,8 +25,8 @@ use super::request_memory::RequestMemory;
 use super::sending::{PlainSender, send_encrypted};
 use crate::context::Node;
 
-/// The number of bytes of a request that are read before it gets memory of its own. Most requests
-/// are smaller than this, also one with a producer's default batch.
+/// The size of the first read, which uses the thread-local buffer. Most requests fit, including a
+/// produce request with a default-sized batch.
 const FIRST_READ_BYTES: usize = 20 * 1024;
 /// The size of the first read if `queued.max.request.bytes` is set. It is exempt from that limit.
 const UNRESERVED_BYTES: usize = 4 * 1024;
@@ -39,7 +37,6 @@ thread_local! {
     static FIRST_READ: RefCell<[u8; FIRST_READ_BYTES]> = const { RefCell::new([0; FIRST_READ_BYTES]) };
 }
 
-/// Why a connection did not deliver another request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
     #[error("{0}")]
@@ -54,7 +51,7 @@ pub(crate) enum ReadError {
     NotKafka(&'static str),
 }
 
-/// The socket of one connection, with the bytes that were read after the last frame.
+/// A connection's socket and read buffer.
 #[derive(Debug)]
 pub(crate) struct Socket {
     stream: Transport,
@@ -62,11 +59,9 @@ pub(crate) struct Socket {
     max_request_bytes: i32,
     /// `None` if `queued.max.request.bytes` sets no limit.
     memory: Option<RequestMemory>,
-    /// Limits the wait for the next byte, in both directions.
+    /// The idle timeout for both reads and writes.
     idle: Duration,
-    /// Fires when a wait for bytes may have lasted too long. It is not set for each wait, because
-    /// that would cost a timer for each request. When it fires, it is set to the end of the current
-    /// wait.
+    /// The idle timer. To avoid a timer update per request, it is re-armed only when it fires.
     alarm: Pin<Box<Sleep>>,
     pub(super) handle: SocketHandle,
 }
@@ -92,15 +87,13 @@ impl Socket {
         self.read_up_to(self.max_request_bytes, true)
     }
 
-    /// As [`Socket::read_frame`], for a client that has not logged in. It cannot reserve the memory
-    /// that other clients wait for.
+    /// Reads a frame from an unauthenticated client, without using the request memory pool.
     pub(crate) fn read_login_frame(&mut self, limit: i32) -> impl Future<Output = Result<Option<Bytes>, ReadError>> {
         self.read_up_to(limit, false)
     }
 
-    /// Returns the next frame if it is a request of this API. Returns `None` if it is not, and after
-    /// an error; [`Socket::read_frame`] then finds the frame or the reason. No bytes are lost if the
-    /// future is dropped.
+    /// Returns the next frame if its API is `api_key`. Otherwise, or on error, returns `None` and
+    /// leaves the frame or error for [`Socket::read_frame`]. Cancellation safe.
     pub(super) async fn read_frame_if_api(&mut self, api_key: Api) -> Option<Bytes> {
         while self.buffer.len() < 6 {
             self.read_first().await.ok().filter(|&bytes| bytes > 0)?;
@@ -143,14 +136,14 @@ impl Socket {
         frame.advance(4);
         let frame = frame.freeze();
         Ok(Some(match reserved {
-            // The records of a produce request stay in its frame, so the frame keeps its memory
-            // reserved. Every other request is decoded into memory of its own, as in Kafka.
+            // Produce records borrow from the frame, so it keeps the reservation. Other requests
+            // are copied when decoded and release the reservation, as in Kafka.
             Some(reserved) if frame.starts_with(&Api::Produce.code().to_be_bytes()) => reserved.with(frame),
             _ => frame,
         }))
     }
 
-    /// Reads into the thread's buffer and copies what arrived.
+    /// Reads into the thread-local buffer, then copies the bytes to the connection's buffer.
     async fn read_first(&mut self) -> Result<usize, ReadError> {
         let Socket { stream, buffer, idle, alarm, memory, .. } = self;
         let room = if memory.is_some() { UNRESERVED_BYTES } else { FIRST_READ_BYTES };
@@ -198,13 +191,11 @@ impl Socket {
     }
 }
 
-/// Returns the API that a frame names in its header.
 pub(super) fn api_key(frame: &Bytes) -> Option<Api> {
     let code = frame.first_chunk::<2>()?;
     Api::from_code(i16::from_be_bytes(*code))
 }
 
-/// Awaits `read`, and fails after the idle timeout.
 async fn with_idle_timeout(
     alarm: &mut Pin<Box<Sleep>>,
     idle: Duration,

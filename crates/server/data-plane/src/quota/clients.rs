@@ -1,10 +1,9 @@
 //! Resolves which user or client-id quota applies to a client, and tracks its usage.
 //!
-//! The most specific quota applies, in this order: user and client id; user and any client id;
-//! user; any user and client id; any user and any client id; any user; client id; any client id. If
-//! a quota for "any" applies to several users or client ids, they do not share it: each may use all
-//! of it. Source: Kafka's `ClientQuotaManager`, `ControllerMutationQuotaManager`. This code has no
-//! clock; the caller passes the time.
+//! Quota precedence: user and client id; user and default client id; user; default user and client
+//! id; both defaults; default user; client id; default client id. A default quota applies to each
+//! user or client id separately. The caller passes in the current time. Source: Kafka's
+//! `ClientQuotaManager`, `ControllerMutationQuotaManager`.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -12,7 +11,7 @@ use ottla_controller::quotas::{CLIENT_ID, IP, USER};
 use ottla_log::metadata::image::ClientQuotasImage;
 use ottla_server_common::rate::{Rate, TokenBucket, SampleWindows};
 
-/// The number of clients at which expired ones are first removed.
+/// The number of tracked clients that triggers the first cleanup of expired entries.
 const CLIENTS_BEFORE_SWEEP: usize = 1024;
 
 /// The user or the client id of a quota.
@@ -29,12 +28,11 @@ type Entity = (EntityName, EntityName);
 /// The (user, client id) key under which usage is tracked. An unused part is empty.
 type UsageKey = (String, String);
 
-/// The levels at which quotas are set.
+/// Bit flags for the entity types that have quotas configured.
 const BY_CLIENT_ID: u8 = 1;
 const BY_USER: u8 = 2;
 const BY_USER_AND_CLIENT_ID: u8 = 4;
 
-/// The quotas of one kind for all clients.
 #[derive(Debug)]
 pub(super) struct ClientQuotas {
     windows: SampleWindows,
@@ -81,7 +79,6 @@ impl ClientQuotas {
         self.levels != 0
     }
 
-    /// Returns the key under which a client's usage is tracked.
     fn usage_key(&self, user: &str, client_id: &str) -> UsageKey {
         let both = || (user.to_owned(), client_id.to_owned());
         let by_user = || (user.to_owned(), String::new());
@@ -121,12 +118,12 @@ impl ClientQuotas {
         }
     }
 
-    /// Returns the limit for a client, and what it has used.
+    /// Returns a client's quota and recorded usage, or `None` if it has no quota.
     fn usage(&mut self, user: &str, client_id: &str, now_ms: i64) -> Option<(f64, &mut Usage)> {
         let usage_key = self.usage_key(user, client_id);
         let limit = self.limit_of(&usage_key)?;
         if self.usage.len() >= self.sweep_at && !self.usage.contains_key(&usage_key) {
-            // After this time without usage, a client is the same as a new one.
+            // A client that is idle for this long has no samples left, so its entry can be removed.
             let sample_retention_ms = self.windows.sample_retention_ms();
             self.usage.retain(|_, usage| now_ms - usage.last_ms < sample_retention_ms);
             self.sweep_at = (self.usage.len() * 2).max(CLIENTS_BEFORE_SWEEP);
@@ -152,14 +149,14 @@ impl ClientQuotas {
         }
     }
 
-    /// Returns the largest amount that a client can use at once without being sure to be throttled.
+    /// Returns the maximum amount that a client can use in one burst without being throttled.
     pub(super) fn burst(&mut self, user: &str, client_id: &str) -> Option<f64> {
         let limit = self.limit_of(&self.usage_key(user, client_id))?;
         Some(self.windows.burst(limit))
     }
 
-    /// Takes tokens. If the quota is strict and already exceeded, it takes none. Returns whether it
-    /// has taken them, and the throttle time in milliseconds.
+    /// Takes tokens from the client's token bucket, unless the quota is strict and already
+    /// exceeded. Returns whether they were taken, and the throttle time in milliseconds.
     pub(super) fn take(&mut self, user: &str, client_id: &str, amount: f64, strict: bool, now_ms: i64) -> (bool, u32) {
         let windows = self.windows;
         let Some((limit, usage)) = self.usage(user, client_id, now_ms) else { return (true, 0) };
@@ -181,7 +178,7 @@ fn to_u32(ms: i64) -> u32 {
     u32::try_from(ms.clamp(0, i64::from(i32::MAX))).unwrap_or(0)
 }
 
-/// Returns the quotas of addresses: how many connections each may open per second.
+/// Returns the default and per-IP connection rate quotas, in connections per second.
 pub(super) fn connection_rates(image: &ClientQuotasImage, key: &str) -> (Option<f64>, BTreeMap<String, f64>) {
     let (mut default, mut named) = (None, BTreeMap::new());
     for (entity, values) in &image.entities {

@@ -1,11 +1,9 @@
 //! Limits the number and creation rate of connections per broker, listener and IP address.
 //!
-//! A listener that has reached its limit or exceeds its rate leaves new connections in the kernel's
-//! queue for a while. If an address exceeds its rate, its new connection is closed after the time
-//! that it should have waited. If it has too many connections, the new one is closed at once. The
-//! limits of the whole broker do not apply to the listener between brokers if there are other
-//! listeners, so that clients cannot lock brokers out. Source: Kafka's `ConnectionQuotas`. This
-//! code has no clock; the caller passes the time.
+//! A listener at its connection or rate limit leaves new connections in the listen backlog. A
+//! connection over the per-IP rate is closed after the throttle time, and one over the per-IP count
+//! immediately. If there are other listeners, the inter-broker listener is exempt from broker-wide
+//! limits, so clients cannot lock brokers out. Source: Kafka's `ConnectionQuotas`.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, ToSocketAddrs};
@@ -14,22 +12,20 @@ use std::sync::Arc;
 use ottla_control_plane::config::{BrokerConfig, connection_overrides};
 use ottla_server_common::rate::{Rate, SampleWindows};
 
-/// A rate that means "no limit".
 const UNLIMITED: i64 = i32::MAX as i64;
 
-/// The number of addresses at which the rates of inactive ones are first removed.
+/// The number of tracked IP addresses that triggers the first cleanup of inactive entries.
 const ADDRESSES_BEFORE_SWEEP: usize = 1024;
 
-/// The limits from the configs.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct ConnectionLimits {
     total: usize,
     per_ip: usize,
     per_ip_overrides: HashMap<IpAddr, usize>,
     rate: Option<f64>,
-    /// The limits of each listener, by its name in lower case.
+    /// Per-listener limits, keyed by lowercase listener name.
     listeners: BTreeMap<String, ListenerLimits>,
-    /// The listener to which the limits of the whole broker do not apply.
+    /// The inter-broker listener, if it is exempt from the broker-wide limits.
     protected: Option<String>,
 }
 
@@ -88,14 +84,14 @@ fn overrides(config: &BrokerConfig) -> HashMap<IpAddr, usize> {
     connection_overrides(config).into_iter().filter_map(|limit| limit.inspect_err(|error| tracing::error!("{error}")).ok()).collect()
 }
 
-/// Returns the address for a name in a quota.
+/// Resolves a host name or IP literal from a quota config.
 fn resolve(host: &str) -> Option<IpAddr> {
     let host = host.trim_start_matches('[').trim_end_matches(']');
     // Only host names need a DNS lookup, and only when the configs change.
     host.parse().ok().or_else(|| Some((host, 0).to_socket_addrs().ok()?.next()?.ip())).map(|ip: IpAddr| ip.to_canonical())
 }
 
-/// What happens to a new connection.
+/// The result of checking a new connection against the limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Admission {
     Admitted,
@@ -148,13 +144,13 @@ impl Connections {
         self.limits = limits;
     }
 
-    /// Applies the rates for single addresses, by name, and the default for all others.
+    /// Sets the default and per-host connection rate quotas.
     pub(crate) fn update_ip_rates(&mut self, default: Option<f64>, named: BTreeMap<String, f64>) {
         self.default_ip_rate = default.filter(|&rate| rate < UNLIMITED as f64);
         self.ip_rates = named.into_iter().filter_map(|(name, rate)| Some((resolve(&name)?, rate))).collect();
     }
 
-    /// Returns whether this listener may have one more connection.
+    /// Returns whether the listener is below its connection limits.
     pub(crate) fn has_room(&self, listener: &str) -> bool {
         let on_listener = self.per_listener.get(listener).copied().unwrap_or(0);
         let room = self.limits.listener(listener).total.is_none_or(|limit| on_listener < limit);
@@ -182,8 +178,7 @@ impl Connections {
         cap_to_window(pause_ms, windows)
     }
 
-    /// Counts a connection as open, or returns why it cannot be. The caller must report its end to
-    /// [`Connections::left`].
+    /// Admits or rejects a connection. Call [`Connections::left`] when an admitted one closes.
     pub(crate) fn admit(&mut self, listener: &Arc<str>, ip: IpAddr, now_ms: i64) -> Admission {
         let ip = ip.to_canonical();
         if !self.has_room(listener) {
@@ -197,7 +192,7 @@ impl Connections {
             rate.record(windows, 1.0, now_ms);
             let throttle_ms = rate.throttle_ms(windows, limit, now_ms);
             if throttle_ms > 0 {
-                // A refused connection does not count towards the rates.
+                // A rejected connection does not count towards the rates.
                 rate.record(windows, -1.0, now_ms);
                 if !self.limits.is_protected(listener) {
                     self.rate.record(windows, -1.0, now_ms);
@@ -217,7 +212,7 @@ impl Connections {
         Admission::Admitted
     }
 
-    /// Notes that an open connection has ended.
+    /// Records that a connection has closed.
     pub(crate) fn left(&mut self, listener: &str, ip: IpAddr) {
         let ip = ip.to_canonical();
         if let Some(on_ip) = self.per_ip.get_mut(&ip) {
@@ -242,7 +237,6 @@ impl Connections {
     }
 }
 
-/// Limits a pause to the length of one window.
 fn cap_to_window(ms: i64, windows: SampleWindows) -> u32 {
     u32::try_from(ms.clamp(0, windows.size_ms)).unwrap_or(u32::MAX)
 }
@@ -275,7 +269,7 @@ mod tests {
         assert_eq!(all.admit(&listener(), OTHER, 0), Admission::TooMany { limit: 2 });
         all.left("PLAINTEXT", IP);
         assert_eq!(all.admit(&listener(), IP, 0), Admission::Admitted);
-        // This is the same address in the form of IPv6.
+        // An IPv4-mapped IPv6 address counts as the same address.
         assert_eq!(all.admit(&listener(), "::ffff:10.0.0.1".parse().expect("an address"), 0), Admission::TooMany { limit: 1 });
     }
 

@@ -1,15 +1,14 @@
 //! Client quotas for bandwidth, request time and partition mutations.
 //!
-//! If a client exceeds its quota, the broker answers at once, tells the client the throttle time,
-//! and does not read from it during that time (KIP-219). The response to a fetch then has no
-//! records. A strict quota for changes of partitions refuses the request instead (KIP-599).
+//! If a client exceeds its quota, the broker responds immediately with the throttle time and mutes
+//! the connection for that long (KIP-219). A throttled fetch returns no records. A strict partition
+//! mutation quota rejects the request instead (KIP-599).
 //!
 //! Invariant: if no quota is set, a request only reads a flag ([`Quotas::quota_usage`]). Sources:
 //! Kafka's `ClientQuotaManager` and its subclasses, `RequestHandlerHelper`, and `KafkaApis` for
 //! what counts.
 //!
-//! Differs: the time of a request is the time for which its handler computes. Kafka adds the time
-//! of its network threads, which do not exist here.
+//! Differs: request time counts only the handler's work. Kafka adds network thread time.
 
 mod clients;
 pub(crate) mod connections;
@@ -51,7 +50,7 @@ const KINDS: [(QuotaKind, &str); 4] = [
     (QuotaKind::ControllerMutation, names::CONTROLLER_MUTATION_RATE),
 ];
 
-/// All quotas of a node, and how much of them is used.
+/// A node's quotas and their current usage.
 pub struct Quotas {
     clock: Arc<dyn Clock>,
     /// Whether any client has a quota.
@@ -110,8 +109,8 @@ impl Quotas {
         self.record(QuotaKind::Request, ctx, percentage, self.window_ms, now_ms)
     }
 
-    /// Counts a request that has been handled, and returns its throttle time in milliseconds. If a
-    /// request has no response (`acks=0`), its time does not count.
+    /// Charges a handled request to the client's quotas, and returns the throttle time in
+    /// milliseconds. Request time is not charged if there is no response (`acks=0`).
     pub(crate) fn settle(&self, ctx: &RequestContext, has_response: bool) -> u32 {
         let Some(account) = &ctx.account else { return 0 };
         if let Some(decided_ms) = account.decided() {
@@ -128,8 +127,8 @@ impl Quotas {
         throttle_ms
     }
 
-    /// Counts a fetch whose response would have this many bytes. If this returns a throttle time,
-    /// the response must have no records, and its bytes do not count.
+    /// Charges a fetch response of `bytes`, and returns the throttle time. If throttled, the bytes
+    /// are not charged and the caller must send no records.
     pub(crate) fn charge_fetch(&self, ctx: &RequestContext, bytes: usize) -> u32 {
         let Some(account) = &ctx.account else { return 0 };
         let now_ms = self.now_ms();
@@ -143,8 +142,8 @@ impl Quotas {
         throttle_ms
     }
 
-    /// Returns the largest number of bytes that a client can fetch at once without necessarily
-    /// being throttled. A larger response could never be sent.
+    /// Returns the largest fetch size that the quota allows. Larger responses would always be
+    /// throttled.
     pub(crate) fn max_fetch_burst_bytes(&self, ctx: &RequestContext) -> Option<usize> {
         if ctx.account.is_none() || !self.is_set(QuotaKind::Fetch) {
             return None;
@@ -153,9 +152,8 @@ impl Quotas {
         Some(burst as usize)
     }
 
-    /// Returns the quota for the partitions that the client of this request changes, or `None` if
-    /// it has none. From version `strict_since` of the API on, changes that exceed the quota are
-    /// refused. In earlier versions they only cause a throttle time.
+    /// Returns the client's partition mutation quota, if any. Since API version `strict_since`,
+    /// mutations over the quota are rejected; older versions are only throttled.
     pub fn partition_changes(self: &Arc<Self>, ctx: &RequestContext, strict_since: i16) -> Option<PartitionChangeQuota> {
         let account = Arc::clone(ctx.account.as_ref()?);
         let mut take = self.mutation_recorder(ctx, ctx.api_version >= strict_since)?;
@@ -166,16 +164,14 @@ impl Quotas {
         }))
     }
 
-    /// Does the same as [`Quotas::partition_changes`] for topics that the broker creates because a
-    /// client's request needs them. Topics that exceed the quota are refused, and the request
-    /// itself is not throttled for them.
+    /// Returns the client's partition mutation quota for auto-created topics. Topics over the quota
+    /// are rejected, but the triggering request is not throttled.
     pub fn topic_creation(self: &Arc<Self>, ctx: &RequestContext) -> Option<PartitionChangeQuota> {
         let mut take = self.mutation_recorder(ctx, true)?;
         Some(Box::new(move |partitions| take(partitions).0))
     }
 
-    /// Returns a function that counts the partitions that the client of this request changes. The
-    /// function returns whether the change is allowed, and the throttle time.
+    /// Returns a closure that charges partition mutations and returns (allowed, throttle time).
     fn mutation_recorder(self: &Arc<Self>, ctx: &RequestContext, strict: bool) -> Option<impl FnMut(usize) -> (bool, u32) + Send + use<>> {
         if ctx.account.is_none() || !self.is_set(QuotaKind::ControllerMutation) {
             return None;

@@ -1,18 +1,18 @@
-//! Reads the records that only the bucket still has, for consumers, share groups and searches by
-//! time. Sources: `RemoteLogManager.read`, `RemoteLogReader`, `DelayedRemoteFetch`, KIP-405, KIP-956.
+//! Reads records from remote storage, for consumers, share groups and timestamp lookups. Sources:
+//! `RemoteLogManager.read`, `RemoteLogReader`, `DelayedRemoteFetch`, KIP-405, KIP-956.
 //!
 //! A request polls its [`RequestReads`], which never blocks. That starts a job, which reads through
 //! [`tiers`] in its own task and then wakes the request.
 //!
 //! Invariants:
-//! - A failure is an error that clients retry. It is never OFFSET_OUT_OF_RANGE, which would reset
-//!   them, and no read passes over records that it cannot get.
-//! - Records count against one budget from their read until their response is sent.
+//! - Failures return a retriable error, never OFFSET_OUT_OF_RANGE, which would reset the consumer's
+//!   offset. Unreadable records are never skipped.
+//! - Records count against a shared memory budget until their response is sent.
 //!
 //! Differs: a job outlives its request, and the next request gets its records. Kafka cancels the
 //! read, so a store that is slower than `remote.fetch.max.wait.ms` serves nothing.
 //!
-//! Differs: reads beyond the limit wait, and a failure is KAFKA_STORAGE_ERROR. Kafka answers
+//! Differs: excess reads queue, and failures return KAFKA_STORAGE_ERROR. Kafka returns
 //! UNKNOWN_SERVER_ERROR in both cases.
 
 mod stats;
@@ -44,14 +44,13 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use self::tiers::{ReadFailure, ReadBatches, TieredLogReader};
 
-/// The memory for records on their way to consumers. The caches of the store have their own.
+/// The memory budget for remote records not yet sent to consumers. Excludes the store's caches.
 const BUDGET_BYTES: usize = 64 << 20;
 /// The maximum number of pending reads. Clients control their number, and each takes memory.
 const MAX_JOBS: usize = 10_000;
 /// The timeout of a remote read, after which it releases its permit.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long records wait for their consumer while memory is plentiful. It is the default of
-/// `max.poll.interval.ms`.
+/// How long uncollected records are kept if memory allows: the default `max.poll.interval.ms`.
 const RESULT_TTL: Duration = Duration::from_secs(300);
 /// How long a failure is cached, because consumers retry without backoff.
 const FAILURE_TTL: Duration = Duration::from_secs(1);
@@ -61,7 +60,7 @@ const FAILURE_TTL: Duration = Duration::from_secs(1);
 struct ReadKey {
     topic_id: Uuid,
     partition: i32,
-    /// Under another leader, the offset may hold other records.
+    /// Part of the key, because the same offset may hold different records after a leader change.
     leader_epoch: i32,
     offset: i64,
     is_committed: bool,
@@ -72,11 +71,11 @@ struct ReadJob {
     place: ReadKey,
     max_bytes: usize,
     begun: Instant,
-    /// The number of requests that have asked for it.
+    /// The number of fetch requests that have joined this read.
     requests: AtomicUsize,
     outcome: OnceLock<Result<ReadBatches, ErrorCode>>,
     waiters: Arc<WaiterSet>,
-    /// Notified when a request has got the outcome.
+    /// Notified when a request collects the result.
     collected: Notify,
 }
 
@@ -92,18 +91,17 @@ impl AsRef<[u8]> for BudgetedRecords {
     }
 }
 
-/// Schedules a broker's reads from tiered storage.
 pub struct RemoteReads {
     tier: Arc<Tier>,
     config: Arc<DynamicConfig>,
     pub account: RemoteReadStats,
     jobs: Mutex<HashMap<ReadKey, Arc<ReadJob>>>,
-    /// One permit for each byte.
+    /// The memory budget, with one permit per byte.
     memory: Arc<Semaphore>,
     permits: Semaphore,
-    /// The number of permits that `permits` has in all.
+    /// The total capacity of the `permits` semaphore.
     permit_count: Mutex<usize>,
-    /// See [`RequestReads::give_way`].
+    /// Limits concurrent responses with remote records; see [`RequestReads::give_way`].
     responses: Semaphore,
 }
 
@@ -125,7 +123,7 @@ impl RemoteReads {
         })
     }
 
-    /// Returns the number of reads that have not ended.
+    /// Returns the number of unfinished remote reads.
     pub fn pending(&self) -> usize {
         self.jobs.lock().values().filter(|job| job.outcome.get().is_none()).count()
     }
@@ -134,12 +132,12 @@ impl RemoteReads {
         BUDGET_BYTES - self.memory.available_permits()
     }
 
-    /// Returns the time limit of a search whose client sets none.
+    /// Returns the timeout for an offset lookup whose request does not specify one.
     pub(crate) fn search_timeout(&self) -> Duration {
         duration_config(&self.config.current(), "remote.list.offsets.request.timeout.ms")
     }
 
-    /// As `Log::offset_for_timestamp` for a time or [`MAX_TIMESTAMP`], across both tiers.
+    /// Looks up the offset for a timestamp or [`MAX_TIMESTAMP`] in both local and remote segments.
     pub(crate) async fn offset_for_timestamp(
         &self,
         partition: &Partition,
@@ -152,7 +150,7 @@ impl RemoteReads {
         found.map_err(|failure| self.account.failed(partition, None, failure))
     }
 
-    /// As `Log::read_verified`, for an offset below the local start.
+    /// Reads verified batches from remote storage, for an offset below the local log start offset.
     pub(crate) async fn read_verified(&self, partition: &Partition, offset: i64, max_bytes: usize) -> Result<Bytes, ErrorCode> {
         Ok(self.read(partition, offset, max_bytes, FetchIsolation::HighWatermark, false).await?.records)
     }
@@ -226,7 +224,7 @@ impl RemoteReads {
             awaited = "the store";
             let read = tiers.read(offset, max_bytes, isolation).await?;
             let enough = reserved.split(read.records.len());
-            // Two reads that waited for more memory while they held some could block each other.
+            // Release the memory before reserving more, or two reads could deadlock.
             drop(reserved);
             let memory = match enough {
                 Some(memory) => memory,

@@ -1,4 +1,4 @@
-//! The remote reads of one request.
+//! Tracks the tiered storage reads of a single fetch request.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,8 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{ReadJob, ReadKey, RemoteReads, duration_config};
 
-/// A request starts reads for an eighth of the free memory, so that consumers that stop reading their
-/// sockets leave some for the others.
+/// Limits a request to an eighth of the free memory, so that stalled consumers cannot take it all.
 const FREE_MEMORY_DIVISOR: usize = 8;
 const MIN_ALLOWANCE_BYTES: usize = 256 << 10;
 
@@ -28,11 +27,11 @@ pub(crate) struct RequestReads {
     waiter: Arc<Waiter>,
     /// `remote.fetch.max.wait.ms`.
     pub(crate) max_wait: Duration,
-    /// Whether the reader is a broker, which may delete its own copy of what it gets.
+    /// Whether to bypass the cache. Set for brokers, which may delete their copy after reading.
     pub(crate) skips_cache: bool,
-    /// The bytes for which the request may still start reads.
+    /// The request's remaining byte budget for starting reads.
     allowance: usize,
-    /// By the position of the partition in the request.
+    /// The reads that this request has joined, keyed by the partition's index in the request.
     joined: HashMap<usize, JoinedRead>,
     has_records: bool,
 }
@@ -59,8 +58,9 @@ impl RequestReads {
         }
     }
 
-    /// Continues a fetch that the partition has just answered with OFFSET_MOVED_TO_TIERED_STORAGE. The
-    /// result has no records until they have arrived. `at` is the partition's position in the request.
+    /// Serves a fetch from remote storage after the local read returned
+    /// OFFSET_MOVED_TO_TIERED_STORAGE. Returns no records while the read is pending. `at` is the
+    /// partition's index in the request.
     pub(crate) fn fetch(&mut self, at: usize, partition: &Arc<Partition>, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
         let (log, is_committed) = (partition.log()?, params.isolation == FetchIsolation::TransactionCommitted);
         let mut info = ReadInfo {
@@ -101,9 +101,9 @@ impl RequestReads {
         Ok(info)
     }
 
-    /// Lets other requests go before a response with remote records, which is copied to its socket.
-    /// One download can make hundreds of them ready, and a producer would wait behind them all. So
-    /// only half of the threads send such responses, and each looks at the sockets in between.
+    /// Yields to other requests before sending remote records, which must be copied to the socket.
+    /// One download can complete hundreds of fetches, which would delay producers. So at most half
+    /// the threads send these responses, and they poll for I/O in between.
     pub(crate) async fn give_way(&self) {
         if self.has_records {
             let _turn = timeout(self.max_wait, self.reads.responses.acquire()).await;
@@ -115,7 +115,8 @@ impl RequestReads {
         if self.joined.get(&at).is_none_or(|joined| joined.job.place != place) {
             self.allowance += self.joined.remove(&at).map_or(0, |left| left.bytes);
             let (job, is_new) = self.reads.job(partition, place, max_bytes.min(self.allowance))?;
-            // Joining is free, so a hung or failed read cannot starve later partitions.
+            // Joining an existing read uses no budget, so a hung or failed read cannot starve later
+            // partitions.
             let bytes = if is_new { self.expected_bytes(partition, &job) } else { 0 };
             self.allowance -= bytes;
             let is_overtaken = job.requests.fetch_add(1, Ordering::Relaxed) >= MAX_RESPONSES_WITHOUT_WAIT;
@@ -124,7 +125,7 @@ impl RequestReads {
         self.joined.get(&at).map(|joined| &*joined.job)
     }
 
-    /// A read ends with its segment, so a request can start many reads of small segments.
+    /// Estimates a read's size. Reads stop at the segment end, so small segments use less budget.
     fn expected_bytes(&self, partition: &Partition, job: &ReadJob) -> usize {
         let span = self.reads.tier.span(partition, job.place.offset).ok().flatten();
         span.and_then(|span| usize::try_from(span.segment.size_bytes).ok()).unwrap_or(usize::MAX).clamp(1, job.max_bytes)

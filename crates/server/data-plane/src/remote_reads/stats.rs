@@ -21,7 +21,7 @@ const LOG_INTERVAL_MS: u64 = 60_000;
 /// A failure expires if no consumer hits it for this long.
 const FAILURE_EXPIRY_MS: u64 = 300_000;
 
-/// The remote reads of one topic since the start.
+/// A topic's remote read counters since startup.
 #[derive(Clone, Copy, Default)]
 pub struct TopicFetchCounts {
     pub requests: u64,
@@ -30,10 +30,9 @@ pub struct TopicFetchCounts {
     pub time: Duration,
 }
 
-/// The latest failure of a partition.
 #[derive(Default)]
 struct LastFailure {
-    /// `None` for a search by time.
+    /// The offset that could not be read, or `None` for a timestamp lookup.
     offset: Option<i64>,
     /// `None` once the failed offset has been read successfully.
     reason: Option<String>,
@@ -66,7 +65,7 @@ impl RemoteReadStats {
         self.throttle_ms(config) > 0
     }
 
-    /// Returns how long the quota holds new reads back.
+    /// Returns how long the remote fetch quota delays new reads.
     pub fn throttle_ms(&self, config: &BrokerConfig) -> i64 {
         let limit = config.long("remote.log.manager.fetch.max.bytes.per.second") as f64;
         self.state.lock().rate.throttle_ms(self.windows, limit, self.clock.monotonic_ms() as i64)
@@ -105,7 +104,7 @@ impl RemoteReadStats {
         ErrorCode::KafkaStorageError
     }
 
-    /// Returns the counts of the topics that exist.
+    /// Returns the remote read counters of each existing topic.
     pub fn topics(&self, image: &MetadataImage) -> BTreeMap<String, TopicFetchCounts> {
         let mut state = self.state.lock();
         state.topics.retain(|name, _| image.topics.topic(name).is_some());

@@ -16,13 +16,13 @@ use ottla_tiering::Tier;
 use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The search for a marker reads this much at a time.
+/// The read size when scanning for a transaction marker.
 const MARKER_SCAN_BYTES: usize = 256 << 10;
 
 /// The result of a read: complete batches only.
 pub(super) struct ReadBatches {
     pub(super) records: Bytes,
-    /// Empty unless the reader wants only committed records.
+    /// The aborted transactions. Filled in only for `read_committed`.
     pub(super) aborted: Vec<AbortedTransaction>,
 }
 
@@ -55,7 +55,7 @@ pub(super) struct TieredLogReader<'a> {
     storage: &'a RemoteStorage,
     partition: &'a Partition,
     log: Arc<Log>,
-    /// Whether batches must come from the bucket itself.
+    /// Whether to bypass the cache and read directly from the object store.
     pub(super) skips_cache: bool,
 }
 
@@ -68,7 +68,7 @@ impl<'a> TieredLogReader<'a> {
         offset < self.log.log_start_offset()
     }
 
-    /// Returns batches from the one that holds `offset` on: at least one, and else at most `max_bytes`.
+    /// Reads up to `max_bytes` of batches starting at `offset`, but always at least one batch.
     pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<ReadBatches, ReadFailure> {
         let (records, span) = self.batches(offset, max_bytes, isolation).await?;
         let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());
@@ -83,7 +83,7 @@ impl<'a> TieredLogReader<'a> {
         Ok(ReadBatches { records, aborted })
     }
 
-    /// Returns the batches of a read, and their span unless they are from the disk.
+    /// Reads batches at `offset`. Also returns their segment span, or `None` for a local read.
     async fn batches(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<(Bytes, Option<SegmentSpan>), ReadFailure> {
         let is_committed = isolation == FetchIsolation::TransactionCommitted;
         let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
@@ -192,7 +192,7 @@ impl<'a> TieredLogReader<'a> {
             let Some(last) = batches().last() else { break };
             offset = last.header().next_offset();
         }
-        // A replica that has not seen the marker yet must not show the records.
+        // Fail if this replica has not replicated the marker yet, as the records may be aborted.
         if offset <= txn.last_offset { Err(ErrorCode::ReplicaNotAvailable.into()) } else { Ok(false) }
     }
 
@@ -237,7 +237,7 @@ impl<'a> TieredLogReader<'a> {
         }
     }
 
-    /// Returns the first record with the largest timestamp. Differs: Kafka looks only at the disk.
+    /// Returns the first record with the largest timestamp. Differs: Kafka searches only locally.
     pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         // Search the disk first, so that a segment deleted locally meanwhile is not missed.
         let mut best = self.log.offset_for_timestamp(MAX_TIMESTAMP).map_err(|error| self.disk_failed(&error))?;
@@ -257,7 +257,8 @@ impl<'a> TieredLogReader<'a> {
         Ok(best)
     }
 
-    /// Returns the span's max-timestamp record, by binary search if the segment's lies outside it.
+    /// Returns the span's max-timestamp record. Uses binary search if the segment's maximum
+    /// timestamp is outside the span.
     async fn latest_record_in_span(&self, span: &SegmentSpan) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         let (mut low, mut high, mut best) = (0_i64, span.segment.max_timestamp_ms, None);
         let mut probe = high;
@@ -301,7 +302,8 @@ impl<'a> TieredLogReader<'a> {
         // Looking up the gap yields an error with its end offset, unless it was filled meanwhile.
         let span = span.map_err(|hole| self.span_at(hole).err().unwrap_or(ErrorCode::ReplicaNotAvailable.into()))?;
         let span = span.filter(|span| span.start_offset < local_start);
-        // The segment list omits what retention just deleted, so a marker there would be missed.
+        // Recheck retention: just-deleted segments are not listed, so the scan could miss their
+        // markers.
         if self.is_deleted(from) {
             return Err(ErrorCode::ReplicaNotAvailable.into());
         }

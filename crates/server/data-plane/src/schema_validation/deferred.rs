@@ -1,7 +1,7 @@
-//! Keeps the order of an idempotent producer whose batch must be retried because of the registry.
+//! Preserves an idempotent producer's batch order when a schema registry failure forces a retry.
 //!
-//! The log takes any sequence number from a producer that it does not know yet. Without this, the
-//! second batch of a new producer could overtake the first.
+//! The log accepts any sequence number from an unknown producer, so a new producer's second batch
+//! could otherwise be appended before its first.
 
 use std::collections::HashMap;
 
@@ -38,7 +38,6 @@ impl BatchPosition {
 pub(super) struct DeferredBatches(Mutex<HashMap<(i32, i64), BatchPosition>>);
 
 impl DeferredBatches {
-    /// Returns whether a batch would overtake one that was deferred.
     pub(super) fn would_overtake_deferred(&self, place: &BatchPosition) -> bool {
         self.0.lock().get(&place.producer()).is_some_and(|deferred| place.comes_after(deferred))
     }

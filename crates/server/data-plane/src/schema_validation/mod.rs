@@ -4,8 +4,9 @@
 //! [`topic`] checks a batch, and [`deferred`] preserves a producer's order across retries. Schema
 //! formats are behind the validator traits of `ottla-control-plane`.
 //!
-//! Invariant: only a client's produce request is checked, and no follower, marker or coordinator.
-//! Invariant: a broker that cannot check a topic's records appends none of them.
+//! Invariant: only client produce requests are validated, not replica, marker or coordinator
+//! writes.
+//! Invariant: if validation is unavailable, the topic's records are rejected.
 
 mod deferred;
 pub(crate) mod topic;
@@ -186,8 +187,9 @@ mod tests {
     const SWITCH: (&str, &str) = ("confluent.value.schema.validation", "true");
     const FULL: (&str, &str) = ("value.schema.validation.mode", "full");
 
-    /// Returns a snapshot as Apache Kafka writes it: the topic `a` has no configs, and only the backup
-    /// of the topic with the id 1 is left. Its names are spelled out because they are on users' disks.
+    /// Returns a snapshot like Apache Kafka's, in which topic `a` has lost its configs and only the
+    /// backup for topic id 1 remains. The backup keys are hard-coded because they are an on-disk
+    /// format.
     fn apache_kafka_snapshot(topic_id: u128, backup: &[(&str, &str)]) -> MetadataImage {
         let mut delta = MetadataDelta::new(Arc::default());
         let topic = TopicRecord { name: "a".to_owned(), topic_id: Uuid::from_u128(topic_id), ..Default::default() };

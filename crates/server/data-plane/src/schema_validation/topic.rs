@@ -1,7 +1,7 @@
 //! Checks a producer's batch for a topic that validates schemas, before it is appended.
 //!
-//! Invariant: the connection's next request does not start while this one waits here.
-//! Invariant: a batch that the log decompresses in one piece is decompressed once for both checks.
+//! Invariant: a connection's next request does not start during validation.
+//! Invariant: if the log decompresses a batch whole, log and schema validation share that work.
 
 use std::fmt::Display;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,11 +29,10 @@ use super::deferred::{DeferredBatches, BatchPosition};
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);
 /// After a check that took this long, the task yields to other requests.
 const YIELD_AFTER_DURATION: Duration = Duration::from_millis(1);
-/// What a producer gets if the registry cannot be asked. All clients retry after it without fetching
-/// the metadata, and know that nothing was written.
+/// The error for producers when the schema registry is unavailable. All clients retry it without a
+/// metadata refresh, and know that nothing was written.
 pub(crate) const RETRIABLE_ERROR: ErrorCode = ErrorCode::NotEnoughReplicas;
 
-/// Why a batch may not be appended.
 pub(crate) enum Rejection {
     Records(AppendError),
     /// The whole batch is rejected, with an optional message for the producer.
@@ -52,11 +51,11 @@ impl From<BatchError> for Rejection {
     }
 }
 
-/// A producer's batch, and where it is going.
+/// A produced batch and its destination partition.
 pub(crate) struct ProducedBatch<'a> {
     /// The producer's description for log messages.
     pub(crate) client: &'a (dyn Display + Sync),
-    /// How long its request has waited so far.
+    /// The time that the produce request has already spent waiting.
     pub(crate) waited: &'a Waited,
     pub(crate) leader_wait: &'a LeaderWaitBudget,
     pub(crate) queue: &'a AppendQueue,
@@ -66,10 +65,10 @@ pub(crate) struct ProducedBatch<'a> {
 
 /// A topic that validates schemas, or that did so and still has deferred batches.
 pub(crate) struct ValidatedTopic {
-    /// An error if another implementation stored configs that this broker cannot apply.
+    /// The topic's rules, or an error if another Kafka implementation stored unsupported configs.
     pub(super) rules: Result<ValidationRules, String>,
     validator: OnceLock<Box<dyn TopicValidator>>,
-    /// Shared across changes of the rules.
+    /// The batches awaiting a retry. Preserved when the rules change.
     deferred: Arc<DeferredBatches>,
     pub(super) invalid_records: AtomicU64,
     pub(super) deferred_batches: AtomicU64,
@@ -95,7 +94,7 @@ impl ValidatedTopic {
         Arc::strong_count(self) == 1 && Arc::strong_count(&self.deferred) == 1 && self.deferred.is_empty()
     }
 
-    /// Returns what the check has learnt about the content of a valid batch.
+    /// Validates a batch against the topic's schemas. On success, returns its inspection result.
     pub(crate) async fn check(&self, produced: ProducedBatch<'_>) -> Result<BatchInspection, Rejection> {
         let ProducedBatch { leader_wait, partition, batch, .. } = produced;
         if !partition.is_leader() {
@@ -113,7 +112,8 @@ impl ValidatedTopic {
             base_sequence: header.base_sequence,
         });
         if place.is_some_and(|place| self.deferred.would_overtake_deferred(&place)) {
-            // After OUT_OF_ORDER_SEQUENCE_NUMBER, librdkafka would give up its transaction.
+            // Defer instead of returning OUT_OF_ORDER_SEQUENCE_NUMBER, which fails a librdkafka
+            // transaction.
             return Err(self.defer(&produced, "an earlier batch of this producer waits for the schema registry"));
         }
         let limits = decompression_limits(&config);

@@ -15,7 +15,7 @@ use crate::share::{AcknowledgementBatch, SessionKey, ShareError, TopicIdPartitio
 
 const MAX_MEMBER_ID_LENGTH: usize = 36;
 
-/// As [`session_key`], for a client that may read the group.
+/// Validates the group and member ids, and checks READ permission on the group.
 pub(crate) fn authorized_key(access: Access<'_>, group_id: Option<String>, member_id: Option<String>) -> Result<SessionKey, ErrorCode> {
     group_id.iter().try_for_each(|id| access.check(Read, Resource::group(id)))?;
     session_key(group_id, member_id)
@@ -32,12 +32,12 @@ pub fn is_member_id_valid(member_id: &str) -> bool {
     !member_id.is_empty() && member_id.encode_utf16().count() <= MAX_MEMBER_ID_LENGTH
 }
 
-/// The acknowledgements that a request may contain.
+/// Determines which acknowledgement types are valid in a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AcknowledgementRules {
     /// Whether the request's version allows members to renew their locks.
     pub(crate) supports_renew: bool,
-    /// Whether the request says that it renews locks.
+    /// Whether the request is flagged as a lock renewal.
     pub(crate) is_renew: bool,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    /// Waits until every acknowledgement is persisted or refused.
+    /// Waits until every acknowledgement is persisted or rejected.
     pub(crate) async fn finish(mut self) -> AckResults {
         for (partition, result) in self.pending {
             self.results.insert(partition, result.await);
@@ -70,7 +70,7 @@ pub(crate) fn apply_acknowledgements(
 ) -> Acknowledgements {
     let image = broker.image();
     let mut begun = Acknowledgements { results: HashMap::new(), pending: Vec::new() };
-    // If a request names a partition twice, the last entry counts.
+    // If a partition appears twice in the request, the last entry wins.
     for ((topic_id, index), batches) in partitions.into_iter().collect::<HashMap<_, _>>() {
         let refused = match image.topics.topic_by_id(topic_id) {
             None => Some(ErrorCode::UnknownTopicId),

@@ -1,14 +1,13 @@
 //! Handles a ShareFetch: waits until there are records that the member may acquire, and then
 //! acquires them. Sources: `DelayedShareFetch`, `ShareFetchUtils`, `PartitionMaxBytesStrategy`.
 //!
-//! - The broker answers at once if the partitions have `min_bytes` of records that may be acquired,
-//!   or if there is an error. Otherwise it waits until records arrive or become available, or until
-//!   the time is up.
-//! - The partitions share `max_bytes` equally. Only the first with records may exceed its part, and
-//!   the session puts those that had records last.
+//! - The broker responds immediately on an error, or if `min_bytes` of records can be acquired.
+//!   Otherwise it waits until records become available or the request times out.
+//! - `max_bytes` is split equally among the partitions. Only the first non-empty partition may
+//!   exceed its share, and the session moves partitions that returned records to the back.
 //!
-//! Differs: Kafka also rotates that order by the session's epoch. Acknowledgements raise the epoch
-//! too, so the two can cancel out and leave the same partition first for ever.
+//! Differs: Kafka also rotates the partition order by session epoch. Acknowledgements bump the
+//! epoch too, so the two effects can cancel out and keep the same partition first forever.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +26,6 @@ use crate::remote_reads::RequestReads;
 /// The size of a remote read. Small, because records that are not acquired are read again.
 const REMOTE_READ_BYTES: usize = 1 << 20;
 
-/// The parameters of a member's ShareFetch request.
 #[derive(Clone, Debug)]
 pub(crate) struct ShareFetch {
     pub(crate) group_id: String,
@@ -40,7 +38,7 @@ pub(crate) struct ShareFetch {
     pub(crate) max_wait_ms: u64,
 }
 
-/// What a member gets from one partition.
+/// The ShareFetch result for one partition.
 #[derive(Debug)]
 pub(crate) struct FetchedPartition {
     pub(crate) partition: TopicIdPartition,
@@ -91,7 +89,7 @@ impl PendingFetch<'_> {
         let deadline = tokio::time::Instant::now() + Duration::from_millis(self.fetch.max_wait_ms);
         let waiter = Waiter::new();
         let loaded = || self.partitions.iter().filter_map(|(_, loaded)| loaded.as_ref().ok());
-        // This comes before the first read, so that no later change is missed.
+        // Register the waiter before the first read, so that no wake-up is missed.
         let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
         let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
         let mut is_late = self.fetch.max_wait_ms == 0;
@@ -103,7 +101,8 @@ impl PendingFetch<'_> {
             }
             let candidates = self.candidates(&waiter, &mut round);
             let bytes: usize = candidates.iter().filter_map(|it| it.read.as_ref().ok()).map(|read| read.records.len()).sum();
-            // A failed remote read does not end the wait, because the member would ask again at once.
+            // A failed remote read does not complete the fetch, because the member would retry in a
+            // loop.
             let is_due = |it: &Candidate| it.read.as_ref().map_or(!it.is_remote, |read| it.is_remote && !read.records.is_empty());
             if is_late || candidates.iter().any(is_due) || (!candidates.is_empty() && bytes >= self.fetch.min_bytes) {
                 let (fetched, again) = self.acquire(candidates);
@@ -120,7 +119,6 @@ impl PendingFetch<'_> {
         }
     }
 
-    /// Returns the partitions that have an error.
     fn failed(&self) -> Vec<FetchedPartition> {
         let error = |loaded: &Result<Arc<LoadedShare>, ShareError>| match loaded {
             Err(error) => Some(error.clone()),
@@ -177,9 +175,9 @@ impl PendingFetch<'_> {
         }
     }
 
-    /// Acquires the records that were read. Also returns whether to read again at once, because
-    /// another member was faster or because the log now begins later. This cannot repeat for ever,
-    /// because each time the share partition has advanced.
+    /// Acquires the records that were read. Also returns whether to retry immediately, because
+    /// another member won the race or the log start offset advanced. Retries terminate, because the
+    /// share partition advances each time.
     fn acquire(&self, candidates: Vec<Candidate>) -> (Vec<FetchedPartition>, bool) {
         let mut remaining = self.fetch.max_records;
         let mut again = false;
@@ -246,7 +244,7 @@ impl PendingFetch<'_> {
         Ok(FetchedPartition { partition: id, error: None, records, acquired })
     }
 
-    /// Moves the share partition forward to the new beginning of its log.
+    /// Advances the share partition's start offset to the log start offset.
     fn skip_to_log_start(&self, loaded: &Arc<LoadedShare>, id: TopicIdPartition) -> FetchedPartition {
         let settings = self.shares.settings(&self.fetch.group_id);
         if let Ok(log) = loaded.partition.leader_log(-1)

@@ -1,7 +1,6 @@
-//! Share groups in this broker's group coordinator, and the steps that it takes together with the
-//! share coordinator. States are initialized before partitions are assigned, they change when an
-//! operator sets offsets, and they are deleted with the offsets and the groups. Source: the parts
-//! of `GroupCoordinatorService` for share groups.
+//! Share group operations that span the group and share coordinators. Share state is initialized
+//! before partitions are assigned, reset when offsets are altered, and deleted with the offsets or
+//! the group. Source: `GroupCoordinatorService`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +73,7 @@ impl GroupCoordinator {
         described.await
     }
 
-    /// Returns the partitions for which a group has a state. A group that does not exist has none.
+    /// Returns the partitions with initialized share state. Empty for an unknown group.
     pub async fn initialized_share_partitions(&self, group_id: &str) -> Result<TopicPartitions, ErrorCode> {
         let (partition, id) = (self.partition_for(group_id), group_id.to_owned());
         let initialized = self.runtime.read_committed(partition, move |view| {
@@ -232,8 +231,7 @@ pub async fn delete_offsets(
     Ok(answered.chain(errors).chain(unanswered).collect())
 }
 
-/// Deletes the states of a group from the share coordinator if it is a share group. This must
-/// happen before the group itself is deleted.
+/// Deletes a share group's state from the share coordinator. Call before deleting any group.
 pub async fn prepare_deletion(broker: &Arc<Broker>, group_id: &str) -> Result<(), ErrorCode> {
     let Some(deletion) = broker.groups.begin_share_group_deletion(group_id.to_owned()).await? else { return Ok(()) };
     match delete_states(broker, &deletion).await.into_values().next() {

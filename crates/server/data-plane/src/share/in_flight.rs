@@ -17,17 +17,16 @@ use ottla_coordinator::share::batches::delivery_state;
 pub(crate) enum RecordState {
     /// Any member may acquire the record.
     Available,
-    /// A member has the record until its lock expires.
+    /// The record is locked by a member until the lock expires.
     Acquired,
     /// A member has accepted the record.
     Acknowledged,
-    /// The record waits for its dead letter. The cause is not persisted, so a load loses it.
+    /// The record is waiting to be written to the dead letter queue. The cause is not persisted.
     Archiving(Option<DeadLetterCause>),
     /// Never delivered again: rejected, over the delivery limit, or deleted.
     Archived,
 }
 
-/// Why a record goes to the dead letter queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum DeadLetterCause {
     Rejected,
@@ -65,7 +64,7 @@ impl RecordState {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AcquisitionLock {
     pub(crate) member_id: Arc<str>,
-    /// In monotonic milliseconds.
+    /// The lock's expiry time, on the monotonic clock.
     pub(crate) expires_at_ms: u64,
 }
 
@@ -73,11 +72,10 @@ pub(crate) struct AcquisitionLock {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Transition {
     pub(crate) id: u64,
-    /// If the change cannot be persisted, the records are acquired again, under this lock.
+    /// The lock to restore if the state write fails and the records roll back to Acquired.
     pub(crate) lock: AcquisitionLock,
 }
 
-/// Adjacent records in the same state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct RecordRange {
     pub(crate) last_offset: i64,
@@ -89,17 +87,16 @@ pub(crate) struct RecordRange {
 }
 
 impl RecordRange {
-    /// Returns whether a member may acquire these records.
     pub(crate) fn is_available(&self) -> bool {
         self.state == RecordState::Available && self.transition.is_none()
     }
 
-    /// Returns whether the delivery of these records is complete and will not change again.
+    /// Returns whether these records are in a final, terminal delivery state.
     pub(crate) fn is_done(&self) -> bool {
         self.state.is_terminal() && self.transition.is_none()
     }
 
-    /// Returns whether these records need dead letters, and no failed write can change that.
+    /// Returns whether these records are in the Archiving state and can no longer be rolled back.
     pub(crate) fn is_dead(&self) -> bool {
         matches!(self.state, RecordState::Archiving(_)) && self.transition.is_none()
     }
@@ -112,12 +109,12 @@ impl RecordRange {
     }
 }
 
-/// All batches and their runs.
+/// A share partition's in-flight batches and the delivery states of their records.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InFlight {
     /// Maps the first offset of each batch to its last offset.
     batches: BTreeMap<i64, i64>,
-    /// Maps the first offset of each run to the run.
+    /// The ranges of records in the same state, keyed by first offset.
     runs: BTreeMap<i64, RecordRange>,
 }
 
@@ -135,7 +132,7 @@ impl InFlight {
         self.batches.range(..=offset).next_back().map(|(&first, &last)| (first, last))
     }
 
-    /// Returns the batches that begin between these offsets, both included.
+    /// Returns the batches whose first offset is in `first..=last`.
     pub(crate) fn batches_between(&self, first: i64, last: i64) -> Vec<(i64, i64)> {
         if first > last {
             return Vec::new();
@@ -147,7 +144,7 @@ impl InFlight {
         self.runs.iter().map(|(&first, run)| (first, run))
     }
 
-    /// Returns the whole runs that overlap these offsets.
+    /// Returns the record ranges that overlap `first..=last`, without trimming them.
     pub(crate) fn runs_between(&self, first: i64, last: i64) -> impl Iterator<Item = (i64, &RecordRange)> {
         let begin = self.runs.range(..=first).next_back().filter(|(_, run)| run.last_offset >= first).map_or(first, |(&begin, _)| begin);
         self.runs.range(begin..=last.max(begin)).map(|(&first, run)| (first, run)).filter(move |(begin, _)| *begin <= last)
@@ -159,7 +156,7 @@ impl InFlight {
         self.runs.insert(first_offset, run);
     }
 
-    /// Splits the run that contains this offset, so that a run begins there.
+    /// Splits the record range containing `offset`, so that a range starts at `offset`.
     fn split_at(&mut self, offset: i64) {
         let Some((_, run)) = self.runs.range_mut(..offset).next_back() else { return };
         if run.last_offset >= offset {
@@ -169,8 +166,7 @@ impl InFlight {
         }
     }
 
-    /// Changes the runs between these offsets. Runs that extend beyond them are split first, and
-    /// equal neighbours are joined afterwards.
+    /// Applies `change` to the records in `first..=last`, splitting and merging ranges as needed.
     pub(crate) fn update(&mut self, first: i64, last: i64, mut change: impl FnMut(i64, &mut RecordRange)) {
         if first > last {
             return;
@@ -185,7 +181,7 @@ impl InFlight {
         self.join(first, last);
     }
 
-    /// Merges equal adjacent runs of one batch, in and next to `first..=last`.
+    /// Merges adjacent ranges with the same batch and state, in and next to `first..=last`.
     fn join(&mut self, first: i64, last: i64) {
         let begin = self.runs.range(..first).next_back().map_or(first, |(&begin, _)| begin);
         let end = last.saturating_add(1);

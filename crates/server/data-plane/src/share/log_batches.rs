@@ -20,7 +20,6 @@ use super::share_partition::LogBatch;
 /// The read size, chosen so that one read covers the headers of several small batches.
 const READ_BUFFER_BYTES: usize = 16 * 1024;
 
-/// A batch and its position in the records that were read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LocatedBatch {
     pub(super) batch: LogBatch,
@@ -66,7 +65,7 @@ pub(super) fn read(
     aborted: Option<&[AbortedTransaction]>,
 ) -> Result<Vec<LocatedBatch>, StorageError> {
     let mut pending: Vec<&AbortedTransaction> = aborted.unwrap_or_default().iter().collect();
-    // The earliest transaction comes last, because it is taken from the end.
+    // Sort in descending order, so that `pop` returns the earliest transaction.
     pending.shared_sort_by_key(|transaction| std::cmp::Reverse(transaction.first_offset));
     let mut aborted_producers = HashSet::new();
     let mut window = ReadBuffer { records, dir, bytes: Bytes::new(), start: 0 };
@@ -147,7 +146,6 @@ mod tests {
         bytes
     }
 
-    /// Returns the same bytes twice: in memory, and in a file after some other bytes.
     fn in_memory_and_in_file(bytes: &[u8]) -> [Records; 2] {
         let mut file = tempfile::tempfile().expect("a file");
         file.write_all(b"before").expect("written");

@@ -13,13 +13,10 @@
 //!   locks have expired.
 //!
 //! Invariants:
-//! - A share partition is loaded when it is first used. It is dropped when this broker no longer
-//!   leads the partition, when another leader has taken over its state (it is fenced), or when the
-//!   last session of its group has ended and its dead letters are written.
-//! - The writes of a share partition go to the coordinator one after the other. Changes that are
-//!   made in the meantime go together in the next write.
-//! - No lock is held across an `await`. The map of share partitions may be locked before one of
-//!   them, but never after it.
+//! - A share partition is loaded on first use. It is unloaded when this broker loses leadership or
+//!   is fenced, or when its group's last session has closed and its dead letters are written.
+//! - Each share partition has one state write in flight. Later changes are batched into the next.
+//! - No lock is held across an `await`. Lock order: the partition map, then a share partition.
 
 pub mod acknowledgements;
 pub mod dead_letters;
@@ -79,7 +76,7 @@ impl From<ErrorCode> for ShareError {
 }
 
 impl From<ShareStateError> for ShareError {
-    /// Converts an error of the coordinator to the one that the members of a group get. Source:
+    /// Maps a share coordinator error to a client error. Source:
     /// `SharePartition.fetchPersisterError`.
     fn from(error: ShareStateError) -> ShareError {
         let code = match error.code {
@@ -94,7 +91,7 @@ impl From<ShareStateError> for ShareError {
     }
 }
 
-/// Returns whether this error means that this broker's copy of the share partition is out of date.
+/// Returns whether the error means that the cached share partition state is stale.
 fn is_fencing(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -102,9 +99,8 @@ fn is_fencing(code: ErrorCode) -> bool {
     )
 }
 
-/// Changes that must be written to the coordinator.
 struct StateWrite {
-    /// `None` if the states are already in effect, even before they are persisted.
+    /// The transition that this write completes, or `None` if the change is already in effect.
     transition: Option<u64>,
     state_batches: Vec<StateBatch>,
     answer: Option<oneshot::Sender<Result<(), ShareError>>>,
@@ -143,8 +139,8 @@ struct LoadedShare {
     waiters: Arc<WaiterSet>,
     /// Notified when records are acquired or locks renewed, to reschedule lock expiry.
     locks_changed: Arc<Notify>,
-    /// Whether it is kept only to write dead letters after its group left. Members never reuse it,
-    /// because the offsets of an empty group can be reset.
+    /// Whether the share partition stays loaded only to write dead letters after all members left.
+    /// It is never reused, because an empty group's offsets can be reset.
     is_abandoned: AtomicBool,
 }
 
@@ -187,7 +183,8 @@ pub struct SharePartitions {
     loaded: Mutex<HashMap<SharePartitionKey, Arc<LoadedShare>>>,
     persister: Arc<SharePersister>,
     dead_letter_groups: dead_letters::GroupDlqStates,
-    /// Asks [`dead_letters::writer`] for a task. A share partition has one request at a time.
+    /// Requests a task from [`dead_letters::writer`]. At most one request per share partition is
+    /// pending.
     request_archiving: mpsc::UnboundedSender<Arc<LoadedShare>>,
     archiving_requests: tokio::sync::Mutex<mpsc::UnboundedReceiver<Arc<LoadedShare>>>,
     replicas: Arc<Replicas>,
@@ -200,7 +197,7 @@ pub struct SharePartitions {
 }
 
 impl SharePartitions {
-    /// Creates the share partitions of a broker. The caller must be within a tokio runtime.
+    /// Creates the share partition manager. Requires a tokio runtime.
     pub fn new(
         config: Arc<DynamicConfig>,
         clock: Arc<dyn Clock>,
@@ -241,7 +238,6 @@ impl SharePartitions {
         }
     }
 
-    /// Returns the `share.record.lock.duration.ms` of a group.
     pub(crate) fn lock_duration_ms(&self, group_id: &str) -> i32 {
         i32::try_from(self.setting(&self.replicas.image(), group_id, "record.lock.duration.ms")).unwrap_or(i32::MAX)
     }
@@ -317,7 +313,7 @@ impl SharePartitions {
         self.loaded.lock().get(&SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition }).map(Arc::clone)
     }
 
-    /// Drops a share partition. Its next use loads it again.
+    /// Unloads a share partition. It is reloaded on next use.
     fn drop_loaded(&self, it: &Arc<LoadedShare>, error: ShareError) {
         {
             let mut loaded = self.loaded.lock();
@@ -367,7 +363,7 @@ impl SharePartitions {
             let change = change.map_err(|error| ShareError { code: error.code, message: Some(error.message.to_owned()) })?;
             change.map(|change| self.submit(&loaded, &mut inner, change))
         };
-        // Renewed locks expire later.
+        // Renewals extend locks, so reschedule the expiry timer.
         loaded.locks_changed.notify_one();
         Ok(answer)
     }
@@ -390,8 +386,8 @@ impl SharePartitions {
         }
     }
 
-    /// Ends a session and releases the records that its member has. If the group has no other
-    /// session, its share partitions are dropped as soon as everything is written.
+    /// Closes a session and releases its member's acquired records. After a group's last session,
+    /// its share partitions are unloaded once their pending writes finish.
     pub(crate) fn release_session(&self, key: &SessionKey) {
         let Some(partitions) = self.sessions.remove(key) else { return };
         let settings = self.settings(&key.group_id);
@@ -467,8 +463,8 @@ async fn load(shares: Arc<SharePartitions>, loaded: Arc<LoadedShare>) {
 
 /// Returns the persisted state, with a start offset if the group has none yet.
 ///
-/// Differs: a start that depends on the time is persisted before any record is handed out. Kafka
-/// waits for the first acknowledgement, so a new leader may choose a later start, and skip records.
+/// Differs: a time-dependent start offset is persisted before any record is delivered. Kafka waits
+/// for the first acknowledgement, so a new leader may pick a later offset and skip records.
 async fn restore(shares: &SharePartitions, loaded: &LoadedShare) -> Result<SharePartition, ShareError> {
     let leader_epoch = loaded.partition.leader_epoch();
     let read = shares.persister.read(&loaded.key, leader_epoch).await?;
@@ -497,7 +493,7 @@ fn offset_reset_of(shares: &SharePartitions, loaded: &LoadedShare) -> OffsetRese
     OffsetReset::parse(reset.unwrap_or("latest").trim())
 }
 
-/// Returns the offset at which a group begins if it has none yet.
+/// Returns the start offset for a group with no stored offset, according to `reset`.
 async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: OffsetReset) -> Result<i64, ShareError> {
     let log = loaded.partition.leader_log(-1)?;
     match reset {
@@ -509,7 +505,7 @@ async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: O
                 Some(reads) => {
                     let search =
                         reads.offset_for_timestamp(&loaded.partition, timestamp, tokio::time::Instant::now() + reads.search_timeout());
-                    // Members do not expect REQUEST_TIMED_OUT of a partition, and would give up.
+                    // Avoid a partition-level REQUEST_TIMED_OUT, which consumers treat as fatal.
                     Box::pin(search)
                         .await
                         .map_err(|code| if code == ErrorCode::RequestTimedOut { ErrorCode::OffsetNotAvailable } else { code })?

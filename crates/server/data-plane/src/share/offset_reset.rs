@@ -1,5 +1,5 @@
-//! Decides where a share group begins in a partition for which it has no offset:
-//! `share.auto.offset.reset`. Source: `ShareGroupAutoOffsetResetStrategy`, `ShareFetchUtils`.
+//! The `share.auto.offset.reset` strategy: where a share group starts if it has no stored offset.
+//! Source: `ShareGroupAutoOffsetResetStrategy`, `ShareFetchUtils`.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OffsetReset {

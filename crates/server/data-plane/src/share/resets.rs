@@ -1,8 +1,8 @@
 //! Finds the share partitions whose group was reset or deleted after they were loaded.
 //!
-//! Leaders are not notified of a reset. Normally they cache no state then, as the group is empty,
-//! but a session can outlive its member. The coordinator fences the next write from a stale cache.
-//! But one that has delivered everything never writes, and would hide records from new members.
+//! Leaders are not notified of an offset reset. The group is empty then, so normally nothing is
+//! cached, but a session can outlive its member. The coordinator fences writes from a stale cache,
+//! but a fully delivered partition never writes, and would hide records from new members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::{LoadedShareState, LoadedShare, SharePartitions, State, TopicIdPartition};
 
-/// How long a fetch waits for the coordinators. The checks go on after that.
+/// How long a fetch waits for the staleness checks, which then continue in the background.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state last persisted from a loaded share partition. The in-memory start offset is often
@@ -23,9 +23,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct PersistedState {
     /// The start offset that the coordinator has last confirmed.
     start_offset: i64,
-    /// Whether that state has records whose delivery is complete. A reset leaves none.
+    /// Whether the persisted state has delivery-complete records. An offset reset clears them.
     has_completed: bool,
-    /// The start offset of the last write, which may be stored without a confirmation.
+    /// The start offset in the last write sent, which may be persisted even if unacknowledged.
     sent_start_offset: i64,
 }
 
@@ -37,7 +37,7 @@ impl PersistedState {
 }
 
 impl SharePartitions {
-    /// Writes a state to the coordinator, and notes it for [`SharePartitions::is_outdated`].
+    /// Writes a state to the coordinator, and records it for [`SharePartitions::is_outdated`].
     pub(super) async fn persist(&self, loaded: &LoadedShare, state: &WriteState) -> Result<(), ShareStateError> {
         let start_offset = state.start_offset;
         loaded.lock().persisted.sent_start_offset = start_offset;
@@ -64,8 +64,8 @@ impl SharePartitions {
         }
     }
 
-    /// Returns whether the coordinator has a state that this copy has neither read nor written. The
-    /// epoch alone does not tell, because a group that is created again repeats its epochs.
+    /// Returns whether the coordinator's state was changed by another writer. Comparing state
+    /// epochs is not enough, because a recreated group reuses epochs.
     pub(super) async fn is_outdated(&self, loaded: &LoadedShare) -> Result<bool, ShareStateError> {
         let before = match &*loaded.lock() {
             LoadedShareState { state: State::Active(_), persisted, .. } => *persisted,

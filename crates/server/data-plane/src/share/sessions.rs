@@ -1,6 +1,5 @@
-//! Share sessions (KIP-932). A session remembers which partitions a member of a share group reads,
-//! so that the member names them once and later sends only what has changed. Sources:
-//! `ShareSessionCache`, `ShareSession`, `SharePartitionManager.newContext`.
+//! Share sessions (KIP-932), which cache a member's partitions so that later requests carry only
+//! changes. Sources: `ShareSessionCache`, `ShareSession`, `SharePartitionManager.newContext`.
 //!
 //! Invariants:
 //! - There are at most `group.share.max.share.sessions` sessions.
@@ -16,12 +15,12 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The epoch of a request that begins a session.
+/// The session epoch that opens a new share session.
 pub(crate) const INITIAL_EPOCH: i32 = 0;
-/// The epoch of a request that ends its session.
+/// The session epoch that closes a share session.
 pub(crate) const FINAL_EPOCH: i32 = -1;
 
-/// Returns the epoch after this one. After the highest epoch, a session continues with 1.
+/// Returns the next session epoch, wrapping around to 1.
 fn next_epoch(epoch: i32) -> i32 {
     match epoch {
         ..0 => FINAL_EPOCH,
@@ -32,7 +31,7 @@ fn next_epoch(epoch: i32) -> i32 {
 
 pub(crate) type TopicIdPartition = (Uuid, i32);
 
-/// The member to which a session belongs.
+/// Identifies a share session by group and member.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct SessionKey {
     pub(crate) group_id: String,
@@ -62,7 +61,7 @@ pub(crate) enum SessionContext {
     /// updates. `epoch` is the session's epoch after the request, and `added` has its new
     /// partitions.
     Subsequent { partitions: Vec<TopicIdPartition>, added: Vec<TopicIdPartition>, epoch: i32 },
-    /// The session ends, and the request reads nothing.
+    /// The request closes the session and fetches no records.
     Final,
 }
 
@@ -77,7 +76,7 @@ impl ShareSessions {
         ShareSessions { max_sessions, sessions: Mutex::default() }
     }
 
-    /// Evaluates the session fields of a ShareFetch.
+    /// Creates or updates the share session for a ShareFetch request, and validates its epoch.
     pub(crate) fn open(
         &self,
         key: &SessionKey,
@@ -129,7 +128,7 @@ impl ShareSessions {
         }
     }
 
-    /// Evaluates the session fields of a ShareAcknowledge.
+    /// Validates and advances the session epoch for a ShareAcknowledge request.
     pub(crate) fn acknowledge(&self, key: &SessionKey, epoch: i32) -> Result<(), ErrorCode> {
         if epoch == INITIAL_EPOCH {
             return Err(ErrorCode::InvalidShareSessionEpoch);
@@ -146,10 +145,8 @@ impl ShareSessions {
         Ok(())
     }
 
-    /// Returns for each partition whether the response must include it. `answers` has the
-    /// partitions, each with whether it has records and whether it has an error. Partitions that
-    /// had records come after the others in the next request. Returns an error if another request
-    /// has changed the session's epoch in the meantime.
+    /// Returns whether to include each (partition, has records, has error) entry in the response,
+    /// and moves partitions with records to the back. Fails if the session epoch has changed.
     pub(crate) fn select(&self, key: &SessionKey, epoch: i32, answers: &[(TopicIdPartition, bool, bool)]) -> Result<Vec<bool>, ErrorCode> {
         let mut sessions = self.sessions.lock();
         let session = sessions.get_mut(key).filter(|session| session.epoch == epoch).ok_or(ErrorCode::InvalidShareSessionEpoch)?;
@@ -168,7 +165,7 @@ impl ShareSessions {
                 had_records.insert(partition);
             }
         }
-        // The sort is stable, so each of the two parts keeps its order.
+        // Move partitions that had records to the back. The stable sort preserves relative order.
         session.partitions.shared_sort_by_key(|cached| had_records.contains(&cached.partition));
         Ok(selected)
     }
@@ -179,12 +176,10 @@ impl ShareSessions {
         Some(session.partitions.into_iter().map(|cached| cached.partition).collect())
     }
 
-    /// Returns the sessions that began on a connection.
     pub(crate) fn keys_for_connection(&self, connection: SocketAddr) -> Vec<SessionKey> {
         self.sessions.lock().iter().filter(|(_, session)| session.connection == connection).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Returns whether any member of the group has a session.
     pub(crate) fn has_group(&self, group_id: &str) -> bool {
         self.sessions.lock().keys().any(|key| key.group_id == group_id)
     }

@@ -1,17 +1,16 @@
 //! Decides which member of a share group has which record of a partition (KIP-932). This is the
 //! state machine of one group in one partition, without I/O. Source: `SharePartition`.
 //!
-//! The delivery of all records before the start offset is complete, and no member has ever had a
-//! record after the end offset. Each record between them is available, acquired by one member under
-//! a lock that expires, acknowledged, archiving or archived. If a change must be durable, the state
-//! machine returns it as state batches. The caller persists them and reports the result
-//! ([`SharePartition::complete`]).
+//! Records before the start offset are delivery-complete, and records after the end offset were
+//! never delivered. Each record in between is available, acquired (under an expiring lock),
+//! acknowledged, archiving or archived. Changes that must be durable are returned as state batches;
+//! the caller persists them and calls [`SharePartition::complete`].
 //!
-//! Invariants (the model test checks each of them):
-//! - Only one member at a time has acquired a record.
-//! - If the acceptance of a record was persisted, no member gets the record again.
-//! - A record is never delivered more often than the limit allows.
-//! - The start offset never decreases, and never passes a record that needs a dead letter.
+//! Invariants (checked by the model test):
+//! - A record is acquired by at most one member at a time.
+//! - A record is never redelivered once its acceptance is persisted.
+//! - A record's delivery count never exceeds the limit.
+//! - The start offset never decreases, and never passes a record waiting to be dead-lettered.
 //!
 //! Differs from Kafka only internally and not in the protocol. States are stored for runs of
 //! records, not for batches or single offsets. Gaps between persisted batches count as available
@@ -29,7 +28,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::in_flight::{AcquisitionLock, DeadLetterCause, InFlight, RecordState, RecordRange, Transition};
 
-/// The settings of a group. They may change at any time.
+/// A share group's dynamic configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ShareSettings {
     /// `share.record.lock.duration.ms`.
@@ -44,7 +43,7 @@ pub(crate) struct ShareSettings {
     pub(crate) has_dead_letter_queue: bool,
 }
 
-/// How exactly the `max_records` of a fetch is observed (KIP-1206).
+/// How strictly a fetch's `max_records` limit is enforced (KIP-1206).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AcquireMode {
     /// The member gets whole batches, so the last one may exceed the limit.
@@ -53,7 +52,6 @@ pub(crate) enum AcquireMode {
     RecordLimit,
 }
 
-/// The offset range and abort status of a log batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogBatch {
     pub(crate) base_offset: i64,
@@ -62,7 +60,6 @@ pub(crate) struct LogBatch {
     pub(crate) aborted: bool,
 }
 
-/// The member that wants records, and how many it wants.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AcquireParams<'a> {
     pub(crate) member_id: &'a Arc<str>,
@@ -81,7 +78,7 @@ pub(crate) struct AcquiredRange {
     pub(crate) delivery_count: i16,
 }
 
-/// A member's acknowledgement of records that it has: one type for all of them, or one for each.
+/// An acknowledged offset range, with one acknowledge type for the range or one per offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct AcknowledgementBatch {
     pub(crate) first_offset: i64,
@@ -90,12 +87,12 @@ pub(crate) struct AcknowledgementBatch {
 }
 
 pub(crate) mod acknowledge_type {
-    /// There is no record at this offset.
+    /// The acknowledge type for an offset that holds no record.
     pub(crate) const GAP: i8 = 0;
     pub(crate) const ACCEPT: i8 = 1;
     pub(crate) const RELEASE: i8 = 2;
     pub(crate) const REJECT: i8 = 3;
-    /// The member is still working on the record, and its lock starts again (KIP-1222).
+    /// The acknowledge type that extends the acquisition lock on a record (KIP-1222).
     pub(crate) const RENEW: i8 = 4;
 }
 
@@ -115,14 +112,14 @@ const fn invalid_request(message: &'static str) -> AcknowledgeError {
     AcknowledgeError { code: ErrorCode::InvalidRequest, message }
 }
 
-/// Changes that must be persisted: the batches, and the transition that must then be completed.
+/// State batches to persist, and the transition to complete after the write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StateChange {
     pub(crate) transition: u64,
     pub(crate) state_batches: Vec<StateBatch>,
 }
 
-/// The lowest delivery count at which records that have failed before may be throttled.
+/// The lowest delivery count at which redelivery may be throttled.
 const MINIMUM_THROTTLE_DELIVERY_COUNT: i16 = 2;
 
 /// The state of one share group in one partition.
@@ -137,8 +134,8 @@ pub(crate) struct SharePartition {
 }
 
 impl SharePartition {
-    /// Restores the persisted state. `start_offset` is the persisted one, or the one that was
-    /// chosen for a group that has none yet. Returns an error if the state is invalid.
+    /// Restores a share partition from persisted state, or fails if the state is invalid. For a new
+    /// group, `start_offset` comes from the offset reset strategy.
     pub(crate) fn new(leader_epoch: i32, start_offset: i64, read: &ReadState) -> Result<SharePartition, String> {
         let mut partition = SharePartition {
             state_epoch: read.state_epoch,
@@ -179,14 +176,13 @@ impl SharePartition {
         self.end_offset
     }
 
-    /// Returns the number of records from the start offset on whose delivery is complete, or will
-    /// be when the current changes are persisted.
+    /// Counts delivery-complete records at or after the start offset, including pending changes.
     pub(crate) fn delivery_complete_count(&self) -> i32 {
         let done = self.in_flight.runs().filter(|(_, run)| run.state.is_terminal());
         i32::try_from(done.map(|(first, run)| run.last_offset - first + 1).sum::<i64>()).unwrap_or(i32::MAX)
     }
 
-    /// Returns the state that must be persisted together with these batches.
+    /// Builds the state write for `state_batches`.
     pub(crate) fn write_state(&self, state_batches: Vec<StateBatch>) -> WriteState {
         WriteState {
             state_epoch: self.state_epoch,
@@ -203,7 +199,7 @@ impl SharePartition {
         available.map_or_else(|| self.first_new_offset(), |(first, _)| first)
     }
 
-    /// Returns the first offset that no member has had yet.
+    /// Returns the first offset that has never been delivered.
     fn first_new_offset(&self) -> i64 {
         if self.in_flight.is_empty() { self.end_offset } else { self.end_offset + 1 }
     }
@@ -212,7 +208,7 @@ impl SharePartition {
         if self.in_flight.is_empty() { 0 } else { self.end_offset - self.start_offset + 1 }
     }
 
-    /// Returns whether there may be records to acquire, if the log has them.
+    /// Returns whether the in-flight state allows acquiring more records. Does not check the log.
     pub(crate) fn can_acquire(&self, settings: &ShareSettings) -> bool {
         self.next_fetch_offset() != self.end_offset + 1 || self.in_flight_records() < settings.max_in_flight_records
     }
@@ -285,7 +281,7 @@ impl SharePartition {
         acquired
     }
 
-    /// Returns whether the range has records that failed so often that their delivery is throttled.
+    /// Returns whether the range has records whose high delivery count triggers throttling.
     fn is_throttled(&self, settings: &ShareSettings, first: i64, last: i64) -> bool {
         if first > last {
             return false;
@@ -350,7 +346,8 @@ impl SharePartition {
                 run.lock = Some(lock.clone());
             });
         }
-        // Neighbours of the same batch with the same delivery count are returned as one range.
+        // Merge adjacent records with the same delivery count into one range, but only within this
+        // batch.
         let of_earlier_batches = acquired.len();
         for it in taken {
             match acquired.get_mut(of_earlier_batches..).and_then(<[AcquiredRange]>::last_mut) {
@@ -363,7 +360,7 @@ impl SharePartition {
         count
     }
 
-    /// Acquires records that no member has had yet.
+    /// Acquires records that have never been delivered.
     #[expect(clippy::too_many_arguments, reason = "one step of `acquire`, which has these at hand")]
     fn acquire_new(
         &mut self,
@@ -381,7 +378,7 @@ impl SharePartition {
         }
         let mut last_acquired = last;
         if max_records < last - first + 1 {
-            // The limit is extended to the end of the log's batch that contains the last record.
+            // Round the limit up to the end of the log batch that contains the last record.
             let wanted = first + max_records - 1;
             let holder = batches.iter().take_while(|batch| batch.base_offset <= wanted).last();
             last_acquired = holder.map_or(wanted, |batch| batch.last_offset.max(wanted)).min(last);
@@ -433,7 +430,7 @@ impl SharePartition {
         }
     }
 
-    /// Removes the records of aborted transactions from those that were acquired.
+    /// Archives records of aborted transactions, and removes them from `acquired`.
     fn archive_aborted(&mut self, batches: &[LogBatch], acquired: &mut Vec<AcquiredRange>) {
         for batch in batches.iter().filter(|batch| batch.aborted) {
             self.in_flight.update(batch.base_offset, batch.last_offset, |_, run| {
@@ -519,7 +516,7 @@ impl SharePartition {
                 None => return Err(invalid_state("The batch cannot be acknowledged. The batch is not in the acquired state.")),
             }
         }
-        // Neighbours with the same type are changed together.
+        // Update consecutive offsets with the same acknowledge type as one range.
         let type_at = |offset: i64| match batch.acknowledge_types.as_slice() {
             [one] => Some(*one),
             many => usize::try_from(offset - batch.first_offset).ok().and_then(|at| many.get(at).copied()),
@@ -615,8 +612,8 @@ impl SharePartition {
         state_batches
     }
 
-    /// Completes a change. If it could not be persisted, its records are acquired by their members
-    /// again, unless their locks have expired in the meantime.
+    /// Commits a transition, or rolls its records back to Acquired if the write failed and their
+    /// locks have not expired.
     pub(crate) fn complete(&mut self, now_ms: u64, settings: &ShareSettings, transition: u64, persisted: bool) {
         let is_part = |run: &RecordRange| run.transition.as_ref().is_some_and(|it| it.id == transition);
         let parts: Vec<(i64, i64)> =
@@ -638,7 +635,6 @@ impl SharePartition {
         self.advance_start_offset();
     }
 
-    /// Advances the start offset to the new log start offset.
     pub(crate) fn advance_log_start_offset(&mut self, settings: &ShareSettings, log_start_offset: i64) {
         if log_start_offset <= self.start_offset {
             return;
@@ -654,7 +650,7 @@ impl SharePartition {
         self.advance_start_offset();
     }
 
-    /// Moves the start offset over records whose delivery is complete.
+    /// Advances the start offset past delivery-complete records.
     fn advance_start_offset(&mut self) {
         let mut done_to = None;
         let mut next = None;
@@ -680,7 +676,7 @@ impl SharePartition {
     }
 }
 
-/// Returns the delivery count from which on only a few records are delivered at a time.
+/// Returns the delivery count at which redelivery is throttled to a few records at a time.
 fn throttle_delivery_count(settings: &ShareSettings) -> i16 {
     let half = settings.max_delivery_count / 2 + settings.max_delivery_count % 2;
     half.max(MINIMUM_THROTTLE_DELIVERY_COUNT)

@@ -1,4 +1,4 @@
-//! The newest published image, readable on any thread.
+//! A thread-safe cache of the latest metadata image.
 
 use std::sync::Arc;
 

@@ -105,7 +105,7 @@ impl MetadataDelta {
         &self.image
     }
 
-    /// Returns the image with the changes so far. Its place in the log is that of the old one until
+    /// Returns the image with the changes so far. Its offset and epoch are not updated until
     /// [`MetadataDelta::apply`].
     pub fn next(&self) -> &MetadataImage {
         &self.next
@@ -125,8 +125,7 @@ impl MetadataDelta {
         }
     }
 
-    /// Returns the topics that are new or have changed partitions, without those that were removed
-    /// again.
+    /// Returns the created or changed topics, excluding topics that were later deleted.
     pub fn changed_topics(&self) -> impl Iterator<Item = (&Arc<TopicImage>, &TopicChanges)> {
         self.topics.iter().filter_map(|(id, changes)| Some((self.next.topics.topic_by_id(*id)?, changes)))
     }
@@ -146,7 +145,7 @@ impl MetadataDelta {
         &self.controllers
     }
 
-    /// Returns the resources whose configs changed, without those of deleted topics.
+    /// Returns the resources whose configs changed, excluding deleted topics.
     pub fn changed_configs(&self) -> &BTreeSet<ConfigResource> {
         &self.configs
     }
@@ -176,7 +175,6 @@ impl MetadataDelta {
     }
 }
 
-/// Returns the keys whose values differ, or that only one of the maps has.
 fn changed_keys<K: Ord + Clone, V: PartialEq + Clone>(old: &OrdMap<K, V>, new: &OrdMap<K, V>) -> BTreeSet<K> {
     old.keys().chain(new.keys()).filter(|&key| old.get(key) != new.get(key)).cloned().collect_set()
 }

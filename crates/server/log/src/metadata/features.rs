@@ -29,7 +29,7 @@ pub const SUPPORTED: [(&str, VersionRange); 7] = [
 ];
 
 /// The levels of a new cluster, metadata.version first, as `kafka-storage format` of 4.3 writes
-/// them. They are not the highest, because a cluster cannot go back to Kafka 4.3 from those.
+/// them. Higher levels would prevent a rollback to Kafka 4.3.
 pub const NEW_CLUSTER: [(&str, i16); 6] = [
     (METADATA_VERSION, 30),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
@@ -47,12 +47,12 @@ pub fn supported(name: &str) -> Option<VersionRange> {
 /// The highest metadata.version of this build.
 pub const LATEST_METADATA_VERSION: MetadataVersion = MetadataVersion(33);
 
-/// A level of metadata.version, with the abilities that depend on it.
+/// A metadata.version level, with checks for the features that it enables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MetadataVersion(pub i16);
 
 impl MetadataVersion {
-    /// The names of the levels from 7 on.
+    /// The metadata.version names, starting at level 7.
     const NAMES: [&'static str; 27] = [
         "3.3-IV3", "3.4-IV0", "3.5-IV0", "3.5-IV1", "3.5-IV2", "3.6-IV0", "3.6-IV1", "3.6-IV2", "3.7-IV0", "3.7-IV1", "3.7-IV2", "3.7-IV3",
         "3.7-IV4", "3.8-IV0", "3.9-IV0", "4.0-IV0", "4.0-IV1", "4.0-IV2", "4.0-IV3", "4.1-IV0", "4.1-IV1", "4.2-IV0", "4.2-IV1", "4.3-IV0",
@@ -68,13 +68,12 @@ impl MetadataVersion {
     /// The level after the latest one. It has a name, but no release supports it yet.
     const UNSTABLE: (MetadataVersion, &'static str) = (MetadataVersion(34), "4.5-IV0");
 
-    /// As [`MetadataVersion::name`], but also names the level that no release supports yet.
+    /// Like [`MetadataVersion::name`], but also covers the unstable, unreleased level.
     pub fn name_of_any(self) -> Option<&'static str> {
         self.name().or_else(|| (self == MetadataVersion::UNSTABLE.0).then_some(MetadataVersion::UNSTABLE.1))
     }
 
-    /// Returns all levels with their names, oldest first, including the one that no release
-    /// supports yet.
+    /// Returns all levels and their names, oldest first, including the unstable level.
     pub fn all() -> impl Iterator<Item = (MetadataVersion, &'static str)> {
         let released = MetadataVersion::NAMES.iter().zip(7..).map(|(&name, level)| (MetadataVersion(level), name));
         released.chain([MetadataVersion::UNSTABLE])
@@ -169,7 +168,7 @@ impl MetadataVersion {
 pub struct Feature {
     pub name: &'static str,
     pub levels: &'static [(i16, MetadataVersion)],
-    /// A level, the feature that it depends on, and the lowest level of that feature.
+    /// Dependencies as (level of this feature, required feature, minimum required level).
     pub dependencies: &'static [(i16, &'static str, i16)],
 }
 

@@ -22,7 +22,7 @@ use crate::storage::fs;
 use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
 use crate::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 
-/// The file with the first records of a new cluster.
+/// The name of the file with a new cluster's bootstrap metadata records.
 pub const BOOTSTRAP: &str = "bootstrap.checkpoint";
 
 /// The properties of a new node.
@@ -33,10 +33,9 @@ pub struct FormatOptions {
     /// `metadata.log.dir`, which is one of `log_dirs`.
     pub metadata_log_dir: PathBuf,
     pub node_id: i32,
-    /// `None` for a random one.
+    /// The cluster id, or `None` to generate a random id.
     pub cluster_id: Option<String>,
-    /// The controller listener's address, which is that of the only voter. Needed even if nothing
-    /// listens there.
+    /// The controller endpoint recorded for the single voter. Required even if it is never bound.
     pub controller_endpoint: VoterEndpoint,
     pub clock: Arc<dyn Clock>,
 }
@@ -61,7 +60,8 @@ pub(crate) fn needs_formatting(options: &FormatOptions) -> Result<bool, FormatEr
     match missing.first() {
         None => return Ok(false),
         Some(_) if missing.len() < options.log_dirs.len() => {
-            // A directory that cannot be read may be formatted. It goes offline when it is opened.
+            // An unreadable directory might already be formatted. It goes offline when it is
+            // opened.
             let is_absent = |dir: &&&PathBuf| fs::size(&dir.join(META_PROPERTIES)).is_ok();
             return missing.iter().find(is_absent).map_or(Ok(false), |path| Err(FormatError::PartlyFormatted { path: path.to_path_buf() }));
         }
@@ -106,11 +106,10 @@ pub fn format_if_new(options: &FormatOptions, random: &mut Random) -> Result<boo
 pub struct Formatting {
     pub cluster_id: String,
     pub node_id: i32,
-    /// The first records of a new cluster.
+    /// The bootstrap metadata records.
     pub bootstrap: Vec<VersionedRecord>,
     pub kraft_version: i16,
-    /// The first voters in the metadata log, or `None` if they are in the configuration or join
-    /// later.
+    /// The initial voters, or `None` for a static quorum or a node that joins later.
     pub voters: Option<VoterSet>,
     /// Milliseconds since 1970.
     pub now_ms: i64,
@@ -126,8 +125,8 @@ pub struct NewDirectory {
 }
 
 impl Formatting {
-    /// Formats the directories. After a crash each is either unchanged or formatted, and none is
-    /// formatted while another lacks a file.
+    /// Formats the directories crash-safely: all files are written to every directory before any
+    /// directory is atomically marked as formatted.
     pub fn write(&self, directories: &[NewDirectory]) -> Result<(), FormatError> {
         let now_ms = self.now_ms;
         let unwritable =
@@ -170,8 +169,7 @@ impl Formatting {
                 unsynced.extend([path, metadata_dir]);
             }
         }
-        // The directories' own names are synced too, so that none is formatted before the others
-        // exist.
+        // Also sync the parents, so that all directories exist before any is marked as formatted.
         let mut dirs: Vec<&Path> = directories.iter().map(|directory| directory.path.as_path()).collect();
         dirs.extend(directories.iter().filter_map(|directory| directory.path.parent()).filter(|parent| !parent.as_os_str().is_empty()));
         dirs.sort_unstable();
@@ -186,8 +184,7 @@ impl Formatting {
     }
 }
 
-/// Returns whether an unformatted directory contains a log, which means that it does not belong to
-/// a new node.
+/// Returns whether an unformatted directory contains logs, in which case the node is not new.
 fn holds_logs(dir: &Path) -> Result<bool, StorageError> {
     for path in fs::list(dir)?.iter().filter(|path| fs::is_dir(path)) {
         let is_log = crate::storage::log::parse_topic_partition_name(path).is_some();

@@ -36,14 +36,14 @@ pub mod directory {
     }
 }
 
-/// The place of an image in the metadata log.
+/// The position of an image in the metadata log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Provenance {
     /// The offset of the last record in the image, or -1 if it is empty.
     pub offset: i64,
-    /// The epoch of that record, or -1 if the image is empty.
+    /// The epoch of the image's last record, or -1 if the image is empty.
     pub epoch: i32,
-    /// The time of that record's batch in milliseconds, or -1 if the image is empty.
+    /// The timestamp of the image's last batch, or -1 if the image is empty.
     pub timestamp_ms: i64,
 }
 
@@ -69,8 +69,8 @@ pub struct MetadataImage {
 }
 
 impl MetadataImage {
-    /// Returns whether the images are equal except for their place in the log. Two nodes at the
-    /// same point must agree on this state.
+    /// Returns whether the images are equal, ignoring their log positions. Two nodes at the same
+    /// offset must have the same state.
     pub fn same_state(&self, other: &MetadataImage) -> bool {
         let mut moved = other.clone();
         moved.provenance = self.provenance;
@@ -124,7 +124,7 @@ pub struct BrokerRegistration {
     pub id: i32,
     /// The offset at which the registration was written.
     pub epoch: i64,
-    /// Differs for every process.
+    /// A unique id for each run of the broker process.
     pub incarnation_id: Uuid,
     pub listeners: Vec<Endpoint>,
     /// The lowest and highest level of each feature that the broker supports.
@@ -132,7 +132,7 @@ pub struct BrokerRegistration {
     pub rack: Option<String>,
     pub fenced: bool,
     pub in_controlled_shutdown: bool,
-    /// Sorted by id.
+    /// The ids of the broker's log directories, sorted.
     pub directories: Vec<Uuid>,
     /// The directories that take no new replicas (KIP-1066), or `None` until the broker has
     /// reported them in a heartbeat.
@@ -251,8 +251,7 @@ impl PartitionRegistration {
         self.directories.get(index).copied()
     }
 
-    /// Returns the replicas that are unreachable: their broker is not `there`, or their directory
-    /// is offline.
+    /// Returns the replicas whose directory is offline or whose broker fails the `there` predicate.
     pub fn offline_replicas(&self, cluster: &ClusterImage, there: impl Fn(&BrokerRegistration) -> bool) -> Vec<i32> {
         let is_offline = |place: usize, replica: i32| {
             cluster.broker(replica).is_none_or(|broker| {
@@ -274,8 +273,7 @@ impl PartitionRegistration {
 pub struct TopicImage {
     pub name: String,
     pub id: Uuid,
-    /// By partition index, without gaps in a healthy log. A change copies the map if an older image
-    /// shares it.
+    /// The partitions by index, which is normally contiguous. The map is copy-on-write.
     pub partitions: BTreeMap<i32, Arc<PartitionRegistration>>,
 }
 
@@ -412,7 +410,7 @@ impl ConfigResource {
         ConfigResource { type_: ConfigResourceType::Broker, name: id.to_string() }
     }
 
-    /// Returns the cluster's default for brokers.
+    /// Returns the resource for the cluster-wide default broker configs.
     pub fn broker_default() -> ConfigResource {
         ConfigResource { type_: ConfigResourceType::Broker, name: String::new() }
     }
@@ -481,7 +479,7 @@ pub struct AclsImage {
     pub entries: OrdMap<Uuid, Arc<AccessControlEntry>>,
 }
 
-/// The stored half of a SCRAM credential.
+/// The server-side part of a SCRAM credential.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ScramCredential {
     pub salt: bytes::Bytes,

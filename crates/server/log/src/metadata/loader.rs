@@ -49,12 +49,12 @@ impl MetadataLoader {
         Ok(())
     }
 
-    /// Returns the image that [`MetadataLoader::take`] would return, without taking it.
+    /// Peeks at the image that [`MetadataLoader::take`] would return.
     pub fn next(&self) -> &MetadataImage {
         self.delta.next()
     }
 
-    /// Returns the last image that was taken.
+    /// Returns the image from the last call to `take`.
     pub fn image(&self) -> &Arc<MetadataImage> {
         &self.image
     }
@@ -64,8 +64,7 @@ impl MetadataLoader {
         self.provenance.offset
     }
 
-    /// Returns whether a transaction is open. No snapshot may be taken then, because it would
-    /// contain a part of the transaction.
+    /// Returns whether a metadata transaction is open, in which case snapshots must not be taken.
     pub fn in_transaction(&self) -> bool {
         self.transaction.is_some()
     }
@@ -93,14 +92,13 @@ impl MetadataLoader {
         Ok(())
     }
 
-    /// Notes that the log now reaches `offset`. Called for control records as well, which change no
-    /// image.
+    /// Advances the loaded position to `offset`. Also called for control records.
     pub fn passed(&mut self, offset: i64, epoch: i32, timestamp_ms: i64) {
         self.provenance = Provenance { offset, epoch, timestamp_ms };
     }
 
-    /// Returns the image after the last batch, without the records of an open transaction, and its
-    /// difference from the image taken before. Returns `None` if no batch came since.
+    /// Returns the delta since the previous call and the new image, excluding any open transaction.
+    /// Returns `None` if no batch was loaded since then.
     pub fn take(&mut self) -> Option<(MetadataDelta, Arc<MetadataImage>)> {
         if self.provenance == self.image.provenance {
             return None;

@@ -2,8 +2,8 @@
 //! [`image::MetadataImage`]. A [`delta::MetadataDelta`] replays records of `__cluster_metadata` to
 //! create the next image, which is passed to the [`publisher::Publisher`]s.
 //!
-//! Invariant: only replayed records change an image. Nothing here writes files except [`mod@format`],
-//! before there is a cluster.
+//! Invariant: only replayed records change an image. Nothing here writes files except
+//! [`mod@format`], when a node is formatted.
 //! Invariant: an image and the records that `snapshot` writes for it are equivalent.
 //!
 //! Source: Kafka's `org.apache.kafka.image` and `org.apache.kafka.metadata`.

@@ -1,4 +1,4 @@
-//! The interface for parts of a node that follow the metadata.
+//! The interface for components that subscribe to metadata updates.
 //!
 //! Source: Kafka's `MetadataPublisher`.
 
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::delta::MetadataDelta;
 use super::image::MetadataImage;
 
-/// A part of the node that follows the metadata.
+/// A component that receives metadata updates.
 ///
 /// Invariant: calls come one at a time, in the order of the log. The response to the request that
 /// caused a change is sent after every publisher has returned. The first call contains everything:

@@ -28,7 +28,6 @@ pub enum RecordError {
 /// The versions of a record type that this build reads.
 pub type KnownVersions = VersionRange;
 
-/// What all records of one type have in common.
 struct RecordType {
     key: u16,
     name: &'static str,
@@ -89,9 +88,9 @@ macro_rules! records {
 records! {
     /// A record of the metadata log, by type.
     ///
-    /// The variants end with Kafka 4.3, because programs match on all of them. `NoOp` also carries
-    /// the records of later types: [`MetadataRecord::later`] returns them, and all other methods
-    /// delegate to the carried record.
+    /// The variants are frozen at Kafka 4.3, because users match on them exhaustively. `NoOp` also
+    /// carries the records of later types: [`MetadataRecord::later`] returns them, and all other
+    /// methods delegate to the carried record.
     enum MetadataRecord;
     RegisterBroker RegisterBrokerRecord 0 "REGISTER_BROKER_RECORD",
     UnregisterBroker UnregisterBrokerRecord 1 "UNREGISTER_BROKER_RECORD",
@@ -122,7 +121,7 @@ records! {
 }
 
 records! {
-    /// A record of a type that came after Kafka 4.3.
+    /// A record whose type was added after Kafka 4.3.
     #[non_exhaustive]
     enum NewerKafkaRecord;
     UnregisterController UnregisterControllerRecord 29 "UNREGISTER_CONTROLLER_RECORD",
@@ -172,7 +171,7 @@ impl MetadataRecord {
         MetadataRecord::NoOp(carrier)
     }
 
-    /// Returns the record if its type came after Kafka 4.3.
+    /// Returns the wrapped record if its type was added after Kafka 4.3.
     pub fn later(&self) -> Option<NewerKafkaRecord> {
         let MetadataRecord::NoOp(carrier) = self else { return None };
         let [TaggedField { tag: NEWER_RECORD_TAG, data }] = carrier.unknown_tagged_fields.as_slice() else { return None };
@@ -236,7 +235,7 @@ impl VersionedRecord {
 mod tests {
     use super::*;
 
-    /// Values written by Apache Kafka 4.1.1. The last follows the schema of 4.4.
+    /// Record values written by Apache Kafka 4.1.1. The last entry uses the 4.4 schema.
     const GOLDEN: [(&str, &str); 18] = [
         ("NO_OP_RECORD", "01140000"),
         ("BEGIN_TRANSACTION_RECORD", "01170001001212426f6f747374726170207265636f726473"),

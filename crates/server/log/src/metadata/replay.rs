@@ -114,7 +114,6 @@ impl MetadataDelta {
         Ok(())
     }
 
-    /// Returns the topic that a partition's record names.
     fn require_topic(&self, record: &'static str, topic_id: Uuid) -> Result<&Arc<TopicImage>, ReplayError> {
         self.next.topics.topic_by_id(topic_id).ok_or(ReplayError::UnknownTopicId { record, topic_id })
     }
@@ -410,7 +409,7 @@ fn recovery_state(record: &'static str, code: i8) -> Result<LeaderRecoveryState,
 
 /// Returns whether a change begins a leader epoch that may lack committed records.
 fn is_maybe_unclean_election(before: &PartitionRegistration, after: &PartitionRegistration) -> bool {
-    // A leader that returns may have lost the end of its log.
+    // A leader that comes back after a leaderless period may have lost its log tail.
     let was_leaderless = !before.has_leader() || !after.has_leader();
     // Cancelling a reassignment puts an old replica into the ISR if only new ones are in sync.
     let is_dropped = |id: &i32| before.adding_replicas.contains(id) && !after.replicas.contains(id);

@@ -21,12 +21,12 @@ pub struct EffectiveConfig {
     pub is_sensitive: bool,
 }
 
-/// Why configs were refused.
+/// A config validation error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct InvalidConfig {
     pub code: ErrorCode,
-    /// Kafka's text.
+    /// The error message, identical to Kafka's.
     pub message: String,
 }
 
@@ -49,9 +49,8 @@ pub trait ConfigSchema: Send + Sync {
         existing: &BTreeMap<String, String>,
     ) -> Result<(), InvalidConfig>;
 
-    /// Returns the value of a topic config if `topic`, `broker` and `cluster` (the dynamic broker
-    /// configs) are set, with the static configs and the defaults as fallbacks. `None` if it has no
-    /// value.
+    /// Resolves a topic config from the `topic`, `broker` and `cluster` dynamic configs, then the
+    /// static configs and the defaults. Returns `None` if it has no value.
     fn effective_topic_value(
         &self,
         name: &str,

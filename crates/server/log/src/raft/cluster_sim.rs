@@ -53,7 +53,7 @@ enum SimEvent {
         message: Message,
     },
     Tick(i32),
-    /// The replica sends its next fetch, unless it has sent one since.
+    /// The replica sends its next fetch, unless a newer fetch has superseded this event.
     Fetch {
         id: i32,
         number: u64,
@@ -66,7 +66,7 @@ enum SimEvent {
     /// A leader receives a request to add or remove a voter.
     ChangeVoters,
     Fault,
-    /// The replica crashes, and is back soon.
+    /// The replica crashes and restarts shortly afterwards.
     Crash(i32),
     Restart(i32),
 }
@@ -80,7 +80,7 @@ struct Replica {
     quorum_state: Option<QuorumState>,
     engine: Option<Engine>,
     fetches: u64,
-    /// The highest epoch it was ever in.
+    /// The highest epoch that this replica has reached.
     epoch: i32,
     /// The last high watermark that this process reported.
     high_watermark: i64,
@@ -123,10 +123,10 @@ struct Sim {
     random: Random,
     broken: Option<BrokenDisk>,
     now_ms: u64,
-    /// By time, then in the order in which they were scheduled.
+    /// Pending events, keyed by (time, sequence number).
     event_queue: BTreeMap<(u64, u64), SimEvent>,
     scheduled: u64,
-    /// The first kraft.version and the first voters.
+    /// The initial kraft.version and voter set.
     first: (i16, VoterSet),
     /// The kraft.version and the voters in each snapshot.
     snapshot_voters: BTreeMap<SnapshotId, (i16, VoterSet)>,
@@ -136,9 +136,9 @@ struct Sim {
     is_healed: bool,
     has_lost_a_disk: bool,
     written: u64,
-    /// How often voters have changed.
+    /// The number of voter set changes.
     changes: u64,
-    /// How often a leader has begun to upgrade kraft.version.
+    /// The number of kraft.version upgrades started.
     upgrades: u64,
     leaders: BTreeMap<i32, i32>,
     votes: BTreeMap<(ReplicaKey, i32), ReplicaKey>,
@@ -200,7 +200,6 @@ impl Sim {
         self.event_queue.insert((self.now_ms + delay_ms, self.scheduled), happening);
     }
 
-    /// Starts a replica's process from its disk.
     fn start(&mut self, id: i32) {
         let seed = self.random.next_u64();
         let replica = self.replicas.get_mut(&id).expect("a replica");
@@ -378,7 +377,7 @@ impl Sim {
                 self.execute_commands(to, commands);
             }
             Message::Report(voter) => {
-                // The sender may be an observer, and the receiver may not lead.
+                // Errors are expected: the sender may be an observer, or the receiver a non-leader.
                 let _ = engine.note_reported_voter(voter);
             }
             Message::LeaderAnnounced { epoch } => {
@@ -457,7 +456,7 @@ impl Sim {
         }
     }
 
-    /// Asks all leaders to upgrade kraft.version. Half of those that do so die at once.
+    /// Requests a kraft.version upgrade on every leader. Half of the upgrading leaders then crash.
     fn upgrade(&mut self) {
         let ids: Vec<i32> = self.replicas.keys().copied().collect();
         for id in ids {
@@ -650,7 +649,7 @@ impl Sim {
             assert_eq!(first, entry, "replica {id} has a batch that differs from the committed one");
         }
         assert!(next_offset.is_some_and(|next_offset| next_offset >= high_watermark), "replica {id} is missing committed records");
-        // Only the leader knows the voters that have committed this.
+        // Only the leader knows which voter set committed these records.
         let voters = replica.engine.as_ref().filter(|engine| engine.is_leader()).and_then(|engine| engine.voters().latest()).cloned();
         let (Some(&last), Some(voters)) = (told.last(), voters) else { return };
         let has_it = |voter: &&Voter| {
@@ -659,7 +658,7 @@ impl Sim {
             voter.key.matches(replica.key) && (replica.log.start_offset() > last.last_offset || is_in_log())
         };
         let on_disk = voters.iter().filter(has_it).count();
-        // The disk that was lost may have been one of the majority.
+        // The majority may have included the replica that lost its disk.
         let lost = usize::from(self.has_lost_a_disk);
         assert!(on_disk + lost >= voters.majority(), "{last:?} is committed but stored on only {on_disk} disks");
     }

@@ -1,7 +1,7 @@
 //! Encodes and decodes the KRaft control records and batches of the log and its snapshots.
 //!
-//! Their values have no frame; each begins with a version of its own, 0 so far. Source:
-//! `MemoryRecordsBuilder`, KIP-595, KIP-853.
+//! Control record values have no frame header and start with their own version, currently 0.
+//! Source: `MemoryRecordsBuilder`, KIP-595, KIP-853.
 
 use bytes::Bytes;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchError, ControlRecord, ControlRecordType};

@@ -46,7 +46,7 @@ impl Engine {
             // The request is from a different quorum, so do not exchange epochs or leaders.
             return (VoteAnswer { error: ErrorCode::InvalidVoterKey, epoch: 0, leader_id: None, granted: false }, commands);
         }
-        // A candidate has raised its epoch above that of its log; a prospective one has not yet.
+        // A vote's epoch must exceed the log's last epoch. A pre-vote's epoch may equal it.
         let is_illegal = if pre_vote { log_end.last_epoch > epoch } else { log_end.last_epoch >= epoch };
         if is_illegal || log_end.end_offset < 0 || log_end.last_epoch < 0 {
             return (self.vote_answer(ErrorCode::InvalidRequest, false), commands);
@@ -232,8 +232,8 @@ impl Engine {
         }
     }
 
-    /// Stops following a leader that lacks committed records. A replica that can never vote also
-    /// leaves that leader's epoch, which the correct leader may not have reached.
+    /// Stops following a leader that lacks committed records. A permanent observer also abandons
+    /// that leader's epoch, because the legitimate leader's epoch may be lower.
     #[doc(hidden)]
     pub fn refuse_leader(&mut self, may_vote: bool, now_ms: u64) -> Vec<Command> {
         let mut commands = Vec::new();
@@ -248,7 +248,7 @@ impl Engine {
         commands
     }
 
-    /// Records that a voter knows no leader. A majority of those triggers an early election.
+    /// Records that a voter has no leader. Once a majority has none, an early election starts.
     pub(super) fn handle_leaderless_voter(&mut self, voter_id: i32, epoch: i32, now_ms: u64) {
         let voters = self.voter_set();
         if epoch != self.epoch || voters.get(voter_id).is_none() || !self.is_voter() || self.early_election_epoch == self.epoch {
@@ -335,7 +335,7 @@ impl Engine {
         if let (Some(endpoints), Some(voter)) = (&self.local_endpoints, voters.get(self.options.local.id)) {
             current.insert(Voter { endpoints: endpoints.clone(), ..voter.clone() });
         }
-        // The log must not depend on the bootstrap snapshot.
+        // Copy the voter set into the log, so that the bootstrap snapshot is not needed.
         let kraft_version = self.voters.kraft_version();
         if kraft_version > 0 && (!self.voters.is_in_log() || current != voters) {
             records.push(RaftRecord::KRaftVersion(kraft_version));
@@ -384,7 +384,6 @@ impl Engine {
         }
     }
 
-    /// This replica's vote in its epoch.
     fn voted(&self) -> Option<ReplicaKey> {
         match &self.state {
             EpochState::Unattached { voted, .. } | EpochState::Follower { voted, .. } | EpochState::Prospective { voted, .. } => *voted,

@@ -40,7 +40,7 @@ pub struct RaftOptions {
 }
 
 impl RaftOptions {
-    /// Kafka's default timeouts.
+    /// Creates options with Kafka's default timeouts.
     pub fn new(local: ReplicaKey) -> RaftOptions {
         RaftOptions { local, election_timeout_ms: 1000, fetch_timeout_ms: 2000, election_backoff_max_ms: 1000 }
     }
@@ -64,7 +64,7 @@ pub enum Event {
     Truncated(LogEnd),
     /// The log is durable up to this offset.
     Flushed { end_offset: i64 },
-    /// A voter answered a vote or pre-vote of this epoch.
+    /// A voter responded to a vote or pre-vote request for this epoch.
     VoteAnswered { from: i32, epoch: i32, pre_vote: bool, answer: VoteAnswer },
     /// Another node sent BeginQuorumEpoch.
     LeaderAnnounced { leader_id: i32, epoch: i32 },
@@ -72,7 +72,7 @@ pub enum Event {
     LeaderResigned { leader_id: i32, epoch: i32, successors: Vec<ReplicaKey> },
     /// The leader of this epoch reports that it no longer leads, or refuses connections.
     LeaderEnded { leader_id: i32, epoch: i32 },
-    /// Another voter knows no leader of this epoch.
+    /// Another voter reported that it has no leader in this epoch.
     NoLeaderKnownTo { voter_id: i32, epoch: i32 },
     /// The leader of this epoch sent a part of a snapshot.
     SnapshotPartFetched { epoch: i32 },
@@ -110,11 +110,10 @@ pub enum Command {
 pub enum FetchTarget {
     /// The leader, or any bootstrap server while the leader is unreachable.
     Leader(i32),
-    /// Any voter or server in `controller.quorum.bootstrap.servers`: its answer names the leader.
+    /// Any voter or `controller.quorum.bootstrap.servers` entry, to discover the leader.
     AnyBootstrapServer,
 }
 
-/// The deadline of a state that has no timeout.
 pub(super) const NO_DEADLINE: u64 = u64::MAX;
 
 /// One replica of the metadata log.
@@ -140,7 +139,7 @@ pub struct Engine {
     pub(super) early_election_epoch: i32,
     /// An epoch, and the voters that reported knowing no leader in it.
     pub(super) leaderless: (i32, BTreeSet<i32>),
-    /// Whether this replica has had no [`Event::Tick`] yet.
+    /// True until the first [`Event::Tick`].
     is_starting: bool,
     random: Random,
 }
@@ -307,7 +306,7 @@ impl Engine {
         self.voters.latest().cloned().unwrap_or_default()
     }
 
-    /// Returns whether this replica has a vote.
+    /// Returns whether this replica is in the voter set.
     pub fn is_voter(&self) -> bool {
         self.voters.latest().is_some_and(|voters| voters.contains(self.options.local))
     }
@@ -373,8 +372,8 @@ impl Engine {
     }
 
     fn tick(&mut self, now_ms: u64, commands: &mut Vec<Command>) {
-        // The only voter elects itself at once, but only at startup. Later, another node must have
-        // deposed it, and that leader must not be disrupted.
+        // A single voter elects itself immediately, but only at startup. If it loses leadership
+        // later, another leader exists and must not be disrupted.
         if std::mem::take(&mut self.is_starting) && self.is_only_voter() && !self.is_leader() {
             self.become_candidate(now_ms, commands);
             return;

@@ -66,7 +66,7 @@ pub enum FetchError {
 }
 
 impl Engine {
-    /// The fetch that this replica would send now.
+    /// Builds this replica's next Fetch request.
     pub fn fetch(&self, max_bytes: usize) -> FetchAsked {
         let LogEnd { last_epoch, end_offset } = self.log_end;
         FetchAsked { from: self.options.local, epoch: self.epoch, fetch_offset: end_offset, last_fetched_epoch: last_epoch, max_bytes }
@@ -107,7 +107,7 @@ impl Engine {
         }
     }
 
-    /// Validates a FetchSnapshot request. Only the leader serves it, and counts it as contact.
+    /// Validates a FetchSnapshot request on the leader, and records that the sender is alive.
     pub fn answer_snapshot_fetch(&mut self, epoch: i32, from: ReplicaKey, now_ms: u64) -> ErrorCode {
         let refusal = self.leader_only_error(epoch, from);
         if let (EpochState::Leader(leadership), Some(voters), ErrorCode::None) = (&mut self.state, self.voters.latest(), refusal) {
@@ -163,7 +163,7 @@ impl Engine {
             FetchedContent::Records(records) => {
                 let appended = self.append_fetched(&records, log);
                 if matches!(appended, Err(RaftLogError::Full(_))) {
-                    // The leader is alive, and a replica with a full disk could not persist a vote.
+                    // Avoid an election: the leader is alive, and a full disk cannot store a vote.
                     self.leader_answered(now_ms);
                 }
                 if !appended? {

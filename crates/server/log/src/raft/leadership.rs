@@ -19,7 +19,7 @@ const OBSERVER_SESSION_TIMEOUT_MS: u64 = 300_000;
 pub struct Progress {
     /// The replica's durable log end offset, or `None` before its first fetch.
     pub end_offset: Option<i64>,
-    /// Monotonic; `None` before the first fetch.
+    /// The monotonic time of the last fetch, or `None` before the first fetch.
     pub last_fetch_ms: Option<u64>,
     /// The monotonic time at which the replica was last caught up.
     pub last_caught_up_ms: Option<u64>,
@@ -36,9 +36,9 @@ pub struct Leadership {
     progress: BTreeMap<ReplicaKey, Progress>,
     /// The UpdateRaftVoter reports received under kraft.version 0, by node id.
     reports: BTreeMap<i32, Voter>,
-    /// The directory with which each voter has fetched last, where the voter set does not name it.
+    /// The directory id in each voter's last fetch, for voter sets without directory ids.
     directories: BTreeMap<i32, Uuid>,
-    /// When the leadership began; monotonic.
+    /// The monotonic time at which this node became leader.
     since_ms: u64,
     /// The monotonic time at which BeginQuorumEpoch is resent to silent voters.
     pub announce_deadline_ms: u64,
@@ -57,7 +57,7 @@ impl Leadership {
         }
     }
 
-    /// Returns the progress of a replica; that of an unknown one is empty.
+    /// Returns a replica's progress, which is empty for an unknown replica.
     pub fn progress(&self, key: ReplicaKey) -> Progress {
         self.progress.get(&key).copied().unwrap_or_default()
     }
@@ -90,7 +90,7 @@ impl Leadership {
 
     /// Returns a voter's UpdateRaftVoter report, unless it now fetches with another directory.
     ///
-    /// Differs: Kafka would make the lost disk a voter until the new one has reported.
+    /// Differs: Kafka keeps using a replaced disk's directory id until the voter reports again.
     pub(super) fn reported_voter(&self, id: i32) -> Option<&Voter> {
         self.reports.get(&id).filter(|voter| self.directories.get(&id).is_none_or(|&directory| directory == voter.key.directory_id))
     }
@@ -104,7 +104,7 @@ impl Leadership {
         }
     }
 
-    /// Returns the replicas that fetch and have no vote.
+    /// Returns the observers: the non-voting replicas that fetch from this leader.
     pub fn observers<'a>(&'a self, voters: &'a VoterSet, now_ms: u64) -> impl Iterator<Item = (ReplicaKey, Progress)> + 'a {
         let is_observer = move |(key, progress): &(&ReplicaKey, &Progress)| !voters.contains(**key) && !is_expired(progress, now_ms);
         self.progress.iter().filter(is_observer).map(|(&key, &progress)| (key, progress))
@@ -121,7 +121,7 @@ impl Leadership {
         (offset > self.epoch_start_offset).then_some(offset)
     }
 
-    /// Returns the time at which a majority of the voters had last been heard from; monotonic.
+    /// Returns the monotonic time of the last contact with a majority of the voters.
     pub fn majority_contact_ms(&self, voters: &VoterSet, local: ReplicaKey, now_ms: u64) -> u64 {
         let mut contacts: Vec<u64> = voters
             .iter()
@@ -138,14 +138,14 @@ impl Leadership {
         others.filter(is_silent).collect()
     }
 
-    /// Returns the other voters, those with the longest logs first.
+    /// Returns the other voters, sorted by log end offset in descending order.
     pub fn successors(&self, voters: &VoterSet, local: ReplicaKey) -> Vec<ReplicaKey> {
         let mut others: Vec<ReplicaKey> = voters.iter().map(|voter| voter.key).filter(|key| key.id != local.id).collect();
         others.shared_sort_by_key(|&key| std::cmp::Reverse(self.progress(key).end_offset));
         others
     }
 
-    /// Forgets observers that stopped fetching long ago.
+    /// Removes the observers whose session has timed out.
     pub fn forget_observers(&mut self, voters: &VoterSet, now_ms: u64) {
         self.progress.retain(|&key, progress| voters.contains(key) || !is_expired(progress, now_ms));
     }

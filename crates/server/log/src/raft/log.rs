@@ -1,4 +1,4 @@
-//! The replicated log as Raft sees it.
+//! The log storage interface that the Raft engine uses.
 
 use bytes::Bytes;
 
@@ -36,8 +36,8 @@ pub trait RaftLog {
     /// The epoch of the last batch; 0 when there is none.
     fn last_epoch(&self) -> i32;
 
-    /// The largest epoch not above `epoch` and where it ends. `epoch` itself and the log's start if
-    /// all epochs in the log are above it; `None` if all are below.
+    /// Returns the largest epoch <= `epoch` and its end offset. If all epochs in the log are
+    /// greater, returns `epoch` and the log start offset. If all are smaller, returns `None`.
     fn end_offset_for_epoch(&self, epoch: i32) -> Option<(i32, i64)>;
 
     /// Truncates the log to end at `offset`.
@@ -49,11 +49,11 @@ pub trait RaftLog {
     /// Deletes the records before `offset`, which a snapshot covers.
     fn delete_before(&mut self, offset: i64) -> Result<(), RaftLogError>;
 
-    /// How many bytes the log takes.
+    /// The size of the log in bytes.
     fn size_bytes(&self) -> u64;
 }
 
-/// A log in memory that can lose what was not flushed, for simulations.
+/// An in-memory log for simulations, which can lose unflushed batches.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryLog {
     batches: Vec<(super::control::LogBatch, Bytes)>,
@@ -65,7 +65,7 @@ pub struct MemoryLog {
 }
 
 impl MemoryLog {
-    /// Crashes: keeps the flushed batches, and at random some of the others.
+    /// Simulates a crash, which loses a random number of unflushed batches.
     pub fn crash(&mut self, random: &mut ottla_wire::common::random::Random) {
         let unflushed = self.batches.len() - self.durable;
         self.batches.truncate(self.durable + random.below(unflushed as u64 + 1) as usize);

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::voters::ReplicaKey;
 
-/// The content of the file.
+/// The parsed `quorum-state` file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct QuorumState {
     pub epoch: i32,
@@ -41,7 +41,7 @@ impl QuorumState {
         )
     }
 
-    /// Reads either version.
+    /// Parses version 0 or 1 of the file.
     pub fn parse(text: &str) -> Result<QuorumState, QuorumStateError> {
         let malformed = |what: &str| QuorumStateError(what.to_owned());
         let value: Value = serde_json::from_str(text).map_err(|error| QuorumStateError(error.to_string()))?;
@@ -66,7 +66,7 @@ impl QuorumState {
         })
     }
 
-    /// The IDs of the voters that the file names: only version 0 has them.
+    /// Returns the voter ids listed in the file. Only version 0 stores them.
     pub fn voters(text: &str) -> Vec<i32> {
         let value: Value = serde_json::from_str(text).unwrap_or_default();
         let voters = value.get("currentVoters").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();

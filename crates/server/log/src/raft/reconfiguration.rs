@@ -28,7 +28,7 @@ pub enum VoterChangeRefusal {
     NotLeader,
     /// The leader has not yet committed a record of its epoch, or the previous voter change.
     NotReady,
-    /// The kraft.version is 0: only the configuration names the voters.
+    /// The quorum is static (kraft.version 0), so the voters come from the configuration.
     Static,
     /// A voter has this ID already.
     Duplicate,
@@ -93,7 +93,8 @@ impl Engine {
         Ok((offset, vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::Voters(voters)] }]))
     }
 
-    /// Returns whether this leader's removal is committed. Only it can commit that in its epoch.
+    /// Returns whether this leader's own removal from the voter set is committed. It must keep
+    /// leading until then, because no other node can commit in its epoch.
     pub(super) fn was_removed(&self) -> bool {
         let latest = self.voters.latest_entry();
         latest.is_some_and(|(offset, voters)| !voters.contains(self.options.local) && self.high_watermark.is_some_and(|end| end > offset))

@@ -27,7 +27,7 @@ struct Crash;
 struct Node<'a> {
     disk: &'a mut Disk,
     engine: Engine,
-    /// The next number to write; all below it are in the log.
+    /// The next counter value to append. All lower values are in the log.
     next: u32,
     /// The high watermark that this process has reported.
     committed: i64,

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use super::control::{BatchContent, RaftRecord, RaftRecordError, control_batch, data_batch, read_batches};
 use super::voters::VoterSet;
 
-/// Which prefix of the log a snapshot holds.
+/// Identifies a snapshot by its end offset and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SnapshotId {
-    /// The first offset that is not in it.
+    /// The snapshot's exclusive end offset.
     pub end_offset: i64,
-    /// The epoch of the last record in it.
+    /// The epoch of the snapshot's last record.
     pub epoch: i32,
 }
 
@@ -24,7 +24,7 @@ impl SnapshotId {
         format!("{:020}-{:010}.checkpoint", self.end_offset, self.epoch)
     }
 
-    /// The snapshot whose file has this name.
+    /// Parses a snapshot file name.
     pub fn from_file_name(name: &str) -> Option<SnapshotId> {
         let (offset, epoch) = name.strip_suffix(".checkpoint")?.split_once('-')?;
         if offset.len() != 20 || epoch.len() != 10 || !offset.bytes().chain(epoch.bytes()).all(|byte| byte.is_ascii_digit()) {
@@ -36,7 +36,6 @@ impl SnapshotId {
 
 /// The approximate maximum size of a snapshot batch.
 const BATCH_BYTES: usize = 1 << 20;
-/// The maximum number of records in a snapshot batch.
 const BATCH_RECORDS: usize = 10_000;
 
 /// The content of a snapshot.
@@ -63,7 +62,7 @@ pub enum SnapshotError {
 }
 
 impl Snapshot {
-    /// The file's content. Batches are numbered from 0 and carry the snapshot's epoch.
+    /// Serializes the snapshot. Batch offsets start at 0, and all batches carry `epoch`.
     pub fn to_bytes(&self, epoch: i32, now_ms: i64) -> Result<Vec<u8>, RaftRecordError> {
         let mut header = vec![RaftRecord::SnapshotHeader { last_contained_log_timestamp_ms: self.last_contained_log_timestamp_ms }];
         if let (Some(voters), true) = (&self.voters, self.kraft_version > 0) {
@@ -89,7 +88,7 @@ impl Snapshot {
         Ok(bytes)
     }
 
-    /// Reads a whole file.
+    /// Parses a complete snapshot file.
     pub fn parse(bytes: &Bytes) -> Result<Snapshot, SnapshotError> {
         let mut snapshot = Snapshot::default();
         let (mut has_header, mut has_footer) = (false, false);
@@ -149,7 +148,7 @@ impl Default for SnapshotPolicy {
 pub struct StoredSnapshot {
     pub id: SnapshotId,
     pub size_bytes: u64,
-    /// The time of the last record in it, in milliseconds.
+    /// The timestamp of the snapshot's last record, in milliseconds.
     pub last_timestamp_ms: i64,
 }
 
@@ -159,7 +158,7 @@ impl SnapshotPolicy {
         new_bytes > 0 && (new_bytes >= self.max_new_record_bytes || (self.max_interval_ms > 0 && since_last_ms >= self.max_interval_ms))
     }
 
-    /// Returns whether retention deletes the first (oldest) snapshot. The only one is kept.
+    /// Returns whether the oldest snapshot exceeds retention. At least one snapshot is always kept.
     pub fn is_surplus(&self, snapshots: &[StoredSnapshot], log_bytes: u64, now_ms: i64) -> bool {
         let [oldest, _, ..] = snapshots else { return false };
         let total = log_bytes + snapshots.iter().map(|snapshot| snapshot.size_bytes).sum::<u64>();
@@ -208,7 +207,7 @@ mod tests {
     fn written_bytes_match_kafka() {
         let golden = Snapshot::parse(&decode_hex(GOLDEN)).expect("parsed");
         let written = golden.to_bytes(0, 0x01a2_05ab_7914).expect("written");
-        // The footer was written 6 ms later; up to it all bytes agree.
+        // Compare only the bytes before the footer, whose timestamp is 6 ms later.
         assert_eq!(written[..166], decode_hex(GOLDEN)[..166]);
         assert_eq!(written.len(), decode_hex(GOLDEN).len());
     }

@@ -8,9 +8,9 @@ use super::voters::ReplicaKey;
 /// A replica's state in its epoch.
 #[derive(Debug, Clone, PartialEq)]
 pub enum EpochState {
-    /// Looks for the leader; a voter stands for election if it finds none in time.
+    /// Has no leader. A voter starts an election if it discovers no leader before the timeout.
     Unattached {
-        /// Known from before a restart, but not heard from since.
+        /// The leader persisted before a restart, with which there has been no contact since.
         leader_id: Option<i32>,
         voted: Option<ReplicaKey>,
         election_deadline_ms: u64,

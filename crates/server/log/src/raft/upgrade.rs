@@ -1,8 +1,8 @@
 //! The upgrade of kraft.version from 0 to 1, which moves the voters from the configuration into the
 //! log (KIP-853, KAFKA-16538).
 //!
-//! The configuration does not name directories, so each voter reports its own to every new leader.
-//! The upgrade is one control batch with the level and the reported voters. Like any change of the
+//! The configuration has no directory ids, so each voter reports its id to every new leader. The
+//! upgrade is one control batch with the level and the reported voters. Like any change of the
 //! voters, it takes effect when appended, and truncation reverts it.
 //!
 //! Invariant: the same nodes vote before and after, so all majorities overlap. Sources: Kafka's
@@ -16,7 +16,7 @@ use super::reconfiguration::VoterChangeRefusal;
 use super::state::EpochState;
 use super::voters::{KRAFT_VERSIONS, Voter, VoterSet};
 
-/// The level from which the voters are in the log.
+/// The first kraft.version that stores the voter set in the log.
 const DYNAMIC_QUORUM_VERSION: i16 = 1;
 
 impl Engine {
@@ -31,7 +31,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Returns the voters that an upgrade would write now, or why there can be none.
+    /// Returns the voter set that an upgrade would write, or the reason it is not possible.
     #[doc(hidden)]
     pub fn upgraded_voters(&self) -> Result<VoterSet, String> {
         let EpochState::Leader(leadership) = &self.state else { return Err("This controller does not lead the quorum.".to_owned()) };
@@ -49,7 +49,8 @@ impl Engine {
             match voter {
                 Some(voter) => {
                     check_kraft_version_support(&voter)?;
-                    // The only voter corrects its own address at each start.
+                    // Skip the check for a single voter, which updates its address at every
+                    // startup.
                     if !self.is_only_voter() {
                         check_address(&voter, configured, &upgraded)?;
                     }
@@ -83,7 +84,6 @@ impl Engine {
     }
 }
 
-/// Checks that a voter can work under kraft.version 1.
 fn check_kraft_version_support(voter: &Voter) -> Result<(), String> {
     let (id, (min, max)) = (voter.key.id, voter.kraft_versions);
     if !(min..=max).contains(&DYNAMIC_QUORUM_VERSION) {
@@ -95,7 +95,7 @@ fn check_kraft_version_support(voter: &Voter) -> Result<(), String> {
     Ok(())
 }
 
-/// Checks that the address of `voter` can replace that of `configured`, beside `others`.
+/// Validates the address that `voter` reports against `configured` and the other voters.
 ///
 /// Differs: Kafka accepts any address. A wrong one is unused while the voters are static, but would
 /// break the next election once it is in the log.
@@ -113,7 +113,6 @@ fn check_address(voter: &Voter, configured: &Voter, others: &VoterSet) -> Result
     Ok(())
 }
 
-/// Returns whether `host` always refers to the local machine.
 fn is_local_host(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback() || address.is_unspecified())
 }

@@ -42,7 +42,7 @@ pub struct Voter {
     pub kraft_versions: (i16, i16),
 }
 
-/// The voters at one time, by node.
+/// A set of voters, keyed by node id.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VoterSet {
     voters: BTreeMap<i32, Voter>,
@@ -53,7 +53,7 @@ impl VoterSet {
         VoterSet { voters: voters.into_iter().map(|voter| (voter.key.id, voter)).collect() }
     }
 
-    /// Adds a voter, or replaces the one with its node's ID.
+    /// Adds a voter, replacing any voter with the same node id.
     pub fn insert(&mut self, voter: Voter) {
         self.voters.insert(voter.key.id, voter);
     }
@@ -172,12 +172,12 @@ impl VoterHistory {
         (kraft_version, self.sets.range(..=offset).next_back().map(|(_, voters)| voters))
     }
 
-    /// Returns the voters now, and the offset of the record that set them.
+    /// Returns the current voter set and the offset of its record.
     pub fn latest_entry(&self) -> Option<(i64, &VoterSet)> {
         self.sets.last_key_value().map(|(&offset, voters)| (offset, voters))
     }
 
-    /// The voters now.
+    /// Returns the current voter set.
     pub fn latest(&self) -> Option<&VoterSet> {
         self.sets.last_key_value().map(|(_, voters)| voters)
     }
@@ -187,7 +187,7 @@ impl VoterHistory {
         self.sets.last_key_value().is_some_and(|(&offset, _)| offset >= 0)
     }
 
-    /// The kraft.version now.
+    /// Returns the current kraft.version.
     pub fn kraft_version(&self) -> i16 {
         self.kraft_versions.last_key_value().map_or(0, |(_, &version)| version)
     }

@@ -1,7 +1,7 @@
-//! The blocks of one file that its disk cannot read: bad sectors, or on btrfs and ZFS any corruption.
+//! Tracks a file's unreadable blocks: bad sectors, or any corruption on btrfs and ZFS.
 //!
-//! They are remembered, because a failing read can take seconds, and so that all readers of the file
-//! agree on what is readable even if the errors come and go.
+//! Bad blocks are cached because a failing read can take seconds, and so that all readers see the
+//! same result even if errors are intermittent.
 
 use std::ops::Range;
 use std::path::Path;
@@ -10,7 +10,7 @@ use std::sync::{MutexGuard, OnceLock};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
 
-/// The unit in which reads fail, and to which those that bypass the page cache must be aligned.
+/// The disk block size: the granularity of read errors and the alignment for direct I/O.
 pub(super) const BLOCK_BYTES: usize = 4096;
 const BLOCK_BYTES_U64: u64 = BLOCK_BYTES as u64;
 
@@ -24,7 +24,6 @@ pub(super) fn block_at(position: u64) -> Range<u64> {
     start..start + BLOCK_BYTES_U64
 }
 
-/// Splits `bytes` at the boundaries of blocks.
 pub(super) fn split_into_blocks(bytes: Range<u64>) -> impl Iterator<Item = Range<u64>> {
     let starts = (block_at(bytes.start).start..bytes.end).step_by(BLOCK_BYTES);
     starts.map(move |start| start.max(bytes.start)..(start + BLOCK_BYTES_U64).min(bytes.end))
@@ -34,7 +33,7 @@ pub(super) fn ranges_overlap(a: &Range<u64>, b: &Range<u64>) -> bool {
     a.start < b.end && b.start < a.end
 }
 
-/// Returns what to do about a bad block in a segment in `dir`, while the broker is stopped.
+/// Returns instructions for the offline repair of a bad block in a segment in `dir`.
 pub(super) fn repair_advice(dir: &Path, topic_partition: &TopicPartition) -> String {
     format!(
         "If another replica has {topic_partition}, wait until it is the leader, then delete {} and start this broker, which copies \
@@ -45,7 +44,7 @@ pub(super) fn repair_advice(dir: &Path, topic_partition: &TopicPartition) -> Str
 }
 
 impl BadBlocks {
-    /// Returns `None`, without a lock, for a file that never had a bad block.
+    /// Locks the ranges, or returns `None` if the file has never had a bad block.
     fn ranges(&self) -> Option<MutexGuard<'_, Vec<Range<u64>>>> {
         self.0.get().map(|ranges| ranges.lock())
     }
@@ -62,8 +61,8 @@ impl BadBlocks {
         self.ranges()?.iter().find(|range| ranges_overlap(range, &bytes)).cloned()
     }
 
-    /// Adds the block that holds `position`, and returns the range that it is now part of. A long
-    /// range grows by a quarter at a time, so that a file that is unreadable throughout costs few reads.
+    /// Marks the block at `position` as bad and returns the merged range. Long ranges grow by 25%
+    /// at a time, which limits the failed reads of a completely unreadable file.
     pub(super) fn add(&self, position: u64) -> Range<u64> {
         let mut ranges = self.0.get_or_init(Box::default).lock();
         let mut added = block_at(position);

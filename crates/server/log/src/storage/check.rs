@@ -5,9 +5,9 @@
 //! checkpoints and topic ids. A finding says what recovery would do about it, and what that would
 //! lose.
 //!
-//! Fields without a checksum are compared with their neighbours: base offsets and leader epochs
-//! must increase, and the epochs must match their file. A batch at the end of a log whose base
-//! offset became larger therefore goes unnoticed, unless an index names it.
+//! Base offsets and leader epochs are not covered by the CRC, so they are checked for monotonicity
+//! and against the epoch checkpoint. A corrupted, too high base offset in the last batch is
+//! therefore detected only if an index entry refers to that batch.
 //!
 //! Invariant: memory is limited to the largest batch, the open transactions, and the aborted
 //! transactions of one segment.
@@ -72,13 +72,13 @@ pub enum Repair {
         last_offset: Option<i64>,
         bytes: u64,
     },
-    /// A broker renames the directory to `…-stray`, because the cluster does not have this replica.
+    /// The replica is not in the cluster metadata, so a broker renames its directory to `…-stray`.
     SetAside,
-    /// Nothing: recovery does not look at this, or cannot help.
+    /// Recovery does not detect this problem or cannot fix it.
     None,
 }
 
-/// How much was checked.
+/// Counters for the amount of data checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub logs: u64,
@@ -97,7 +97,7 @@ pub struct CheckedLog {
     pub log_start_offset: i64,
     /// The offset after the last whole and valid batch.
     pub end_offset: i64,
-    /// The number of findings that recovery would repair.
+    /// The number of findings that recovery can repair.
     pub repairable: usize,
     /// The first gap in the offsets, and the number of gaps.
     pub gap: Option<(Gap, u64)>,
@@ -105,7 +105,7 @@ pub struct CheckedLog {
     pub high_watermark: i64,
     /// The log was compacted, so offsets may be missing.
     pub was_compacted: bool,
-    /// If the log was compacted, this was done below this offset only.
+    /// The upper bound of the offsets that may have been compacted.
     pub compacted_to: i64,
     /// The leader epoch file must be rewritten.
     bad_epochs: bool,
@@ -115,7 +115,7 @@ pub struct CheckedLog {
     checkpointed_start: i64,
     /// Recovery would truncate the log at `end_offset`.
     is_damaged: bool,
-    /// The disk cannot read the batches at `end_offset`, so where the log ends is unknown.
+    /// The batches at `end_offset` are unreadable, so the true log end is unknown.
     is_unreadable: bool,
 }
 
@@ -138,8 +138,7 @@ pub struct Checker<'a> {
     /// The repairable findings of the current log.
     repairable: usize,
     pub logs: Vec<CheckedLog>,
-    /// Checkpoints, with the partitions in them that have no directory. If the topic was deleted,
-    /// this is normal.
+    /// Checkpoint entries whose partition has no directory, which is normal for a deleted topic.
     pub without_log: Vec<(PathBuf, TopicPartition)>,
     topic_ids: BTreeMap<String, (Uuid, PathBuf)>,
 }
@@ -147,7 +146,6 @@ pub struct Checker<'a> {
 /// The state accumulated while scanning one log.
 #[derive(Default)]
 struct LogScan {
-    /// The base offset of the log's first segment.
     first_base: i64,
     log_start_offset: i64,
     next_offset: i64,
@@ -160,7 +158,7 @@ struct LogScan {
     gap: Option<Gap>,
     gaps: u64,
     unsynced_tail: UnsyncedTail,
-    /// The log holds a format that this build cannot read, so nothing can be concluded or repaired.
+    /// The log uses an unsupported format, so it cannot be checked or repaired.
     is_foreign: bool,
 }
 
@@ -302,7 +300,7 @@ impl<'a> Checker<'a> {
         let is_metadata = dir.file_name().is_some_and(|name| name == CLUSTER_METADATA_DIR);
         self.check_topic_id(dir, &topic_partition, is_metadata);
         let (mut bases, mut producer_snapshots, mut indexes) = (Vec::new(), Vec::new(), Vec::new());
-        // The offsets of the metadata log's snapshots. That log begins at the oldest.
+        // The metadata log starts at its oldest snapshot, so collect the snapshot offsets.
         let mut metadata_snapshots = Vec::new();
         let files = fs::list(dir)?;
         let unsynced_tail = UnsyncedTail::from_files(&files);
@@ -317,8 +315,8 @@ impl<'a> Checker<'a> {
                 INDEX_SUFFIX | TIME_INDEX_SUFFIX | TXN_INDEX_SUFFIX => indexes.push((base, path)),
                 ".snapshot" => producer_snapshots.push((base, path)),
                 _ if is_metadata && suffix.ends_with(".checkpoint") => metadata_snapshots.push(base),
-                // Files that end in ".deleted" are normal: a broker removes them a minute after it renamed
-                // them, or at its next start.
+                // Do not report ".deleted" files: a broker removes them after a minute or at
+                // startup.
                 _ if suffix.ends_with(".cleaned") => {
                     self.found(&path, None, "left over from a compaction", Repair::Lossless("it is removed"));
                 }
@@ -446,7 +444,7 @@ impl<'a> Checker<'a> {
                 Ok(None) => break Some((position, format!("{} bytes at the end are not a whole batch", log.size_bytes() - position))),
                 Err(InspectError::Storage(error)) => return Err(error),
                 Err(InspectError::Batch { source: BatchError::OldMagic { magic, .. }, .. }) => {
-                    // Recovery must leave data alone that is intact but unreadable for this build.
+                    // Intact data in an unsupported format must not be truncated.
                     let problem =
                         format!("messages of format {magic}, from before Kafka 0.11: this build reads neither them nor what follows");
                     self.found(&path, position, problem, Repair::None);
@@ -492,8 +490,7 @@ impl<'a> Checker<'a> {
         let size = log.size_bytes();
         for (suffix, problem) in [(INDEX_SUFFIX, offset_index.problem(size)), (TIME_INDEX_SUFFIX, time_index.problem())] {
             let path = segment_path(dir, base, suffix, "");
-            // A kill or a full disk can leave a segment without batches and without indexes, and it
-            // needs none.
+            // Ignore missing indexes of an empty segment, as left by a crash or a full disk.
             if let Some((position, problem)) = problem.filter(|_| size > 0 || fs::exists(&path)) {
                 self.found(&path, position, problem, Repair::Lossless(is_wrong));
             }
@@ -510,8 +507,7 @@ impl<'a> Checker<'a> {
         Ok(true)
     }
 
-    /// Returns why the records of a batch with a valid checksum cannot be read, or None if they
-    /// can.
+    /// Decodes the records of a batch with a valid CRC, and returns the error, if any.
     fn check_records(&mut self, view: &BatchView<'_>) -> Option<String> {
         let header = view.header();
         let mut last = header.base_offset - 1;
@@ -529,8 +525,7 @@ impl<'a> Checker<'a> {
         None
     }
 
-    /// Compares the leader epoch file with the batches from the log start offset on. Returns
-    /// whether the file is wrong.
+    /// Returns whether the leader epoch checkpoint disagrees with the batches after the log start.
     fn check_epochs(&mut self, dir: &Path, walk: &LogScan, log_start_offset: i64) -> bool {
         let path = dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
         let repair = Repair::Lossless("it is rebuilt from the log");
@@ -547,7 +542,7 @@ impl<'a> Checker<'a> {
         } else if let Some((epoch, start)) = entries.iter().find(|(_, start)| *start > walk.next_offset) {
             Some(format!("epoch {epoch} begins at offset {start}, but the log ends at {}", walk.next_offset))
         } else {
-            // Deleted records have no epochs any more, though a segment may still hold them.
+            // Records below the log start offset may still be on disk, but have no epoch entries.
             let known = |offset| entries.iter().rev().find(|(_, from)| *from <= offset).map(|(epoch, _)| *epoch);
             let live = walk.epochs.iter().filter(|run| run.last_offset >= log_start_offset && run.epoch != -1);
             let ends = live.flat_map(|run| [(run.start_offset.max(log_start_offset), run.epoch), (run.last_offset, run.epoch)]);
@@ -567,7 +562,7 @@ impl<'a> Checker<'a> {
 impl LogScan {
     /// Returns the entries of the epoch file that begin before the first segment, if they are in order.
     fn remote_epochs(&self, dir: &Path) -> Vec<(i32, i64)> {
-        // The check has reported a file that cannot be read.
+        // Ignore read errors, which the check has already reported.
         let mut epochs = checkpoint::read_epochs(&dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT)).unwrap_or_default();
         epochs.retain(|&(_, start)| start < self.first_base);
         let rises = epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1);
@@ -575,7 +570,7 @@ impl LogScan {
         if rises && fits { epochs } else { Vec::new() }
     }
 
-    /// Notes a gap if the next batch, which begins at `offset`, does not follow the last one.
+    /// Records a gap if the batch at `offset` is not contiguous with the previous batch.
     fn record_gap_before(&mut self, offset: i64, path: &Path, position: u64) {
         if offset > self.next_offset {
             let (first_offset, last_offset) = (self.next_offset, offset - 1);
@@ -585,8 +580,7 @@ impl LogScan {
         }
     }
 
-    /// Notes the batch's epoch. Returns the problem if the epoch is lower than that of the batch
-    /// before.
+    /// Records the batch's leader epoch. Returns an error message if the epoch decreased.
     fn track_epoch(&mut self, header: &BatchHeader) -> Option<String> {
         let (epoch, last_offset) = (header.partition_leader_epoch, header.last_offset());
         match self.epochs.last_mut() {
@@ -634,8 +628,7 @@ fn find_batch_problem(batches: &mut LogBatches<'_>, batch: &LogBatch, base: i64,
     Ok(None)
 }
 
-/// Returns the last offset that a readable header names, in the rest of the segment and in the
-/// segments after it.
+/// Returns the last offset in any readable batch header from here to the end of the log.
 fn last_readable_offset(dir: &Path, batches: &mut LogBatches<'_>, later: &[i64]) -> Result<Option<i64>, StorageError> {
     fn last(batches: &mut LogBatches<'_>) -> Option<i64> {
         let mut last = None;

@@ -1,4 +1,4 @@
-//! The text files that hold offsets. Sources: `CheckpointFile`, `OffsetCheckpointFile`,
+//! Checkpoint file formats. Sources: `CheckpointFile`, `OffsetCheckpointFile`,
 //! `LeaderEpochCheckpointFile`.
 //!
 //! The first line is the version `0`, the second the number of entries, then each entry has a line.

@@ -17,7 +17,7 @@ pub struct Chores {
     deletion_due_ms: AtomicU64,
     high_watermark_moved: AtomicBool,
     has_padding: AtomicBool,
-    /// The number of changes of the logs' configs.
+    /// A counter that is incremented whenever a log's config changes.
     config_changes: AtomicU64,
     /// The partitions with rolled but unsynced segments, and the flush task's waker.
     rolled: Mutex<(BTreeSet<TopicPartition>, Option<Waker>)>,
@@ -39,7 +39,7 @@ impl Default for Chores {
 }
 
 fn set_flag(flag: &AtomicBool) {
-    // The flag is usually set already, and a read leaves the cache line shared.
+    // Check before writing to avoid cache line contention, since the flag is usually set.
     if !flag.load(Ordering::Acquire) {
         flag.store(true, Ordering::Release);
     }
@@ -50,8 +50,8 @@ impl Chores {
         self.deletion_due_ms.fetch_min(due_ms, Ordering::AcqRel);
     }
 
-    /// Returns whether files may be unlinked now, and resets the time. The caller notes again the
-    /// files that must still wait.
+    /// Returns whether a file deletion is due, and clears the deadline. The caller must reschedule
+    /// files that are not due yet.
     pub(super) fn take_due_deletion(&self, now_ms: u64) -> bool {
         let is_due = self.deletion_due_ms.load(Ordering::Acquire) <= now_ms;
         if is_due {
@@ -60,7 +60,7 @@ impl Chores {
         is_due
     }
 
-    /// Notes that the checkpoint of high watermarks is out of date.
+    /// Marks the high watermark checkpoint as stale.
     pub(super) fn note_high_watermark(&self) {
         set_flag(&self.high_watermark_moved);
     }
@@ -69,7 +69,7 @@ impl Chores {
         self.high_watermark_moved.swap(false, Ordering::AcqRel)
     }
 
-    /// Notes that a log has a finished segment to sync.
+    /// Queues a partition whose rolled segment needs a sync.
     pub(super) fn mark_rolled(&self, topic_partition: &TopicPartition) {
         let waker = {
             let (partitions, waker) = &mut *self.rolled.lock();
@@ -106,13 +106,12 @@ impl Chores {
         std::mem::take(&mut *self.shortened.lock())
     }
 
-    /// Notes that a file has padding after its last batch.
+    /// Flags that a segment has padding to trim.
     pub(super) fn mark_padded(&self) {
         set_flag(&self.has_padding);
     }
 
-    /// Returns whether the flag was set, and clears it. The caller sets it again if padding
-    /// remains.
+    /// Returns and clears the padding flag. The caller sets it again if padding remains.
     pub(super) fn take_padding_flag(&self) -> bool {
         self.has_padding.swap(false, Ordering::AcqRel)
     }

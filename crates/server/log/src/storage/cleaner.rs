@@ -86,7 +86,6 @@ impl Default for CleanerConfig {
     }
 }
 
-/// Why a round did not finish.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CleanError {
     #[error(transparent)]
@@ -106,7 +105,7 @@ pub(super) struct CompactionResult {
     pub(super) counts: Counts,
     /// The number of bytes read to find the keys.
     pub(super) map_bytes_read: u64,
-    /// How full the map was, from 0 to 1.
+    /// The offset map's utilization, from 0 to 1.
     pub(super) buffer_utilization: f64,
 }
 
@@ -123,7 +122,7 @@ impl Cleaner<'_> {
     /// Cleans a log in one round. The caller holds [`state::Running`].
     pub(super) fn clean(&self, log: &Log, cleanable: &Cleanable) -> Result<CompactionResult, CleanError> {
         match self.run(log, cleanable) {
-            // A segment that was truncated or deleted during the read looks torn.
+            // Read errors are expected if the segment was truncated or deleted concurrently.
             Err(_) if self.is_aborted(log) => Err(CleanError::Aborted),
             result => result,
         }
@@ -145,8 +144,7 @@ impl Cleaner<'_> {
         if map.latest_offset() < cleanable.first_dirty_offset {
             return Ok(round);
         }
-        // The records and markers that justify removals may lie in segments that are not synced
-        // yet.
+        // Flush first: a record may be removed only once its replacement or abort is durable.
         log.flush()?;
         let config = log.config();
         let mut survivors = CompactionFilter {
@@ -175,8 +173,7 @@ impl Cleaner<'_> {
         self.stopping.load(Ordering::Acquire) || log.cleaning().is_aborted()
     }
 
-    /// Called after each `bytes` of work: waits for the I/O budget, and fails if the cleaning must
-    /// stop.
+    /// Throttles after `bytes` of I/O. Fails if the cleaning has been aborted.
     fn pause(&self, log: &Log, bytes: usize) -> Result<(), CleanError> {
         let wait_ms = self.throttle.observe(bytes as u64, self.config.io_max_bytes_per_second, self.clock.monotonic_ms());
         if wait_ms > 0 && !self.is_aborted(log) {
@@ -185,8 +182,7 @@ impl Cleaner<'_> {
         if self.is_aborted(log) { Err(CleanError::Aborted) } else { Ok(()) }
     }
 
-    /// Fails if the segment is damaged. Its batches are about to justify removals, or to be rewritten
-    /// with new checksums.
+    /// Fails if the segment is corrupt, so that bad data never replaces records or gets a new CRC.
     fn verify(&self, log: &Log, segment: &Segment) -> Result<(), CleanError> {
         let mut at = segment.start();
         while at.position < segment.size_bytes() && !segment.is_damaged() {
@@ -200,7 +196,7 @@ impl Cleaner<'_> {
         segment.damage().pop().map_or(Ok(()), |damage| Err(StorageError::from(damage).into()))
     }
 
-    /// Calls `visit` with each batch in `[from, to)`. Fails if anything else is there.
+    /// Calls `visit` for each batch in `[from, to)`. Fails on bytes that are not a valid batch.
     fn visit(
         &self,
         log: &Log,
@@ -221,7 +217,7 @@ impl Cleaner<'_> {
         })
     }
 
-    /// Reads the keys of the dirty part, as many as fit into the map.
+    /// Builds the offset map from the dirty section of the log, until the map is full.
     fn read_keys(
         &self,
         log: &Log,
@@ -246,8 +242,8 @@ impl Cleaner<'_> {
                     if header.is_control() {
                         transactions.is_discardable_marker(batch);
                     } else if !transactions.is_aborted(header) {
-                        // Differs: a batch is taken completely or not at all, and the first one
-                        // always, so that every round makes progress.
+                        // Differs: only whole batches are mapped, and at least one, to guarantee
+                        // progress.
                         if !map.is_empty() && map.would_overflow(usize::try_from(header.record_count).unwrap_or(0)) {
                             is_full = true;
                             return Ok(false);
@@ -273,7 +269,7 @@ impl Cleaner<'_> {
         Ok(map)
     }
 
-    /// Rewrites neighbouring segments as one.
+    /// Compacts a group of adjacent segments into one segment.
     fn clean_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut CompactionFilter<'_>, truncations: u64) -> Result<(), CleanError> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(()) };
         let (dir, base_offset) = (log.dir(), first.base_offset());
@@ -293,15 +289,14 @@ impl Cleaner<'_> {
         match written {
             Ok(true) => Ok(()),
             Ok(false) => Err(self.abandon_cleaned_segment(&dir, base_offset, CleanError::Aborted)),
-            // A failed file operation has taken the directory offline; loading it removes the
-            // leftovers.
+            // The I/O error took the directory offline. The next startup removes temporary files.
             Err(CleanError::Storage(error)) if !error.is_full() && !self.is_aborted(log) => Err(CleanError::Storage(error)),
             Err(error) => Err(self.abandon_cleaned_segment(&dir, base_offset, error)),
         }
     }
 
     fn abandon_cleaned_segment(&self, dir: &std::path::Path, base_offset: i64, error: CleanError) -> CleanError {
-        // If this fails, the directory is gone, and the leftovers with it.
+        // A failure here means that the whole directory is already gone.
         let _ = remove_leftover_files(dir, base_offset);
         error
     }

@@ -4,8 +4,7 @@
 pub use ottla_wire::protocol::batch::TimestampType;
 use ottla_wire::protocol::compression::Compression;
 
-/// `cleanup.policy`: how a topic's data is limited. Both may be set; with neither (an empty policy)
-/// all data is kept.
+/// `cleanup.policy`: delete, compact or both. An empty policy retains all data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanupPolicy {
     pub compact: bool,

@@ -12,7 +12,7 @@
 //! failed disk is detected by its failing writes.
 //! Invariant: corrupt bytes are quarantined before they are replaced.
 //!
-//! Damage is known in memory only. After a restart the same checks find it again.
+//! Corrupt ranges are tracked only in memory, and are detected again after a restart.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ use super::fs;
 
 pub mod report;
 
-/// The damage that this process has found in any file.
+/// Process-wide corruption statistics.
 static DAMAGE_STATS: LazyLock<watch::Sender<DamageStats>> = LazyLock::new(watch::Sender::default);
 
 #[derive(Default)]
@@ -44,14 +44,14 @@ pub fn subscribe_to_damage() -> watch::Receiver<DamageStats> {
     DAMAGE_STATS.subscribe()
 }
 
-/// Logs and counts corruption for `ottla health`. `what` follows the path and position.
+/// Logs corruption and counts it for `ottla health`. `what` describes the problem.
 pub fn report_damage(path: &Path, position: u64, what: std::fmt::Arguments<'_>) {
     let text = format!("{} is damaged at byte {position} {what}", path.display());
     tracing::error!("{text}");
     DAMAGE_STATS.send_modify(|found| *found = DamageStats { count: found.count + 1, latest: Some((SystemClock::new().now_ms(), text)) });
 }
 
-/// The remaining calls of [`tick_verification_window`] during which reads also verify recently written bytes.
+/// A countdown in [`tick_verification_window`] calls. While nonzero, reads verify recent writes.
 static VERIFY_RECENT_WRITES_TICKS: AtomicU8 = AtomicU8::new(0);
 
 /// Temporarily makes reads verify recently written bytes too. Called when a sender finds a file too
@@ -60,7 +60,7 @@ pub fn start_verifying_recent_writes() {
     VERIFY_RECENT_WRITES_TICKS.store(2, Ordering::Relaxed);
 }
 
-/// Called with `Log::tick_verification_window`.
+/// Counts down the process-wide window in which reads verify recent writes.
 pub fn tick_verification_window() {
     let _ = VERIFY_RECENT_WRITES_TICKS.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |calls| calls.checked_sub(1));
 }
@@ -85,9 +85,9 @@ pub struct Damage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum TaintedState {
     Nothing,
-    /// The indexes or the state of the producers.
+    /// The indexes or the producer state are unreliable.
     State,
-    /// The transaction index too, so nobody knows which records before it were aborted.
+    /// The transaction index is unreliable too, so it is unknown which earlier records are aborted.
     AbortedTransactions,
 }
 
@@ -132,7 +132,7 @@ pub(super) fn create_quarantine_dir(dir: &Path, topic_partition: &TopicPartition
     Ok(aside)
 }
 
-/// Returns `path`, with a number after it if something has that name already.
+/// Returns `path`, with a numeric suffix if it already exists.
 pub(super) fn unique_path(path: &Path) -> PathBuf {
     let numbered = (2u64..).map(|n| fs::with_suffix(path, &format!(".{n}")));
     std::iter::once(path.to_owned()).chain(numbered).find(|path| !fs::exists(path)).unwrap_or_default()

@@ -40,10 +40,9 @@ pub(super) struct DirCheckpoints {
 
 #[derive(Debug, Default)]
 struct CheckpointFiles {
-    /// The content of each file that was read or written, sorted by partition. The text is a fifth
-    /// of the size of a map.
+    /// The cached text of each file, sorted by partition. A map would take five times the memory.
     texts: BTreeMap<&'static str, String>,
-    /// The number of changes by single logs.
+    /// Counts per-log updates, so that a periodic write can detect concurrent changes.
     changes: u64,
 }
 
@@ -51,7 +50,7 @@ impl CheckpointFiles {
     fn entry(&mut self, dir: &Path, name: &'static str, topic_partition: &TopicPartition) -> Result<Option<i64>, StorageError> {
         if !self.texts.contains_key(name) {
             let entries = checkpoint::read_offsets_or_none(&dir.join(name))?;
-            // A file without entries may be missing or damaged, so it differs from every text.
+            // The file may be missing or corrupt if it has no entries, so force the next write.
             self.texts.insert(name, if entries.is_empty() { String::new() } else { format_entries(&entries) });
         }
         Ok(find_offset(&self.texts[name], topic_partition))
@@ -63,8 +62,8 @@ impl CheckpointFiles {
         self.write(dir, name, format_entries(&entries))
     }
 
-    /// As [`CheckpointFiles::change`], for a change that must not fail on a full disk. A lost log start offset
-    /// would bring records back, but the other files only save work, so they are removed then.
+    /// Like [`CheckpointFiles::change`], but deletes the file if the disk is full. The log start
+    /// offset checkpoint is never deleted, because deleted records would reappear.
     fn change_or_remove(&mut self, dir: &Path, name: &'static str, change: impl FnOnce(&mut PartitionOffsets)) -> Result<(), StorageError> {
         match self.change(dir, name, change) {
             Err(error) if error.is_full() && name != LOG_START_OFFSET_CHECKPOINT => {
@@ -88,7 +87,7 @@ fn format_entries(entries: &PartitionOffsets) -> String {
     checkpoint::offsets_text(entries.iter().map(|(topic_partition, offset)| (topic_partition, *offset)))
 }
 
-/// Returns a partition's offset in a checkpoint whose lines are sorted, by bisection.
+/// Binary-searches a sorted checkpoint for a partition's offset.
 fn find_offset(text: &str, wanted: &TopicPartition) -> Option<i64> {
     let mut lines = text.splitn(3, '\n').nth(2)?;
     while !lines.is_empty() {
@@ -109,7 +108,6 @@ impl DirCheckpoints {
         self.dir.get_or_init(|| dir.to_owned());
     }
 
-    /// Returns the files for a change by a single log.
     fn lock_files_for_update(&self) -> Option<(&Path, MutexGuard<'_, CheckpointFiles>)> {
         let (dir, mut files) = (self.dir.get()?, self.files.lock());
         files.changes += 1;
@@ -129,7 +127,7 @@ impl DirCheckpoints {
         }
     }
 
-    /// Lowers the partition's entries in these files to `offset`. Writes only those that are higher.
+    /// Caps the partition's entry in each file at `offset`. Unchanged files are not rewritten.
     pub(super) fn lower_offsets(&self, names: &[&'static str], topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         for name in names {
@@ -140,8 +138,8 @@ impl DirCheckpoints {
         Ok(())
     }
 
-    /// Removes the entries that an earlier partition of this name has left. Those of other missing
-    /// partitions go with them, because a node may be about to create thousands.
+    /// Removes stale entries of a deleted partition with this name. Also prunes all other missing
+    /// partitions, to avoid one rewrite each when thousands are created.
     pub(super) fn forget(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
         let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         let stays = |other: &TopicPartition| other != topic_partition && fs::exists(&dir.join(other.to_string()));
@@ -153,7 +151,7 @@ impl DirCheckpoints {
         Ok(())
     }
 
-    /// Gives the partition an entry in one file if it has none, even for the offset 0.
+    /// Adds an entry for the partition to checkpoint `name` if it is missing, even for offset 0.
     pub(super) fn ensure(&self, name: &'static str, topic_partition: &TopicPartition, offset: i64) -> Result<(), StorageError> {
         let Some((dir, mut files)) = self.lock_files_for_update() else { return Ok(()) };
         if files.entry(dir, name, topic_partition)?.is_some() {

@@ -64,7 +64,7 @@ impl DirHealth {
         result
     }
 
-    /// As [`DirHealth::note`], for operations that change nothing if the disk is full.
+    /// Like [`DirHealth::note`], but a full disk does not take the directory offline.
     pub fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         match &result {
             Err(error) if error.is_full() => {
@@ -78,7 +78,7 @@ impl DirHealth {
         result
     }
 
-    /// Notes that an append succeeded.
+    /// Clears the disk-full flag after a successful append.
     pub fn has_space(&self) {
         if self.full.load(Ordering::Relaxed) && self.full.swap(false, Ordering::AcqRel) {
             tracing::info!("there is space on the disk again");
@@ -108,7 +108,7 @@ impl DirHealth {
         self.stall() != StallLevel::None && self.is_online()
     }
 
-    /// Returns the previous stall.
+    /// Sets the stall level and returns the previous level.
     pub(super) fn set_stall(&self, stall: StallLevel) -> StallLevel {
         self.stall.replace(stall)
     }

@@ -1,16 +1,16 @@
-//! The names of partitions' directories that are not in use. Source: `LocalLog.logDirNameWithSuffix`.
+//! Names for deleted, stray and other inactive log directories. Source:
+//! `LocalLog.logDirNameWithSuffix`.
 
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
 pub(super) const STRAY_DIR_SUFFIX: &str = "-stray";
 
-/// Returns a unique name for the directory of a partition that the cluster does not have.
 pub(super) fn stray_dir_name(topic_partition: &TopicPartition) -> String {
     unique_dir_name(topic_partition, STRAY_DIR_SUFFIX)
 }
 
-/// Returns the name of the directory for a partition's damaged bytes, which is always the same.
+/// Returns the deterministic name of a partition's quarantine directory.
 pub(super) fn quarantine_dir_name(topic_partition: &TopicPartition) -> String {
     format_dir_name(topic_partition, &"0".repeat(32), STRAY_DIR_SUFFIX)
 }

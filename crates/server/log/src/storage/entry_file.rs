@@ -24,7 +24,6 @@ use super::open_files::LazyFile;
 
 /// The number of entries that stay in memory after they were written.
 const CACHED_ENTRIES: usize = 256;
-/// The number of unwritten entries that triggers a write.
 const WRITE_THRESHOLD_ENTRIES: usize = 512;
 
 pub(super) struct EntryFile<const SIZE: usize> {
@@ -36,7 +35,7 @@ pub(super) struct EntryFile<const SIZE: usize> {
     /// Entries `[cached_from, len)` are in `cache`; `cached_from <= written`.
     cached_from: usize,
     cache: Vec<[u8; SIZE]>,
-    /// Found by [`EntryFile::readable_entry`].
+    /// The unreadable blocks detected by [`EntryFile::readable_entry`].
     bad_blocks: BadBlocks,
 }
 
@@ -116,8 +115,8 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         Ok(entry)
     }
 
-    /// Returns entry `n`, or if the disk cannot read it, the last readable one before it, or else zeroes.
-    /// It is for indexes whose entries only say where a search begins.
+    /// Returns entry `n`, falling back to the previous readable entry or to zeroes on a bad block.
+    /// This is safe for indexes, whose entries are only starting points for a scan.
     pub(super) fn readable_entry(&mut self, mut n: usize) -> Result<[u8; SIZE], StorageError> {
         loop {
             let bad = match self.bad_blocks_at(n) {
@@ -146,13 +145,13 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         !self.bad_blocks.is_empty()
     }
 
-    /// Reads an entry of each block.
+    /// Probes for bad blocks by reading one entry from each block.
     pub(super) fn find_bad_blocks(&mut self) -> Result<(), StorageError> {
         let mut entries = (0..self.cached_from).step_by(BLOCK_BYTES / SIZE).chain(self.cached_from.checked_sub(1));
         entries.try_for_each(|n| self.readable_entry(n).map(drop))
     }
 
-    /// Returns all entries, as the file has them once they are written.
+    /// Returns all entries in their on-disk format, including unwritten entries.
     pub(super) fn bytes(&self) -> Result<Vec<u8>, StorageError> {
         let mut bytes = vec![0; self.cached_from * SIZE];
         if !bytes.is_empty() && fs::read_at(&*self.file.open()?, self.path(), &mut bytes, 0)? < self.cached_from * SIZE {
@@ -189,7 +188,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         }
     }
 
-    /// Keeps the first `len` entries, without unreadable ones at their end.
+    /// Truncates to `len` entries, and also drops trailing unreadable entries.
     pub(super) fn truncate(&mut self, mut len: usize) -> Result<(), StorageError> {
         while len > 0 && self.bad_blocks_at(len - 1).is_some() {
             len -= 1;

@@ -4,10 +4,10 @@
 //! Invariant: a new epoch is durable before one of its records is acknowledged; the log ensures
 //! this ([`LeaderEpochs::pending_checkpoint`]).
 //!
-//! Entries that truncation removed may come back after a crash; loading removes them again. An
-//! entry that begins at the end of the loaded log is removed from the file only when the next
-//! record is appended. Apache Kafka notes an epoch for every partition that it leads, with or
-//! without records, so removing them at once would rewrite that many files at each start.
+//! Truncated entries may reappear after a crash, so loading removes them again. An entry that
+//! starts at the log end is removed from the file only on the next append. Apache Kafka writes such
+//! an entry for every idle partition it leads, so eager removal would rewrite many files at
+//! startup.
 
 use std::path::{Path, PathBuf};
 
@@ -21,7 +21,7 @@ pub(super) struct LeaderEpochs {
     path: PathBuf,
     /// `(epoch, start offset)`.
     entries: Vec<(i32, i64)>,
-    /// The file lacks an entry.
+    /// Whether there are entries that have not been written to the checkpoint file.
     is_unwritten: bool,
     /// The file has entries that begin where the log ended when it was loaded. They must be gone
     /// before records are appended there, or the records would be attributed to those epochs.
@@ -51,7 +51,7 @@ impl LeaderEpochs {
         LeaderEpochs { path: self.path.clone(), entries: Vec::new(), is_unwritten: false, has_stale_entries: false }
     }
 
-    /// Adds the entries of `earlier` that begin before the first one here.
+    /// Prepends the entries of `earlier` that start before this cache's first entry.
     pub(super) fn prepend(&mut self, mut earlier: LeaderEpochs) {
         earlier.remove_epochs_from(self.earliest().map_or(i64::MAX, |(_, start)| start));
         if !earlier.entries.is_empty() {
@@ -103,25 +103,25 @@ impl LeaderEpochs {
         true
     }
 
-    /// Notes that `epoch` begins at `start_offset`, or continues there.
+    /// Records that `epoch` starts at `start_offset`, unless it is already the current epoch.
     pub(super) fn assign(&mut self, epoch: i32, start_offset: i64) {
         self.is_unwritten |= epoch >= 0 && start_offset >= 0 && self.insert(epoch, start_offset) || self.has_stale_entries;
     }
 
-    /// As [`LeaderEpochs::assign`], but ignores an epoch that is not later than all before it. Used
-    /// for batches that are read in order.
+    /// Like [`LeaderEpochs::assign`], but ignores non-increasing epochs. Used when scanning
+    /// batches.
     pub(super) fn assign_if_later(&mut self, epoch: i32, start_offset: i64) {
         if self.latest().is_none_or(|(latest, _)| epoch > latest) {
             self.assign(epoch, start_offset);
         }
     }
 
-    /// Returns the file's path and new content if the file lacks an entry.
+    /// Returns the checkpoint's path and new content if there are unwritten entries.
     pub(super) fn pending_checkpoint(&self) -> Option<(PathBuf, Vec<u8>)> {
         self.is_unwritten.then(|| (self.path.clone(), checkpoint::epochs_text(&self.entries).into_bytes()))
     }
 
-    /// Notes that the file holds the content from [`LeaderEpochs::pending_checkpoint`].
+    /// Marks the content from [`LeaderEpochs::pending_checkpoint`] as written.
     pub(super) fn written(&mut self) {
         (self.is_unwritten, self.has_stale_entries) = (false, false);
     }
@@ -164,7 +164,7 @@ impl LeaderEpochs {
         Ok(())
     }
 
-    /// Removes the epochs that begin at or after `end_offset`. Returns whether there were any.
+    /// Removes the epochs that start at or after `end_offset`. Returns true if any were removed.
     fn remove_epochs_from(&mut self, end_offset: i64) -> bool {
         let kept = self.entries.partition_point(|&(_, start)| start < end_offset);
         let drops = kept < self.entries.len();
@@ -182,12 +182,11 @@ impl LeaderEpochs {
         self.entries.drain(..begun - 1);
         self.entries[0].1 = start_offset;
         self.is_unwritten = true;
-        // The write may fail on a full disk, because deleting records must work there. Loading
-        // removes the same entries again.
+        // Deleting records must work on a full disk, so tolerate that. Loading prunes again.
         self.write_if_dirty()
     }
 
-    /// Writes the file if it lacks an entry, and ignores a full disk.
+    /// Writes the checkpoint if there are unwritten entries. Ignores disk-full errors.
     pub(super) fn write_if_dirty(&mut self) -> Result<(), StorageError> {
         match self.is_unwritten.then(|| self.write()) {
             Some(Err(error)) if !error.is_full() => Err(error),

@@ -12,8 +12,7 @@ use rustix::io::Errno;
 #[error("{path}: {reason}", path = path.display())]
 pub struct StorageError {
     pub path: PathBuf,
-    /// Not called `source`, because the text above already contains it, and a printed chain of
-    /// causes would repeat it.
+    /// The I/O error. Not named `source`, because error chains would then print it twice.
     pub reason: Arc<std::io::Error>,
 }
 
@@ -36,8 +35,8 @@ impl StorageError {
         self.reason.get_ref().is_some_and(|reason| reason.is::<CorruptionReason>())
     }
 
-    /// Returns whether this error of a read is one that a single bad block causes. Whether the whole
-    /// disk has failed shows when it is written to.
+    /// Returns whether a single bad block could have caused this read error. A failure of the whole
+    /// disk is detected by writes instead.
     #[doc(hidden)]
     pub fn is_unreadable(&self) -> bool {
         // Direct reads report a medium error as ENODATA, and some file systems a wrong checksum as EBADMSG.
@@ -62,7 +61,7 @@ impl StorageError {
         StorageError::new(self.path, std::io::Error::new(std::io::ErrorKind::InvalidData, CorruptionReason(self.reason.to_string())))
     }
 
-    /// Returns an error that takes the directory offline, whatever this one is.
+    /// Converts any error into a fatal error, which takes the directory offline.
     pub(super) fn to_fatal(&self) -> StorageError {
         StorageError::new(&self.path, std::io::Error::other(self.reason.to_string()))
     }
@@ -72,20 +71,20 @@ impl StorageError {
 #[error("I/O error: the disk cannot read the block at byte {0}")]
 struct BadBlock(u64);
 
-/// The reason of an error for which [`StorageError::is_damage`] holds.
+/// The inner error that makes [`StorageError::is_damage`] return true.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct CorruptionReason(pub(super) String);
 
-/// One record that a produce request must not append. `batch_index` counts the records of the
-/// partition's data from 0.
+/// An invalid record in a produce request. `batch_index` is its zero-based index in the partition's
+/// data.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecordError {
     pub batch_index: i32,
     pub message: String,
 }
 
-/// Why an append was refused. Nothing of it was written.
+/// Why an append was rejected. No records were written.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum AppendError {
     #[error(transparent)]
@@ -128,7 +127,7 @@ pub enum AppendError {
     UnexpectedAppendOffset(String),
 }
 
-/// Why a read was refused.
+/// Why a read failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum ReadError {
     #[error(transparent)]

@@ -43,13 +43,12 @@ fn to_storage_error<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageErro
     move |source| StorageError::new(path, source)
 }
 
-/// As [`to_storage_error`], for a sync. The system reports a lost write only once, and the next sync succeeds
-/// although the data is gone. So even "no space left" must count as a fatal error here.
+/// Like [`to_storage_error`], but always fatal, even for ENOSPC: the OS reports a failed fsync only
+/// once, and a retry succeeds although the data is lost.
 fn to_sync_error<'a>(path: &'a Path) -> impl FnOnce(io::Error) -> StorageError + 'a {
     move |source| StorageError::new(path, io::Error::other(source))
 }
 
-/// As `faults::check`, for a sync.
 fn check_sync_fault(path: &Path) -> Result<(), StorageError> {
     faults::check(path).map_err(|error| to_sync_error(path)(io::Error::other(error.reason)))
 }
@@ -70,13 +69,12 @@ pub fn read_if_exists(path: &Path) -> Result<Option<Vec<u8>>, StorageError> {
     }
 }
 
-/// Runs a read, and once more if it fails as for a bad block.
+/// Runs `read`, and retries once after a bad-block error.
 pub(super) fn with_retry<T>(mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
     read().or_else(|error| if error.is_unreadable() { read() } else { Err(error) })
 }
 
-/// Runs a read of something that its caller can rebuild or do without. Returns an empty value if the
-/// disk cannot read it.
+/// Reads optional or rebuildable data, and returns an empty value on a bad-block error.
 pub(super) fn empty_if_unreadable<T: Default>(read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
     match with_retry(read) {
         Err(error) if error.is_unreadable() => {
@@ -94,8 +92,8 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> Result<(), StorageError>
     rename(&tmp, path)
 }
 
-/// Replaces the contents of several files as [`write_atomically`] does, in the time that one of
-/// them takes. `written` names further files that only need a sync.
+/// Like [`write_atomically`] for several files, which are synced in parallel. `written` lists
+/// additional files that only need a sync.
 pub fn write_all_atomically(files: &[(PathBuf, Vec<u8>)], written: &[PathBuf]) -> Result<(), StorageError> {
     let tmp: Vec<PathBuf> = files.iter().map(|(path, _)| with_suffix(path, ".tmp")).collect();
     for ((_, content), tmp) in files.iter().zip(&tmp) {
@@ -131,8 +129,8 @@ pub fn sync_together(paths: &[impl AsRef<Path>]) -> Result<(), StorageError> {
         }
     };
     for _ in 1..paths.len().min(THREADS) {
-        // If the thread cannot start, the others do its work. Nothing waits for it to begin either:
-        // on a busy machine that may be after all the work is done.
+        // Helper threads are best effort: if one fails to spawn or starts late, the other threads
+        // do its work, so it is not joined.
         let _ = std::thread::Builder::new().name("sync".to_owned()).spawn(work.clone());
     }
     work();
@@ -187,8 +185,7 @@ fn sync_if_exists(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Writes and syncs a file. A crash during the write may leave a part of it, which its reader must
-/// detect.
+/// Writes and syncs a file non-atomically, so readers must detect a torn write.
 pub fn write_synced(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     write(path, content)?;
     sync_path(path)
@@ -211,7 +208,7 @@ pub fn rename_unsynced(from: &Path, to: &Path) -> Result<(), StorageError> {
     fs::rename(from, to).map_err(to_storage_error(from))
 }
 
-/// Gives a file a second name. The caller syncs the directory later ([`sync_dir`]).
+/// Creates a hard link. The caller syncs the directory later ([`sync_dir`]).
 pub(super) fn hard_link(from: &Path, to: &Path) -> Result<(), StorageError> {
     faults::check(to)?;
     faults::will_create(to);
@@ -279,7 +276,7 @@ pub fn is_dir(path: &Path) -> bool {
     path.is_dir()
 }
 
-/// Returns the absolute path without links, or `path` if that cannot be found out.
+/// Returns the canonical path, or `path` itself if it cannot be resolved.
 pub(super) fn real_path(path: &Path) -> PathBuf {
     let _call = Call::begin_infallible(path);
     fs::canonicalize(path).unwrap_or_else(|_| path.to_owned())
@@ -332,8 +329,8 @@ pub fn list_dirs(dir: &Path) -> Result<Vec<PathBuf>, StorageError> {
     })
 }
 
-/// Reads a directory without the 32 KB buffer that the standard library allocates for each. A start
-/// reads the directory of every partition.
+/// Reads a directory without the 32 KB buffer that the standard library allocates for each. Startup
+/// lists the directory of every partition.
 #[cfg(target_os = "linux")]
 fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
     use std::ffi::OsStr;
@@ -467,8 +464,8 @@ pub fn set_len(file: &File, path: &Path, len: u64) -> Result<(), StorageError> {
     file.set_len(len).map_err(to_storage_error(path))
 }
 
-/// Copies `bytes` of `source`, whose name is `from`, to the beginning of the file `to`. Returns that
-/// file, which is not synced. The copy has zeroes in place of blocks that the disk cannot read.
+/// Copies the range `bytes` of `source` (at path `from`) to the file `to`, and returns that file
+/// unsynced. Unreadable blocks are replaced with zeroes.
 pub(super) fn copy_range(source: &File, from: &Path, bytes: Range<u64>, to: &Path) -> Result<File, StorageError> {
     const COPY_CHUNK_BYTES: u64 = 1 << 20;
     let (target, mut buffer) = (open_or_create(to)?, Vec::new());
@@ -542,7 +539,7 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 #[cfg(test)]
 pub(crate) mod faults;
 
-/// The hooks of the tests, which do nothing outside tests.
+/// No-op stubs of the fault injection hooks, for non-test builds.
 #[cfg(not(test))]
 mod faults {
     use std::path::Path;

@@ -1,10 +1,10 @@
 //! Detects hung file calls, and fails their log directories after a timeout.
 //!
-//! Invariant: time counts only as the caller of [`HangWatchdog::look`] reports it, so a pause of the
-//! whole process is not held against a disk.
-//! Invariant: the limit applies to each call by itself, so a slow disk never reaches it by adding up.
-//! Invariant: no call begins in a directory that was given up. A thread that returns late has made at
-//! most one more change, which is what a crash may leave too.
+//! Invariant: only the time passed to [`HangWatchdog::look`] counts, so a process pause is not
+//! mistaken for a hang.
+//! Invariant: the timeout applies per call, so a merely slow disk does not trigger it.
+//! Invariant: no new call starts in a failed directory. A hung call that completes later makes at
+//! most one more change, which crash recovery also tolerates.
 //!
 //! Differs: Kafka does not notice a disk that hangs.
 
@@ -17,30 +17,30 @@ use super::dir_health::stall::StallLevel;
 use super::errors::StorageError;
 use super::fs::{self, calls};
 
-/// A call or a step that lasts this long is overdue.
+/// The duration after which a file call or latency-critical step counts as overdue.
 const OVERDUE_CALL_MS: u64 = 200;
-/// A directory is [`StallLevel::Short`] once it has held up a step for this long.
+/// A directory becomes [`StallLevel::Short`] after blocking critical work for this long.
 const SHORT_STALL_MS: u64 = 1000;
-/// The same for [`StallLevel::Long`].
+/// A directory becomes [`StallLevel::Long`] after blocking critical work for this long.
 const LONG_STALL_MS: u64 = 3000;
 
 /// How long one call may take before its directory fails.
 #[derive(Clone, Copy, Debug)]
 pub struct HangLimits {
     pub call_ms: u64,
-    /// For syncs and removals.
+    /// The timeout for syncs and removals.
     pub bulk_call_ms: u64,
 }
 
 /// The result of one check for hung calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HangReport {
-    /// A call is under way.
+    /// Whether any file call is in progress.
     pub has_call: bool,
     pub has_overdue_call: bool,
-    /// A step is overdue too.
+    /// Whether latency-critical work is overdue as well as a file call.
     pub is_held_up: bool,
-    /// The steps that are in a sync or a removal, however short.
+    /// The number of latency-critical steps that are currently in a sync or a removal.
     pub steps_in_bulk_calls: usize,
     /// A directory has just become [`StallLevel::Long`].
     pub has_new_stall: bool,
@@ -48,7 +48,7 @@ pub struct HangReport {
     pub has_given_up: bool,
 }
 
-/// Watches the calls of all threads in some directories.
+/// Monitors all threads for hung file calls in a set of directories.
 pub struct HangWatchdog {
     dirs: Vec<WatchedDir>,
     threads: Vec<BusyThread>,
@@ -56,7 +56,6 @@ pub struct HangWatchdog {
 
 struct WatchedDir {
     path: PathBuf,
-    /// The path with symlinks resolved.
     real_path: PathBuf,
     health: Arc<DirHealth>,
 }
@@ -125,8 +124,8 @@ impl HangWatchdog {
         sight
     }
 
-    /// Returns for how long a call may have held up a step: its own, or one that waits for a lock. A
-    /// step that was stuck long before the call began has another cause.
+    /// Returns how long a call may have blocked a latency-critical step, directly or through a
+    /// lock. Steps that stalled long before the call began are not attributed to it.
     fn held_up_ms(&self, caller: &BusyThread) -> u64 {
         let steps = self.threads.iter().map(|seen| seen.step.ms).filter(|&step_ms| step_ms <= caller.call.ms + SHORT_STALL_MS);
         steps.fold(caller.step.ms, u64::max).min(caller.call.ms)
@@ -140,10 +139,10 @@ impl HangWatchdog {
 }
 
 impl WatchedDir {
-    /// Returns whether a long stall begins.
+    /// Updates the stall level, and returns whether it has just become `Long`.
     fn update_stall_level(&self, held_up_ms: u64) -> bool {
         let stall = match held_up_ms {
-            // Its threads keep their locks, even if the last of them is between two calls.
+            // Stay stalled: hung threads hold their locks, even between two calls.
             _ if self.health.is_offline_after_hang() => StallLevel::Long,
             LONG_STALL_MS.. => StallLevel::Long,
             SHORT_STALL_MS.. => StallLevel::Short,
@@ -177,7 +176,7 @@ mod tests {
 
     fn fixture() -> Fixture {
         let root = tempfile::tempdir().expect("a directory");
-        // One name begins with the other.
+        // One directory name is deliberately a prefix of the other.
         let (dirs, health_by_dir) = (["data-1", "data"].map(|name| root.path().join(name)), <[Arc<DirHealth>; 2]>::default());
         dirs.iter().for_each(|dir| fs::create_dir_all(dir).expect("created"));
         let file = dirs[0].join("file");
@@ -227,7 +226,7 @@ mod tests {
         let pipe = fs::with_suffix(&it.file, ".pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
         let (path, (ended, end)) = (pipe.clone(), mpsc::channel());
-        // A pipe cannot be opened before its other end is.
+        // Simulate a hang: opening a FIFO blocks until its other end is opened.
         std::thread::spawn(move || ended.send(fs::sync_path(&path)));
         let is_in_call =
             |thread: &Arc<calls::Thread>| thread.calls.current().and_then(|call| thread.target(call)) == Some((pipe.clone(), true));

@@ -1,4 +1,4 @@
-//! `.index`: where a search for an offset begins in a segment. Source: `OffsetIndex`.
+//! The offset index (`.index`), which maps offsets to file positions. Source: `OffsetIndex`.
 //!
 //! It has 8-byte entries: the last offset of a batch minus the base offset (i32), and the position
 //! of that batch (i32). Both increase strictly.
@@ -64,8 +64,7 @@ impl OffsetIndex {
         }
     }
 
-    /// Adds an entry, unless the last one is not below it (which happens when a segment with
-    /// overlapping batches is rebuilt).
+    /// Appends an entry, or ignores it if out of order (when reindexing overlapping batches).
     pub(super) fn append(&mut self, offset: i64, position: u64) -> Result<(), StorageError> {
         if self.file.len() > 0 && offset <= self.last()?.0 {
             return Ok(());

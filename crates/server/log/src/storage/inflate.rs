@@ -62,7 +62,7 @@ impl InflaterPool {
         {
             read(&inflated);
         }
-        // One block of lz4 or snappy can be several times as large as the limit.
+        // Do not pool oversized buffers, which a single large lz4 or snappy block can cause.
         if inflater.batch.capacity() <= 4 * MAX_INFLATED_BYTES {
             self.idle().push(inflater);
         }
@@ -82,7 +82,7 @@ impl InflaterPool {
 
 #[derive(Default)]
 struct Inflater {
-    /// The batch as it would be without compression.
+    /// The decompressed batch.
     batch: Vec<u8>,
     gzip: Option<flate2::Decompress>,
     zstd: Option<DCtx<'static>>,
@@ -110,7 +110,7 @@ impl Inflater {
     fn gzip(&mut self, member: &[u8]) -> Option<()> {
         /// The magic, the method deflate, and no flags.
         const GZIP_HEADER: [u8; 4] = [0x1f, 0x8b, 8, 0];
-        /// The decoder's fast loop needs this much room after its output.
+        /// The spare output capacity that the decoder's fast loop needs.
         const SLACK_BYTES: usize = 512;
         let (header, rest) = member.split_first_chunk::<10>()?;
         let (rest, size) = rest.split_last_chunk::<4>()?;
@@ -132,8 +132,8 @@ impl Inflater {
 
     /// Appends the content of exactly one zstd frame (RFC 8878).
     ///
-    /// Decoding in one piece ignores the frame's window, but consumers stream. They refuse a window
-    /// above 128 MiB, and cannot refer further back than it reaches.
+    /// One-shot decoding ignores the frame's window size, so it is checked here: streaming
+    /// consumers reject windows above 128 MiB and back-references beyond the window.
     fn zstd(&mut self, frame: &[u8]) -> Option<()> {
         const ZSTD_SINGLE_SEGMENT_FLAG: u8 = 0x20;
         const MAX_WINDOW_BYTES: u64 = 128 << 20;

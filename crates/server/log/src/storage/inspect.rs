@@ -1,4 +1,4 @@
-//! Reads the single files of a log for `kafka-dump-log` and `ottla check`.
+//! Reads individual log files for `kafka-dump-log` and `ottla check`.
 //!
 //! Everything here only reads, takes no lock and trusts nothing, so it works on damaged files and
 //! on directories that a broker is using. Each file is read up to its size when it was opened.
@@ -98,7 +98,7 @@ pub enum LogEntry {
 }
 
 impl LogBatches<'_> {
-    /// Returns the position of the next batch, or once there is none, the end of the readable part.
+    /// Returns the position of the next batch, or the end of the readable data.
     pub fn position(&self) -> u64 {
         self.position
     }
@@ -154,8 +154,7 @@ impl LogBatches<'_> {
                 self.path.display()
             )));
         };
-        // The remaining fields are worth showing even if the magic is unknown or the length too
-        // small.
+        // Force magic 2, so that a header with a bad magic or length can still be displayed.
         bytes[MAGIC_POSITION] = 2;
         bytes[8..12].copy_from_slice(&length.max((BATCH_OVERHEAD - LOG_OVERHEAD) as i32).to_be_bytes());
         let mut header =
@@ -165,8 +164,7 @@ impl LogBatches<'_> {
         Ok(Some(LogEntry::Batch(LogBatch { position, size_bytes, magic, header })))
     }
 
-    /// Returns whether the rest of the file is empty or padding, which a log has while it is
-    /// written to.
+    /// Returns whether the rest of the file is empty or the padding of an active segment.
     pub fn is_at_padding(&mut self) -> Result<bool, StorageError> {
         if self.position >= self.end || !may_be_padding(self.position, self.end) {
             return Ok(self.position >= self.end);
@@ -194,7 +192,7 @@ impl LogBatches<'_> {
         Ok(crc == batch.header.crc)
     }
 
-    /// Returns the bytes of a batch, with its magic set to 2 whatever it was.
+    /// Returns the bytes of a batch, with its magic byte forced to 2.
     pub fn bytes(&mut self, batch: &LogBatch) -> Result<Vec<u8>, InspectError> {
         let failed = |source| InspectError::Batch { path: self.path.to_owned(), position: batch.position, source };
         let too_large = || failed(BatchError::TooLarge { limit: isize::MAX as u64 });

@@ -1,7 +1,7 @@
-//! File systems that ignore case, as that of a Mac does by default. There the topics `orders` and
-//! `Orders` would write to one directory.
+//! Detects case-insensitive file systems (the macOS default), on which the topics `orders` and
+//! `Orders` would share a directory.
 //!
-//! Differs: Kafka does not check this.
+//! Differs: Kafka does not check for such collisions.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The counters of one start, for all log directories. Invariant: `logs_loaded` never exceeds
+/// Startup progress across all log directories. Invariant: `logs_loaded` never exceeds
 /// `logs_found`.
 #[derive(Debug, Default)]
 pub struct LoadProgress {

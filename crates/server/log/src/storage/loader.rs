@@ -18,9 +18,9 @@
 //! Invariant: a log without writes since its last sync is opened as after a clean stop, so a start
 //! takes only as long as reading the unsynced data.
 //!
-//! Differs: after a kill, Kafka reads the last segment of every partition again, synced or not. And
-//! it then knows only the last batch of each producer, so that a producer that repeats several
-//! fails; here all five are known.
+//! Differs: after a kill, Kafka rescans the last segment of every partition, even if it was synced.
+//! Kafka also restores only each producer's last batch, so retries of earlier batches fail. ottla
+//! restores all five.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -51,7 +51,6 @@ const SNAPSHOT_DELETED_SUFFIX: &str = ".checkpoint.deleted";
 
 pub(super) type Segments = BTreeMap<i64, Arc<Segment>>;
 
-/// A log after it was loaded and repaired.
 pub(super) struct LoadedLog {
     pub(super) segments: Segments,
     pub(super) log_start_offset: i64,
@@ -106,11 +105,11 @@ pub(super) fn load(options: &LogOptions, is_start_known: bool) -> Result<LoadedL
     .load(is_start_known || options.log_start_offset > 0)
 }
 
-/// Adds the epochs of the records before the first entry. Deleted records come back when the log
-/// start offset was lost, but their entries do not.
+/// Rebuilds the epochs of records before the first epoch entry. Such records reappear, without
+/// epoch entries, if the log start offset is lost.
 ///
-/// Differs: Kafka leaves such records without an epoch. Then no leader can tell that they have
-/// diverged, and the replica keeps them in the place of the leader's.
+/// Differs: Kafka leaves these records without an epoch, so their divergence from the leader is
+/// never detected.
 fn restore_missing_epochs(epochs: &mut LeaderEpochs, segments: &Segments, log_start_offset: i64) -> Result<(), StorageError> {
     let Some((_, known_from)) = epochs.earliest().filter(|&(_, offset)| offset > log_start_offset) else { return Ok(()) };
     let mut earlier = epochs.without_entries();
@@ -244,8 +243,8 @@ impl LogLoader<'_> {
         restore_missing_epochs(&mut epochs, &segments, log_start_offset)?;
         epochs.truncate_on_load(log_end_offset)?;
         epochs.truncate_from_start(self.options.log_start_offset)?;
-        // A tiered log without an entry starts at its first epoch. If those are lost too, only the
-        // lowest start is safe. A log without batches may have no epoch.
+        // A tiered log without a checkpoint entry starts at its first epoch. If the epochs are lost
+        // too, use the lowest possible start. An empty log may legitimately have no epochs.
         let has_lost_epochs = !has_epochs || (!had_epochs && epochs.latest().is_some());
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
         let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
@@ -294,9 +293,9 @@ impl LogLoader<'_> {
         Ok(TierMarkers { has_lost_end: is_short || self.has_file(MISSING_TAIL_FILE), was_tiered: self.has_file(TIERED_MARKER_FILE) })
     }
 
-    /// Replaces a lost snapshot at the first segment of a log that may be tiered. No batch here shows
-    /// where a transaction began in the store. The transaction indexes and the later snapshots do,
-    /// until recovery rebuilds them.
+    /// Reconstructs a lost producer snapshot at the first local segment of a possibly tiered log.
+    /// Transactions that began in remote storage are visible only in the transaction indexes and
+    /// later snapshots, so this must run before recovery rebuilds those files.
     fn salvage_first_snapshot(&self, found: &[PathBuf], epochs: &LeaderEpochs) -> Result<(), StorageError> {
         let bases = segment_base_offsets(found);
         let start = epochs.earliest().map_or(0, |(_, start)| start).max(self.options.log_start_offset);
@@ -325,7 +324,7 @@ impl LogLoader<'_> {
         producers.store_snapshot(first, &self.new_producer_state()?.into_snapshot(open.into_iter()))
     }
 
-    /// Checkpoints the log start offset, so that rebuilt epochs are not mistaken for it.
+    /// Checkpoints the log start offset, so that it is never inferred from rebuilt epochs.
     fn checkpoint_start(&self, start: i64) -> Result<(), StorageError> {
         self.options.dir_health.checkpoints.ensure(checkpoint::LOG_START_OFFSET_CHECKPOINT, &self.options.topic_partition, start)
     }
@@ -350,10 +349,10 @@ impl LogLoader<'_> {
         for index in self.found.iter().filter(|path| file_name(path).ends_with(INDEX_SUFFIX)) {
             let Some(base_offset) = base_offset_of(index) else { continue };
             let Err(at) = bases.binary_search(&base_offset) else { continue };
-            // Deleted files with an index are those of the segment that compaction has replaced.
+            // If there is a `.deleted` index, the deleted files belong to a compacted-away segment.
             let has_deleted = |suffix| self.found.contains(&segment_path(self.dir(), base_offset, suffix, DELETED_SUFFIX));
             let is_deleted = is_swapping || (has_deleted(LOG_SUFFIX) && !has_deleted(INDEX_SUFFIX));
-            // The name of the first segment is durable before there is a second.
+            // The first segment's directory entry is always synced before the first roll.
             let is_kept = |&next: &i64| next > self.options.log_start_offset && (at == 0 || next <= self.synced_below());
             let is_lost = !is_deleted
                 && bases.get(at).is_some_and(is_kept)
@@ -380,7 +379,8 @@ impl LogLoader<'_> {
         fs::list(self.dir())
     }
 
-    /// Returns whether the indexes at `base_offset` have an entry, and the segment before it ends below.
+    /// Returns whether the orphaned indexes at `base_offset` prove that records are missing: they
+    /// are non-empty, and the previous segment ends before that offset.
     fn index_reveals_gap(&self, base_offset: i64, previous: Option<i64>) -> Result<bool, StorageError> {
         let previous_end = previous.map(|previous| self.open(previous)?.read_end()).transpose()?;
         Ok(self.open(base_offset)?.has_index_entry()? && previous_end.is_none_or(|(end, _)| end <= base_offset))
@@ -390,8 +390,7 @@ impl LogLoader<'_> {
         Segment::open(self.dir(), base_offset, &self.options.config, self.now_ms, false, "")
     }
 
-    /// Removes leftovers, finishes interrupted swaps and returns the files that the directory then
-    /// holds.
+    /// Removes temporary files, completes interrupted swaps, and returns the new file listing.
     fn finish_swaps(&self, found: Vec<PathBuf>) -> Result<Vec<PathBuf>, StorageError> {
         let (mut cleaned, mut swaps, mut others) = (Vec::new(), Vec::new(), Vec::new());
         let mut has_deleted = false;
@@ -413,7 +412,7 @@ impl LogLoader<'_> {
             swaps.into_iter().partition(|path| base_offset_of(path).is_none_or(|base| base >= first_cleaned));
         // Delete these first and durably: only the `.cleaned` files show that they are invalid.
         invalid.iter().try_for_each(|path| fs::remove_file(path))?;
-        // A killed process may also have left renames unsynced, on which this log will now build.
+        // Sync the directory, because a killed process may also have left unsynced renames.
         if !invalid.is_empty() || !swaps.is_empty() || has_deleted {
             fs::sync_dir(self.dir())?;
         }
@@ -467,7 +466,7 @@ impl LogLoader<'_> {
                 if lacks_indexes && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?)) && segment.has_lost_records()? {
                     segment.mark_tainted(0, if has_lost_entries { TaintedState::AbortedTransactions } else { TaintedState::State });
                 } else if lacks_indexes {
-                    // A killed Apache Kafka leaves segments without batches in this state.
+                    // Bad indexes are expected on empty segments after Apache Kafka was killed.
                     let is_empty = segment.size_bytes() == 0;
                     if !is_empty {
                         tracing::warn!(path = %path.display(), "rebuilding missing or malformed indexes");
@@ -560,10 +559,9 @@ impl LogLoader<'_> {
         self.delete(later)
     }
 
-    /// Returns whether the segment ends, by its indexes and whole batches, where the last sync
-    /// ended. It can then be treated as after a clean stop.
+    /// Returns whether the segment ends exactly at the recovery point, and so needs no recovery.
     fn is_synced(&self, segment: &Segment, epochs: &LeaderEpochs) -> Result<bool, StorageError> {
-        // An epoch is synced before its records, so a log without any epoch has lost them.
+        // Epochs are synced before their records, so an empty epoch cache means that it was lost.
         if segment.base_offset() >= self.options.recovery_point || epochs.latest().is_none() || !segment.indexes_are_sane()? {
             return Ok(false);
         }
@@ -595,7 +593,8 @@ impl LogLoader<'_> {
                     break;
                 }
                 if n > 0 && !self.unsynced_tail.covers(*base_offset) {
-                    // Another program wrote it, and no later recovery could find a hole here.
+                    // Sync now: another program wrote this segment, so a later hole is
+                    // undetectable.
                     previous.flush_records()?;
                     fs::sync_dir(self.dir())?;
                 }
@@ -609,8 +608,8 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// Returns whether `segment` may follow one that ends at `end`. A gap is legitimate, whatever
-    /// the topic's policy is now, unless the segment is known to have begun without one.
+    /// Returns whether `segment` may follow a segment that ends at `end`. Gaps are allowed under
+    /// any cleanup policy, unless the segment is known to have been created contiguously.
     fn is_valid_successor(&self, end: i64, segment: &Segment) -> bool {
         if segment.base_offset() <= end || self.unsynced_tail.covers(segment.base_offset()) {
             return segment.base_offset() == end;
@@ -633,14 +632,14 @@ impl LogLoader<'_> {
                 fs::remove_file(&path(suffix))?;
             }
         }
-        // Otherwise a snapshot could come back, and describe records that were replaced since.
+        // Sync, or a crash could resurrect a snapshot of records that have since been replaced.
         if base_offsets.is_empty() { Ok(()) } else { fs::sync_dir(self.dir()) }
     }
 }
 
-/// Gives `.swap` files their final names, after the segments that they replace were removed. Each
-/// step is durable before the next: loading removes the old segments only while it finds a
-/// `.log.swap`, and would then take an index with its final name for one of theirs.
+/// Renames `.swap` files to their final names, after the old segments were removed. Each step is
+/// synced: while a `.log.swap` exists, the loader would delete an already renamed index as part of
+/// the old segments.
 pub(super) fn finish_swap(dir: &Path, swaps: &[PathBuf]) -> Result<(), StorageError> {
     fs::sync_dir(dir)?;
     let (logs, indexes): (Vec<_>, Vec<_>) = swaps.iter().partition(|path| file_name(path).ends_with(".log.swap"));
@@ -742,8 +741,7 @@ pub(super) fn advance_producer_state(
     Ok(())
 }
 
-/// Returns the files of a segment that exist, with their second suffix (for the cleaner and for
-/// tests).
+/// Returns a segment's existing files that have the extra suffix `second`, such as `.swap`.
 pub(super) fn segment_files(dir: &Path, base_offset: i64, second: &str) -> Vec<PathBuf> {
     [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX]
         .iter()

@@ -83,7 +83,7 @@ pub use read::{
     LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, MAX_TIMESTAMP, ReadInfo, TimestampAndOffset,
 };
 
-/// A producer that the log remembers, as DescribeProducers reports it.
+/// A producer's state, as DescribeProducers reports it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
     pub producer_id: i64,
@@ -103,9 +103,9 @@ pub struct LogOptions {
     pub topic_partition: TopicPartition,
     /// Written to `partition.metadata` if that file is missing. None writes nothing.
     pub topic_id: Option<Uuid>,
-    /// True for the metadata log, whose records count only after [`Log::flush`] has returned, so
-    /// every sync can wait until then. Such a log is always opened as if after an unclean stop,
-    /// which rebuilds its indexes, so a flush does not wait for them.
+    /// True for the metadata log, which acknowledges records only after [`Log::flush`], so all
+    /// syncs can be deferred until then. Such a log is always recovered on open, which rebuilds its
+    /// indexes, so a flush skips them.
     pub records_count_when_flushed: bool,
     pub config: Arc<LogConfig>,
     pub clock: Arc<dyn Clock>,
@@ -115,16 +115,15 @@ pub struct LogOptions {
     /// everything from this offset on is scanned.
     pub recovery_point: i64,
     pub had_clean_shutdown: bool,
-    /// The log has been compacted, whatever `config` says now, so offsets may be missing between
-    /// segments, and recovery does not warn of that.
+    /// The log was compacted at some point, so recovery does not warn about offset gaps.
     pub was_compacted: bool,
     /// `producer.id.expiration.ms`.
     pub producer_id_expiration_ms: i64,
     /// The health of the log directory; failed operations are reported to it.
     pub dir_health: Arc<DirHealth>,
-    /// Counts what recovery reads.
+    /// The recovery progress counters.
     pub progress: Arc<LoadProgress>,
-    /// Collects the work that the log postpones.
+    /// The flags for deferred log maintenance.
     pub chores: Arc<Chores>,
 }
 
@@ -150,15 +149,14 @@ impl LogOptions {
     }
 }
 
-/// The state that only one thread at a time may use.
+/// The state protected by the writer lock.
 struct WriterState {
     producers: ProducerState,
     /// Files waiting to be unlinked.
     deleted: Vec<DeletedFiles>,
 }
 
-/// One partition's log, shared as `Arc<Log>`. Changes exclude each other; reads run in parallel
-/// with them.
+/// One partition's log, shared as `Arc<Log>`. Writes are serialized, and reads run concurrently.
 pub struct Log {
     topic_partition: TopicPartition,
     dir: RwLock<PathBuf>,
@@ -195,7 +193,7 @@ impl Log {
 
     /// Opens an existing log. `is_start_known` is false if the checkpoint has no start offset.
     pub(super) fn load(options: LogOptions, is_start_known: bool) -> Result<Log, StorageError> {
-        // A directory must not stay online without one of its logs.
+        // Any log that fails to load must take its directory offline.
         let loaded = Log::open_inner(&options, false, is_start_known).map_err(|error| {
             let is_of_segment = error.path.extension().is_some_and(|extension| extension == "log");
             if error.is_unreadable() && is_of_segment {
@@ -217,13 +215,13 @@ impl Log {
         if let Some(topic_id) = given_id {
             // Written now, because Apache Kafka treats a partition without this file as stray.
             let written = partition_metadata::write(&options.dir, topic_id);
-            // A partition without its id is useless, so its new directory is removed again.
+            // Remove the new directory if the topic id cannot be written.
             written.inspect_err(|_| drop(is_new.then(|| fs::remove_dir_all(&options.dir))))?;
         }
         let topic_id = found_id.or(given_id);
         let loaded = if is_new { loader::new_empty_log(options) } else { loader::load(options, is_start_known)? };
-        // A high watermark beyond the end is usual after a power cut, so all of them are written
-        // together a few seconds later.
+        // High watermarks beyond the log end are common after a power cut, so they are left to the
+        // next periodic checkpoint.
         checkpoints.lower_offsets(&[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT], &options.topic_partition, loaded.log_end_offset)?;
         let (&active_base_offset, active) = loaded.segments.iter().next_back().expect("loading leaves an active segment");
         let log_end =
@@ -261,7 +259,7 @@ impl Log {
         if options.had_clean_shutdown {
             log.unsynced_tail().advance(&options.dir, active_base_offset)?;
         }
-        // Until the owner reports otherwise, nothing counts as replicated.
+        // The high watermark begins at the log start offset until the caller sets it.
         let high_watermark = log.resolve(loaded.log_start_offset)?;
         log.offsets().high_watermark = high_watermark;
         log.chores.note_high_watermark();
@@ -271,7 +269,7 @@ impl Log {
             log.sync_records()?;
         }
         log.list_txn_indexes()?;
-        // A node opens thousands of logs at its start and soon uses only a few of them.
+        // Close the files, because most of the thousands of logs loaded at startup stay idle.
         log.all_segments().iter().try_for_each(|segment| segment.release_files())?;
         Ok(log)
     }
@@ -295,7 +293,7 @@ impl Log {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note(result) }
     }
 
-    /// As [`Log::note`], for operations that leave the log unchanged if the disk is full.
+    /// Like [`Log::note`], but a full disk does not take the directory offline.
     fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note_unless_full(result) }
     }
@@ -309,7 +307,7 @@ impl Log {
         !self.closed.load(Ordering::Acquire)
     }
 
-    /// Returns whether the log's directory is still in use.
+    /// Returns whether the log's directory is online.
     pub fn is_online(&self) -> bool {
         self.dir_health.is_online()
     }
@@ -320,8 +318,8 @@ impl Log {
         &self.dir_health
     }
 
-    /// Returns [`Log::producer_id_count`], and [`Log::active_producers`] if they are wanted. Returns
-    /// `None` instead of waiting for a change that a stalled disk holds up.
+    /// Returns [`Log::producer_id_count`] and, if `wants_active`, [`Log::active_producers`].
+    /// Returns `None` rather than blocking on a stalled disk.
     #[doc(hidden)]
     pub fn producers_unless_stalled(&self, wants_active: bool) -> Option<(usize, Vec<ActiveProducer>)> {
         let writer = loop {
@@ -385,7 +383,7 @@ impl Log {
         self.topic_id.get().copied()
     }
 
-    /// Sets the topic id of a log that has none, because a crash came before its first record.
+    /// Sets the topic id of a log that lost it in a crash before the first append.
     pub(super) fn adopt_topic_id(&self, topic_id: Uuid) -> Result<(), StorageError> {
         let mut unsynced = self.topic_id_is_unsynced();
         if self.topic_id.set(topic_id).is_ok() {
@@ -403,7 +401,7 @@ impl Log {
         &self.cleaning
     }
 
-    /// Returns how often the log was truncated at its end.
+    /// Returns the number of tail truncations so far.
     pub(super) fn truncations(&self) -> u64 {
         self.offsets().truncations
     }
@@ -429,7 +427,7 @@ impl Log {
         self.segments().values().map(|segment| segment.size_bytes()).sum()
     }
 
-    /// Returns the size of the segments from the one that holds `offset` on.
+    /// Returns the total size of the segment that contains `offset` and all later segments.
     #[doc(hidden)]
     pub fn size_bytes_from(&self, offset: i64) -> u64 {
         let first = self.floor_segment(offset).map_or(i64::MIN, |segment| segment.base_offset());
@@ -453,8 +451,7 @@ impl Log {
         self.epochs().end_offset_for(leader_epoch, log_end_offset)
     }
 
-    /// Notes that `leader_epoch` begins at `start_offset`, when this node becomes leader. The file
-    /// gets the entry with the first record.
+    /// Records the start offset of a new leader's epoch. It is persisted with the first append.
     pub fn assign_epoch_start_offset(&self, leader_epoch: i32, start_offset: i64) -> Result<(), StorageError> {
         let _writer = self.lock_writer_if_open()?;
         self.epochs().assign(leader_epoch, start_offset);
@@ -466,7 +463,7 @@ impl Log {
         self.close_with_dir(&mut self.writer(), dir);
     }
 
-    /// Closes the log and renames its directory. Readers continue there.
+    /// Closes the log and renames its directory. Ongoing reads continue from the new path.
     pub(super) fn set_aside(&self, dir: &Path) -> Result<(), StorageError> {
         let (mut writer, from) = (self.writer(), self.dir());
         self.close_with_dir(&mut writer, dir.to_owned());
@@ -482,7 +479,7 @@ impl Log {
         *self.dir.write() = dir;
     }
 
-    /// Takes over the producers of the log that this one replaces. A copy does not know those whose
+    /// Copies the producer state from the log being replaced. Replay would miss producers whose
     /// records were deleted, and a snapshot has only the last of each producer's five batches.
     pub(super) fn copy_producer_state_from(&self, other: &Log) -> Result<(), StorageError> {
         let mut writer = self.writer();
@@ -494,7 +491,7 @@ impl Log {
         self.writer().producers.active_producers()
     }
 
-    /// Returns the number of producers whose last batches are remembered.
+    /// Returns the number of producer ids tracked by this log.
     pub fn producer_id_count(&self) -> usize {
         self.writer().producers.producer_id_count()
     }

@@ -1,11 +1,11 @@
 //! All log directories of a node. Sources: `LogManager`, `CleanShutdownFileHandler`,
 //! `LogDirFailureChannel`, KIP-858.
 //!
-//! A start calls [`LogDirs::open`] (locks the directories and reads meta.properties and the
+//! Startup calls [`LogDirs::open`] (locks the directories and reads meta.properties and the
 //! clean-shutdown file), then [`LogDirs::load`] (opens all partition logs and removes the
 //! clean-shutdown file). A broker does the second step in two halves, before and after it knows the
-//! cluster's metadata. A clean stop calls [`LogDirs::shutdown`] (flushes, writes producer snapshots,
-//! checkpoints and last the clean-shutdown file, and unlocks).
+//! cluster's metadata. A clean stop calls [`LogDirs::shutdown`] (flushes, writes producer
+//! snapshots, checkpoints and last the clean-shutdown file, and unlocks).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -80,7 +80,7 @@ pub struct LogDirsOptions {
     pub progress: Arc<LoadProgress>,
 }
 
-/// Why the directories cannot be opened at all.
+/// A fatal error while opening the log directories.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     #[error(transparent)]
@@ -95,7 +95,7 @@ pub enum OpenError {
     OfZooKeeper { path: PathBuf },
 }
 
-/// Why a partition has no log here.
+/// Why a partition's log is unavailable on this broker.
 #[derive(Debug, thiserror::Error)]
 pub enum LogDirsError {
     #[error(transparent)]
@@ -140,8 +140,8 @@ impl Dir {
         self.gone.lock()
     }
 
-    /// Fails if the partition's directory here would be that of another topic. The caller keeps the
-    /// result until it has created the log.
+    /// Fails if the partition's directory name collides with another topic's. The caller must hold
+    /// the returned guard until the log is created.
     fn reserve_name(&self, topic_partition: &TopicPartition) -> Result<Option<MutexGuard<'_, ()>>, StorageError> {
         let Some(naming) = &self.naming else { return Ok(None) };
         let turn = naming.lock();
@@ -166,10 +166,10 @@ pub struct LogDirs {
     /// A separate `metadata.log.dir`, which is locked and monitored but has no partitions.
     metadata_only_dir: Option<Dir>,
     dirs: Vec<Dir>,
-    /// The partitions whose logs are being created, each with its directory once that is chosen.
+    /// The partitions whose logs are being created, with the directory index once it is chosen.
     creating: Mutex<BTreeMap<TopicPartition, Option<usize>>>,
     logs: RwLock<LogsByPartition>,
-    /// Logs also found in another directory, until startup picks one. Locked after `logs`.
+    /// Duplicate logs from other directories, until startup resolves them. Locked after `logs`.
     duplicates: Mutex<Vec<HostedLog>>,
     /// Directories of deleted partitions, each with the earliest time to remove it (monotonic, ms).
     deleted: Mutex<Vec<(u64, PathBuf)>>,
@@ -178,8 +178,7 @@ pub struct LogDirs {
     moves: moves::MoveState,
     /// Logs whose `partition.metadata` is not synced.
     new_logs: Mutex<Vec<Arc<Log>>>,
-    /// The directory, by index, in which each of these replicas is created when it is assigned
-    /// here.
+    /// The preferred directory index for replicas that are not yet assigned to this broker.
     preferred: Mutex<BTreeMap<TopicPartition, usize>>,
     cleaners: SharedCleanerState,
     chores: Arc<Chores>,
@@ -188,8 +187,8 @@ pub struct LogDirs {
 }
 
 impl LogDirs {
-    /// Returns whether [`LogDirs::open`] would add a lock file or a directory id. Changes nothing.
-    /// Fails if the directories do not belong to this node or to each other.
+    /// Returns whether [`LogDirs::open`] would add a lock file or a directory id, without writing.
+    /// Fails if the `meta.properties` files are inconsistent or belong to another node.
     pub fn is_first_opening(options: &LogDirsOptions) -> Result<bool, OpenError> {
         check_meta_properties(options)?;
         let lacks_id = |dir: &Path| matches!(MetaProperties::read(dir), Ok(Some(MetaProperties { directory_id: None, .. })));
@@ -197,8 +196,8 @@ impl LogDirs {
         Ok(options.dirs.iter().chain(&options.metadata_only_dir).any(is_first))
     }
 
-    /// Locks the directories, checks that they belong to this node and to each other, and notes
-    /// whether the last stop was clean. An unreadable directory is offline from the start.
+    /// Locks the directories, validates their `meta.properties`, and reads the clean-shutdown
+    /// files. An unreadable directory starts offline.
     pub fn open(options: LogDirsOptions) -> Result<LogDirs, OpenError> {
         check_meta_properties(&options)?;
         let metadata_only_dir = match &options.metadata_only_dir {
@@ -285,9 +284,9 @@ impl LogDirs {
         &self.cluster_id
     }
 
-    /// Returns the broker epoch at the last clean stop, or -1 if the last stop was not clean
-    /// (BrokerRegistration's PreviousBrokerEpoch). With an offline directory it is -1 too, because the
-    /// broker no longer has all that it had then.
+    /// Returns the broker epoch of the last clean shutdown (BrokerRegistration's
+    /// PreviousBrokerEpoch). Returns -1 if data may be missing: after an unclean shutdown or with
+    /// an offline directory.
     pub fn previous_broker_epoch(&self) -> i64 {
         if self.has_offline_directory() { -1 } else { self.previous_broker_epoch.load(Ordering::Acquire) }
     }
@@ -304,19 +303,18 @@ impl LogDirs {
             .collect()
     }
 
-    /// Returns whether a directory is online and its last write found no space.
+    /// Returns whether any online directory has a full disk.
     #[doc(hidden)]
     pub fn has_full_directory(&self) -> bool {
         self.dirs.iter().any(|dir| dir.health.is_full())
     }
 
-    /// Takes the directories offline whose disks are full, so that other brokers take over their
-    /// partitions.
+    /// Takes full directories offline, so that their partitions fail over to other brokers.
     pub fn give_up_full_directories(&self) {
         self.dirs.iter().for_each(|dir| dir.health.fail_if_full(&dir.path));
     }
 
-    /// Sets which directories take no new replicas. The replicas that they have stay.
+    /// Sets which directories are cordoned (accept no new replicas). Existing replicas stay.
     pub fn set_cordoned(&self, is_cordoned: impl Fn(&Path) -> bool) {
         self.dirs.iter().for_each(|dir| dir.cordoned.store(is_cordoned(&dir.path), Ordering::Relaxed));
     }
@@ -334,8 +332,7 @@ impl LogDirs {
         self.dirs.iter().any(|known| known.path == dir && known.had_clean_shutdown)
     }
 
-    /// Returns the health of a directory, which logs that are managed elsewhere, such as the
-    /// metadata log, share.
+    /// Returns a directory's health, for sharing with external logs such as the metadata log.
     pub fn health(&self, dir: &Path) -> Option<Arc<DirHealth>> {
         self.dirs.iter().find(|known| known.path == dir).map(|known| known.health.clone())
     }
@@ -401,7 +398,7 @@ impl LogDirs {
         }
     }
 
-    /// Forgets idle producers (`producer.id.expiration.check.interval.ms`).
+    /// Expires idle producer ids. Called every `producer.id.expiration.check.interval.ms`.
     pub fn remove_expired_producers(&self) {
         self.logs().iter().for_each(|log| log.remove_expired_producers());
     }
@@ -413,7 +410,7 @@ impl LogDirs {
             let overdue = log.recovery_point() < log.log_end_offset()
                 && self.options.clock.monotonic_ms().saturating_sub(log.last_flush_time_ms())
                     >= log.config().flush_ms.max(0).cast_unsigned();
-            // A failure has already taken the directory offline.
+            // Ignore the error, which has already taken the directory offline.
             let _ = if overdue { log.flush() } else { log.flush_rolled() };
         }
     }
@@ -421,10 +418,10 @@ impl LogDirs {
     /// Flushes rolled segments, then writes `recovery-point-offset-checkpoint` and
     /// `log-start-offset-checkpoint`. Called every minute.
     pub fn checkpoint_offsets(&self) {
-        // A failure has already taken the directory offline.
+        // Ignore errors, which have already taken the directory offline.
         self.logs().iter().for_each(|log| drop(log.flush_rolled()));
-        // A failure has already taken the directory offline, or the disk is full and the next call
-        // may succeed.
+        // Ignore errors: either the directory is now offline, or it is full and the next call
+        // retries.
         (0..self.dirs.len()).for_each(|index| drop(self.checkpoint_dir_offsets(index)));
     }
 
@@ -436,7 +433,7 @@ impl LogDirs {
         }
         for index in 0..self.dirs.len() {
             if self.checkpoint_dir_high_watermarks(index).is_err() {
-                // The disk may have space the next time.
+                // Retry on the next call, when the disk may have space again.
                 self.chores.note_high_watermark();
             }
         }
@@ -454,7 +451,7 @@ impl LogDirs {
             return;
         }
         for log in self.logs() {
-            // A failure has already taken the directory offline.
+            // Ignore the error, which has already taken the directory offline.
             if log.remove_idle_padding().is_ok_and(|is_left| is_left) {
                 self.chores.mark_padded();
             }
@@ -505,8 +502,8 @@ impl LogDirs {
         });
     }
 
-    /// The part of [`LogDirs::shutdown`] for one directory, so that a caller need not wait for
-    /// another that hangs.
+    /// Like [`LogDirs::shutdown`] for a single directory, so that a hung disk does not block
+    /// others.
     #[doc(hidden)]
     pub fn shutdown_dir_at_path(&self, path: &Path, broker_epoch: i64) {
         match self.dirs.iter().position(|dir| dir.path == path) {
@@ -534,7 +531,8 @@ impl LogDirs {
             if all_at_once && closed.is_ok() {
                 logs.iter().for_each(|(_, log)| log.is_synced());
             }
-            // A duplicate was not flushed, and the checkpoints would lose its offsets.
+            // Unresolved duplicate logs are not flushed or checkpointed, so the shutdown is
+            // unclean.
             let was_loaded = dir.loaded.load(Ordering::Acquire) && self.duplicates().iter().all(|duplicate| duplicate.dir != index);
             if closed.is_ok() && was_loaded && self.checkpoint_dir(index).is_ok() {
                 let _ = dir.health.note(clean_shutdown::write(&dir.path, broker_epoch));
@@ -544,9 +542,8 @@ impl LogDirs {
     }
 }
 
-/// Checks that the readable directories belong to this node and to each other. This comes before
-/// any lock, so that another node's directories stay unchanged. Source:
-/// `MetaPropertiesEnsemble.verify`.
+/// Validates the `meta.properties` of all readable directories. Runs before locking, so that
+/// another node's directories are not modified. Source: `MetaPropertiesEnsemble.verify`.
 fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
     let (mut cluster, mut ids) = (None::<(String, &Path)>, BTreeMap::new());
     for path in options.dirs.iter().chain(&options.metadata_only_dir) {
@@ -579,8 +576,8 @@ fn check_meta_properties(options: &LogDirsOptions) -> Result<(), OpenError> {
     Ok(())
 }
 
-/// Returns whether another process has locked the directory, or the error at which [`open_dir`]
-/// would fail. It neither locks nor writes.
+/// Returns whether another process has locked the directory. Fails if [`open_dir`] would fail, but
+/// neither locks nor writes.
 pub(crate) fn is_in_use(path: &Path) -> Result<bool, StorageError> {
     MetaProperties::read(path)?;
     fs::check_writable(path)?;

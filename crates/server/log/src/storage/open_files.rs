@@ -9,8 +9,7 @@
 //! its new name, and one that is about to lose its name is pinned: it stays open as long as its
 //! [`LazyFile`] lives.
 //!
-//! Locks: a file's slot, then the queue. Code that holds the queue only tries the locks of other
-//! slots.
+//! Lock order: a file's slot, then the queue. While the queue is locked, use only `try_lock`.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -83,8 +82,7 @@ impl OpenFiles {
         self.open.store(queue.len(), Ordering::Release);
     }
 
-    /// Closes up to half of the files, because the process has no descriptor left. Returns whether
-    /// the queue has become shorter.
+    /// Closes up to half of the files when descriptors run out. Returns whether the queue shrank.
     fn close_idle(&self) -> bool {
         let mut queue = self.queue.lock();
         let before = queue.len();
@@ -125,7 +123,6 @@ impl OpenFiles {
     }
 }
 
-/// One file, opened when it is needed.
 pub(super) struct LazyFile {
     path: PathBuf,
     slot: Arc<FileSlot>,
@@ -137,7 +134,7 @@ impl LazyFile {
         LazyFile { path, slot: Arc::default(), all: open_files() }
     }
 
-    /// Returns the path that the file had first.
+    /// Returns the file's original path, ignoring renames.
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
@@ -172,7 +169,6 @@ impl LazyFile {
         self.file(fs::open_for_writing)
     }
 
-    /// Returns the file, and creates it if it is missing.
     pub(super) fn open_or_create(&self) -> Result<Arc<File>, StorageError> {
         self.file(fs::open_or_create)
     }
@@ -197,7 +193,7 @@ impl LazyFile {
         self.all.is_over_limit()
     }
 
-    /// Opens the file and keeps it open, so that it stays usable after it has lost its name.
+    /// Keeps the file open, so that it stays usable after being unlinked or replaced.
     pub(super) fn pin(&self) -> Result<(), StorageError> {
         self.state().pinned = true;
         self.open_or_create().map(|_| ())

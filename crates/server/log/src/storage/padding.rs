@@ -1,11 +1,10 @@
-//! Fills the end of a log that is being written to with zeroes, which makes appends cheaper.
+//! Pads the active segment with zeroes, which makes appends cheaper.
 //!
-//! The page cache can allocate memory in one large piece for a write that begins on a suitable
-//! boundary (ext4 since Linux 6.16, XFS since 5.18). Batches are small and begin anywhere, so each
-//! 4 KiB page would be allocated, entered and accounted separately, which costs more than copying
-//! the records. The append that first reaches a piece of [`ALIGNMENT_BYTES`] therefore fills it up with
-//! zeroes. This nearly halves the CPU time of an append on such file systems and costs little on
-//! others; pieces of 256 KiB cost more than they save.
+//! The page cache can allocate a large folio for an aligned write (ext4 since Linux 6.16, XFS since
+//! 5.18). Small, unaligned batches instead allocate each 4 KiB page separately, which costs more
+//! than copying the records. So the first append into an [`ALIGNMENT_BYTES`] chunk pads the chunk
+//! with zeroes. This nearly halves an append's CPU time on such file systems and costs little on
+//! others. 256 KiB chunks cost more than they save.
 //!
 //! Invariant: the zeroes are removed when the segment is rolled, when the log is closed, and when
 //! the log is idle for a while. After a crash the next program that opens the log cuts them off.
@@ -20,8 +19,8 @@ const MIN_SEGMENT_BYTES: u64 = if cfg!(test) { ALIGNMENT_BYTES } else { 16 * ALI
 
 static ZEROES: [u8; ALIGNMENT_BYTES as usize] = [0; ALIGNMENT_BYTES as usize];
 
-/// Returns whether `[end, file_end)`, if it contains only zeroes, may be padding. Padding always
-/// ends on a piece's boundary; other zeroes are the remains of records.
+/// Returns whether zeroes in `[end, file_end)` can be padding, which always ends on an alignment
+/// boundary. Any other zeroes are lost records.
 pub(super) fn may_be_padding(end: u64, file_end: u64) -> bool {
     file_end.is_multiple_of(ALIGNMENT_BYTES) && file_end.saturating_sub(end) <= ALIGNMENT_BYTES
 }
@@ -31,7 +30,7 @@ pub(super) fn may_be_padding(end: u64, file_end: u64) -> bool {
 pub(super) struct Padding {
     /// The end of the file if it has padding, otherwise 0.
     file_end: AtomicU64,
-    /// The segment's size at the last check for use.
+    /// The segment's size at the last idle check.
     size_seen: AtomicU64,
 }
 
@@ -44,7 +43,7 @@ impl Padding {
         &ZEROES[..(end.next_multiple_of(ALIGNMENT_BYTES) - end) as usize]
     }
 
-    /// Notes that the file was written up to `end`, followed by `zeroes` bytes of padding.
+    /// Records that the file was written up to `end`, followed by `zeroes` bytes of padding.
     pub(super) fn record_write(&self, end: u64, zeroes: usize) {
         if zeroes > 0 {
             self.file_end.store(end + zeroes as u64, Ordering::Relaxed);
@@ -53,7 +52,6 @@ impl Padding {
         }
     }
 
-    /// Records that the padding was removed.
     pub(super) fn mark_removed(&self) {
         self.file_end.store(0, Ordering::Relaxed);
     }
@@ -76,14 +74,13 @@ mod tests {
     use crate::storage::log::tests::{Fixture, START_MS, plain_batch, produce, records_from};
     use crate::storage::log::{AppendOrigin, FetchIsolation, Log};
 
-    /// Appends that many batches of about 100 bytes.
+    /// Appends `batches` batches of about 100 bytes each.
     fn append_batches(log: &Log, batches: usize) {
         for _ in 0..batches {
             produce(log, &plain_batch(START_MS, &["some thirty bytes for a record"]));
         }
     }
 
-    /// Returns a log that is long enough to have padding.
     fn padded_log(fixture: &Fixture) -> Log {
         let log = fixture.open();
         append_batches(&log, 100);
@@ -151,7 +148,7 @@ mod tests {
         let log = padded_log(&fixture);
         log.roll().expect("rolled");
         append_batches(&log, 5);
-        // As after a power cut that came before the file's new length was durable.
+        // Simulate a power cut before the file's new length was durable.
         let first = &log.segment_paths()[0];
         let padded = fs::size(first).expect("a size").expect("a file").next_multiple_of(ALIGNMENT_BYTES);
         fs::set_len(&fs::open_for_writing(first).expect("opened"), first, padded).expect("padded");

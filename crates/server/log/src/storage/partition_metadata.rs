@@ -10,8 +10,8 @@ use super::fs;
 /// The file's name in each partition's directory.
 pub const PARTITION_METADATA: &str = "partition.metadata";
 
-/// Reads the topic id. Returns `None` if the file is missing or empty, or truncated in a partition
-/// without records, as a power cut before its first sync leaves it.
+/// Reads the topic id. Returns `None` if the file is missing, empty, or truncated in an empty
+/// partition. A power cut before the first sync can cause all three.
 pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     let path = dir.join(PARTITION_METADATA);
     let Some(content) = fs::read_if_exists(&path)?.filter(|content| content.iter().any(|&byte| byte != 0)) else { return Ok(None) };
@@ -35,7 +35,7 @@ pub fn read(dir: &Path) -> Result<Option<Uuid>, StorageError> {
     }
 }
 
-/// Returns whether these bytes are the beginning of such a file, perhaps followed by zeroes.
+/// Returns whether `found` is a prefix of a valid file, optionally followed by zeroes.
 fn is_truncated(found: &[u8]) -> bool {
     let found = found.split(|byte| *byte == 0).next().unwrap_or_default();
     found.len() < content(Uuid::ZERO).len() && found.iter().zip(b"version: 0\ntopic_id: ").all(|(found, expected)| found == expected)

@@ -31,7 +31,6 @@ use snapshot::{parse_snapshot, snapshot_bytes};
 
 const NUM_BATCHES_TO_RETAIN: usize = 5;
 
-/// The content of the control record that ends a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct EndTxnMarker {
     pub(super) commit: bool,
@@ -39,7 +38,7 @@ pub(super) struct EndTxnMarker {
     pub(super) timestamp: i64,
 }
 
-/// The parts of a batch with a producer id that the state needs.
+/// The batch header fields that the producer state needs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ProducerBatch {
     pub(super) producer_id: i64,
@@ -137,7 +136,6 @@ impl ProducerEntry {
     }
 }
 
-/// A transaction that a marker has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct CompletedTxn {
     pub(super) producer_id: i64,
@@ -195,19 +193,19 @@ impl ProducerState {
         }
     }
 
-    /// Returns a state that has no producers yet but knows the snapshots among `files`.
+    /// Creates an empty state that tracks the snapshot files among `files`.
     pub(super) fn with_snapshots(dir: &Path, topic_partition: TopicPartition, expiration_ms: i64, files: &[PathBuf]) -> ProducerState {
         let mut state = ProducerState::new(dir, topic_partition, expiration_ms);
         state.snapshots = files.iter().filter_map(|path| ProducerState::snapshot_offset(path)).collect();
         state
     }
 
-    /// Leaves the snapshots after `offset` alone from now on, and returns their offsets.
+    /// Stops tracking the snapshots after `offset` without deleting them. Returns their offsets.
     pub(super) fn ignore_snapshots_after(&mut self, offset: i64) -> BTreeSet<i64> {
         self.snapshots.split_off(&offset.saturating_add(1))
     }
 
-    /// Returns the offset in the name of a snapshot, or `None` for another file.
+    /// Parses the offset from a snapshot's file name. Returns `None` for other files.
     pub(super) fn snapshot_offset(path: &Path) -> Option<i64> {
         path.extension().filter(|extension| *extension == "snapshot").and(path.file_stem())?.to_str()?.parse().ok()
     }
@@ -344,7 +342,7 @@ impl ProducerState {
         }
     }
 
-    /// Applies a checked append.
+    /// Applies a validated append to the producer state.
     pub(super) fn update(&mut self, append: ProducerAppend) {
         for first_offset in append.started {
             self.ongoing.insert(first_offset, Txn { producer_id: append.producer_id, last_offset: None });
@@ -499,7 +497,7 @@ impl ProducerState {
         let content = snapshot_bytes(&self.producers);
         let written = if sync { fs::write_synced(&path, &content) } else { fs::write(&path, &content) };
         if let Err(error) = written {
-            // Loading would recognise an incomplete snapshot, but the file takes up space.
+            // Remove the partial snapshot to free space. Loading would reject it anyway.
             let _ = fs::remove_file(&path);
             return Err(error);
         }

@@ -1,7 +1,7 @@
 //! Reads the batches of a segment file without mapping it: headers only, or whole batches.
 //!
-//! Invariant: a length found in a file is allocated only if the file holds that many bytes.
-//! Invariant: a bad block fails only the reads that want its bytes, not those that read ahead into it.
+//! Invariant: a length read from a file is checked against the file size before allocating.
+//! Invariant: a bad block fails only reads that need its bytes, not read-ahead.
 
 use std::fs::File;
 use std::ops::Range;
@@ -14,9 +14,9 @@ use super::errors::StorageError;
 use super::fs;
 use super::fs::uncached;
 
-/// The bytes read at a time for headers only: about the distance between two index entries.
+/// The read size for header scans: about the distance between two index entries.
 const HEADER_CHUNK_BYTES: usize = 8 * 1024;
-/// The bytes read at a time for whole batches.
+/// The read size for scans of whole batches.
 const BATCH_CHUNK_BYTES: usize = 256 * 1024;
 
 /// A read buffer over a range of a file.
@@ -24,12 +24,12 @@ pub(super) struct ReadWindow<'a> {
     file: &'a File,
     path: &'a Path,
     end: u64,
-    /// The position of the first byte that is `held`.
+    /// The file position of the first buffered byte.
     start: u64,
     buffer: Vec<u8>,
     held: Range<usize>,
     chunk: usize,
-    /// The file is from [`uncached::open`].
+    /// Whether the file was opened for direct I/O with [`uncached::open`].
     is_uncached: bool,
     /// The unreadable range that follows the buffered bytes.
     bad: Option<Range<u64>>,
@@ -65,7 +65,7 @@ impl<'a> ReadWindow<'a> {
         }
     }
 
-    /// As [`ReadWindow::bytes`], but stops at unreadable bytes, and then also returns where those are.
+    /// Like [`ReadWindow::bytes`], but stops at a bad block and also returns its range.
     pub(super) fn readable_bytes(&mut self, position: u64, wanted: usize) -> Result<(&[u8], Option<Range<u64>>), StorageError> {
         let available = usize::try_from(self.end.saturating_sub(position)).unwrap_or(usize::MAX);
         let wanted = wanted.min(available);
@@ -78,7 +78,7 @@ impl<'a> ReadWindow<'a> {
         Ok((bytes, if bytes.len() < wanted { self.bad.clone() } else { None }))
     }
 
-    /// Calls `visit` with the pieces of `bytes`, each with its position.
+    /// Reads the range `bytes` in chunks, and calls `visit` with each chunk and its position.
     pub(super) fn visit(
         &mut self,
         bytes: Range<u64>,
@@ -96,7 +96,7 @@ impl<'a> ReadWindow<'a> {
         let mut bad = self.known_bad.and_then(|known| known.first_overlapping(bytes.clone()));
         let (position, end) = (bytes.start, bad.as_ref().map_or(bytes.end, |bad| bad.start.max(bytes.start)));
         match self.read(position, (end - position) as usize) {
-            // Reading each block by itself finds the bad one, and retries a transient error.
+            // Reread block by block, to locate the bad block and to retry transient errors.
             Err(error) if error.is_unreadable() => {
                 let mut content = Vec::new();
                 for block in split_into_blocks(position..end) {
@@ -149,7 +149,7 @@ pub(super) struct LocatedHeader {
     pub(super) position: u64,
 }
 
-/// The next item in a segment. Unreadable bytes are not its end: batches may follow.
+/// The result of reading the next batch header. Valid batches may follow unreadable bytes.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum NextHeader {
     Batch(LocatedHeader),
@@ -175,7 +175,7 @@ impl<'a> HeaderScanner<'a> {
         HeaderScanner { window: self.window.with_bad_blocks(known_bad), ..self }
     }
 
-    /// Returns what follows without moving on.
+    /// Returns the next header without advancing.
     pub(super) fn peek(&mut self) -> Result<NextHeader, StorageError> {
         let position = self.position;
         let found = self.next();

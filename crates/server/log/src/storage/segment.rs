@@ -13,9 +13,9 @@
 //! without records is a directory with only its topic id. All files of a later segment are created
 //! together when it begins.
 //!
-//! Invariant: an index only says where to begin. The batch that an entry points to is checked, and
-//! if it does not match, the segment is scanned from its beginning. A damaged index therefore makes
-//! a lookup slow, not wrong. (Apache Kafka trusts every entry.)
+//! Invariant: an index entry is only a hint. The batch that an entry points to is checked, and if
+//! it does not match, the segment is scanned from its beginning. A damaged index therefore makes a
+//! lookup slow, not wrong. (Apache Kafka trusts every entry.)
 //!
 //! Differs: `preallocate` is ignored. A segment that is written to ends with padding instead, see
 //! [`super::padding`]. A file that Kafka preallocated is cut after its last batch.
@@ -60,7 +60,6 @@ pub(super) use search::OffsetLookup;
 use survey::KnownDamage;
 pub(super) use walk::Boundary;
 
-/// The offset, byte position and size of a batch in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchPosition {
     pub(super) base_offset: i64,
@@ -68,7 +67,7 @@ pub(super) struct BatchPosition {
     pub(super) size_bytes: usize,
 }
 
-/// The properties of an append that decide whether it needs a new segment.
+/// The properties of an append that determine whether to roll the segment.
 pub(super) struct RollParams {
     pub(super) max_segment_ms: i64,
     pub(super) max_segment_bytes: u64,
@@ -104,7 +103,7 @@ impl Inner {
         }
     }
 
-    /// Notes a batch that begins at `position`, and adds index entries if they are due.
+    /// Records a batch at `position`, and adds index entries once per index interval.
     fn index_batch(&mut self, header: &BatchHeader, position: u64, index_interval_bytes: u64) -> Result<(), StorageError> {
         if header.max_timestamp > self.max_timestamp()?.timestamp {
             self.max_timestamp = Some(TimestampOffset { timestamp: header.max_timestamp, offset: header.last_offset() });
@@ -120,7 +119,7 @@ impl Inner {
     }
 }
 
-/// One segment. It is shared: reads run in parallel with the one writer.
+/// A log segment. Any number of readers can run concurrently with its single writer.
 pub(super) struct Segment {
     base_offset: i64,
     /// The `.log` file.
@@ -131,7 +130,7 @@ pub(super) struct Segment {
     padding: Padding,
     index_interval_bytes: u64,
     roll_jitter_ms: i64,
-    /// Held during each sync of the `.log` file, and keeps the error of one that failed.
+    /// Serializes syncs of the `.log` file, and stores the error of a failed sync.
     failed_sync: Mutex<Option<Box<StorageError>>>,
     inner: Mutex<Inner>,
     damage: KnownDamage,
@@ -146,7 +145,7 @@ pub(super) const TIME_INDEX_SUFFIX: &str = ".timeindex";
 pub(super) const TXN_INDEX_SUFFIX: &str = ".txnindex";
 pub(super) const DELETED_SUFFIX: &str = ".deleted";
 
-/// Returns a random delay, which keeps segments that began together from all rolling together.
+/// Returns random jitter, so that segments created together do not all roll at once.
 fn roll_jitter_ms(config: &LogConfig) -> i64 {
     match config.segment_jitter_ms.min(config.segment_ms) {
         ..=0 => 0,
@@ -191,12 +190,11 @@ impl Segment {
         }
     }
 
-    /// Removes the files that a failed [`Segment::open`] of a new segment left. The segment before
-    /// may get records beyond the new base offset, and the next start would not find them if these
-    /// files stayed.
+    /// Removes the files left by a failed [`Segment::open`] of a new segment. After a restart they
+    /// would hide any records that the previous segment receives beyond their base offset.
     pub(super) fn remove_partial(dir: &Path, base_offset: i64) -> Result<(), StorageError> {
         let mut paths = [LOG_SUFFIX, INDEX_SUFFIX, TIME_INDEX_SUFFIX].iter().map(|suffix| segment_path(dir, base_offset, suffix, ""));
-        // The files must not stay, so even a full disk counts as an ordinary I/O error here.
+        // The removal must succeed, so treat even a full disk as a fatal I/O error.
         paths
             .try_for_each(|path| fs::remove_file(&path))
             .map_err(|error| StorageError::new(error.path, std::io::Error::other(error.reason)))
@@ -276,8 +274,7 @@ impl Segment {
         HeaderScanner::new(file, self.path(), position, end).with_bad_blocks(&self.bad_blocks)
     }
 
-    /// Returns `[position, position + len)` of the file, to be read when it is sent, or its bytes
-    /// if too many files are open already.
+    /// Returns a file slice for a zero-copy send, or reads the bytes if too many files are open.
     pub(super) fn records(&self, position: u64, len: usize) -> Result<Records, StorageError> {
         let file = self.file()?;
         if !self.file.is_over_limit() && !fs::is_reserved(&*file) {
@@ -319,7 +316,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns whether a segment at `base_offset` can hold `offset`. Its indexes have 31 bits.
+    /// Returns whether `offset` fits in a 31-bit index offset relative to `base_offset`.
     pub(super) fn can_hold_offset(base_offset: i64, offset: i64) -> bool {
         (0..=i64::from(i32::MAX)).contains(&offset.wrapping_sub(base_offset))
     }
@@ -328,7 +325,6 @@ impl Segment {
         Segment::can_hold_offset(self.base_offset, offset)
     }
 
-    /// Returns whether an append with these properties must go to a new segment.
     pub(super) fn should_roll(&self, params: &RollParams) -> Result<bool, StorageError> {
         let size = self.size_bytes();
         if size + params.append_bytes > params.max_segment_bytes || !self.is_relative(params.last_offset) {
@@ -343,7 +339,7 @@ impl Segment {
         if size == 0 {
             return Ok(false);
         }
-        // Recovery after a crash cannot pass a bad block, and a write to a part of one fails.
+        // Roll away from bad blocks, which stop crash recovery and make partial writes fail.
         if self.has_bad_blocks() {
             return Ok(true);
         }
@@ -385,8 +381,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Appends batches in one write and returns the position of the first. `more_follows` says that
-    /// preparing the file for later appends is worth its cost.
+    /// Appends batches in one write and returns their start position. `more_follows` enables
+    /// padding.
     pub(super) fn append(&self, batches: &[StampedBatch<'_>], more_follows: bool) -> Result<u64, StorageError> {
         let start = self.size_bytes();
         self.create_files()?;
@@ -404,13 +400,12 @@ impl Segment {
         let mut zeroes = if more_follows { self.padding.zeroes_after(start, end) } else { &[] };
         let mut written = write(zeroes);
         if !zeroes.is_empty() && written.as_ref().is_err_and(StorageError::is_full) {
-            // There may still be space for the records alone.
+            // Retry without padding, because the records alone may still fit.
             zeroes = &[];
             written = write(zeroes);
         }
         if let Err(error) = written {
-            // Without this, a partly written batch would look like the torn end of an acknowledged
-            // one; recovery would cut it as well.
+            // Remove the partial write, which would otherwise look like a torn acknowledged batch.
             fs::set_len(&file, self.path(), start)?;
             self.padding.mark_removed();
             return Err(error);
@@ -421,7 +416,7 @@ impl Segment {
         if let Some(last) = batches.last() {
             inner.end_offset = last.header.next_offset();
         }
-        // Noted before anything that can fail, because no batch may be missing from this list.
+        // Update the recent batch cache before any fallible step, because it must have no gaps.
         let mut position = start;
         for batch in batches {
             let (base_offset, size_bytes) = (batch.header.base_offset, batch.size_bytes());
@@ -452,7 +447,7 @@ impl Segment {
         txns.iter().try_for_each(|txn| inner.txn_index.append(*txn))
     }
 
-    /// As [`TxnIndex::collect`].
+    /// Collects the aborted transactions that overlap `[from, to)`; see [`TxnIndex::collect`].
     pub(super) fn collect_aborted(&self, from: i64, to: i64, found: &mut Vec<AbortedTxn>) -> Result<bool, StorageError> {
         if self.is_damaged()
             && let Some(damage) = self.damage().into_iter().find(|damage| damage.taints == TaintedState::AbortedTransactions)
@@ -491,8 +486,7 @@ impl Segment {
             self.size.store(position, Ordering::Release);
             fs::set_len(&file, self.path(), position)?;
             self.padding.mark_removed();
-            // Recovery finds an index entry without its batch, but not an aborted transaction
-            // without its entry.
+            // Sync the log first: recovery detects extra index entries, but not missing aborts.
             fs::sync(&file, self.path())?;
         }
         let mut inner = self.inner();
@@ -524,8 +518,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Removes the padding if nothing was appended since the last call. Returns whether there is
-    /// padding left.
+    /// Trims the padding if idle since the last call. Returns whether padding remains.
     pub(super) fn remove_idle_padding(&self) -> Result<bool, StorageError> {
         if self.padding.is_present() && !self.padding.is_in_use(self.size_bytes()) {
             self.remove_padding()?;
@@ -565,7 +558,7 @@ impl Segment {
         failed.as_deref().cloned().map_or(Ok(()), Err)
     }
 
-    /// Syncs the `.log` file, then the indexes. The former is synced even if they do not fit.
+    /// Syncs the `.log` file first, so that it is durable even if the indexes hit a full disk.
     pub(super) fn flush(&self) -> Result<(), StorageError> {
         self.flush_records()?;
         let mut inner = self.inner();

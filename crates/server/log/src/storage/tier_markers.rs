@@ -5,12 +5,12 @@ use std::path::Path;
 use super::errors::StorageError;
 use super::fs;
 
-/// Marks a log that may lack uploaded records, until checked against the store or a leader.
+/// Marks a log that may lack uploaded records, until checked against remote storage or a leader.
 ///
 /// Invariant: the file is durable before the recovery point, which showed the loss, is lowered.
 pub(super) const MISSING_TAIL_FILE: &str = "lost-end";
 
-/// The log is tiered. Its topic's configs may no longer show that when the node starts again.
+/// Marks a log as tiered, because the topic config may have changed by the next startup.
 pub(super) const TIERED_MARKER_FILE: &str = "tiered";
 
 /// The marker files found in a log's directory.
@@ -22,7 +22,7 @@ pub(super) struct TierMarkers {
 
 pub(super) fn write_missing_tail_marker(dir: &Path, has_lost_end: bool) -> Result<(), StorageError> {
     let path = dir.join(MISSING_TAIL_FILE);
-    // A file that a power cut brings back costs only one more comparison.
+    // The removal is not synced, because a stale marker only causes one extra check.
     ignore_disk_full(if has_lost_end { fs::write(&path, &[]).and_then(|()| fs::sync_dir(dir)) } else { fs::remove_file(&path) })
 }
 

@@ -1,4 +1,4 @@
-//! `.timeindex`: where a search for a timestamp begins in a segment. Source: `TimeIndex`.
+//! The time index (`.timeindex`), which maps timestamps to offsets. Source: `TimeIndex`.
 //!
 //! It has 12-byte entries: the largest timestamp so far (i64), and the offset that has it minus the
 //! base offset (i32). Timestamps increase strictly.
@@ -67,7 +67,7 @@ impl TimeIndex {
         }
     }
 
-    /// Adds an entry if its timestamp is above that of the last one.
+    /// Appends an entry if its timestamp is greater than the last entry's.
     pub(super) fn maybe_append(&mut self, new: TimestampOffset) -> Result<(), StorageError> {
         if new.timestamp <= self.last()?.timestamp {
             return Ok(());

@@ -6,8 +6,8 @@
 //!   t-0.<unique>-stray/cut/offsets.json               written last; without it the log was not cut
 //! ```
 //!
-//! Apache Kafka refuses directories with other names, and loads a stray one as a log, whose segments
-//! it may delete. It does not look into the directory in it.
+//! The segments are nested in a stray directory because Apache Kafka rejects other directory names
+//! and may delete a stray's own segments, but ignores its subdirectories.
 
 use std::path::{Path, PathBuf};
 
@@ -33,7 +33,7 @@ pub(super) struct TruncatedRecords {
 }
 
 impl TruncatedRecords {
-    /// Returns the directory with the segments in a stray directory.
+    /// Returns the subdirectory of `stray` that holds the segments.
     pub(super) fn segments_dir(stray: &Path) -> PathBuf {
         stray.join(RECORDS_DIR)
     }
@@ -59,7 +59,7 @@ impl TruncatedRecords {
         parsed.ok_or_else(|| StorageError::new(path, std::io::Error::new(std::io::ErrorKind::InvalidData, "the file is malformed")))
     }
 
-    /// Writes the file, and syncs it and the names of the segments.
+    /// Writes and syncs the description file and the segments' directory entries.
     pub(super) fn write(&self, stray: &Path) -> Result<(), StorageError> {
         let json = json!({
             "topicId": self.topic_id.map(|id| id.to_string()),

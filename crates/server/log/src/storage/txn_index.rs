@@ -40,8 +40,7 @@ impl AbortedTxn {
 
 pub(super) struct TxnIndex {
     base_offset: i64,
-    /// The file was created and its directory is not synced yet, so a power cut could lose its
-    /// name.
+    /// The file is new and its directory entry has not been synced yet.
     has_new_name: bool,
     pub(super) file: EntryFile<ENTRY_SIZE>,
 }
@@ -58,8 +57,7 @@ impl TxnIndex {
     pub(super) fn append(&mut self, txn: AbortedTxn) -> Result<(), StorageError> {
         self.has_new_name |= self.file.len() == 0;
         self.file.push(txn.to_bytes())?;
-        // Written at once: readers compensate for missing entries of the other indexes, but not of
-        // this one.
+        // Write immediately: unlike the other indexes, this one must never lack an entry.
         self.file.write_out_if_there_is_space()
     }
 
@@ -72,8 +70,8 @@ impl TxnIndex {
         self.file.entry(n).map(|entry| AbortedTxn::parse(&entry))
     }
 
-    /// Adds the transactions that overlap `[from, to)` to `found`. Returns true if no later segment
-    /// can hold another one.
+    /// Adds the transactions that overlap `[from, to)` to `found`. Returns true if later segments
+    /// need not be searched.
     pub(super) fn collect(&mut self, from: i64, to: i64, found: &mut Vec<AbortedTxn>) -> Result<bool, StorageError> {
         for n in 0..self.file.len() {
             let txn = self.entry(n)?;

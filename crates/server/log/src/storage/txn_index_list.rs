@@ -6,7 +6,7 @@
 //! aborted transactions has no list.
 //!
 //! The list is not synced, and Apache Kafka ignores it. If it is stale or damaged, loading at worst
-//! reads a segment for nothing, or misses a loss as Kafka does.
+//! scans a segment unnecessarily, or misses a loss as Kafka does.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -5,7 +5,7 @@
 //! segment begins where the one before it ends, so its name proves that end. An empty file,
 //! `<offset>.unsynced.deleted`, says from which segment on this rule holds.
 //!
-//! Apache Kafka and older releases delete `.deleted` files, so it never covers their segments.
+//! Kafka and older releases delete the marker, so it never applies to segments they write.
 //!
 //! Invariant: each segment after the marked one begins where its predecessor ends.
 //! Invariant: the mark is durable before a segment that needs it is created. That takes one sync of
@@ -23,7 +23,7 @@ const MARKER_SUFFIX: &str = ".unsynced.deleted";
 /// The marker file that says where a log's possibly unsynced segments begin.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct UnsyncedTail {
-    /// The offset in the file's name, if there is a file.
+    /// The offset in the marker's file name, or `None` if there is no marker.
     from: Option<i64>,
     /// Whether a marker at or below `from` would survive a power cut.
     is_durable: bool,
@@ -40,11 +40,11 @@ fn parse_marker_offset(path: &Path) -> Option<i64> {
 impl UnsyncedTail {
     /// Finds the marker among a log's files. Of several, the highest offset wins.
     pub(super) fn from_files(files: &[PathBuf]) -> UnsyncedTail {
-        // A process that was killed may not have synced it.
+        // Assume that the marker is not durable, because a killed process may not have synced it.
         UnsyncedTail { from: files.iter().filter_map(|path| parse_marker_offset(path)).max(), is_durable: false }
     }
 
-    /// Returns the base offset of the marked segment. Those before it are synced.
+    /// Returns the base offset of the first possibly unsynced segment.
     pub(super) fn start(&self) -> Option<i64> {
         self.from
     }

@@ -1,13 +1,12 @@
-//! What a leader checks and changes before it appends. Sources: `LogValidator`,
-//! `UnifiedLog.analyzeAndValidateRecords`.
+//! Batch validation on the leader. Sources: `LogValidator`, `UnifiedLog.analyzeAndValidateRecords`.
 //!
 //! A client must send exactly one batch, of magic 2, with offsets from 0, a valid checksum and the
 //! records that it claims, keys if the topic is compacted, and timestamps within bounds. Only its
 //! header changes, unless the topic wants another codec; then the batch is rewritten.
 //!
-//! The records of a compressed batch are checked like any others. The caller may have inflated and
-//! surveyed them already ([`BatchInspection`]); otherwise they are streamed. Only if the operator trusts the
-//! producers may a plausible header stand for them ([`Validator::can_skip_decompression`]).
+//! Compressed batches are validated record by record too. The caller may have decompressed and
+//! scanned them already ([`BatchInspection`]); otherwise they are streamed. For trusted producers,
+//! a header check may suffice ([`Validator::can_skip_decompression`]).
 //!
 //! Invariant: nothing here needs the log's lock. Offsets and epoch are stamped later
 //! ([`StampedBatch::set_offset_and_epoch`]).
@@ -38,15 +37,15 @@ use super::segment::StampedBatch;
 
 /// The maximum number of record errors in a response. Compression allows 1000 records per byte.
 pub(crate) const MAX_RECORD_ERRORS: usize = 10_000;
-/// The decompressed size that any batch may have. It costs a few tenths of a second of CPU.
+/// The decompressed size that is always allowed. It costs a few tenths of a second of CPU.
 const INFLATED_BATCH_BYTES: u64 = 256 << 20;
-/// If `max.message.bytes` is large, a batch may decompress to this many times as much.
+/// The decompression limit as a multiple of `max.message.bytes`, used if that is higher.
 const INFLATED_BATCH_RATIO: u64 = 64;
 
 /// Batches ready to be stamped and appended.
 pub(super) struct ValidatedBatches<'a> {
     pub(super) batches: Vec<StampedBatch<'a>>,
-    /// -1 unless the topic stamps records with the time of the append.
+    /// -1 unless the topic's timestamp type is LogAppendTime.
     pub(super) log_append_time_ms: i64,
 }
 
@@ -57,7 +56,7 @@ pub(super) struct Validator<'a> {
     pub(super) origin: AppendOrigin,
     pub(super) leader_epoch: i32,
     pub(super) now_ms: i64,
-    /// What is known about the records of a client's batch.
+    /// The result of any earlier inspection of the batch's records.
     pub(super) content: BatchInspection,
     /// The limit for each record of a client's compressed batch, if the topic has one.
     pub(super) max_decompressed_message_bytes: Option<NonZeroU32>,
@@ -150,15 +149,14 @@ impl Validator<'_> {
             && self.is_header_check_sufficient(header)
     }
 
-    /// Returns whether records that match this header must be valid. Their offsets are, because the
-    /// header's count was compared.
+    /// Returns whether the header alone implies valid records. The record count was already checked
+    /// against the offset range.
     fn is_header_check_sufficient(&self, header: &BatchHeader) -> bool {
         let config = self.config;
         let times_are_fine = match config.message_timestamp_type {
             TimestampType::LogAppendTime => true,
             TimestampType::CreateTime => {
-                // These are the times of the first and of the latest record. An earlier time in a
-                // later record is not visible here.
+                // The header shows only the first and the maximum timestamp, not the minimum.
                 header.base_timestamp <= header.max_timestamp
                     && self.time_is_in_bounds(header.base_timestamp)
                     && self.time_is_in_bounds(header.max_timestamp)
@@ -192,7 +190,7 @@ impl Validator<'_> {
         source: Compression,
         target: Option<(Compression, Option<i32>)>,
     ) -> Result<RecordStats, AppendError> {
-        // Renumbering would compress the batch again, at a cost that the client chooses.
+        // Do not renumber compressed records, or a client could force expensive recompression.
         let keeps_offsets = source != Compression::None && target.is_none();
         let survey = match self.content {
             // The fast path's summary lacks the sizes of individual records.
@@ -216,15 +214,14 @@ impl Validator<'_> {
         }
     }
 
-    /// Returns whether every time from `min_timestamp` to `max_timestamp` is acceptable.
     fn times_are_in_bounds(&self, min_timestamp: i64, max_timestamp: i64) -> bool {
         self.config.message_timestamp_type == TimestampType::LogAppendTime
             || self.is_near_now(min_timestamp) && self.is_near_now(max_timestamp)
             || min_timestamp == NO_TIMESTAMP && max_timestamp == NO_TIMESTAMP
     }
 
-    /// As [`Validator::validate_records`], record by record, to name the invalid ones.
-    /// `keeps_offsets` says that the records will not be renumbered.
+    /// The slow path of [`Validator::validate_records`], which reports each invalid record.
+    /// `keeps_offsets` means that the records will not be renumbered.
     fn validate_each_record(
         &self,
         batch: &BatchView<'_>,
@@ -293,7 +290,7 @@ impl Validator<'_> {
         Err(invalid_records(error_count, errors))
     }
 
-    /// Rewrites the batch, with dense offsets from its base offset on.
+    /// Rewrites the batch with consecutive offsets, starting at its base offset.
     fn rebuild<'a>(&self, batch: &BatchView<'a>, compression: Compression, level: Option<i32>) -> Result<StampedBatch<'a>, AppendError> {
         let header = batch.header();
         let mut builder = BatchBuilder::new(compression)
@@ -362,7 +359,6 @@ fn with_timestamp_type(header: &BatchHeader, timestamp_type: TimestampType) -> i
     }
 }
 
-/// As [`Validator::limits`], for a topic with this config.
 pub(crate) fn decompression_limits(config: &LogConfig, target: Option<Compression>) -> DecompressionLimits {
     let max_message_bytes = config.max_message_bytes.max(0) as u64;
     let max_batch_bytes = match target {
@@ -374,7 +370,7 @@ pub(crate) fn decompression_limits(config: &LogConfig, target: Option<Compressio
     DecompressionLimits { max_record_bytes, max_batch_bytes }
 }
 
-/// Returns Kafka's error for a batch with `count` invalid records, of which `errors` are the first.
+/// Returns Kafka's error for a batch with `count` invalid records. `errors` lists the first few.
 pub(crate) fn invalid_records(count: usize, errors: Vec<RecordError>) -> AppendError {
     let show = |error: &RecordError| format!("RecordError(batchIndex={}, message='{}')", error.batch_index, error.message);
     let shown: Vec<String> = errors.iter().take(3).map(show).collect();
@@ -389,8 +385,7 @@ fn invalid_record(message: String) -> AppendError {
     AppendError::InvalidRecord { message, record_errors: Vec::new() }
 }
 
-/// The checks of a follower on its leader's batches: checksums and ascending offsets. Ignores an
-/// incomplete batch at the end.
+/// Validates the CRCs and offset order of replicated batches. Ignores a trailing partial batch.
 pub(super) fn check_replicated_batches<'a>(records: &'a [u8], topic_partition: &TopicPartition) -> Result<Vec<StampedBatch<'a>>, AppendError> {
     let mut batches: Vec<StampedBatch<'a>> = Vec::new();
     for batch in Batches::new(records) {

@@ -1,5 +1,5 @@
-//! Producers that are about to begin a transaction in one log (KIP-890). Sources:
-//! `VerificationStateEntry`, `VerificationGuard`.
+//! Per-log transaction verification state (KIP-890). Sources: `VerificationStateEntry`,
+//! `VerificationGuard`.
 //!
 //! Before a producer's first transactional batch is appended, the broker asks the transaction
 //! coordinator whether the partition belongs to the transaction. Meanwhile a marker may end that
@@ -16,11 +16,10 @@
 
 use std::collections::HashMap;
 
-/// Identifies one verification in one log; no two are equal.
+/// A unique token for one transaction verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VerificationGuard(pub u64);
 
-/// A verification in progress.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Verification {
     guard: VerificationGuard,
@@ -74,9 +73,9 @@ impl Verifications {
         guard.is_some() && self.by_producer.get(&producer_id).map(|verification| verification.guard) == guard
     }
 
-    /// Ends the producer's verification when a transactional batch was appended, because the
-    /// transaction is now open, or a marker has ended it. The marker of the previous transaction
-    /// does not end the verification of the next one, which already has the marker's epoch.
+    /// Clears the producer's verification after a transactional batch or a marker is appended. The
+    /// previous transaction's marker does not clear the next transaction's verification, which
+    /// already has the marker's epoch.
     pub(super) fn on_append(&mut self, producer_id: i64, producer_epoch: i16, is_marker: bool) {
         let is_for_the_next =
             |verification: &Verification| is_marker && verification.supports_epoch_bump && verification.producer_epoch == producer_epoch;

@@ -1,5 +1,5 @@
-//! Builds the logs of a deleted topic before the controller creates it again; see
-//! [`ottla_tiered_storage::backup::topic`]. The broker reads its own bucket, and takes no data from the tool.
+//! Restores a deleted topic's logs before the controller recreates it; see
+//! [`ottla_tiered_storage::backup::topic`]. All data comes from the broker's bucket, not the CLI.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(crate) fn start_log_rebuild(broker: &Arc<Broker>, request: PrepareLogsReques
         }
         Some((_, progress)) if progress.ready_in_epoch.is_none() => return progress,
         Some((known, progress)) if has_logs && known == request => return progress,
-        // Another run of the tool may be about to use these logs.
+        // Keep these logs, because a concurrent restore command may be about to use them.
         Some(_) if has_logs => return refusal("it has logs from another attempt with other partitions or ends; restart it to drop them"),
         // The broker is still deleting the topic.
         None if has_logs => return PrepareLogsResponse::default(),
@@ -63,7 +63,7 @@ fn logs_of(broker: &Broker, topic_id: Uuid) -> Vec<Arc<Log>> {
 
 fn discard_logs(broker: &Broker, topic_id: Uuid) {
     for log in logs_of(broker, topic_id).iter().filter(|_| !exists(broker, topic_id)) {
-        // A failure takes the directory offline.
+        // Ignore errors, which take the log directory offline by themselves.
         let _ = broker.replicas.log_dirs().delete(log.topic_partition());
     }
 }

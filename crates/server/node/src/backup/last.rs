@@ -1,8 +1,8 @@
-//! The last backup of a broker that stops cleanly.
+//! The final backup during a clean broker shutdown.
 //!
-//! It has two steps. Uploads and the check of the bucket's owner need other brokers, so they come before
-//! the broker hands its partitions over. All else is stored when no record can arrive any more. So a
-//! restore knows where the logs have ended, and counts what has come after the uploads as lost.
+//! Segment uploads and the bucket ownership check need other brokers, so they run before leadership
+//! is handed over. Everything else is stored after writes have stopped. A restore therefore knows
+//! the final log end offsets, and reports records written after the uploads as lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWNER_CHECK_ATTEMPTS: u32 = 8;
 /// The number of logs backed up concurrently. High, because no clients are left to slow down.
 const MAX_CONCURRENT_LOGS: usize = 16;
-/// How long a start waits for the bucket.
+/// The timeout for object store requests at broker startup.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 const TIMEOUT_REASON: &str = "it takes longer than remote.backup.shutdown.timeout.ms allows";
 
@@ -33,7 +33,7 @@ const TIMEOUT_REASON: &str = "it takes longer than remote.backup.shutdown.timeou
 /// no ownership check, because it only makes a restore more cautious.
 pub(crate) async fn clear_shutdown_record(storage: RemoteStorage, cluster_id: String, broker_id: i32) {
     let forgotten = timeout(START_TIMEOUT, cluster::delete_shutdown_marker(&Store::new(storage), &cluster_id, broker_id)).await;
-    // The first round has the same effect, and warns if it fails too.
+    // Not fatal: the first periodic backup also clears the record, and warns if it cannot.
     if !matches!(forgotten, Ok(Ok(()))) {
         debug!("could not record this broker start in the bucket yet");
     }
@@ -41,7 +41,7 @@ pub(crate) async fn clear_shutdown_record(storage: RemoteStorage, cluster_id: St
 
 pub(crate) struct ShutdownBackup {
     rounds: Arc<BackupLoop>,
-    /// The metadata from before the hand-over.
+    /// The metadata from before controlled shutdown moved leadership away.
     before: Arc<MetadataImage>,
     time_left: Duration,
 }
@@ -78,7 +78,8 @@ impl ShutdownBackup {
     }
 
     async fn store_all(&self) -> Result<(), String> {
-        // A restore may have taken the bucket during the hand-over.
+        // Recheck ownership: a restored cluster may have claimed the bucket during controlled
+        // shutdown.
         let owner = marker::owner(self.rounds.tiering.storage()).await.map_err(|error| error.to_string())?;
         if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
@@ -89,7 +90,7 @@ impl ShutdownBackup {
         cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms).await.map_err(|error| error.to_string())
     }
 
-    /// Stores the metadata and the positions, and returns their time.
+    /// Backs up the cluster metadata and log positions, and returns the backup's timestamp.
     async fn store_metadata_and_positions(&self) -> Result<i64, String> {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
@@ -109,7 +110,7 @@ impl ShutdownBackup {
         Ok(now_ms)
     }
 
-    /// Returns the epoch in which this broker backs a partition up, unless another has taken it over.
+    /// Returns the leader epoch for a partition's final backup, or `None` if leadership moved.
     fn epoch_of(&self, partition: &Partition) -> Option<i32> {
         let (id, name, now) = (self.rounds.broker.node_id(), partition.topic_partition(), partition.registration());
         // A broker that was the last leader in an earlier run may have lost records since.
@@ -119,7 +120,7 @@ impl ShutdownBackup {
         (now.leader == id || was_last).then_some(now.leader_epoch)
     }
 
-    /// Tries all logs, and returns the first failure.
+    /// Backs up all logs, continuing after failures. Returns the first error.
     async fn store_logs(&self) -> Result<(), String> {
         let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
         let mut due = self.rounds.map_logs(changed_log).await.into_iter();
@@ -155,7 +156,7 @@ fn warn_of_failure(reason: &str) {
     warn!("the last backup has failed, so a restore would lack the latest changes: {reason}");
 }
 
-/// Returns a compacted log unless the bucket is known to have all of it.
+/// Selects a compacted log for backup, unless its backup is known to be current.
 fn changed_log(rounds: &BackupLoop, partition: &Arc<Partition>, log: &Log) -> Option<(Arc<Partition>, Arc<Log>)> {
     let name = partition.topic_partition();
     let stored = rounds.backups.stored_logs().get(&(partition.topic_id(), name.partition)).copied();

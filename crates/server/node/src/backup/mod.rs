@@ -1,5 +1,5 @@
-//! Backs up what a restore needs beside the tiered segments, and builds the logs of a deleted topic
-//! that is being restored. [`ottla_tiered_storage::backup`] has the objects. Kafka has neither.
+//! Backs up the state that a restore needs in addition to tiered segments, and restores the logs of
+//! deleted topics. [`ottla_tiered_storage::backup`] defines the formats. Not part of Kafka.
 //!
 //! Invariant: a broker sends a request to the store only after a change, and writes only after it
 //! has checked that its cluster owns the bucket.

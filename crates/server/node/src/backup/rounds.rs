@@ -1,5 +1,5 @@
-//! Looks for changes once in each `remote.backup.interval.ms`, and stores them. Metadata, positions
-//! and each log go their own pace, so that a large log holds up nothing else.
+//! The periodic backup loop, which stores changes every `remote.backup.interval.ms`. Metadata, log
+//! positions and each log are backed up independently, so a large log delays nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,7 +73,7 @@ fn topics_fingerprint(image: &MetadataImage) -> i64 {
 }
 
 impl BackupLoop {
-    /// Returns `None` if the broker makes no backups.
+    /// Returns `None` if backups are disabled.
     pub(super) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
         let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
         let (of_users, of_coordinators) = (Semaphore::new(MAX_CONCURRENT_LOGS), Semaphore::new(MAX_CONCURRENT_LOGS));
@@ -89,8 +89,8 @@ impl BackupLoop {
         if has_succeeded { self.backups.config.interval } else { self.backups.config.interval.min(MAX_RETRY_DELAY) }
     }
 
-    /// Returns whether it is time to compare an unchanged part with the bucket, where a lifecycle rule
-    /// or a person may have deleted it.
+    /// Returns whether it is time to check that an unchanged backup still exists. A bucket
+    /// lifecycle rule or an operator may have deleted it.
     fn is_check_due(&self, checked_at: &mut Instant) -> bool {
         let interval = Duration::from_millis(self.broker.config().long("remote.log.sweep.interval.ms").unsigned_abs());
         let is_due = checked_at.elapsed() >= interval;
@@ -118,14 +118,15 @@ impl BackupLoop {
             }
             let (wait, topics) = (self.next_delay(stored.is_some()), topics_fingerprint(&image));
             sleep(wait.min(MIN_METADATA_INTERVAL)).await;
-            // Without its metadata, a new topic's segments could not be restored.
+            // Wake early when topics change: a new topic's segments cannot be restored without its
+            // metadata.
             let _ = timeout(wait.saturating_sub(MIN_METADATA_INTERVAL), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics)).await;
         }
     }
 
     async fn save_metadata(self: &Arc<Self>) -> Result<(Arc<MetadataImage>, i64), String> {
         self.tiering.owns_bucket().await?;
-        // Another broker may be a moment ahead of this one.
+        // Retry, because another broker may have uploaded slightly newer metadata.
         for _ in 0..3 {
             match self.try_upload_metadata().await? {
                 Some(stored) => return Ok(stored),
@@ -217,7 +218,8 @@ impl BackupLoop {
                 running.remove(&name);
                 stored.extend(mark.map(|mark| (name, mark)));
             }
-            // A backup that is under way may lack the last schemas.
+            // Ignore the schema topic's end offset while its backup runs, as that may miss the
+            // newest schemas.
             let schemas_end = self.schemas_end().filter(|_| running.iter().all(|name| name.topic != SCHEMAS_TOPIC));
             let led = self.map_logs(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
             let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
@@ -247,8 +249,8 @@ impl BackupLoop {
         partition.log().ok().map(|log| log.high_watermark())
     }
 
-    /// Waits for a new schema, to back it up at once. If its records reached the bucket without it,
-    /// a restored registry would give their id to another schema.
+    /// Waits for a new schema, so that it is backed up immediately. Otherwise a restored registry
+    /// could reuse a schema id that restored records already refer to.
     async fn wait_for_new_schema(&self, known_end: Option<i64>) {
         sleep(MIN_METADATA_INTERVAL).await;
         while self.schemas_end() == known_end {
@@ -269,7 +271,7 @@ impl BackupLoop {
     }
 }
 
-/// Also true for the share coordinator's topic, which that coordinator compacts itself.
+/// Returns whether a log is compacted, including the share state topic, which compacts itself.
 pub(super) fn is_compacted(topic: &str, log: &Log) -> bool {
     log.config().cleanup_policy.compact || topic_name::is_internal(topic)
 }

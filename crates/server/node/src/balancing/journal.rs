@@ -1,4 +1,4 @@
-//! Reports the balancer's actions to the log and the status, without repeating itself.
+//! Reports balancer actions in the log and the balancer status, suppressing duplicates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,7 +58,7 @@ impl Journal {
         dropped.into_iter().for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", format_move_count(moves)));
     }
 
-    /// Notes that a move is done, or why it was abandoned.
+    /// Records that a replica move completed, or why it was abandoned.
     pub(super) fn end(&mut self, one: Move, problem: Option<String>) {
         let (now_ms, known) = (self.node.clock.monotonic_ms(), self.begun.remove(&one.name));
         let (since_ms, copied) = known.map_or((now_ms, 0), |it| (it.since_ms, it.copied));
@@ -109,7 +109,6 @@ impl Journal {
         });
     }
 
-    /// Notes whether the last round has failed.
     pub(super) fn set_failure(&self, failure: Option<String>) {
         let mut shown = self.node.balancer_status.shown();
         if let Some(failure) = failure.as_ref().filter(|_| shown.failure != failure) {

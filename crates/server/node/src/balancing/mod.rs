@@ -5,8 +5,8 @@
 //! throttles, and `journal` reports to operators. [`reporter`] is the broker side. The long-poll
 //! registry and the status are in `ottla-control-plane`.
 //!
-//! Invariant: healing needs only the metadata. Invariant: no plan is made on the quorum's thread.
-//! Invariant: persistent state uses only Kafka's own records, so mixed clusters work.
+//! Invariants: self-healing needs only the metadata, and planning never runs on the Raft thread.
+//! Persistent state uses only standard Kafka records, so mixed clusters work.
 
 mod journal;
 pub(crate) mod reporter;

@@ -23,10 +23,10 @@ use tokio::time::{sleep, timeout};
 use crate::handlers::{alter_replica_log_dirs, describe_log_dirs};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// How long a command waits for the metadata it depends on. Short enough to report in time.
+/// How long a command waits for the metadata it needs. Short, so that the next report is not late.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Runs until it is dropped, or the quorum has ended.
+/// Polls for balancer commands until cancelled or the metadata quorum shuts down.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let (deletes_strays, mut last_order) = watch::channel(None);
     // Runs separately, so that its requests and file deletions do not delay reports.

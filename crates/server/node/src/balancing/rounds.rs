@@ -1,8 +1,8 @@
-//! Runs the balancer's rounds while this node is the active controller: asks the brokers, lets the
-//! balancer decide, and has the controller make the changes.
+//! The balancer loop on the active controller. Each round collects broker reports, computes a plan
+//! and submits the changes to the controller.
 //!
-//! Invariant: a move is marked and throttled before it begins, and until it has ended. Invariant: each
-//! epoch of the quorum has a new balancer, whose timers begin again.
+//! Invariant: a replica move is marked and throttled from before it starts until it ends.
+//! Invariant: each quorum epoch starts a new balancer, with fresh timers.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,7 +61,7 @@ fn round_trigger(image: &MetadataImage) -> RoundTrigger {
     (stored_settings(image), image.cluster.brokers.values().map(broker).collect())
 }
 
-/// Returns whether any replica could go anywhere else.
+/// Returns whether the cluster has any alternative placement for a replica.
 fn can_move_replicas(image: &MetadataImage) -> bool {
     image.cluster.brokers.len() > 1 || image.cluster.brokers.values().any(|broker| broker.directories.len() > 1)
 }
@@ -88,9 +88,8 @@ struct BalancerLoop {
     meter: ProduceRateMeter,
     journal: Journal,
     config: BalancerConfig,
-    /// What `config` was made from.
+    /// The stored settings that `config` was built from.
     stored: Option<StoredSettings>,
-    /// The time of the last round.
     last_round_at: Duration,
 }
 
@@ -105,7 +104,6 @@ impl BalancerLoop {
         Duration::from_millis(self.node.clock.monotonic_ms())
     }
 
-    /// Publishes the deadline for the next round.
     fn publish_round_deadline(&self, pause: Duration) {
         let overdue_at = self.now().saturating_add(pause).saturating_add(ROUND_STALL_TIMEOUT);
         self.node.balancer_status.shown().overdue_at_ms = Some(millis(overdue_at));

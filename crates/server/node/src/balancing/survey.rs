@@ -1,4 +1,4 @@
-//! Describes the cluster to the balancer, from the metadata and the brokers' reports.
+//! Builds the balancer's cluster model from the metadata and the brokers' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use ottla_controller::directories::is_cordoned;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage};
 use ottla_wire::internal::Collect;
 
-/// The brokers that move each partition between their directories.
+/// For each partition, the brokers that are moving it between log directories.
 type DirMoves<'a> = BTreeMap<(&'a str, i32), Vec<i32>>;
 
 /// Builds the cluster model. `min_isr` is this node's default; `meter` is fed the leaders' offsets.

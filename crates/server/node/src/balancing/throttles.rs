@@ -1,7 +1,7 @@
 //! Compares the throttles in the metadata with those that the balancer's moves need.
 //!
-//! Nothing is remembered: the [`throttle_markers`] say which throttles are the balancer's. So a new controller
-//! cleans up after the last one, and a throttle that somebody has removed is set again.
+//! This module is stateless: [`throttle_markers`] identify the balancer's throttles. So a new
+//! controller cleans up after its predecessor, and manually removed throttles are reapplied.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,13 +15,13 @@ use ottla_wire::internal::Collect;
 /// The prefix of the broker id in a throttle entry that marks a move between log directories.
 const DIR_MOVE_PREFIX: &str = "0";
 
-/// Returns each broker that sends or receives a copy of a move.
+/// Returns the source and destination brokers of a move, each with the side to throttle.
 fn throttled_brokers(one: &Move) -> impl Iterator<Item = (i32, ThrottleSide)> {
     let shifts = one.copies.iter().filter(|it| one.from.contains(&it.broker)).map(|it| (it.broker, DIRECTORY));
     throttle_markers::senders_and_receivers(&one.from, &one.to).into_iter().chain(shifts)
 }
 
-/// Returns each list of throttled replicas, with its topic and its name.
+/// Returns (topic, config name, value) for each throttled replicas config.
 fn throttled_replica_lists(image: &MetadataImage) -> impl Iterator<Item = (&str, &'static str, &str)> {
     let topics = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Topic);
     topics.flat_map(|(topic, configs)| {
@@ -29,7 +29,7 @@ fn throttled_replica_lists(image: &MetadataImage) -> impl Iterator<Item = (&str,
     })
 }
 
-/// Returns the rates that a balancer has set, also on brokers that have been unregistered since.
+/// Returns the throttle rate configs set by the balancer, including on unregistered brokers.
 fn rates_set_by_balancer(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
     let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
     brokers.flat_map(|(broker, configs)| {
@@ -38,14 +38,15 @@ fn rates_set_by_balancer(image: &MetadataImage) -> impl Iterator<Item = (i32, &'
     })
 }
 
-/// Returns an entry's broker if it has not reported, and so may still be moving that replica.
+/// Returns a throttle entry's broker if it sent no report, so its log dir move may still be
+/// running.
 fn unreported_dir_move(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, topic: &str, entry: &str) -> Option<i32> {
     let (partition, id) = throttle_markers::parse_entry(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX))?;
     let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
     (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
 }
 
-/// Returns whether a balancer has left throttles, and so perhaps moves.
+/// Returns whether balancer throttles remain in the metadata, which may indicate unfinished moves.
 pub(super) fn has_leftover_throttles(image: &MetadataImage) -> bool {
     rates_set_by_balancer(image).next().is_some() || throttled_replica_lists(image).any(|(.., list)| throttle_markers::entries(list).any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)))
 }
@@ -56,7 +57,8 @@ pub(super) struct ThrottleNeeds<'a> {
     pub(super) has_other_moves: bool,
 }
 
-/// Returns the throttle changes, and a note for each foreign rate that overrides the balancer's.
+/// Returns the throttle changes, and a note for each externally set rate that overrides the
+/// balancer's.
 pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, needs: &ThrottleNeeds<'_>) -> (Throttles, Vec<String>) {
     let (mut changes, mut rates, mut notes) = (Throttles::default(), BTreeSet::new(), Vec::new());
     for one in needs.moves.iter().filter(|one| image.topics.topic(&one.name.topic).is_some()) {
@@ -78,7 +80,7 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
             changes.lists.remove(&key);
         }
     }
-    // Reassignments that others started may rely on the rates.
+    // Keep the throttle rates during manual reassignments, which may rely on them.
     changes.rates.extend(rates_set_by_balancer(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
     let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {

@@ -1,4 +1,4 @@
-//! AddRaftVoter, versions 0-1: makes a controller that copies the metadata log a voter (KIP-853).
+//! AddRaftVoter, versions 0-1: promotes an observer controller to a voter (KIP-853).
 //! Sources: `KafkaRaftClient.handleAddVoterRequest`, `AddVoterHandler`.
 
 use ottla_data_plane::context::Node;

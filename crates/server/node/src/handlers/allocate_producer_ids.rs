@@ -1,5 +1,5 @@
-//! AllocateProducerIds, version 0: gives a broker the next block of producer ids. The controller
-//! decides. Source: `ControllerApis.handleAllocateProducerIdsRequest`.
+//! AllocateProducerIds, version 0: the controller allocates a block of producer ids to a broker.
+//! Source: `ControllerApis.handleAllocateProducerIdsRequest`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,5 +1,5 @@
 //! AlterClientQuotas, versions 0-1: sets and removes the quotas of users, clients and IP addresses.
-//! The controller decides; this handler only looks up host names for it. Source:
+//! Resolves host names, then forwards to the controller. Source:
 //! `ClientQuotaControlManager.alterClientQuotas`.
 
 use std::collections::BTreeSet;

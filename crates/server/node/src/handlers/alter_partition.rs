@@ -1,4 +1,4 @@
-//! AlterPartition, versions 2-3: a partition leader requests an ISR change. The controller decides.
+//! AlterPartition, versions 2-3: a partition leader requests an ISR change from the controller.
 //! Source: `ControllerApis.handleAlterPartitionRequest`.
 
 use ottla_data_plane::context::Node;

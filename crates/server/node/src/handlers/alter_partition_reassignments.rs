@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments, versions 0-1: moves partitions to other replicas, or cancels such a
-//! move. The controller decides. Source: `ControllerApis.handleAlterPartitionReassignments`.
+//! AlterPartitionReassignments, versions 0-1: starts or cancels partition reassignments on the
+//! controller. Source: `ControllerApis.handleAlterPartitionReassignments`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,13 +1,11 @@
 //! AlterReplicaLogDirs, versions 1-2: moves replicas of this broker between its log directories
 //! (KIP-113). Source: `ReplicaManager.alterReplicaLogDirs`.
 //!
-//! The response only says that a move has begun, or that the replica is already in the directory.
-//! [`crate::node::replica_moves`] does the work. If this broker does not have the replica
-//! yet, the response has an error, but the broker remembers the directory and later creates the
-//! replica there.
+//! The response does not wait for the move, which [`crate::node::replica_moves`] performs. If the
+//! replica does not exist yet, the broker returns an error but later creates it in that directory.
 //!
-//! Differs: a request without directories can start a scrub ([`report`]), or have the logs of a
-//! deleted topic built ([`PrepareLogsRequest`]).
+//! Differs: a request with no directories can instead start a log scrub ([`report`]) or restore a
+//! deleted topic's logs ([`PrepareLogsRequest`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -60,7 +58,7 @@ pub(crate) async fn handle(
     AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
 }
 
-/// Begins a move. It blocks until the log cleaner has released the log.
+/// Starts moving a replica to another log directory. Blocks until the cleaner releases the log.
 pub(crate) fn start_replica_move(broker: &Broker, topic_partition: TopicPartition, path: &Path) -> ErrorCode {
     let known = broker.replicas.partition(&topic_partition.topic, topic_partition.partition);
     let begun = broker.replicas.log_dirs().begin_move(&topic_partition, path);

@@ -1,6 +1,5 @@
-//! AlterShareGroupOffsets, version 0: sets the offsets from which a share group continues to read.
-//! The group must have no members (KIP-932). Source:
-//! `KafkaApis.handleAlterShareGroupOffsetsRequest`.
+//! AlterShareGroupOffsets, version 0: sets a share group's start offsets. The group must have no
+//! members (KIP-932). Source: `KafkaApis.handleAlterShareGroupOffsetsRequest`.
 //!
 //! Differs: Kafka returns the id of an unauthorized topic, which reveals that it exists.
 

@@ -1,5 +1,5 @@
-//! AlterUserScramCredentials, version 0: creates, changes and deletes SCRAM credentials. The
-//! controller decides. Source: `ScramControlManager.alterCredentials`.
+//! AlterUserScramCredentials, version 0: creates, changes and deletes SCRAM credentials on the
+//! controller. Source: `ScramControlManager.alterCredentials`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

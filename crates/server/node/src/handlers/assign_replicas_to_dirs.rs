@@ -1,5 +1,5 @@
-//! AssignReplicasToDirs, version 0: a broker reports in which log directories its replicas are. The
-//! controller decides. Source: `ControllerApis.handleAssignReplicasToDirs`, KIP-858.
+//! AssignReplicasToDirs, version 0: a broker reports each replica's log directory to the
+//! controller. Source: `ControllerApis.handleAssignReplicasToDirs`, KIP-858.
 //!
 //! Differs: a request without directories can long-poll for balancer commands ([`Poll`]).
 

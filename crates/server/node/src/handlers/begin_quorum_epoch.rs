@@ -1,4 +1,4 @@
-//! BeginQuorumEpoch, versions 0-1: tells this node who leads the quorum.
+//! BeginQuorumEpoch, versions 0-1: announces a new quorum leader.
 //! Source: `KafkaRaftClient.handleBeginQuorumEpochRequest`.
 
 use ottla_control_plane::quorum::QuorumEpochRequest;

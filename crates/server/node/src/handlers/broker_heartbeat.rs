@@ -1,6 +1,5 @@
-//! BrokerHeartbeat, versions 0-2: a broker reports that it is alive and how far it has read the
-//! metadata, and learns whether it is fenced and may stop. The controller decides. Source:
-//! `ControllerApis.handleBrokerHeartBeatRequest`.
+//! BrokerHeartbeat, versions 0-2: a broker reports its metadata offset, and learns whether it is
+//! fenced or may shut down. Source: `ControllerApis.handleBrokerHeartBeatRequest`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,10 +1,8 @@
-//! BrokerRegistration, versions 0-4: a broker's process joins the cluster. The controller decides.
-//! Source: `ControllerApis.handleBrokerRegistration`.
+//! BrokerRegistration, versions 0-4. Source: `ControllerApis.handleBrokerRegistration`.
 //!
-//! Differs: a broker that was killed need not wait until its last session has run out. If its new
-//! process has the same log directories, it has their locks, so the old process has ended. But the
-//! directories may be copies. So the connection for that process's heartbeats must be closed too, and
-//! stay so for longer than a living broker needs to send its next heartbeat.
+//! Differs: a killed broker can re-register before its old session expires. If the new process has
+//! the same log directories, it holds their locks, so the old one has exited. As the directories
+//! could be copies, the old heartbeat connection must also stay closed past the next heartbeat.
 
 use ottla_controller::operation::EndedBroker;
 use ottla_data_plane::context::Node;

@@ -1,5 +1,5 @@
-//! ControllerRegistration, version 0: a controller reports where it listens and which features it
-//! supports. The active controller decides. Source: `ControllerApis.handleControllerRegistration`.
+//! ControllerRegistration, version 0: registers a controller's listeners and supported features.
+//! Source: `ControllerApis.handleControllerRegistration`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,5 +1,4 @@
-//! CreateAcls, versions 1-3: adds ACLs. The controller decides, if it has an
-//! authorizer. Source: `AclApis.handleCreateAcls`.
+//! CreateAcls, versions 1-3. Requires an authorizer. Source: `AclApis.handleCreateAcls`.
 
 use ottla_controller::acls::{reject_create_acls, security_disabled_error};
 use ottla_data_plane::context::Node;

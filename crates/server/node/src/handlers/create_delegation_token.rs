@@ -24,7 +24,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDel
             ..request.refuse(code)
         },
     };
-    // Only version 3 has fields for the client that sent the request.
+    // The token requester fields were added in version 3.
     if ctx.api_version >= 3 {
         response.token_requester_principal_type = ctx.principal.principal_type.clone();
         response.token_requester_principal_name = ctx.principal.name.clone();

@@ -1,5 +1,4 @@
-//! CreatePartitions, versions 0-3: adds partitions to topics. The controller decides. Source:
-//! `ControllerApis.createPartitions`.
+//! CreatePartitions, versions 0-3: adds partitions. Source: `ControllerApis.createPartitions`.
 
 use ottla_controller::topics::find_duplicates;
 use ottla_data_plane::access::{Access, Resource};
@@ -10,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::create_partitions_response::CreatePartitionsTopicResult;
 use ottla_wire::protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
-/// From this version on the controller refuses a client that has used up its quota (KIP-599).
+/// The first version in which exceeding the mutation quota fails the request (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 3;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: CreatePartitionsRequest) -> CreatePartitionsResponse {
@@ -21,8 +20,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: Creat
     response
 }
 
-/// Removes the topics that the client may not alter, and returns their results. A name that appears
-/// twice stays, because the controller refuses it to everybody.
+/// Removes unauthorized topics and returns their errors. Duplicates are left for the controller to
+/// reject.
 fn take_denied(access: Access<'_>, request: &mut CreatePartitionsRequest) -> Vec<CreatePartitionsTopicResult> {
     if !access.is_restricted() {
         return Vec::new();

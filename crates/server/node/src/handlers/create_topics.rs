@@ -1,8 +1,7 @@
-//! CreateTopics, versions 2-7: creates topics with their partitions, replicas and configs. The
-//! controller decides everything, and also refuses names that appear twice and the name of the
-//! metadata log. Source: `ControllerApis.createTopics`.
+//! CreateTopics, versions 2-7. The controller does all validation, including rejecting duplicate
+//! names and the metadata topic's name. Source: `ControllerApis.createTopics`.
 //!
-//! By the time of the response, this broker serves the new partitions that it leads.
+//! The response is sent only after this broker can serve the new partitions that it leads.
 
 use ottla_controller::api_error::ApiError;
 use ottla_controller::topics::{failed, find_duplicates};
@@ -17,10 +16,10 @@ use ottla_wire::protocol::messages::create_topics_request::CreatableTopic;
 use ottla_wire::protocol::messages::create_topics_response::CreatableTopicResult;
 use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
-/// From this version on the controller refuses a client that has used up its quota (KIP-599).
+/// The first version in which exceeding the mutation quota fails the request (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 6;
 
-/// Returns whether this is a restore, which names a topic id and so can expose any deleted topic.
+/// Returns whether the request restores a deleted topic by id, which could expose any topic's data.
 pub(super) fn is_restore(topic: &CreatableTopic) -> bool {
     topic.configs.iter().any(|config| config.name == CommitRestoreRequest::CONFIG)
 }
@@ -42,8 +41,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: Creat
     response
 }
 
-/// Removes the topics that the client may not create, and returns their results. The names that the
-/// controller refuses to everybody stay.
+/// Removes unauthorized topics and returns their errors. Keeps names the controller always rejects.
 fn take_denied(access: Access<'_>, request: &mut CreateTopicsRequest) -> Vec<CreatableTopicResult> {
     if !access.is_restricted() {
         return Vec::new();

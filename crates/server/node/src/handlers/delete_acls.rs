@@ -1,5 +1,4 @@
-//! DeleteAcls, versions 1-3: removes the ACLs that match filters. The controller decides, if it has an
-//! authorizer. Source: `AclApis.handleDeleteAcls`.
+//! DeleteAcls, versions 1-3. Requires an authorizer. Source: `AclApis.handleDeleteAcls`.
 
 use ottla_controller::acls::{reject_delete_acls, security_disabled_error};
 use ottla_data_plane::context::Node;

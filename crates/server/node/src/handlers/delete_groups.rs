@@ -1,11 +1,10 @@
 //! DeleteGroups, versions 0-3: deletes groups that have no members, with their offsets (KIP-229).
 //! Source: `KafkaApis.handleDeleteGroupsRequest`.
 //!
-//! For a share group, the share coordinator first deletes the group's state. If it cannot delete
-//! all of it, the group stays.
+//! A share group is deleted only after the share coordinator has deleted all of its state.
 //!
-//! Version 3 has an error message field. Kafka fills it only when it cannot remove the description
-//! of a streams group's topology from its plugin.
+//! Version 3 adds an error message, which Kafka sets only if its plugin fails to delete a streams
+//! group's topology description.
 
 use std::collections::HashSet;
 use std::sync::Arc;

@@ -1,13 +1,12 @@
-//! DeleteRecords, versions 0-2: moves the start of partitions' logs forward (KIP-107). Sources:
+//! DeleteRecords, versions 0-2: advances log start offsets (KIP-107). Sources:
 //! `KafkaApis.handleDeleteRecordsRequest`, `ReplicaManager.deleteRecords`.
 //!
-//! Offset -1 means the high watermark. The broker refuses topics that are only compacted or
-//! protected with POLICY_VIOLATION, and internal topics with INVALID_TOPIC_EXCEPTION, because
-//! coordinators prune their own topics. The broker answers when all replicas whose brokers are alive
-//! have moved their log's start, or with REQUEST_TIMED_OUT.
+//! Offset -1 means the high watermark. Compact-only and protected topics get POLICY_VIOLATION.
+//! Internal topics get INVALID_TOPIC_EXCEPTION, because coordinators prune them. The response waits
+//! until all live replicas have advanced their log start offset, or fails with REQUEST_TIMED_OUT.
 //!
-//! Differs: a tiered partition also waits until the store has the new start, and answers
-//! KAFKA_STORAGE_ERROR if that fails. A compacted one waits briefly for its backup.
+//! Differs: a tiered partition also waits until the new log start offset is in remote storage, or
+//! fails with KAFKA_STORAGE_ERROR. A compacted partition waits briefly for its backup.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +23,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use ottla_wire::protocol::messages::{DeleteRecordsRequest, DeleteRecordsResponse};
 
-/// A partition whose followers or whose store still have the deleted records.
+/// A record deletion that followers or remote storage have not applied yet.
 #[derive(Clone)]
 struct PendingDeletion {
     partition: Arc<Partition>,
@@ -100,7 +99,7 @@ fn to_partition_result(partition_index: i32, low_watermark: Result<i64, ErrorCod
     }
 }
 
-/// Waits until all followers have deleted the records too, or until the time is up.
+/// Waits until all followers have advanced their log start offset, or the request times out.
 async fn wait_for_replicas(topics: &mut [DeleteRecordsTopicResult], mut pending: Vec<PendingDeletion>, timeout_ms: i32) {
     let waiter = Waiter::new();
     let _registrations: Vec<_> = pending.iter().map(|pending| pending.partition.register(&waiter)).collect();

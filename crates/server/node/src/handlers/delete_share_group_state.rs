@@ -1,8 +1,7 @@
-//! DeleteShareGroupState, version 0: deletes the state of a share group in partitions. Source:
+//! DeleteShareGroupState, version 0: deletes share partition state. Source:
 //! `KafkaApis.handleDeleteShareGroupStateRequest`, `ShareCoordinatorService`.
 //!
-//! Brokers send this request to the share coordinator. A request without a group, topics or
-//! partitions gets an empty response.
+//! Sent by brokers to the share coordinator. Empty requests get an empty response.
 
 use std::sync::Arc;
 

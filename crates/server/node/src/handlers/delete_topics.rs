@@ -1,6 +1,5 @@
-//! DeleteTopics, versions 1-6: deletes topics by name, from version 6 on also by id. The controller
-//! decides, unless `delete.topic.enable` forbids all deletions. Source:
-//! `ControllerApis.deleteTopics`.
+//! DeleteTopics, versions 1-6: deletes topics by name or, since version 6, by id. Requires
+//! `delete.topic.enable`. Source: `ControllerApis.deleteTopics`.
 
 use ottla_controller::refusal::{Refuse, text};
 use ottla_controller::topics::find_duplicates;
@@ -14,12 +13,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_wire::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
-/// From this version on the controller refuses a client that has used up its quota (KIP-599).
+/// The first version in which exceeding the mutation quota fails the request (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 5;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: DeleteTopicsRequest) -> DeleteTopicsResponse {
     if !node.config().delete_topic_enable {
-        // Clients know TOPIC_DELETION_DISABLED from version 3 on.
+        // TOPIC_DELETION_DISABLED was added in version 3.
         return request.refuse(if ctx.api_version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled });
     }
     let denied = take_denied(node.access(ctx).with_cluster_override(Delete), &node.image(), &mut request);
@@ -29,7 +28,6 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: Delet
     response
 }
 
-/// Removes the topics that the client may not delete, and returns their results.
 fn take_denied(access: Access<'_>, image: &MetadataImage, request: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
     let mut denied = Vec::new();
     if !access.is_restricted() {
@@ -54,15 +52,15 @@ fn take_denied(access: Access<'_>, image: &MetadataImage, request: &mut DeleteTo
     denied
 }
 
-/// Only a client that may describe the topic learns that it does not exist.
+/// Authorizes deletion by name. Reveals that a topic is missing only to clients with DESCRIBE.
 fn check_name(access: Access<'_>, image: &MetadataImage, name: &str) -> Result<(), ErrorCode> {
     let (visible, deletable) = (access.check(Describe, Resource::topic(name)), access.check(Delete, Resource::topic(name)));
     visible?;
     deletable.map_err(|error| if image.topics.topic(name).is_some() { error } else { ErrorCode::UnknownTopicOrPartition })
 }
 
-/// The error comes with the topic's name if the client may describe the topic. An unknown id is
-/// refused here, because the controller may know it already, and would delete its topic unchecked.
+/// Authorizes deletion by id. The error includes the topic name if the client has DESCRIBE. Unknown
+/// ids are rejected, because a controller with newer metadata would delete them unchecked.
 fn check_id(access: Access<'_>, image: &MetadataImage, id: Uuid) -> Result<(), (Option<String>, ErrorCode)> {
     let name = &image.topics.topic_by_id(id).ok_or((None, ErrorCode::UnknownTopicId))?.name;
     let shown = access.may(Describe, Resource::topic(name)).then(|| name.clone());

@@ -1,5 +1,4 @@
-//! DescribeAcls, versions 1-3: returns the ACLs that match a filter, as this node knows them. Source:
-//! `AclApis.handleDescribeAcls`.
+//! DescribeAcls, versions 1-3, served from local metadata. Source: `AclApis.handleDescribeAcls`.
 
 use ottla_controller::acls::describe_acls;
 use ottla_data_plane::context::Node;

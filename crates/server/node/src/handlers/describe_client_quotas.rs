@@ -15,12 +15,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_client_quotas_response::{EntityData, EntryData, ValueData};
 use ottla_wire::protocol::messages::{DescribeClientQuotasRequest, DescribeClientQuotasResponse};
 
-/// How a component of a filter matches the name of an entity.
+/// The match types of a quota filter component.
 const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 const MATCH_SPECIFIED: i8 = 2;
 
-/// Kafka's order of an entity's quotas, so that its tool prints the same output for both brokers.
+/// Kafka's ordering of quota keys, so that `kafka-configs` prints identical output.
 const VALUE_ORDER: [&str; 4] = [REQUEST_PERCENTAGE, PRODUCER_BYTE_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE];
 
 pub(crate) async fn handle(
@@ -36,7 +36,6 @@ pub(crate) async fn handle(
     }
 }
 
-/// The entities that a request asks for.
 #[derive(Default)]
 struct Filter<'a> {
     exact: BTreeMap<&'a str, Option<&'a str>>,

@@ -2,8 +2,8 @@
 //! brokers, from version 2 on also the fenced ones if the client asks for them; a controller lists
 //! the controllers. Source: `AuthHelper`, `KafkaApis`, `ControllerApis`.
 //!
-//! A broker names any live broker as the controller. The client may not be able to reach the
-//! controllers, and every broker forwards requests to them.
+//! Brokers report an arbitrary live broker as the controller, because clients may be unable to
+//! reach the real controllers and every broker forwards requests.
 
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Node;
@@ -19,7 +19,7 @@ const CONTROLLERS: i8 = 2;
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeClusterRequest) -> DescribeClusterResponse {
     let access = node.access(ctx);
-    // Only administrators talk to controllers (KIP-919).
+    // Controller listeners are only for administrators (KIP-919).
     if ctx.listener_kind == ListenerKind::Controller
         && let Err(error) = access.check(Alter, Resource::CLUSTER)
     {
@@ -62,7 +62,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeC
     }
 }
 
-/// Returns the brokers that have a listener of this name.
+/// Returns the brokers' endpoints for `listener_name`.
 fn brokers(image: &MetadataImage, listener_name: &str, include_fenced: bool) -> Vec<DescribeClusterBroker> {
     let brokers = image.cluster.brokers.values().filter(|registered| !registered.fenced || include_fenced).filter_map(|registered| {
         let endpoint = registered.listener(listener_name)?;
@@ -78,7 +78,7 @@ fn brokers(image: &MetadataImage, listener_name: &str, include_fenced: bool) -> 
     brokers.collect()
 }
 
-/// Returns the controllers that have a listener of this name.
+/// Returns the controllers' endpoints for `listener_name`.
 fn controllers(image: &MetadataImage, listener_name: &str) -> Vec<DescribeClusterBroker> {
     let reachable = image.cluster.controllers.values().filter_map(|controller| {
         let endpoint = controller.listeners.iter().find(|endpoint| endpoint.name == listener_name)?;

@@ -1,7 +1,7 @@
 //! DescribeLogDirs, versions 1-5: returns the log directories, and the partitions in them with
 //! their sizes (KIP-113, KIP-827). Source: `ReplicaManager.describeLogDirs`.
 //!
-//! Differs: a client can also ask for the [`report`] on damage, and for the [`tier_report`].
+//! Differs: a client can also request the log corruption [`report`] and the [`tier_report`].
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::Path;
@@ -103,7 +103,6 @@ pub(crate) fn absolute(path: &Path) -> String {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned()).display().to_string()
 }
 
-/// Returns the total and usable bytes of the volume that holds `path`.
 fn volume_capacity(path: &Path) -> Option<(i64, i64)> {
     let (total, usable) = fs::space(path).ok()?;
     let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);

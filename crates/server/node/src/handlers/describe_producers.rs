@@ -1,4 +1,4 @@
-//! DescribeProducers, version 0: returns the producers that a partition's log remembers (KIP-664).
+//! DescribeProducers, version 0: returns a partition's active producers (KIP-664).
 //! Source: `KafkaApis.handleDescribeProducersRequest`.
 
 use std::sync::Arc;

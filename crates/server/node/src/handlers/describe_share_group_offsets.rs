@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets, versions 0-1: returns how far share groups have read (KIP-932).
+//! DescribeShareGroupOffsets, versions 0-1: returns share groups' start offsets (KIP-932).
 //! Source: `KafkaApis.handleDescribeShareGroupOffsetsRequest`, `describeShareGroupOffsets` of
 //! `GroupCoordinatorService`.
 //!
@@ -25,7 +25,7 @@ use ottla_wire::protocol::messages::describe_share_group_offsets_response::{
 };
 use ottla_wire::protocol::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse};
 
-/// The lag of a partition whose start offset the group has not chosen yet.
+/// The lag reported while the group has no start offset for a partition.
 const UNINITIALIZED_LAG: i64 = -1;
 
 pub(crate) async fn handle(

@@ -2,8 +2,8 @@
 //! leader replicas. A response has a limited number of partitions, and a cursor that says where the
 //! next request continues. Source: `DescribeTopicPartitionsRequestHandler`, `KRaftMetadataCache`.
 //!
-//! Differs: if the cursor of a request is wrong, Kafka sends a response that its own client cannot
-//! read, and closes the connection. This broker returns INVALID_REQUEST for each requested topic.
+//! Differs: for an invalid cursor, Kafka sends an unparsable response and closes the connection.
+//! This broker returns INVALID_REQUEST for each requested topic.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -135,7 +135,7 @@ mod tests {
     use ottla_wire::protocol::messages::describe_topic_partitions_request::{self, TopicRequest};
     use ottla_wire::protocol::messages::{PartitionRecord, TopicRecord};
 
-    /// Returns an image with the topics a (2 partitions), b (3) and c (1).
+    /// Returns an image with topics `a`, `b` and `c`, which have 2, 3 and 1 partitions.
     fn image() -> MetadataImage {
         let mut delta = MetadataDelta::new(Arc::default());
         for (id, (name, partitions)) in [("a", 2), ("b", 3), ("c", 1)].into_iter().enumerate() {

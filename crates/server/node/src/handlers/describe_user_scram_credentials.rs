@@ -1,7 +1,7 @@
 //! DescribeUserScramCredentials, version 0: returns which SCRAM credentials users have, but never
 //! the keys. Source: `ScramImage.describe`.
 //!
-//! Differs: this broker sorts the users by name; Kafka returns them in the order of a hash table.
+//! Differs: users are sorted by name; Kafka returns them in hash table order.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) async fn handle(
 }
 
 fn describe(scram: &ScramImage, request: &DescribeUserScramCredentialsRequest) -> DescribeUserScramCredentialsResponse {
-    // How many times the request names each user.
+    // Count each user's occurrences in the request, to detect duplicates.
     let mut users: BTreeMap<&str, usize> = BTreeMap::new();
     match request.users.as_deref() {
         None | Some([]) => users.extend(scram.credentials.keys().map(|(_, user)| (user.as_str(), 1))),

@@ -1,5 +1,5 @@
-//! ElectLeaders, versions 0-2: starts preferred or unclean elections, for the named partitions or
-//! for all. The controller decides. Source: `ControllerApis.handleElectLeaders`.
+//! ElectLeaders, versions 0-2: triggers preferred or unclean leader elections on the controller.
+//! Source: `ControllerApis.handleElectLeaders`.
 
 use ottla_controller::refusal::Refuse;
 use ottla_data_plane::access::Resource;
@@ -13,6 +13,6 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: ElectLead
         Ok(()) => node.controller.on_behalf_of(ctx).elect_leaders(request).await,
         Err(error) => request.refuse(error),
     };
-    // Version 0 has errors only for partitions.
+    // Version 0 has no top-level error code.
     if ctx.api_version == 0 { ElectLeadersResponse { error_code: 0, ..response } } else { response }
 }

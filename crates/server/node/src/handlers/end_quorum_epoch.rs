@@ -1,4 +1,4 @@
-//! EndQuorumEpoch, versions 0-1: tells this node that the quorum's leader leads no more.
+//! EndQuorumEpoch, versions 0-1: announces that the quorum leader has resigned.
 //! Source: `KafkaRaftClient.handleEndQuorumEpochRequest`.
 
 use ottla_control_plane::quorum::QuorumEpochRequest;
@@ -25,7 +25,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EndQuorum
         address: request.leader_endpoints.first().map(|endpoint| (endpoint.host.clone(), endpoint.port)),
         voter: None,
     };
-    // Version 0 names the successors without their directories.
+    // Version 0 lists the preferred successors without directory ids.
     let mut successors: Vec<ReplicaKey> = partition
         .preferred_candidates
         .iter()

@@ -1,4 +1,4 @@
-//! Envelope, version 0: carries the request of a client that a broker passes on to the controller.
+//! Envelope, version 0: wraps a client request that a broker forwards to the controller.
 //! Sources: `ControllerApis.handleEnvelopeRequest`, `RequestChannel.Request.buildResponseSend`.
 
 use ottla_control_plane::controller_link::envelope;
@@ -18,7 +18,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: EnvelopeR
 
 async fn handle_inner_request(node: &Node, ctx: &RequestContext, request: EnvelopeRequest) -> Result<EnvelopeResponse, ErrorCode> {
     let client = envelope::original_client(ctx, &request)?;
-    // A node that has not loaded the metadata is not active yet, so the broker tries again.
+    // Until its ACLs are loaded this node cannot be the active controller, so request a retry.
     if node.access_control.as_ref().is_some_and(|control| !control.is_loaded()) {
         return Err(ErrorCode::NotController);
     }

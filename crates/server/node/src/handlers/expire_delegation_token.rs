@@ -1,5 +1,5 @@
-//! ExpireDelegationToken, versions 1-2: ends a token, now or later. The controller checks that
-//! the client is its owner or a renewer. Source: `KafkaApis.handleExpireTokenRequest`.
+//! ExpireDelegationToken, versions 1-2: sets a token's expiry time. The controller checks that the
+//! client is its owner or a renewer. Source: `KafkaApis.handleExpireTokenRequest`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -2,8 +2,8 @@
 //! Sources: `KafkaRaftClient.handleFetchRequest`, KIP-595, KIP-630 (snapshots), KIP-1166 (the high
 //! watermark in the request).
 //!
-//! Only the leader answers with records, also those that are not committed yet. All others name the
-//! leader. If there is nothing new, the leader waits as long as the request allows.
+//! Only the quorum leader returns records, including uncommitted ones, and long-polls if there are
+//! none. Other nodes redirect to the leader.
 
 use std::time::Instant;
 
@@ -76,7 +76,7 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchRequ
     FetchResponse { responses: vec![topic], node_endpoints, ..Default::default() }
 }
 
-/// Returns the metadata log's only partition, if the request is for that and nothing else.
+/// Returns the requested partition if the request is for exactly the metadata partition.
 fn partition(request: &FetchRequest, version: i16) -> Option<&FetchPartition> {
     let [topic] = &request.topics[..] else { return None };
     let is_metadata_log = if version >= 13 { topic.topic_id == METADATA_TOPIC_ID } else { topic.topic == CLUSTER_METADATA };

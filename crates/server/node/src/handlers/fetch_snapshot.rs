@@ -52,9 +52,8 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: FetchSnap
     }
 }
 
-/// Returns the part of a snapshot that a request asks for.
 fn read_snapshot_chunk(node: &Node, id: SnapshotId, asked: &AskedPartition, max_bytes: i32) -> Result<PartitionSnapshot, ErrorCode> {
-    // The snapshot at offset 0 is the bootstrap one, which the first leader copied to the log.
+    // Never serve the bootstrap snapshot (offset 0): the first leader copied it to the log.
     let opened = if id.end_offset > 0 { node.controller.open_snapshot(id) } else { Ok(None) };
     let opened = opened.map_err(|error| {
         tracing::error!(%error, "a metadata snapshot cannot be read");

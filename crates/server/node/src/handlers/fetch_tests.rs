@@ -112,7 +112,8 @@ impl Leader {
                 assert_eq!((fetched.with_records(), fetched.read), (vec![index], vec![index]));
             }
             assert_eq!(session.fetch(&[(index, 1)]).await.read, [index]);
-            // The follower's own fetch has moved the high watermark, which this response tells it.
+            // The follower's last fetch advanced the high watermark, so fetch again to receive the
+            // new value.
             session.fetch(&[]).await;
             assert_eq!(session.fetch(&[]).await.read, NOTHING);
         }
@@ -151,7 +152,7 @@ impl Fetched {
     }
 }
 
-/// Returns a request that names these partitions with their offsets, and does not wait.
+/// Builds a non-blocking Fetch request for the given (partition, offset) pairs.
 fn request(named: &[(i32, i64)]) -> FetchRequest {
     let partition = |&(partition, fetch_offset): &(i32, i64)| FetchPartition {
         partition,

@@ -1,9 +1,8 @@
 //! FindCoordinator, versions 0-6: returns the broker that coordinates a group, a transactional id
 //! or a share partition. Source: `KafkaApis.handleFindCoordinatorRequest`.
 //!
-//! The first request creates the coordinator's topic. Kafka answers it with
-//! COORDINATOR_NOT_AVAILABLE, so the client must ask again. This broker first waits briefly for
-//! the topic.
+//! The first request auto-creates the coordinator's internal topic. Kafka then returns
+//! COORDINATOR_NOT_AVAILABLE, whereas this broker first waits briefly for the topic.
 //!
 //! - From version 1 on, a request has a type of key; before, each key is a group.
 //! - From version 4 on, a request may have many keys, and each gets its own answer (KIP-699).
@@ -45,7 +44,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let found = find(broker, ctx, request.key_type, &request.key, &mut may_create).await;
     let error = found.as_ref().err().copied().unwrap_or(ErrorCode::None);
     let (node_id, host, port) = found.unwrap_or_else(|_| no_node());
-    // For an error without a text Kafka sends the error's name, also for NONE.
+    // Kafka uses the error's name if it has no message, even for NONE.
     let message = if error == ErrorCode::None { "NONE" } else { error.message() };
     FindCoordinatorResponse { error_code: error.code(), error_message: Some(message.to_owned()), node_id, host, port, ..Default::default() }
 }

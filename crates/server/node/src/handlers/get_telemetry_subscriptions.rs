@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions, version 0: tells a client which of its metrics the cluster wants.
+//! GetTelemetrySubscriptions, version 0: tells a client which metrics to push.
 //! Source: `ClientMetricsManager`, KIP-714.
 
 use std::sync::Arc;

@@ -1,7 +1,6 @@
-//! IncrementalAlterConfigs, versions 0-1: sets or unsets single configs, or adds items to lists and
-//! removes them. This node checks broker configs, because only the broker knows which values it can
-//! use, and it changes its own loggers. The controller handles the other resources. Source:
-//! `KafkaApis.handleIncrementalAlterConfigsRequest`, `ConfigAdminManager`.
+//! IncrementalAlterConfigs, versions 0-1: sets, deletes, appends to or subtracts from configs. This
+//! node validates broker configs and applies logger changes; the controller handles the rest.
+//! Source: `KafkaApis.handleIncrementalAlterConfigsRequest`, `ConfigAdminManager`.
 
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::ConfigResourceType;

@@ -1,13 +1,11 @@
-//! InitProducerId, versions 0-5: returns an identity for an idempotent or transactional producer
-//! (KIP-98, KIP-360). Source: `KafkaApis.handleInitProducerIdRequest`,
-//! `TransactionCoordinator.handleInitProducerId`.
+//! InitProducerId, versions 0-5: assigns a producer id and epoch (KIP-98, KIP-360). Source:
+//! `KafkaApis.handleInitProducerIdRequest`, `TransactionCoordinator.handleInitProducerId`.
 //!
-//! - A request without a transactional id always gets a new producer id with epoch 0, even if it
-//!   names an older identity.
-//! - A request with a transactional id fences the previous producer and aborts its transaction. The
-//!   answer is CONCURRENT_TRANSACTIONS until the transaction has ended.
-//! - From version 3 on, a producer may name the identity that it continues. From version 4 on, a
-//!   fenced producer gets PRODUCER_FENCED; before, it gets INVALID_PRODUCER_EPOCH.
+//! - Without a transactional id, the producer always gets a new id with epoch 0.
+//! - With a transactional id, the previous producer is fenced and its transaction aborted. The
+//!   response is CONCURRENT_TRANSACTIONS until the abort completes.
+//! - Since version 3, a producer may send its current id and epoch.
+//! - A fenced producer gets PRODUCER_FENCED, or INVALID_PRODUCER_EPOCH before version 4.
 //!
 //! As in Kafka 4.3, version 6 (KIP-939) is not advertised, because it is not stable yet.
 //!
@@ -38,7 +36,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 
 fn authorize(access: Access<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     let Some(id) = &request.transactional_id else {
-        // Since KIP-679 the right to write to any topic is enough.
+        // Since KIP-679, WRITE permission on any topic can replace IDEMPOTENT_WRITE.
         let is_writer = !access.without_audit_log().may(IdempotentWrite, Resource::CLUSTER) && access.is_allowed_on_any(Write, ResourceType::Topic);
         return if is_writer { Ok(()) } else { access.check(IdempotentWrite, Resource::CLUSTER) };
     };
@@ -65,7 +63,7 @@ async fn init(broker: &Arc<Broker>, access: Access<'_>, request: InitProducerIdR
         expected,
     };
     if broker.producer_ids.is_empty() {
-        // A transactional id that is known keeps its producer id, and so needs no controller.
+        // An existing transactional id keeps its producer id, so try without awaiting an id block.
         match broker.transactions.init_producer_id(request.clone()).await {
             Err(ErrorCode::CoordinatorLoadInProgress) => broker.producer_ids.wait_for_block(&broker.controller).await,
             answer => return answer,

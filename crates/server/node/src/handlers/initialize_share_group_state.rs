@@ -1,9 +1,7 @@
-//! InitializeShareGroupState, version 0: creates or resets the state of a share group in
-//! partitions. Source: `KafkaApis.handleInitializeShareGroupStateRequest`,
-//! `ShareCoordinatorService`.
+//! InitializeShareGroupState, version 0: creates or resets share partition state. Source:
+//! `KafkaApis.handleInitializeShareGroupStateRequest`, `ShareCoordinatorService`.
 //!
-//! Brokers send this request to the share coordinator. A request without a group, topics or
-//! partitions gets an empty response.
+//! Sent by brokers to the share coordinator. Empty requests get an empty response.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
-//! JoinGroup, versions 0-9: a member joins the next generation of its group. The coordinator
-//! answers when the generation is complete. Source: `KafkaApis.handleJoinGroupRequest`.
+//! JoinGroup, versions 0-9: joins a classic group. The response is delayed until the join phase of
+//! the rebalance completes. Source: `KafkaApis.handleJoinGroupRequest`.
 //!
 //! - Version 0 has no rebalance timeout, so the session timeout is used for it.
 //! - From version 4 on, a new member first gets its id in an error response, and must join again

@@ -1,9 +1,8 @@
 //! LeaveGroup, versions 0-5: members leave their group, or an operator removes them. Source:
 //! `KafkaApis.handleLeaveGroupRequest`.
 //!
-//! - Up to version 2 a request has one member, and the member's error is the error of the response.
-//! - From version 3 on, a request may have many members. It may name a member by its instance id
-//!   alone (KIP-345).
+//! - Up to version 2, a request has one member, whose error becomes the top-level error.
+//! - Since version 3, a request may list many members, also by instance id alone (KIP-345).
 
 use std::sync::Arc;
 

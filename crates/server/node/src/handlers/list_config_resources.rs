@@ -1,8 +1,7 @@
 //! ListConfigResources, versions 0-1: returns the resources that have configs. Version 0 is the
 //! former ListClientMetricsResources. Source: `KafkaApis`.
 //!
-//! The response has all brokers and topics, but only those groups and client metrics subscriptions
-//! for which configs are set.
+//! All brokers and topics are listed; groups and metrics subscriptions only if they have configs.
 
 use std::sync::Arc;
 

@@ -1,8 +1,7 @@
-//! ListPartitionReassignments, version 0: returns the partitions that are being moved. The active
-//! controller answers, because other nodes may not have read the last changes yet. Source:
-//! `ControllerApis.handleListPartitionReassignments`.
+//! ListPartitionReassignments, version 0. Served by the active controller, because other nodes may
+//! have stale metadata. Source: `ControllerApis.handleListPartitionReassignments`.
 //!
-//! Differs: a client can also ask for the status of the balancer.
+//! Differs: a client can also request the balancer's status.
 
 use ottla_balance::json::STATUS_TAG;
 use ottla_controller::reassignments::list_partition_reassignments;

@@ -1,10 +1,8 @@
 //! ListTransactions, versions 0-2: returns the transactional ids that this broker coordinates
 //! (KIP-664). Source: `KafkaApis.handleListTransactionsRequest`.
 //!
-//! - From version 1 on, a client may ask only for transactions that have been open for longer than
-//!   a duration (KIP-994).
-//! - From version 2 on, a client may ask only for transactional ids that match a regular expression
-//!   as a whole (KIP-1152).
+//! - Since version 1, clients can filter by minimum transaction duration (KIP-994).
+//! - Since version 2, clients can filter by a regex for the whole transactional id (KIP-1152).
 //!
 //! Differs: the regular expressions do not support look-around and back references.
 
@@ -55,7 +53,6 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     }
 }
 
-/// Compiles an expression that must match a whole string.
 fn anchored_regex(pattern: &str) -> Result<Regex, regex::Error> {
     // Compile it alone first: the wrapping parentheses could make a pattern such as `)|(` valid.
     let compile = |pattern: &str| regex::RegexBuilder::new(pattern).size_limit(PATTERN_SIZE_LIMIT_BYTES).build();

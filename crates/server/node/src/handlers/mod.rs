@@ -1,11 +1,9 @@
 //! One file for each API, except those in [`ottla_data_plane::handlers`].
 //!
-//! A file's `handle` function checks the request, calls one
-//! method of the broker's parts, and builds the response. An error that concerns a single topic or
-//! partition is data in the response.
+//! Each `handle` function validates the request, calls one broker component, and builds the
+//! response. Topic and partition errors are returned as error codes in the response.
 //!
-//! The header of each file names the versions that are served. It marks deliberate differences from
-//! Kafka with `Differs:`.
+//! Each file's header lists supported versions, and marks deviations from Kafka with `Differs:`.
 
 pub(crate) mod add_raft_voter;
 pub(crate) mod allocate_producer_ids;

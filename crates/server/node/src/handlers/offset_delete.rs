@@ -1,5 +1,5 @@
-//! OffsetDelete, version 0: deletes a group's offsets of topics to which it does not subscribe
-//! (KIP-496). Source: `KafkaApis.handleOffsetDeleteRequest`.
+//! OffsetDelete, version 0: deletes a group's offsets for unsubscribed topics (KIP-496). Source:
+//! `KafkaApis.handleOffsetDeleteRequest`.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     request.topics = known;
     let mut response = broker.groups.delete_offsets(request).await;
     if response.error_code != 0 {
-        // If the whole group has an error, the response must not have partitions.
+        // A response with a group-level error must not list partitions.
         return response;
     }
     for topic in response.topics.drain(..) {

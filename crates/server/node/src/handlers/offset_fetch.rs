@@ -47,7 +47,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     }
 }
 
-/// Converts a topic for the versions that have only one group.
+/// Converts a topic result to the single-group format used before version 8.
 fn single_group_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let partition = |p: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: p.partition_index,

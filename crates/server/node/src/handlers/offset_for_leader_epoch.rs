@@ -1,6 +1,5 @@
-//! OffsetForLeaderEpoch, versions 2-4: returns the offset at which a leader epoch ends. A reader
-//! uses it to find out whether its log has diverged from the leader's (KIP-101, KIP-320). Source:
-//! `ReplicaManager.lastOffsetForLeaderEpoch`.
+//! OffsetForLeaderEpoch, versions 2-4: returns a leader epoch's end offset, used to detect log
+//! divergence (KIP-101, KIP-320). Source: `ReplicaManager.lastOffsetForLeaderEpoch`.
 
 use std::sync::Arc;
 

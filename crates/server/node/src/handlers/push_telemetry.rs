@@ -1,5 +1,4 @@
-//! PushTelemetry, version 0: receives the metrics of a client. Source: `ClientMetricsManager`,
-//! KIP-714.
+//! PushTelemetry, version 0: receives client metrics (KIP-714). Source: `ClientMetricsManager`.
 
 use std::sync::Arc;
 

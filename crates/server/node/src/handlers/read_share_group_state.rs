@@ -1,8 +1,7 @@
-//! ReadShareGroupState, version 0: returns the state of a share group in partitions to their new
-//! leader. Source: `KafkaApis.handleReadShareGroupStateRequest`, `ShareCoordinatorService`.
+//! ReadShareGroupState, version 0: returns share partition state to a new partition leader. Source:
+//! `KafkaApis.handleReadShareGroupStateRequest`, `ShareCoordinatorService`.
 //!
-//! Brokers send this request to the share coordinator. A request without a group, topics or
-//! partitions gets an empty response.
+//! Sent by brokers to the share coordinator. Empty requests get an empty response.
 
 use std::sync::Arc;
 

@@ -1,9 +1,8 @@
-//! ReadShareGroupStateSummary, versions 0-1: returns how far a share group has read partitions.
-//! Version 1 adds the delivery complete count (KIP-1226). Source:
+//! ReadShareGroupStateSummary, versions 0-1: returns share partitions' start offsets. Version 1
+//! adds the delivery complete count (KIP-1226). Source:
 //! `KafkaApis.handleReadShareGroupStateSummaryRequest`, `ShareCoordinatorService`.
 //!
-//! Brokers send this request to the share coordinator. A request without a group, topics or
-//! partitions gets an empty response.
+//! Sent by brokers to the share coordinator. Empty requests get an empty response.
 
 use std::sync::Arc;
 

@@ -17,7 +17,7 @@ use ottla_wire::protocol::messages::streams_group_heartbeat_request::Topology;
 use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
 use ottla_wire::protocol::messages::{CreateTopicsRequest, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
-/// The number of topics whose errors a status shows.
+/// The maximum number of topic creation errors listed in a heartbeat's status.
 const MAX_SHOWN_ERRORS: usize = 3;
 
 pub(crate) async fn handle(
@@ -55,8 +55,7 @@ pub(crate) async fn handle(
     response
 }
 
-/// Begins to create the internal topics if the client may create all of them. Adds to the response
-/// why they are still missing.
+/// Starts creating the internal topics if authorized for all, and reports why they are missing.
 fn create_topics(
     broker: &Broker,
     ctx: &RequestContext,
@@ -68,7 +67,7 @@ fn create_topics(
     let status_code = StatusCode::MissingInternalTopics as i8;
     let missing = response.status.iter_mut().flatten().find(|status| status.status_code == status_code);
     let mut denied = broker.access(ctx).with_cluster_override(Create).take_denied(Create, &mut names, |name| Resource::topic(name));
-    // Any member controls a topology's topic configs, so check them for restore requests.
+    // Members supply the topic configs, which could request a topic restore, so check them.
     let restores = topics.iter().filter(|topic| super::create_topics::is_restore(topic) && names.contains(&topic.name));
     denied.extend(restores.map(|topic| topic.name.clone()));
     if !denied.is_empty() {
@@ -95,7 +94,7 @@ fn create_topics(
     }
 }
 
-/// Returns each topic once, in the order of the topology.
+/// Returns the topology's distinct topics, in order of appearance.
 fn topics_of(topology: &Topology) -> Vec<&str> {
     let mut names: Vec<&str> = Vec::new();
     for subtopology in &topology.subtopologies {
@@ -109,7 +108,7 @@ fn topics_of(topology: &Topology) -> Vec<&str> {
     names
 }
 
-/// Refuses a topology that uses Kafka's internal topics or invalid topic names.
+/// Rejects a topology that uses Kafka's internal topics or invalid topic names.
 fn check_names(topology: &Topology) -> Result<(), String> {
     let names = topics_of(topology);
     let chosen = |choose: &dyn Fn(&str) -> bool| names.iter().copied().filter(|name| choose(name)).collect::<Vec<_>>();

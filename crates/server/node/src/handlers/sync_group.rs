@@ -1,7 +1,7 @@
-//! SyncGroup, versions 0-5: the leader of a group sends the assignment of its generation, and every
-//! member receives its part. Source: `KafkaApis.handleSyncGroupRequest`.
+//! SyncGroup, versions 0-5: the group leader submits the assignment, and each member receives its
+//! own. Source: `KafkaApis.handleSyncGroupRequest`.
 //!
-//! - From version 5 on, a request must have the type and the name of the group's protocol.
+//! - Since version 5, the protocol type and protocol name are required.
 
 use std::sync::Arc;
 

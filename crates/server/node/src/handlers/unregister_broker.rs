@@ -1,8 +1,7 @@
-//! UnregisterBroker, version 0: removes a broker from the cluster's metadata. The controller
-//! decides. Source: `ControllerApis.handleUnregisterBroker`.
+//! UnregisterBroker, version 0. Source: `ControllerApis.handleUnregisterBroker`.
 //!
-//! Differs: a node refuses to unregister its own broker while that serves. Kafka allows it, and
-//! then the node runs without being known to the cluster until it is restarted.
+//! Differs: a node rejects unregistering its own broker while it is active. Kafka allows it, which
+//! leaves the broker running unregistered until it restarts.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
@@ -10,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: UnregisterBrokerRequest) -> UnregisterBrokerResponse {
-    // The active controller gets this request too, and it may outlive the broker of its node.
+    // Reject only while the broker is active: a combined node's controller may outlive it.
     if request.broker_id == node.node_id() && node.config().is_broker() && node.image().cluster.is_active(request.broker_id) {
         return UnregisterBrokerResponse {
             error_code: ErrorCode::InvalidRequest.code(),

@@ -1,5 +1,4 @@
-//! UnregisterController, version 0: removes a controller from the cluster's metadata (KIP-1312).
-//! The active controller decides. Source: `ControllerApis.handleUnregisterController`.
+//! UnregisterController, version 0 (KIP-1312). Source: `ControllerApis.handleUnregisterController`.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,5 +1,5 @@
-//! UpdateFeatures, versions 0-2: changes the levels of the cluster's features, either all of them
-//! or none. The controller decides. Source: `QuorumController.updateFeatures`, KIP-584, KIP-1022.
+//! UpdateFeatures, versions 0-2: atomically changes the cluster's feature levels. Source:
+//! `QuorumController.updateFeatures`, KIP-584, KIP-1022.
 
 use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;

@@ -1,9 +1,7 @@
-//! UpdateRaftVoter, version 0: a voter tells the leader its new address and the levels of
-//! kraft.version that it supports (KIP-853). Sources: `KafkaRaftClient.handleUpdateVoterRequest`,
-//! `UpdateVoterHandler`.
+//! UpdateRaftVoter, version 0: updates a voter's endpoints and supported kraft.version range
+//! (KIP-853). Sources: `KafkaRaftClient.handleUpdateVoterRequest`, `UpdateVoterHandler`.
 //!
-//! Under kraft.version 0 the leader writes nothing. It remembers what the voter says, for the
-//! upgrade to kraft.version 1.
+//! With kraft.version 0 the leader keeps the update only in memory, for the upgrade to version 1.
 
 use ottla_data_plane::context::Node;
 use ottla_log::raft::reconfiguration::VoterChange;
@@ -37,7 +35,7 @@ async fn update(node: &Node, request: &UpdateRaftVoterRequest) -> Result<(), Err
     }
     let endpoints = request.listeners.iter().map(|it| VoterEndpoint { name: it.name.clone(), host: it.host.clone(), port: it.port });
     let mut endpoints: Vec<VoterEndpoint> = endpoints.collect();
-    // The nodes reach a voter at its first endpoint, so that must be the listener which they use.
+    // Nodes connect to a voter's first endpoint, so the quorum's listener must come first.
     if let Some(default) = quorum.voters.get(quorum.leader_id).and_then(|leader| leader.endpoints.first()) {
         let at = endpoints.iter().position(|endpoint| endpoint.name.eq_ignore_ascii_case(&default.name));
         endpoints.swap(0, at.ok_or(ErrorCode::InvalidRequest)?);

@@ -1,9 +1,8 @@
-//! WriteShareGroupState, versions 0-1: stores the state of a share group in partitions, as their
-//! leader reports it. Version 1 adds the delivery complete count (KIP-1226). Source:
+//! WriteShareGroupState, versions 0-1: stores share partition state sent by a partition leader.
+//! Version 1 adds the delivery complete count (KIP-1226). Source:
 //! `KafkaApis.handleWriteShareGroupStateRequest`, `ShareCoordinatorService`.
 //!
-//! Brokers send this request to the share coordinator. A request without a group, topics or
-//! partitions gets an empty response.
+//! Sent by brokers to the share coordinator. Empty requests get an empty response.
 
 use std::sync::Arc;
 

@@ -20,7 +20,7 @@ use tracing::{debug, info, warn};
 use super::readiness;
 use super::scrape::{self, ScrapeTarget};
 
-/// How often the files of keys and certificates are read.
+/// How often the TLS key and certificate files are reloaded.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The parts of a node that the endpoint reports on. Each is set once it has started.
@@ -32,7 +32,7 @@ pub(crate) struct MetricsSources {
 }
 
 impl MetricsSources {
-    /// Reads the endpoint's keys, if it has TLS.
+    /// Creates an empty set of sources, and loads the endpoint's TLS keys if configured.
     pub(crate) fn new(config: &BrokerConfig) -> Result<Arc<MetricsSources>, String> {
         let address = config.settings().text(METRICS_LISTENER).and_then(|it| Some(it.rsplit('/').next()?.rsplit_once(':')?.0.to_owned()));
         let config = MetricsConfig::of(config)?;
@@ -46,7 +46,7 @@ impl MetricsSources {
         Ok(Arc::new(MetricsSources { node: OnceLock::new(), broker: OnceLock::new(), config, guard }))
     }
 
-    /// Answers on `listeners` until the returned tasks are dropped.
+    /// Serves HTTP on `listeners` until the returned tasks are dropped.
     pub(crate) fn serve(self: &Arc<Self>, listeners: Vec<TcpListener>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if !listeners.is_empty() {
@@ -59,7 +59,7 @@ impl MetricsSources {
     }
 }
 
-/// Uses renewed files of keys and certificates for new connections.
+/// Periodically reloads the TLS keys and certificates for new connections.
 async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
     let mut logged: Option<SettingError> = None;
     loop {
@@ -77,7 +77,7 @@ async fn reload_certificates(tls: Arc<ServerTls>, settings: Settings) {
 
 impl endpoint::MonitoredServer for MetricsSources {
     fn metrics(&self, format: Format) -> Pending<'_, String> {
-        // The broker is set last, so its node is there too.
+        // Read `broker` first: it is set last, so if it is present then `node` is too.
         let broker = self.broker.get().map(Arc::as_ref);
         let node = self.node.get().map(Arc::as_ref);
         let subject = ScrapeTarget { node, broker, tls: self.guard.tls.as_deref(), per_partition: self.config.per_partition };

@@ -3,7 +3,7 @@
 //! Invariant: readiness depends only on what this node can fix itself. Otherwise a dead peer would
 //! keep it unready, and a supervisor that waits for this node would never start that peer.
 //!
-//! Invariant: the reasons name no topic, because the probes need no login.
+//! Invariant: probe responses never include topic names, because probes are unauthenticated.
 
 use ottla_data_plane::context::Node;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
@@ -36,10 +36,10 @@ fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<Strin
     }
 }
 
-/// Returns whether a partition lacks this broker's replica in its ISR, and could have it.
+/// Returns whether this broker's replica is out of the ISR although it is able to rejoin.
 fn is_missing_from_isr(partition: &PartitionRegistration, broker_id: i32) -> bool {
-    // Nobody relies on a replica that a move is adding, and a move may take days. One that is being
-    // removed counts, because it is needed until the new ones are in sync.
+    // Ignore replicas being added by a reassignment, which may take days. Replicas being removed
+    // still count, because they are needed until the new ones are in sync.
     let is_relied_on = partition.replicas.contains(&broker_id) && !partition.adding_replicas.contains(&broker_id);
     is_relied_on && partition.has_leader() && !partition.isr.contains(&broker_id)
 }

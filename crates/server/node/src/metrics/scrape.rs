@@ -1,4 +1,4 @@
-//! Answers one scrape: reads the counters and looks up everything else.
+//! Builds the response to a metrics scrape from the counters and the node's current state.
 
 mod access;
 mod authentication;
@@ -20,22 +20,19 @@ use ottla_data_plane::metrics::recent::CounterSnapshot;
 use ottla_security::tls::ServerTls;
 use ottla_service::exposition::{Exposition, Format};
 
-/// How long a scrape waits for the quorum's thread, whose disk may hang.
+/// How long a scrape waits for the Raft thread, whose disk may hang.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a scrape reports on.
 pub(super) struct ScrapeTarget<'a> {
     /// `None` while the logs are loading.
     pub(super) node: Option<&'a Node>,
-    /// `None` until the broker serves, and on a node that is only a controller.
+    /// `None` until the broker has started, and on controller-only nodes.
     pub(super) broker: Option<&'a Broker>,
-    /// The TLS config of the metrics endpoint.
     pub(super) tls: Option<&'a ServerTls>,
-    /// Whether to emit per-partition series.
     pub(super) per_partition: bool,
 }
 
-/// Returns the text of all metrics with their current values.
+/// Renders all metrics in the given exposition format.
 pub(super) async fn scrape(subject: ScrapeTarget<'_>, format: Format) -> String {
     let mut out = Exposition::new(format);
     if let Some(node) = subject.node {
@@ -52,7 +49,7 @@ pub(super) async fn scrape(subject: ScrapeTarget<'_>, format: Format) -> String 
     out.into_text()
 }
 
-/// Returns the counters as they are now, and as they were some minutes ago.
+/// Returns the current counter snapshot and a baseline from a few minutes ago.
 fn counter_snapshots(node: &Node, broker: Option<&Broker>) -> (Arc<CounterSnapshot>, Arc<CounterSnapshot>) {
     let now = Arc::new(CounterSnapshot {
         at_ms: node.clock.monotonic_ms(),
@@ -65,7 +62,6 @@ fn counter_snapshots(node: &Node, broker: Option<&Broker>) -> (Arc<CounterSnapsh
     (now, earlier)
 }
 
-/// Writes the metrics common to brokers and controllers.
 async fn write_node_metrics(out: &mut Exposition, node: &Node, serves: bool, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let quorum = tokio::time::timeout(QUORUM_TIMEOUT, node.controller.describe_quorum()).await.ok().flatten();
     let image = node.image();
@@ -77,7 +73,7 @@ async fn write_node_metrics(out: &mut Exposition, node: &Node, serves: bool, now
     if let Some(quorum) = &quorum {
         cluster::write_quorum(out, quorum, now, earlier);
     }
-    // Until the quorum has a leader the image is empty, and its counts would all be false.
+    // The image is empty until the quorum has a leader, so its counts would be misleading.
     if image.features.metadata_version.is_some() {
         cluster::write_cluster(out, node, &image);
         cluster::write_metadata_lag(out, node, &image, quorum.as_ref());
@@ -106,7 +102,7 @@ fn write_broker_metrics(out: &mut Exposition, broker: &Broker, per_partition: bo
     broker.schema_validation.metrics(out, &image);
 }
 
-/// Returns how long the runtime's threads, which serve all requests, have worked so far.
+/// Returns the total busy time of the runtime's worker threads.
 fn total_busy_time() -> Duration {
     let runtime = tokio::runtime::Handle::current().metrics();
     (0..runtime.num_workers()).map(|worker| runtime.worker_total_busy_duration(worker)).sum()

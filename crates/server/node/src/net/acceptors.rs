@@ -1,9 +1,8 @@
 //! Opens and closes the listeners of a node while it runs, because `listeners` and
 //! `listener.security.protocol.map` may change. Source: `DynamicListenerConfig`.
 //!
-//! Invariant: a node does not start without the listeners of its properties file. A listener that
-//! the cluster's configs add is opened later. If it cannot be opened, the node still runs, so that
-//! an operator can correct the configs.
+//! Invariant: startup fails if a statically configured listener cannot be opened. A dynamically
+//! added listener opens later and its failure is not fatal, so an operator can fix the config.
 //!
 //! Differs: Kafka does not change the broker's registration, so clients of a new listener do not
 //! find the broker. This broker registers again.
@@ -23,7 +22,6 @@ use super::endpoints::{self, BoundListener, Ports};
 use crate::node::start_error::StartError;
 
 struct Acceptors {
-    /// The role, broker or controller, that serves the listeners' requests.
     role: Role,
     admissions: Arc<ConnectionLimiter>,
     ports: Ports,
@@ -31,9 +29,8 @@ struct Acceptors {
     open: BTreeMap<Arc<str>, JoinSet<()>>,
 }
 
-/// Accepts connections for `role` on the listeners in `bound`, which `config` asked for, and on
-/// those that later configs ask for, until the role ends. Returns when the last connection has
-/// ended.
+/// Accepts connections on the `bound` listeners and on dynamically added ones, until `role` shuts
+/// down. Returns when the last connection has closed.
 pub(crate) async fn run(role: Role, mut config: Arc<BrokerConfig>, bound: Vec<BoundListener>, admissions: Arc<ConnectionLimiter>) {
     let node = Arc::clone(role.node());
     let mut shutdown = role.shutdown_signal();
@@ -76,8 +73,8 @@ impl Acceptors {
         endpoints::open_one(endpoint, gate, config, &self.ports).await?.map(BoundListener::listen).transpose()
     }
 
-    /// Closes the listeners that only `old` has, and opens those that only `new` has. It tries
-    /// again with an added listener that stayed closed, because the change may have fixed it.
+    /// Closes removed listeners and opens added ones after a config change. Also retries listeners
+    /// that failed to open earlier, because the change may have fixed them.
     async fn follow(&mut self, old: &BrokerConfig, new: &BrokerConfig) {
         let node = Arc::clone(self.role.node());
         let is_added =
@@ -116,7 +113,7 @@ impl Acceptors {
         }
     }
 
-    /// Tells the cluster the addresses at which the broker can now be reached.
+    /// Re-registers the broker with its current advertised listeners.
     async fn register(&self, broker: &Broker, config: &BrokerConfig) {
         let image = broker.image();
         let Some(registered) = image.cluster.broker(broker.node_id()) else { return };

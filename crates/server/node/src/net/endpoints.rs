@@ -1,4 +1,4 @@
-//! Opens the ports of a node, and finds out which addresses it must advertise to clients.
+//! Binds a node's listeners and determines their advertised addresses.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -19,7 +19,7 @@ use super::host_name;
 use super::ports::{self, ReservedSocket, SocketOptions, host_and_port};
 use crate::node::start_error::StartError;
 
-/// A listener that has its port. Its sockets listen, or are only [`ReservedSocket`].
+/// A listener bound to its port, with sockets that are listening or still [`ReservedSocket`]s.
 pub(crate) struct BoundListener<Socket = TcpListener> {
     pub(crate) name: Arc<str>,
     pub(crate) kind: ListenerKind,
@@ -44,7 +44,7 @@ fn listen(sockets: Vec<ReservedSocket>) -> Result<Vec<TcpListener>, StartError> 
     sockets.into_iter().map(one).collect()
 }
 
-/// The open ports, by the names of their listeners.
+/// The bound port of each listener, by listener name.
 pub(crate) type Ports = BTreeMap<Arc<str>, u16>;
 
 /// Reserves the port of every listener, so that the ports are known before they are advertised.
@@ -59,7 +59,7 @@ pub(crate) async fn open(
     for endpoint in &config.listeners {
         let gate = match authentication.gate(endpoint, &configs.current()).await {
             Ok(gate) => gate,
-            // The node's broker and its controller need no listener to talk to each other.
+            // Not fatal on a single combined node, whose broker calls its controller in-process.
             Err(error) if is_alone && kind(endpoint, config) == ListenerKind::Controller => {
                 warn!("listener {} stays closed: {error}", endpoint.listener);
                 continue;
@@ -78,7 +78,7 @@ pub(crate) async fn open(
     Ok((bound, ports))
 }
 
-/// Reserves the port of one listener. `others` are the ports that the node has already.
+/// Reserves the port of one listener. `others` are the ports already reserved.
 pub(crate) async fn open_one(
     endpoint: &Endpoint,
     gate: Option<Arc<ListenerSecurity>>,
@@ -115,7 +115,7 @@ pub(crate) async fn open_metrics(config: &BrokerConfig) -> Result<Vec<TcpListene
     let (scheme, rest) = split_scheme(address);
     let (host, port) = split_host_port(rest, BracketMode::Any).filter(|(host, _)| !host.contains('/')).ok_or_else(invalid)?;
     let port: u16 = port.parse().map_err(|_| invalid())?;
-    // This port opens before the others, and must not take one of theirs.
+    // The metrics port is bound first, so check that it does not conflict with a Kafka listener.
     let address_of = |host: &str| host.parse::<IpAddr>().ok().filter(|address| !address.is_unspecified());
     let is_apart = |other: &Endpoint| address_of(host).zip(other.host.as_deref().and_then(address_of)).is_some_and(|(a, b)| a != b);
     if let Some(other) = config.listeners.iter().find(|other| port != 0 && other.port == port && !is_apart(other)) {
@@ -149,8 +149,7 @@ pub(crate) struct AdvertisedAddresses {
     pub(crate) controller: Option<VoterEndpoint>,
 }
 
-/// Returns the configured host names with the open ports. A listener for all addresses is
-/// advertised with the machine's name.
+/// Returns the advertised hosts with the bound ports. Wildcard listeners use the machine's name.
 pub(crate) async fn advertised(config: &BrokerConfig, ports: &Ports) -> AdvertisedAddresses {
     let is_open = |endpoint: &&Endpoint| ports.contains_key(endpoint.listener.as_str());
     let first = config.controller_listener_names.first();

@@ -1,5 +1,4 @@
-//! Finds out the name under which other machines reach this one. The node advertises it for
-//! listeners on all addresses if `advertised.listeners` is not set.
+//! Determines the host name to advertise for wildcard listeners if `advertised.listeners` is unset.
 //!
 //! Source: `InetAddress.getLocalHost().getCanonicalHostName()`, which Kafka calls in
 //! `ListenerInfo.withWildcardHostnamesResolved`.
@@ -10,7 +9,6 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tracing::warn;
 
-/// How long a start waits for name servers that do not answer.
 const DNS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Returns the machine's own name, such as `kafka1`.
@@ -38,8 +36,8 @@ pub(crate) async fn fully_qualified_name() -> String {
     }
 }
 
-/// Returns the first name of the machine's address if this name resolves to the same address.
-/// Otherwise returns `host_name`, or `None` if that does not resolve.
+/// Returns the reverse DNS name of the host's address, if it resolves back to that address. Falls
+/// back to `host_name`, or `None` if `host_name` does not resolve.
 ///
 /// Differs: Kafka advertises the bare address if it has no name, and `localhost` if the name
 /// belongs to the loopback address. The host's own name is right more often.
@@ -48,7 +46,7 @@ fn canonical_name(host_name: &str, addresses_of: fn(&str) -> Vec<IpAddr>, name_o
         return Some(host_name.to_owned());
     }
     let addresses = addresses_of(host_name);
-    // Java prefers IPv4.
+    // Prefer IPv4, as Java does.
     let address = *addresses.iter().find(|address| address.is_ipv4()).or(addresses.first())?;
     let leads_back = |name: &String| addresses_of(name).contains(&address);
     let is_local = |name: &String| name == "localhost" || name.starts_with("localhost.");

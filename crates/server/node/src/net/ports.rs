@@ -1,8 +1,7 @@
-//! Opens ports: one socket for each address of a host name, all at the same port.
+//! Binds listener ports, with one socket for each address that a host name resolves to.
 //!
-//! Invariant: clients that use one name reach one broker. `localhost`, for example, is both
-//! `127.0.0.1` and `::1`, and each client chooses which of them it tries first. So if another
-//! program uses the port at any of the name's addresses, no socket is opened.
+//! Invariant: binding fails if the port is in use on any of the host's addresses. Otherwise clients
+//! of `localhost`, for example, could reach different programs on `127.0.0.1` and `::1`.
 
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
@@ -15,7 +14,7 @@ use tokio::net::{TcpListener, TcpSocket};
 /// How many ports are tried to find one that is free at every address.
 const FREE_PORT_ATTEMPTS: u32 = 20;
 
-/// The options of the sockets. Connections inherit the buffer sizes.
+/// Listening socket options. Accepted connections inherit the buffer sizes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SocketOptions {
     pub(crate) backlog: u32,
@@ -61,10 +60,8 @@ impl ReservedSocket {
     }
 }
 
-/// Reserves every address of `host`. For port 0 it chooses a port that is free on all of them. It
-/// ignores an address that the machine does not have if another one is left, because `localhost`
-/// may have an IPv6 address although IPv6 is off. The text of an error names the cause and, if
-/// possible, what to do.
+/// Binds every address of `host`. Port 0 picks a port that is free on all of them. Unavailable
+/// addresses are skipped if others remain, as `localhost` may resolve to IPv6 with IPv6 disabled.
 pub(crate) async fn open(host: &str, port: u16, options: SocketOptions) -> io::Result<Vec<ReservedSocket>> {
     let addresses = addresses(host, port).await?;
     let mut attempts = if port == 0 { FREE_PORT_ATTEMPTS } else { 1 };
@@ -116,7 +113,6 @@ fn open_all(addresses: &[SocketAddr], options: SocketOptions) -> io::Result<Vec<
     }
 }
 
-/// Returns the error with a text that names the cause.
 fn explain_bind_error(error: &io::Error, address: SocketAddr, is_only: bool) -> io::Error {
     let text = match error.kind() {
         ErrorKind::AddrInUse if is_only => "the address is in use (by another broker?)".to_owned(),
@@ -128,11 +124,11 @@ fn explain_bind_error(error: &io::Error, address: SocketAddr, is_only: bool) -> 
     io::Error::new(error.kind(), text)
 }
 
-/// Binds without `SO_REUSEADDR`, with which sockets share a port until one of them listens.
+/// Binds without `SO_REUSEADDR`, which would let other sockets share the port until one listens.
 fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSocket> {
     let socket = match bind(address, options, false) {
-        // On macOS the attempt below succeeds beside a listener on all addresses, such as the port
-        // of a container, and would take its local clients.
+        // On macOS the retry below would succeed despite an existing wildcard listener, such as a
+        // container's published port, and steal its local clients.
         Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && accepts_connections(address) => return Err(error),
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             // `listen` shows whether only old, closing connections hold the port.
@@ -146,7 +142,7 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
     Ok(ReservedSocket { socket, backlog: options.backlog })
 }
 
-/// Returns whether a program accepts connections at an address of this machine.
+/// Returns whether another process is listening on a local address.
 fn accepts_connections(mut address: SocketAddr) -> bool {
     if address.ip().is_unspecified() {
         address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
@@ -159,7 +155,8 @@ fn bind(address: SocketAddr, options: SocketOptions, reuses_address: bool) -> io
         IpAddr::V4(_) => TcpSocket::new_v4()?,
         IpAddr::V6(_) => {
             let socket = TcpSocket::new_v6()?;
-            // IPv4 has a socket of its own, so that its clients keep their IPv4 addresses.
+            // Use a separate IPv4 socket, so that client addresses are not reported as IPv4-mapped
+            // IPv6.
             rustix::net::sockopt::set_ipv6_v6only(&socket, true)?;
             socket
         }

@@ -1,6 +1,5 @@
-//! Decides whether an unformatted node may bootstrap its own cluster. It may not if its properties
-//! name other nodes, which would put two clusters behind the same addresses. Apache Kafka never
-//! does, and requires `kafka-storage format` first.
+//! Checks whether an unformatted node may bootstrap a new cluster. It may not if its config refers
+//! to other nodes, which would cause a split brain. Kafka always requires `kafka-storage format`.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs, UdpSocket};
@@ -14,7 +13,7 @@ use crate::net::host_name;
 /// The default controller port, as in Kafka's examples.
 const DEFAULT_CONTROLLER_PORT: u16 = 9093;
 
-/// The properties name other nodes.
+/// The error for a node that cannot run standalone because its config refers to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum MultiNodeConfigError {
     #[error(
@@ -26,7 +25,7 @@ pub enum MultiNodeConfigError {
     NoRoles(String),
 }
 
-/// Checks that the properties describe a single-node cluster, unless the directory settles that.
+/// Checks that the config describes a single-node cluster. Formatted nodes get a looser check.
 pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), MultiNodeConfigError> {
     if is_formatted && config.roles_are_given() {
         return Ok(());
@@ -36,8 +35,8 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Mul
         let dir = config.metadata_log_dir.display().to_string();
         return Err(MultiNodeConfigError::NotFormatted { dir, found, options });
     }
-    // One server may be this node under an old name, but several voters or servers are those of a
-    // cluster, which needs nodes with roles.
+    // A single entry may be this node under an old host name. Several voters or bootstrap servers
+    // imply a multi-node cluster, which requires `process.roles`.
     let is_list = |name: &str| config.value(name).as_list().is_some_and(|list| list.len() > 1);
     if is_list("controller.quorum.voters") || is_list("controller.quorum.bootstrap.servers") {
         return Err(MultiNodeConfigError::NoRoles(found));
@@ -45,7 +44,7 @@ pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), Mul
     Ok(())
 }
 
-/// Returns the setting that names other nodes, and the options for `kafka-storage format` that fit.
+/// Returns the config that refers to other nodes, and the matching `kafka-storage format` options.
 pub(super) fn find_multi_node_setting(config: &BrokerConfig) -> Option<(String, &'static str)> {
     if let Some(found) = other_voters(config) {
         return Some((found, ""));
@@ -59,7 +58,7 @@ pub(super) fn find_multi_node_setting(config: &BrokerConfig) -> Option<(String, 
     Some((other_bootstrap_server(config)?, " --initial-controllers LIST (or --no-initial-controllers to join a cluster)"))
 }
 
-/// Returns the setting that names another controller.
+/// Returns the config that refers to another controller, if any.
 pub(super) fn other_controllers(config: &BrokerConfig) -> Option<String> {
     other_voters(config).or_else(|| other_bootstrap_server(config))
 }
@@ -86,8 +85,8 @@ fn other_bootstrap_server(config: &BrokerConfig) -> Option<String> {
     Some(format!("controller.quorum.bootstrap.servers names {other}, which is not this node's controller"))
 }
 
-/// Returns whether `host` is an address, and this node's controller listens only on others. Several
-/// nodes on one machine can differ in nothing else.
+/// Returns whether `host` is an IP address that this controller does not listen on. Nodes on one
+/// machine may differ only by IP address.
 fn listens_elsewhere(host: &str, config: &BrokerConfig) -> bool {
     let Ok(address) = host.parse::<IpAddr>() else { return false };
     let is_other = |own: IpAddr| own != address && !own.is_unspecified();
@@ -95,16 +94,15 @@ fn listens_elsewhere(host: &str, config: &BrokerConfig) -> bool {
     listeners.peek().is_some() && listeners.all(|endpoint| endpoint.host.as_deref().and_then(|own| own.parse().ok()).is_some_and(is_other))
 }
 
-/// Returns the ports at which others reach this node's controller; there is at least one.
+/// Returns the ports on which this node's controller is reachable. Never empty.
 fn controller_ports(config: &BrokerConfig) -> Vec<u16> {
     let listeners = config.controller_listeners().chain(&config.advertised_controller_listeners);
     let ports: Vec<u16> = listeners.map(|endpoint| endpoint.port).collect();
     if ports.is_empty() { vec![DEFAULT_CONTROLLER_PORT] } else { ports }
 }
 
-/// Returns whether `host` is a name or an address of the machine on which this node runs. A name
-/// that the node is configured with counts without a lookup, because in a container perhaps only
-/// other machines can resolve it.
+/// Returns whether `host` refers to the local machine. The node's own configured host names match
+/// without a DNS lookup, because they may not resolve inside a container.
 fn is_this_machine(host: &str, config: &BrokerConfig) -> bool {
     let machine = host_name::local_host_name();
     let listeners = config.listeners.iter().chain(&config.advertised_listeners).chain(&config.advertised_controller_listeners);
@@ -113,15 +111,14 @@ fn is_this_machine(host: &str, config: &BrokerConfig) -> bool {
         return true;
     }
     let addresses: Vec<IpAddr> = (host, 0).to_socket_addrs().map(|all| all.map(|address| address.ip()).collect()).unwrap_or_default();
-    // A machine may have a name with an IPv6 address although IPv6 is off.
+    // Check IPv4 and IPv6 separately: a host name may resolve to IPv6 even with IPv6 disabled.
     let (v4, v6): (Vec<IpAddr>, Vec<IpAddr>) = addresses.into_iter().partition(IpAddr::is_ipv4);
     let addresses = if v4.is_empty() { v6 } else { v4 };
     !addresses.is_empty() && addresses.iter().copied().all(is_local)
 }
 
-/// Returns whether this is an address of the machine. The system binds a socket only to such
-/// addresses, unless `ip_nonlocal_bind` allows all of them. The function detects that setting with
-/// an address that no machine has. It sends nothing.
+/// Returns whether `address` is local, by trying to bind to it. Detects `ip_nonlocal_bind`, which
+/// makes every bind succeed, by also trying a reserved address. Sends no packets.
 fn is_local(address: IpAddr) -> bool {
     let nobodys: IpAddr = match address {
         IpAddr::V4(_) => Ipv4Addr::new(192, 0, 2, 1).into(),

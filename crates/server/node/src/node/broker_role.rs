@@ -47,16 +47,16 @@ use crate::net::acceptors;
 use crate::net::endpoints::BoundListener;
 use crate::net::ports::ReservedSocket;
 
-/// How long a shutdown waits for regular work on the logs that is still running.
+/// How long shutdown waits for running log maintenance tasks.
 const HOUSEKEEPING_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long other brokers may take to take over the partitions that this one leads.
+/// The timeout for moving partition leadership away during controlled shutdown.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a broker keeps serving after handing over its partitions, to redirect clients. A closed
 /// connection would make them search for the new leader, which takes longer.
 const REDIRECT_GRACE: Duration = Duration::from_millis(100);
 
-/// The parts of a broker that follow the metadata. They exist before the quorum runs.
+/// The broker components that consume metadata updates. Created before the Raft client starts.
 pub(super) struct BrokerParts {
     config: Arc<BrokerConfig>,
     random: Random,
@@ -174,9 +174,8 @@ impl BrokerParts {
         publishers
     }
 
-    /// Registers the broker, and returns when clients can connect on the listeners in `reserved`.
-    /// Until then they refuse connections, because probes treat an open port as a broker that
-    /// serves.
+    /// Registers the broker and starts its listeners. They stay closed until the broker is ready,
+    /// because TCP health checks treat an open port as healthy.
     pub(super) async fn start(
         self,
         node: Arc<Node>,
@@ -189,7 +188,7 @@ impl BrokerParts {
         let lifecycle = Lifecycle::start(&node.controller, Arc::clone(&node.metadata), self.lifecycle);
         tokio::select! {
             biased;
-            // Without its metadata log the broker would never catch up.
+            // Abort startup if the metadata log fails, because the broker could never catch up.
             reason = node.controller.failed() => {
                 return Err(QuorumError::from(RaftLogError::Failed(format!("the controller failed: {reason}"))).into());
             }
@@ -241,7 +240,6 @@ impl BrokerParts {
     }
 }
 
-/// A broker that serves clients.
 pub(super) struct BrokerRole {
     pub(super) broker: Arc<Broker>,
     lifecycle: Lifecycle,
@@ -255,8 +253,8 @@ impl BrokerRole {
         let config = self.broker.config();
         let hand_over = || disks.await_unless_hung(Some(&config.metadata_log_dir), self.lifecycle.controlled_shutdown(SHUTDOWN_TIMEOUT));
         let last_backup = disks.await_unless_hung(None, Box::pin(ShutdownBackup::prepare(&self.broker))).await.flatten();
-        // Other brokers copy records from this one until they know the new leaders, and clients are
-        // told who these are. Without other brokers, clients lose their connections first.
+        // Keep connections open during the handover, so that followers can fetch and clients are
+        // redirected. If no broker can take over, close client connections first.
         let has_failover_brokers = self.broker.has_failover_brokers();
         if has_failover_brokers {
             hand_over().await;

@@ -1,5 +1,5 @@
-//! What a broker tells the controller about its log directories. Sources: `BrokerLifecycleManager`,
-//! `ReplicaManager.handleLogDirFailure`, `AssignmentsManager`.
+//! Reports log directory failures and replica assignments to the controller. Sources:
+//! `BrokerLifecycleManager`, `ReplicaManager.handleLogDirFailure`, `AssignmentsManager`.
 //!
 //! Each report is the diff between the directories and the metadata, so a lost one is resent.
 
@@ -24,16 +24,17 @@ use super::full_disks::FullDirectories;
 /// How often the directories are compared with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns the epoch of the broker's last clean stop, or -1 if it may lack records that it had then.
-/// `image` is the node's own metadata from before the start.
+/// Returns the broker epoch of the last clean shutdown, or -1 if records may have been lost since.
+/// `image` is the local metadata from before this startup.
 ///
-/// Differs: Kafka asks only the directories that are left in `log.dirs`. It may then elect the empty
-/// log that it creates in the place of a missing one, or a log with a hole.
+/// Differs: Kafka checks only the directories still in `log.dirs`, so it may elect a replica whose
+/// log was recreated empty or has missing records.
 pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> i64 {
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
     let mut assigned = image.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(move |(&index, partition)| {
-            // A rejected tiered replica is also assigned to the lost directory, but keeps its log.
+            // A tiered replica that this broker cannot serve is also marked LOST, but still has its
+            // log.
             let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
             let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
             partition
@@ -51,10 +52,9 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
     }
 }
 
-/// Returns whether a replica that the controller could elect may have a hole. It would lead without
-/// those records, or without all later ones while it copies them again. Known damage does not
-/// count: nobody reads past it, and an unclean stop would cost the broker's healthy replicas their
-/// eligibility.
+/// Returns whether an electable replica has an unexplained offset gap, so electing it could lose
+/// records. Known corruption is excluded: readers cannot skip it, and reporting an unclean shutdown
+/// would make the broker's healthy replicas ineligible too.
 fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, broker_id: i32) -> bool {
     for topic in image.topics.iter() {
         for (&index, partition) in topic.partitions.iter() {
@@ -63,7 +63,7 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
             }
             let topic_partition = TopicPartition::new(topic.name.clone(), index);
             let Some(log) = log_dirs.log(&topic_partition) else { continue };
-            // A failure takes the directory offline.
+            // Treat an I/O error like a gap, because it takes the log directory offline.
             if !log.unexplained_gaps().is_ok_and(|gaps| gaps.is_empty()) {
                 warn!("{topic_partition} may lack records between its segments, so the last stop does not count as clean");
                 return true;
@@ -73,8 +73,8 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
     false
 }
 
-/// Tells the controller which log directories have failed, so that other brokers become the leaders
-/// of the partitions in them. A full disk counts as failed if that can happen.
+/// Reports failed log directories to the controller, so that it moves leadership away. A full disk
+/// counts as failed only if other brokers can take over.
 pub(super) async fn report_failures(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     let mut full = FullDirectories::default();
@@ -85,7 +85,7 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
         if failed.is_empty() {
             continue;
         }
-        // The replicas stop fetching first, or a leader would ask for their return to the ISR.
+        // Stop fetching first, or leaders would try to add these replicas back to the ISR.
         let replicas = Arc::clone(&broker.replicas);
         let _ = timeout(INTERVAL, spawn_blocking(move || replicas.take_failed_logs_offline())).await;
         let code = ErrorCode::from_code(broker.controller.report_offline_directories(failed).await.error_code);
@@ -95,22 +95,21 @@ pub(super) async fn report_failures(broker: Arc<Broker>) {
     }
 }
 
-/// Returns the directories that are offline and that the broker `(id, epoch)` is registered with. A
-/// fenced broker leads nothing, and the heartbeat with its report would unfence it.
+/// Returns the offline directories that are still in the broker's registration. Empty while the
+/// broker is fenced: it leads nothing, and the reporting heartbeat would unfence it.
 fn unreported_failures((id, epoch): (i32, i64), image: &MetadataImage, directories: &[LogDir]) -> Vec<Uuid> {
     let Some(own) = image.cluster.broker(id).filter(|own| own.epoch == epoch && !own.fenced) else { return Vec::new() };
     directories.iter().filter(|dir| !dir.online && own.directories.contains(&dir.id)).map(|dir| dir.id).collect()
 }
 
-/// Tells the controller in which directory each replica is. It cannot know this if a node has
-/// several directories, or a new one in place of a lost one. Otherwise, if a directory failed, its
-/// partitions would keep a leader that cannot serve them, and replicas in a new directory could
-/// never lead. Source: `AssignmentsManager`.
+/// Reports each replica's log directory to the controller, which cannot infer it with multiple or
+/// replaced directories. Without this, partitions in a failed directory would keep their leader,
+/// and replicas in a new directory could never lead. Source: `AssignmentsManager`.
 pub(super) async fn report_assignments(broker: Arc<Broker>) {
     /// Kafka's limit on the number of replicas in one AssignReplicasToDirs request.
     const MAX_PER_REQUEST: usize = 2250;
     let mut shutdown = broker.shutdown_signal();
-    // The metadata and the directories with which nothing was left to report.
+    // The last metadata and directory state for which all assignments were up to date.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
     let mut refusal_changes = 0;
     while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
@@ -138,17 +137,16 @@ pub(super) async fn report_assignments(broker: Arc<Broker>) {
     }
 }
 
-/// Returns whether two images are known to say the same of the directories of replicas. Most new
-/// images of an idle cluster differ only in their offset, and share all topics with the last one.
+/// Cheaply checks whether two images have the same replica directory assignments. In an idle
+/// cluster, successive images usually share all their topic data.
 fn same_assignments(a: &MetadataImage, b: &MetadataImage) -> bool {
     a.features.metadata_version == b.features.metadata_version
         && a.topics.len() == b.topics.len()
         && a.topics.iter().zip(b.topics.iter()).all(|(a, b)| Arc::ptr_eq(a, b))
 }
 
-/// Returns the replicas that are in another directory than the metadata says, as `(topic,
-/// partition, directory)`. Also returns whether only new metadata or a failed directory can change
-/// that, which is so unless a replica is being moved or has no log yet.
+/// Returns `(topic, partition, directory)` for replicas whose directory differs from the metadata.
+/// Also returns whether the result is stable, meaning no replica is moving or missing its log.
 fn unknown_assignments(broker: &Broker) -> (Vec<(Uuid, i32, Uuid)>, bool) {
     let image = broker.image();
     if !image.features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {

@@ -1,8 +1,7 @@
-//! Decides whether a node with a full disk leaves its work to other nodes.
+//! Decides whether a node with a full disk should fail over to other nodes.
 //!
-//! Differs: Kafka fails every full disk. Equal disks fill together, and then all its nodes exit. So
-//! a broker first asks the others for their free space, and goes on serving reads if nobody could
-//! take over.
+//! Differs: Kafka fails every full disk, so all nodes exit when equally sized disks fill together.
+//! This broker checks its peers' free space, and keeps serving reads if none can take over.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -18,12 +17,11 @@ use ottla_wire::protocol::messages::DescribeLogDirsRequest;
 use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 
-/// A disk with less free space counts as full, because the requests under way can fill it.
+/// The free space below which a disk counts as full, because in-flight requests could fill it.
 const MIN_FREE_BYTES: u64 = 4 << 20;
-/// How long a disk, the quorum's thread or another broker may take to answer.
+/// The timeout for querying a disk, the Raft thread or another broker.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a broker remembers while one of its log directories is full.
 #[derive(Default)]
 pub(super) struct FullDirectories {
     since_ms: Option<u64>,
@@ -46,13 +44,14 @@ impl FullDirectories {
         let is_short = |path: &PathBuf| fs::space(path).is_ok_and(|(_, free)| free < MIN_FREE_BYTES);
         let short = spawn_blocking(move || online.into_iter().filter(is_short).collect_set());
         if let Ok(Ok(short)) = timeout(QUERY_TIMEOUT, short).await {
-            // Without producers no append shows that there is space again.
+            // Clear the full state here, because without producers no successful append would clear
+            // it.
             self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.has_space());
             self.short = short;
         }
         let (config, now_ms) = (broker.config(), broker.clock.monotonic_ms());
         let is_overdue = now_ms - *self.since_ms.get_or_insert(now_ms) > u64::try_from(config.broker_session_timeout_ms).unwrap_or(0);
-        // Without an active controller the image is old, and nobody can take over.
+        // Without an active controller, the metadata is stale and no failover is possible.
         let has_controller = broker.controller.leader().borrow().id >= 0;
         if !has_controller || !others.should_take_over_from(broker.node_id(), is_overdue) {
             return;
@@ -64,8 +63,8 @@ impl FullDirectories {
     }
 }
 
-/// Returns whether a node must end because its metadata log has found no space. As the active
-/// controller it could change nothing, and as a broker it would not learn which partitions it leads.
+/// Returns whether the node must exit because its metadata disk is full. It could neither commit
+/// changes as the active controller nor receive leadership updates as a broker.
 pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>) -> bool {
     let others = match broker {
         Some(broker) => PeerSpace::query_brokers(node.node_id(), &node.image(), &broker.inter_broker).await,
@@ -74,7 +73,6 @@ pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>)
     (broker.is_none() || others.should_take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
 }
 
-/// A voter of the metadata quorum.
 #[derive(Clone, Copy)]
 struct Voter {
     id: i32,
@@ -100,7 +98,8 @@ struct PeerSpace {
 }
 
 impl PeerSpace {
-    /// Asks fenced brokers too, because a node with a full metadata disk never learns of their return.
+    /// Queries all brokers' free space, even fenced ones: with a full disk, local metadata may be
+    /// stale.
     async fn query_brokers(own_id: i32, image: &MetadataImage, brokers: &Arc<InterBrokerClient>) -> PeerSpace {
         let mut answers = JoinSet::new();
         for other in image.cluster.brokers.values().filter(|other| other.id != own_id) {
@@ -124,8 +123,9 @@ impl PeerSpace {
         self.with_space.iter().any(|&other| other < id || is_overdue)
     }
 
-    /// Returns whether the quorum would lose its majority if `id` and the full brokers ended. An absent
-    /// broker that fetches counts, since it cannot register while this node leads without space.
+    /// Returns whether the quorum would lose its majority if `id` and all full brokers exited.
+    /// Inactive brokers that still fetch count as alive: they cannot register while the leader's
+    /// disk is full.
     fn need_vote_of(&self, id: i32, voters: &[Voter]) -> bool {
         let stays =
             |voter: &&Voter| voter.id != id && !self.full.contains(&voter.id) && (voter.is_fetching || !self.absent.contains(&voter.id));
@@ -133,7 +133,7 @@ impl PeerSpace {
     }
 }
 
-/// Returns whether another broker says that none of its log directories has space, if it answers.
+/// Returns whether all of another broker's log directories are full, or `None` without a response.
 async fn is_full(brokers: &InterBrokerClient, id: i32) -> Option<bool> {
     let request = DescribeLogDirsRequest { topics: Some(Vec::new()), ..Default::default() };
     let response = timeout(QUERY_TIMEOUT, brokers.call_even_if_fenced(id, &request)).await.ok()??;
@@ -158,7 +158,7 @@ mod tests {
 
     #[tokio::test]
     async fn another_broker_is_full_only_if_it_says_so_of_every_directory() {
-        // A broker that refuses the request names no directory, and -1 stands for an unknown size.
+        // An empty list models a rejected request, and -1 means that the free space is unknown.
         let cases: [(&'static [i64], bool); 4] = [(&[0, 4096], true), (&[0, 1 << 30], false), (&[-1], false), (&[], false)];
         for (free, is_full) in cases {
             let mock = MockBroker::start(move |_: DescribeLogDirsRequest| async move {

@@ -1,7 +1,7 @@
 //! Periodic retention, checkpoints, flushes and compaction. Source: `LogManager.startup`.
 //!
-//! Invariant: each kind of work has one run at a time, unless a hung disk was abandoned meanwhile.
-//! Different kinds may overlap. All run on the blocking thread pool.
+//! Invariant: a periodic task never overlaps with itself, unless a run is stuck on an abandoned
+//! disk. Different tasks may run concurrently, all on the blocking thread pool.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,10 +20,10 @@ use crate::{backup, balancing};
 
 /// How often deleted files are removed and failed directories are detected.
 const SWEEP_INTERVAL_MS: i64 = 1000;
-/// Reads skip verifying an active segment's batches for between one and two times this long.
+/// Newly written batches in an active segment are read unverified for one to two such intervals.
 const SKIP_VERIFICATION_MS: i64 = 5 * 60_000;
 
-/// Starts the regular work. It ends when the broker stops, after the work that is then running.
+/// Starts the periodic maintenance tasks. At shutdown, each exits after its current run.
 pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &DiskAbandoned) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(run_until_shutdown(broker, directories::report_failures(Arc::clone(broker)))));
@@ -49,7 +49,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
         tasks.spawn(boxed(run_until_shutdown(broker, recover_epoch_histories(Arc::clone(broker)))));
     }
     let mut every = |first_ms: i64, interval_ms: i64, work: fn(&Broker)| {
-        // Kafka uses an interval of centuries to say never.
+        // Treat huge intervals as disabled, which is how Kafka's configs express "never".
         if let Some(interval) = u64::try_from(interval_ms).ok().filter(|&ms| ms > 0 && ms < u64::from(u32::MAX) * 1000) {
             let first = Duration::from_millis(u64::try_from(first_ms).unwrap_or(0));
             tasks.spawn(boxed(run_periodically(first, Duration::from_millis(interval), Arc::clone(broker), given_up.clone(), work)));
@@ -62,7 +62,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
         broker.replicas.log_dirs().remove_deleted();
     });
     let initial = config.log_initial_task_delay_ms;
-    // None of this waits for a disk that hangs.
+    // The calls in this task never block on a hung disk.
     every(SWEEP_INTERVAL_MS, SWEEP_INTERVAL_MS, |broker| {
         broker.replicas.take_failed_logs_offline();
         broker.replicas.catch_up();
@@ -128,7 +128,7 @@ async fn run_blocking(given_up: &mut DiskAbandoned, what: &str, work: impl FnOnc
     }
 }
 
-/// Syncs each segment when it rolls, so that a power loss costs little more than the active one.
+/// Fsyncs each segment when it rolls, so that a power failure mostly affects the active segment.
 async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     loop {
@@ -151,9 +151,8 @@ async fn recover_epoch_histories(broker: Arc<Broker>) {
     }
 }
 
-/// Makes the allocator return freed memory to the system. mimalloc does this only when a large
-/// piece is freed some time later. So an idle broker would otherwise keep the hundreds of megabytes
-/// that one response about all topics needed.
+/// Makes mimalloc return freed memory to the OS, which it does only on a later large free. An idle
+/// broker would otherwise retain hundreds of megabytes after one large metadata response.
 fn return_freed_memory() {
     /// Too large for the per-thread cache. Never written, so it uses no physical memory.
     const LARGE_BYTES: usize = 32 << 20;
@@ -173,9 +172,8 @@ fn cleaner_config(config: &BrokerConfig) -> CleanerConfig {
     }
 }
 
-/// Runs as many compactions at the same time as `log.cleaner.threads` currently allows. Each looks
-/// for the next log when it has finished. They start at once, because `log.initial.task.delay.ms`
-/// is only for retention, flushes, checkpoints and deletions. Source: `LogCleaner`.
+/// Runs up to `log.cleaner.threads` concurrent compaction workers. They start immediately, because
+/// `log.initial.task.delay.ms` does not apply to compaction. Source: `LogCleaner`.
 async fn run_cleaners(broker: Arc<Broker>, mut given_up: DiskAbandoned) {
     let mut shutdown = broker.shutdown_signal();
     let mut running = JoinSet::new();

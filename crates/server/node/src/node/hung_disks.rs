@@ -1,4 +1,4 @@
-//! Watches the node's disks from a thread of its own, which no disk can block.
+//! Detects hung disks from a dedicated thread that never blocks on disk I/O.
 //!
 //! `storage::hangs` decides when a directory is stalled or abandoned, and `Workers` keeps tasks
 //! running meanwhile. This file drives both with a timer, and lets shutdown skip hung work.
@@ -15,15 +15,15 @@ use ottla_log::storage::log_dirs::LogDirs;
 use tokio::sync::watch;
 
 const IDLE_INTERVAL_MS: u64 = 500;
-/// The interval while a file call is under way.
+/// The watchdog's polling interval while a file system call is in progress.
 const BUSY_INTERVAL_MS: u64 = 100;
 /// The alarm clears after this long without a trigger.
 const ALARM_CLEAR_MS: u64 = 2000;
 /// The alarm is raised after this many consecutive checks find every worker in an fsync.
 const FSYNC_CHECKS_BEFORE_ALARM: u32 = 3;
-/// A sync or a removal may take this many times the limit, because it can move gigabytes.
+/// The hang timeout multiplier for fsyncs and deletions, which can involve gigabytes.
 const BULK_TIMEOUT_FACTOR: u64 = 4;
-/// The limit for other calls while the node stops. Supervisors commonly wait for 30 seconds.
+/// The hang timeout for ordinary I/O during shutdown. Supervisors commonly allow 30 seconds.
 const STOPPING_LIMIT_MS: u64 = 10_000;
 /// The timeout of a shutdown step that may depend on an abandoned directory.
 const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,7 +71,7 @@ impl DiskWatchdog {
         let health_by_dir: Vec<Arc<DirHealth>> = health_by_dir.map(|(_, health)| health).collect();
         let mut given_up = self.given_up();
         let hung = async {
-            // The sender lives as long as `self`.
+            // Waiting cannot fail, because the sender lives as long as `self`.
             let _ = given_up.wait_for(|()| health_by_dir.iter().any(|health| health.is_offline_after_hang())).await;
             tokio::time::sleep(SHUTDOWN_STEP_TIMEOUT).await;
         };
@@ -85,7 +85,7 @@ impl DiskWatchdog {
 
 struct Watcher {
     watch: HangWatchdog,
-    /// `None` if the node runs on another program's runtime.
+    /// The runtime's worker pool, or `None` if the node is embedded in another program's runtime.
     workers: Option<&'static Workers>,
     followers: Arc<FollowerConnections>,
     limit_ms: u64,
@@ -120,8 +120,8 @@ impl Watcher {
 
 /// Detects when the runtime's worker threads are blocked on disk I/O.
 ///
-/// One hung call triggers it. So do many short syncs, as when hundreds of segments roll: no call is
-/// overdue then, but heartbeats and fetches wait behind all of them.
+/// The alarm is raised by one hung call, or by many short fsyncs (e.g. when hundreds of segments
+/// roll), which also delay heartbeats and fetches.
 #[derive(Default)]
 struct Alarm {
     left_ms: u64,

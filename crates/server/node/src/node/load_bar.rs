@@ -15,11 +15,10 @@ use indicatif::{HumanBytes, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use ottla_log::storage::load_progress::{LoadProgress, Loaded};
 use ottla_wire::internal::sync::Mutex;
 
-/// A start that takes less time than this shows no bar.
+/// The delay before the progress bar appears, so that fast startups show none.
 const SHOW_AFTER: Duration = Duration::from_millis(300);
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The bar that is on the terminal.
 static VISIBLE_BAR: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 fn visible_bar() -> Option<ProgressBar> {
@@ -42,14 +41,14 @@ impl Write for StderrLogWriter {
     }
 }
 
-/// The bar. A thread draws it until this value is dropped.
+/// The log loading progress bar, drawn by a background thread until dropped.
 pub(crate) struct LoadBar {
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl LoadBar {
-    /// Returns a bar for `progress`, or `None` if nobody can see it.
+    /// Returns a progress bar, or `None` if there is no terminal to show it on.
     pub(crate) fn on_terminal(progress: &Arc<LoadProgress>) -> Option<LoadBar> {
         let stderr = std::io::stderr();
         let in_foreground = rustix::termios::tcgetpgrp(&stderr).is_ok_and(|group| group == rustix::process::getpgrp());

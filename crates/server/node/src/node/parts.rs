@@ -33,7 +33,7 @@ use tokio::sync::watch;
 use crate::balancing;
 use crate::{controller_registration, death_watch};
 
-/// The parts of a node that follow the metadata. They exist before the quorum runs.
+/// The node components that consume metadata updates. Created before the Raft client starts.
 pub(super) struct NodeParts {
     dynamic_config: Arc<DynamicConfig>,
     authentication: Arc<Authentication>,
@@ -71,7 +71,7 @@ impl NodeParts {
         &self.clock
     }
 
-    /// Returns the newest metadata, which is empty until the quorum runs.
+    /// Returns the metadata cache, which is empty until the Raft client starts.
     pub(super) fn metadata(&self) -> &Arc<MetadataCache> {
         &self.metadata
     }
@@ -104,8 +104,7 @@ impl NodeParts {
         }
     }
 
-    /// Starts the quorum and returns the node. Only a node with the broker's role has a `broker`,
-    /// and `publishers` that belong to its parts.
+    /// Starts the Raft client and returns the node. Only brokers pass `broker` and `publishers`.
     pub(super) fn start(
         self,
         quorum: Quorum,
@@ -113,8 +112,8 @@ impl NodeParts {
         publishers: Vec<Arc<dyn Publisher>>,
     ) -> Result<Arc<Node>, QuorumError> {
         let NodeParts { dynamic_config, authentication, clock, quotas, elections, metadata, has_telemetry_subscriptions } = self;
-        // The configs come first, because all other parts use them. The cache comes last, so that a
-        // client that sees a topic in the metadata can produce to it.
+        // Publish to the configs first, because other components read them. Publish to the metadata
+        // cache last, so that a topic is writable by the time clients see it.
         let mut all: Vec<Arc<dyn Publisher>> = vec![Arc::clone(&dynamic_config) as _, Arc::clone(&quotas) as _];
         let authorizer = dynamic_config.static_config().authorizer.clone();
         let access_control = authorizer.map(|authorizer| Arc::new(AccessControl::new(authorizer, Arc::clone(&clock))));
@@ -193,7 +192,7 @@ fn static_voters(config: &BrokerConfig) -> VoterSet {
     }))
 }
 
-/// Returns the hosts and ports in a list of `host:port`.
+/// Parses the config `name` as a list of `host:port` addresses.
 fn servers(config: &BrokerConfig, name: &str) -> Vec<(String, u16)> {
     let servers = config.value(name).as_list().unwrap_or_default();
     servers.iter().filter_map(|server| server_address(server)).collect()
@@ -290,7 +289,7 @@ mod tests {
         Ok(R::decode(&mut reader, version).expect("a response"))
     }
 
-    /// Starts a node that is only a controller.
+    /// Starts a controller-only node.
     fn controller(dir: &Path) -> Arc<Node> {
         // Broker sessions are long enough not to expire during a test.
         let dir = dir.display().to_string();
@@ -305,7 +304,7 @@ mod tests {
         parts.start(quorum, None, Vec::new()).expect("started")
     }
 
-    /// Registers broker 2 and unfences it. Each incarnation is another process.
+    /// Registers and unfences broker 2. A new `incarnation` simulates a restarted process.
     async fn register(node: &Arc<Node>, incarnation: u128, directory: u128, port: u16) -> ErrorCode {
         let endpoint = Endpoint { name: "PLAINTEXT".to_owned(), host: "127.0.0.1".to_owned(), port, security_protocol: 0 };
         let options = BrokerOptions {

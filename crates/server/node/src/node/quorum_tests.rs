@@ -35,7 +35,7 @@ const STATIC: (&str, &str) = ("", "static");
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A port that stays the same while the node behind it comes and goes.
+/// A TCP proxy that gives a node a stable port across restarts.
 struct ForwardingPort {
     number: u16,
     node: Arc<Mutex<Option<Arc<Node>>>>,
@@ -79,13 +79,13 @@ impl Drop for ForwardingPort {
     }
 }
 
-/// Nodes 1, 2 and so on, of which the first ones vote.
+/// A test cluster with node ids from 1. The lowest ids are the voters.
 struct Cluster {
     dir: tempfile::TempDir,
     ports: Vec<ForwardingPort>,
     voters: usize,
     nodes: Vec<Option<Arc<Node>>>,
-    /// More properties of every node.
+    /// Extra properties for every node.
     properties: Vec<(&'static str, &'static str)>,
 }
 
@@ -191,7 +191,7 @@ impl Cluster {
         self.nodes.iter().enumerate().filter_map(|(index, node)| Some((index, node.as_ref()?)))
     }
 
-    /// Waits until all running nodes agree on a leader that runs, and returns its index.
+    /// Waits until all running nodes agree on a live leader, and returns its index.
     async fn leader(&self) -> usize {
         eventually("a leader", || {
             let mut leaders = self.running().map(|(_, node)| node.controller.leader().borrow().id);
@@ -202,7 +202,7 @@ impl Cluster {
         .await
     }
 
-    /// Writes a quota for a user through the leader, until that is committed.
+    /// Sets a user quota on the leader, retrying until it is committed.
     async fn write(&self, user: &str) {
         tokio::time::timeout(TIMEOUT, async {
             loop {
@@ -261,7 +261,7 @@ fn quota(user: &str) -> AlterClientQuotasRequest {
     AlterClientQuotasRequest { entries: vec![entry], ..Default::default() }
 }
 
-/// Asks one controller, which does not pass the request on.
+/// Sets a user quota directly on one controller, without forwarding.
 async fn set_quota(port: &ForwardingPort, user: &str) -> ErrorCode {
     let address = ([127, 0, 0, 1], port.number).into();
     let Ok(connection) = Connection::connect(address, &connection_options(0)).await else { return ErrorCode::BrokerNotAvailable };
@@ -328,7 +328,7 @@ async fn a_broker_finds_the_leader_for_its_clients_and_sees_their_changes_at_onc
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_long_absent_node_catches_up_from_a_snapshot() {
-    // Everything is deleted that a snapshot makes superfluous, and snapshots are frequent.
+    // Snapshot frequently, and delete all log segments that a snapshot covers.
     let policy = [
         ("metadata.log.max.record.bytes.between.snapshots", "2000"),
         ("metadata.max.retention.bytes", "1"),
@@ -338,7 +338,7 @@ async fn a_long_absent_node_catches_up_from_a_snapshot() {
     cluster.write("before").await;
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
-    // One has an old log, the other one an empty disk.
+    // One node will rejoin with an outdated log, and the other with an empty disk.
     cluster.close(away).await;
     cluster.close(3).await;
     std::fs::remove_dir_all(cluster.path(3).join("__cluster_metadata-0")).expect("removed");

@@ -1,5 +1,5 @@
-//! Repairs the damage that is found in this broker's logs from their other replicas, whether the broker
-//! leads or follows; see `storage::damage` of the log. Kafka does not repair.
+//! Repairs corrupt local logs from other replicas, on both leaders and followers; see
+//! `storage::damage` in `ottla-log`. Kafka has no equivalent.
 //!
 //! Most repairs take one fetch. If one takes longer, a leader steps down if that helps readers.
 
@@ -40,10 +40,10 @@ const MERGE_DAMAGED_LOGS_DELAY: Duration = Duration::from_secs(20);
 /// After this long without a source for the batches, readers get a non-retriable error.
 const DECLARE_LOST_DELAY: Duration = Duration::from_secs(30);
 
-/// Why a log is still damaged.
+/// Why a log repair failed.
 struct Failure {
     advice: String,
-    /// As far as this broker can tell, no other replica can read those offsets now.
+    /// Whether no other replica appears able to serve the corrupt offsets.
     has_no_source: bool,
 }
 
@@ -63,7 +63,8 @@ pub(super) async fn run(broker: Arc<Broker>) {
             }
             Some(Ok(ended)) = tasks.join_next() => drop(running.remove(&ended)),
         }
-        // A partition with a running task stays due, because that task may miss the newest damage.
+        // Keep a partition queued while its repair task runs, because that task may miss new
+        // corruption.
         for topic_partition in due.extract_if(.., |it| running.insert(it.clone())) {
             let (broker, permits) = (Arc::clone(&broker), Arc::clone(&permits));
             tasks.spawn(boxed(async move {
@@ -72,7 +73,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
             }));
         }
     }
-    // No log may change once the broker closes them.
+    // Wait for running repairs, so that none modifies a log after the broker closes it.
     while tasks.join_next().await.is_some() {}
 }
 
@@ -84,7 +85,8 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
         // Back off re-reads exponentially, because a bad sector can block the disk for seconds.
         let retries_reads = failures == 0 || u32::is_power_of_two(failures);
         let mut attempt = std::pin::pin!(async {
-            // Repairs on a hung disk may hold all permits.
+            // Stop waiting for a permit if a disk stalls, because repairs stuck on it may hold them
+            // all.
             let _turn = run_unless_stalled(is_any_stalled, permits.acquire()).await;
             let (broker, topic_partition) = (Arc::clone(broker), topic_partition.clone());
             spawn_blocking(move || repair(&broker, &topic_partition, may_mix, retries_reads)).await
@@ -120,9 +122,9 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
     }
 }
 
-/// Hands leadership to another in-sync replica, no earlier than `not_before`. The controller,
-/// Apache's too, takes a replica in the lost directory out of the ISR. [`super::directories`] then
-/// reports the true directory, and the replica comes back as a follower.
+/// Gives up leadership, no earlier than `not_before`, by assigning the replica to the LOST
+/// directory. Any controller, including Kafka's, then removes it from the ISR. It rejoins as a
+/// follower once [`super::directories`] reports its real directory.
 async fn transfer_leadership(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
     let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
@@ -130,12 +132,12 @@ async fn transfer_leadership(broker: &Arc<Broker>, topic_partition: &TopicPartit
         *not_before = Instant::now() + HANDOVER_RETRY_DELAY;
         warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
         let replica = [(partition.topic_id(), topic_partition.partition, directory::LOST)];
-        // Without a controller the repair goes on all the same.
+        // Ignore failures: the repair continues even if the controller is unavailable.
         let _ = timeout(LEADER_HANDOVER_DELAY, broker.controller.assign_directories(&replica)).await;
     }
 }
 
-/// Returns whether this broker leads, and its successor would serve more. Blocks.
+/// Returns whether this broker is the leader and a new leader could serve more records. Blocks.
 fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
     let Some((log, damage)) = partition.leader_log(-1).ok().and_then(|log| log.damage().pop().map(|damage| (log, damage))) else {
         return false;
@@ -150,7 +152,7 @@ fn has_better_leader(broker: &Broker, partition: &Partition) -> bool {
     peers.iter().any(helps) && peers[0].has_answered()
 }
 
-/// Tries to repair all damage of a log. Returns false if it has none. Blocks.
+/// Tries to repair all corruption in a log. Returns false if there is none. Blocks.
 fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retries_reads: bool) -> Result<bool, Failure> {
     let log = broker.replicas.log_dirs().log(topic_partition);
     if let Some(log) = log.as_ref().filter(|_| retries_reads) {
@@ -176,7 +178,8 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
     let sources: Vec<&dyn Source> = peers.iter().map(|peer| peer as &dyn Source).collect();
     let mut failed = None;
     for damage in &damage {
-        // A replica that compacted differently may not match, so try each one first in turn.
+        // A replica that compacted differently may not match, so try each replica as the preferred
+        // source.
         match try_each_source_first(&sources, |sources| log.repair(damage, sources).map(|it| note_repaired(broker, topic_partition, &it))) {
             Ok(()) => {}
             Err(error) if failed.is_none() || matches!(error, RepairError::NeedsRebuild) => failed = Some(error),
@@ -207,7 +210,7 @@ fn uploaded_segment_failure() -> Failure {
     Failure { advice: "the damaged segment is uploaded, and leaves the disk once the store confirms that".to_owned(), has_no_source: false }
 }
 
-/// Calls `repair` with each source first until it succeeds, or returns the most recoverable error.
+/// Retries `repair` with each source as the preferred one. Fails with the most recoverable error.
 fn try_each_source_first(sources: &[&dyn Source], repair: impl Fn(&[&dyn Source]) -> Result<(), RepairError>) -> Result<(), RepairError> {
     let (mut sources, mut outcome) = (sources.to_vec(), Ok(()));
     for _ in 0..sources.len() {
@@ -245,7 +248,7 @@ fn note_repaired(broker: &Broker, topic_partition: &TopicPartition, damage: &[Da
     }
 }
 
-/// Says what an operator can do about offsets that no replica has.
+/// Returns operator advice for records that are lost on all replicas.
 fn data_loss_advice(log: &Log, last: &Damage) -> String {
     let (name, dir) = (log.topic_partition(), log.dir());
     let meanwhile = match topic_name::is_internal(&name.topic) {

@@ -2,9 +2,9 @@
 //! other directory, and replaces the log when the copy has caught up. Source:
 //! `ReplicaAlterLogDirsManager`, `ReplicaAlterLogDirsThread`.
 //!
-//! Invariant: nobody can append to the partition while its log is replaced.
-//! Invariant: the controller knows the new directory before the log is replaced. Otherwise a start
-//! without the new disk would look for the log on the old one, and create an empty log there.
+//! Invariant: appends are blocked while the log is swapped.
+//! Invariant: the new directory is reported to the controller before the swap. Otherwise a restart
+//! without the new disk would create an empty log on the old disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tracing::warn;
 
-/// The number of bytes that one step copies (`replica.fetch.max.bytes`). With a low limit a step is
-/// smaller, so that a change of the limit soon takes effect.
+/// The bytes copied per step (`replica.fetch.max.bytes`). A low throttle rate uses smaller steps,
+/// so that rate changes apply quickly.
 const STEP_BYTES: usize = 1 << 20;
 const SMALLEST_STEP_BYTES: usize = 64 << 10;
 const LIMIT_CONFIG: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
@@ -36,7 +36,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
     loop {
         let mut futures = broker.replicas.log_dirs().future_replicas();
-        // A copy whose source is offline stays as it is.
+        // Skip future logs whose source log is offline.
         if futures.extract_if(.., |future| broker.replicas.log_dirs().log(&future.topic_partition).is_none()).count() > 0 {
             let broker = Arc::clone(&broker);
             let _ = spawn_blocking(move || quarantine_abandoned(&broker)).await;
@@ -63,7 +63,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
 /// Quarantines the future logs of replicas that are no longer assigned to this broker.
 fn quarantine_abandoned(broker: &Broker) {
     let image = broker.image();
-    // An image without a version is from before the first metadata.
+    // An image without a metadata version means that no metadata has been loaded yet.
     if image.features.metadata_version.is_some() {
         broker.replicas.log_dirs().mark_abandoned_futures_stray(|topic_partition, topic_id| {
             let registration = image.topics.topic_by_id(topic_id).and_then(|topic| topic.partition(topic_partition.partition));
@@ -72,21 +72,20 @@ fn quarantine_abandoned(broker: &Broker) {
     }
 }
 
-/// Copies the next part of one replica, and replaces its log if little is left. Returns how long to
-/// wait, mostly because of `replica.alter.log.dirs.io.max.bytes.per.second`.
+/// Copies a replica's next chunk, and swaps in the future log once it has nearly caught up. Returns
+/// the delay before the next step, mainly from `replica.alter.log.dirs.io.max.bytes.per.second`.
 async fn copy_next_chunk(broker: &Arc<Broker>, future: &FutureReplica) -> Result<Duration, String> {
     let topic_partition = &future.topic_partition;
     let bytes_per_second = copy_rate_limit(broker);
     let step_bytes = usize::try_from(bytes_per_second).unwrap_or(STEP_BYTES).clamp(SMALLEST_STEP_BYTES, STEP_BYTES);
     let bytes = run_blocking(broker, topic_partition, move |broker, it| broker.replicas.log_dirs().copy_to_future(it, step_bytes)).await?;
-    // The rest is copied at full speed, and a few records can be large.
+    // Check the remaining bytes too: the final copy is unthrottled, and a few records can be large.
     let rest = broker.replicas.log_dirs().log(topic_partition).map_or(0, |log| log.size_bytes().saturating_sub(future.log.size_bytes()));
     let is_near = future.offset_lag <= MAX_FINAL_COPY_RECORDS && rest <= bytes_per_second.max(step_bytes as u64);
     let is_moved = (is_near || bytes == 0) && finish(broker, topic_partition).await?;
     Ok(if bytes == 0 && !is_moved { IDLE_PAUSE } else { Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second) })
 }
 
-/// Runs work on a partition's logs in the pool for work that may block.
 async fn run_blocking<T: Send + 'static>(
     broker: &Arc<Broker>,
     topic_partition: &TopicPartition,
@@ -122,7 +121,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
     }
     run_blocking(broker, topic_partition, move |broker, topic_partition| {
         let log_dirs = broker.replicas.log_dirs();
-        // Appends need not wait for what arrived while the copy was synced.
+        // Copy the records that arrived during the fsync before blocking appends.
         for _ in 0..CATCH_UP_STEPS {
             if log_dirs.copy_to_future(topic_partition, STEP_BYTES)? == 0 {
                 break;
@@ -144,7 +143,7 @@ async fn finish(broker: &Arc<Broker>, topic_partition: &TopicPartition) -> Resul
     .await
 }
 
-/// Tells the controller the directory of a replica, as `(topic, partition, directory)`.
+/// Reports a replica's `(topic, partition, directory)` assignment to the controller.
 async fn assign(broker: &Broker, replica: (Uuid, i32, Uuid)) -> Result<(), String> {
     if !broker.image().features.metadata_version.is_some_and(|level| MetadataVersion(level).has_directories()) {
         return Ok(());

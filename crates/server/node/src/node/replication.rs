@@ -15,7 +15,7 @@ use ottla_replication::replicas::{LogConfigs, RecordLimits, Replicas, TierConfig
 use ottla_server_common::tasks::is_stopping;
 use ottla_wire::common::clock::Clock;
 
-/// The space for the fields of a fetch response besides the records.
+/// The allowance for non-record fields in the fetch response size limit.
 const RESPONSE_FIELD_BYTES: usize = 64 << 20;
 
 pub(super) fn replicas(
@@ -34,7 +34,7 @@ pub(super) fn replicas(
         .with_tier_configs(tier_configs);
     let fetcher_config = fetcher_config(config);
     let socket_timeout = Duration::from_millis(fetcher_config.replica_socket_timeout_ms);
-    // One batch can be larger than the limit of a response.
+    // A single batch can exceed the fetch response size limit.
     let largest_batch = usize::try_from(config.socket_request_max_bytes).unwrap_or(0);
     let response_bytes = usize::try_from(fetcher_config.replica_fetch_response_max_bytes).unwrap_or(0);
     let options = ConnectionOptions {

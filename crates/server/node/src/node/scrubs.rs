@@ -11,12 +11,12 @@ use ottla_server_common::tasks::{is_stopping, spawn_blocking};
 use tokio::time::{Instant, sleep, sleep_until};
 use tracing::{info, warn};
 
-/// A step reads what the rate allows in a tenth of a second, within these limits.
+/// The minimum and maximum bytes per scrub step. A step reads 100 ms worth of the rate limit.
 const STEP_BYTES: (u64, u64) = (16 << 10, 4 << 20);
 /// The minimum number of bytes that a file counts against the rate limit.
 const MIN_COST_BYTES: u64 = 16 << 10;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
-/// The wall clock can jump, so it is read again after this time.
+/// The maximum sleep before rechecking the wall clock, which can jump.
 const LONGEST_SLEEP_MS: u64 = 3_600_000;
 
 /// Scrubs the directory with this index until the broker stops.

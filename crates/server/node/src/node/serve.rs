@@ -1,9 +1,8 @@
-//! `ottla serve` runs one node from the command line, from its first start to its clean end.
+//! `ottla serve`: runs a node from the command line.
 //!
-//! Standard output gets one line, when the node is ready for its first produce, and with `--secure`
-//! a second one that says how to connect. Each service of `--with` adds its own. Everything else goes
-//! to standard error. If the node cannot start, it prints the reason there in one line and exits
-//! with code 1.
+//! Standard output gets one line when the node is ready, one with connection details under
+//! `--secure`, and one per `--with` service. Everything else goes to standard error. A startup
+//! failure prints a one-line reason and exits with code 1.
 
 pub(super) mod advice;
 pub(crate) mod check;
@@ -108,7 +107,7 @@ fn run(mut options: Options, open_validator: ValidatorFactory, read_topics: Read
     }
     let start = remote_start(&options, &config);
     if start.check()? && config.is_broker() {
-        // A file may make an empty node join a cluster that exists.
+        // With a properties file, an empty node may be joining an existing cluster.
         let is_alone =
             ["controller.quorum.voters", "controller.quorum.bootstrap.servers"].iter().all(|key| !file.properties.contains_key(*key));
         start.check_store_access(&config.log_dirs, is_alone && matches!(MetaProperties::read(start.dir), Ok(None))).context("--remote")?;
@@ -118,7 +117,7 @@ fn run(mut options: Options, open_validator: ValidatorFactory, read_topics: Read
     open_files::raise_limit();
     let runtime = Workers::start().context("cannot start the runtime")?;
     let result = runtime.block_on(serve(config, secured.as_ref(), &options, &topics));
-    // Work that still runs on the pool should end before its directory is deleted.
+    // Let blocking tasks finish before the temporary data directory is deleted.
     Workers::stop(runtime, RUNTIME_STOP_TIMEOUT);
     drop(temporary);
     result
@@ -135,7 +134,7 @@ fn parse_config(properties: &BTreeMap<String, String>) -> anyhow::Result<BrokerC
     })
 }
 
-/// Logs the warnings about valid properties, and refuses those that do not fit the data.
+/// Logs config warnings, and rejects properties that conflict with the existing data.
 fn check_properties(options: &Options, file: &PropertiesFile, config: &BrokerConfig) -> anyhow::Result<()> {
     let variables = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
     for warning in file.warnings.iter().chain(config.warnings()).chain(&environment::warning(variables)) {
@@ -152,8 +151,7 @@ fn handle_parent_line(line: &[u8]) {
     own_registry::parse_settings_line(line);
 }
 
-/// Starts the node, with a progress bar on a terminal if it is wanted. Then prints that the node is
-/// ready, and waits for the signal to stop.
+/// Starts the node, prints the ready line, and runs until a shutdown signal.
 async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Options, topics: &StartupTopics) -> anyhow::Result<()> {
     let has_parent = options.until_stdin_ends && std::env::var_os(service_states::READ_STDIN_ENV).is_some();
     let mut stop = if has_parent { StopSignals::with_lines(handle_parent_line) } else { StopSignals::new(options.until_stdin_ends) }?;
@@ -199,7 +197,7 @@ async fn serve(config: BrokerConfig, secured: Option<&SecureSetup>, options: &Op
     }
     {
         let mut out = std::io::stdout().lock();
-        // If nobody reads standard output, the node continues anyway.
+        // Ignore write errors, so that a closed standard output does not stop the node.
         let _ = writeln!(
             out,
             "ottla ready on {} (cluster {}, node {}, data in {dirs})",

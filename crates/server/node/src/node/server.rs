@@ -1,16 +1,12 @@
-//! Builds a node from its parts, starts it and stops it. Sources: `KafkaRaftServer`,
-//! `SharedServer`, `ControllerServer`.
+//! Node startup and shutdown. Sources: `KafkaRaftServer`, `SharedServer`, `ControllerServer`.
 //!
-//! A start has this order: the endpoint for metrics and probes, log directories (formatted if new,
-//! locked, checked), metadata log, partitions' logs, ports, quorum, connections of other controllers,
-//! and last the broker: it is registered and unfenced before clients can connect, so they find every
-//! topic. A node that is its whole cluster leads at once and does all of that in one commit.
+//! Startup order: metrics endpoint, log directories (format, lock, check), metadata log, partition
+//! logs, ports, quorum, controller listeners, broker. The broker is registered and unfenced before
+//! clients can connect, so they see every topic. A single-node cluster does this in one commit.
 //!
-//! `serve/check.rs` takes the steps of a start that only read, so a new check belongs in one of
-//! the functions that it calls.
+//! Add new startup checks to the read-only steps that `serve/check.rs` also runs.
 //!
-//! A stop has the reverse order: the broker hands its partitions over, clients' connections end, the
-//! quorum is closed, then the logs.
+//! Shutdown order: hand over leadership, then close client connections, the quorum and the logs.
 
 use std::convert::Infallible;
 use std::path::PathBuf;
@@ -64,14 +60,13 @@ pub struct Server {
     broker: Option<BrokerRole>,
     log_dirs: Arc<LogDirs>,
     hung_disks: DiskWatchdog,
-    /// Counts the writes of the metadata log that have found no space.
+    /// The number of metadata log writes that failed because the disk was full.
     metadata_without_space: Arc<AtomicU64>,
     /// The advertised `host:port`.
     address: String,
-    /// Serves the controllers' listeners.
+    /// The task that serves the controller listeners.
     controllers: JoinHandle<()>,
-    /// Serves the metrics, closes connections above the limit, reloads certificates, reports
-    /// pauses and removes expired tokens, until the node has ended.
+    /// Tasks for metrics, connection limits, certificate reloads, pause detection and token expiry.
     _background_tasks: JoinSet<()>,
 }
 
@@ -83,9 +78,9 @@ impl Server {
         Ok(server)
     }
 
-    /// As [`Server::start`]. If `stop` ends while the broker waits for its cluster, the node stops in
-    /// order, and the function returns the output of `stop` in place of a server.
-    /// `before_ports` sees the stored metadata, and can refuse the start.
+    /// Starts a node. If `stop` resolves while the broker waits for the cluster, shuts down cleanly
+    /// and returns its output. `before_ports` can inspect the stored metadata and abort the
+    /// startup.
     pub(super) async fn start_until<T>(
         config: Arc<BrokerConfig>,
         clock: Arc<dyn Clock>,
@@ -96,8 +91,8 @@ impl Server {
     ) -> Result<Result<Server, T>, StartError> {
         check_config(&config)?;
         let tiering = tiering_config(&config)?;
-        // Loading the logs and finding the other nodes can take minutes, and a probe without an answer
-        // would have the node restarted.
+        // Serve probes first: startup can take minutes, and a failed probe would get the node
+        // restarted.
         let observed = MetricsSources::new(&config).map_err(StartError::Config)?;
         let mut tasks = observed.serve(endpoints::open_metrics(&config).await?);
         let mut random = Random::from_entropy();
@@ -163,8 +158,8 @@ impl Server {
         let hung_disks =
             hung_disks.map_err(|error| StartError::Config(format!("cannot start the thread that watches the disks: {error}")))?;
 
-        // The other controllers can elect a leader only with this one's vote, so it listens to them
-        // before it knows any leader.
+        // Accept controller connections before a leader is known, as the election may need this
+        // node's vote.
         let admissions = ConnectionLimiter::new(Arc::clone(&node.quotas), Arc::clone(&node.dynamic_config));
         tasks.spawn(boxed(Arc::clone(&node.authentication).run_reload_loop(dynamic_config, clock)));
         tasks.spawn(boxed(listener::close_excess_connections(Arc::clone(&node), Arc::clone(&admissions))));
@@ -226,7 +221,7 @@ impl Server {
         &self.metadata_without_space
     }
 
-    /// Waits until the topics exist. A node that is only a controller leaves them to the brokers.
+    /// Waits until the `--topics` topics exist. Returns immediately on a controller-only node.
     pub(super) async fn wait_for_topics(&self, topics: &StartupTopics) -> anyhow::Result<()> {
         if self.broker.is_none() {
             return Ok(());
@@ -251,7 +246,7 @@ impl Server {
         self.node.node_id()
     }
 
-    /// Waits until the node can no longer work and must be shut down, and returns the reason.
+    /// Waits for a fatal error that requires shutting the node down, and returns its description.
     pub async fn failed(&self) -> String {
         tokio::select! {
             reason = self.node.controller.failed() => format!("the controller failed: {reason}"),
@@ -314,8 +309,8 @@ impl Server {
     }
 }
 
-/// Reserves the ports, and checks that the node has the credentials for those of other nodes.
-/// `is_alone` says that the node is the only voter, and `users` are those in its metadata log.
+/// Reserves the listener ports, and checks the credentials for connecting to other nodes.
+/// `is_alone` means that this is the only voter, and `users` come from its metadata log.
 pub(super) async fn open_listeners(
     parts: &NodeParts,
     is_alone: bool,
@@ -364,7 +359,7 @@ pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     }
 }
 
-/// Reads the settings of the store, and logs those that have no effect.
+/// Reads the tiered storage config, and logs any ignored settings.
 pub(super) fn tiering_config(config: &BrokerConfig) -> Result<Option<TieringConfig>, StartError> {
     let tiering = TieringConfig::of(config).map_err(StartError::Config)?;
     tiering.iter().flat_map(|tiering| &tiering.warnings).for_each(|warning| warn!("{warning}"));

@@ -8,12 +8,12 @@ use ottla_log::storage::log_dirs::OpenError;
 
 use crate::node::bootstrap_check::MultiNodeConfigError;
 
-/// Why a node cannot start. Each error is one line for a person.
+/// An error that prevents a node from starting. Each displays as one human-readable line.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("{0}")]
     Config(String),
-    /// The text of `source` describes the cause, see `crate::net::ports`.
+    /// A listener could not be bound. `source` describes the cause.
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
     #[error(transparent)]

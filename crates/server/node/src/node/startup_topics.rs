@@ -1,9 +1,9 @@
 //! Creates the missing topics of `ottla serve --topics`, and never changes an existing one.
 //!
-//! The broker asks the controller as itself, so it needs no client credentials. It tries before it
-//! opens its ports, so that a health check cannot pass early and no client can auto-create one of
-//! the topics. If they need brokers that are not up yet, it serves clients and keeps trying, because
-//! those brokers may be waiting for this one to become healthy.
+//! The broker calls the controller with its own identity, so it needs no client credentials. It
+//! tries before opening its ports, so that health checks cannot pass early and clients cannot
+//! auto-create the topics. If other required brokers are not up yet, it starts serving and keeps
+//! retrying, because they may be waiting for it to become healthy.
 
 use std::path::Path;
 use std::time::Duration;
@@ -50,7 +50,7 @@ impl StartupTopics {
         self.batches.iter().flatten().all(|topic| image.topics.topic(&topic.name).is_some())
     }
 
-    /// Makes one attempt. [`StartupTopics::finish`] retries what fails, and reports the errors.
+    /// Tries once to create the topics. [`StartupTopics::finish`] retries and reports errors.
     pub(super) async fn create_before_listening(&self, node: &Node) {
         // Without this wait, the first broker of a new cluster would get all partitions.
         let config = node.config();
@@ -84,7 +84,7 @@ impl StartupTopics {
         Ok(())
     }
 
-    /// Returns the last error that a retry may resolve, if there is one.
+    /// Creates the missing topics. Returns the last retriable error, if any.
     async fn create_missing(&self, node: &Node) -> anyhow::Result<Option<String>> {
         let mut obstacle = None;
         for batch in &self.batches {

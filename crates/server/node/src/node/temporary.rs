@@ -1,4 +1,4 @@
-//! A broker inside the process of a test.
+//! An in-process broker for tests.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -32,12 +32,13 @@ impl TemporaryBroker {
         TemporaryBroker::start_with(&[])
     }
 
-    /// As [`TemporaryBroker::start`], with properties of Kafka's `server.properties`. They may
-    /// replace `listeners`, and name a directory in `log.dirs` or `log.dir`, which is not removed.
+    /// Starts a broker with additional `server.properties` settings. They may override `listeners`,
+    /// and may set `log.dirs` or `log.dir` to a directory that is kept on drop.
     pub fn start_with(properties: &[(&str, &str)]) -> io::Result<TemporaryBroker> {
         let directory = tempfile::Builder::new().prefix("ottla-").tempdir()?;
         let path = directory.path().display().to_string();
-        // `log.dirs` takes precedence over `log.dir`, so either of the caller's replaces this one.
+        // Use `log.dir` for the default, so that the caller can override it with `log.dir` or
+        // `log.dirs`.
         let defaults = [("listeners", "PLAINTEXT://127.0.0.1:0"), ("log.dir", path.as_str()), ("group.initial.rebalance.delay.ms", "0")];
         let properties: BTreeMap<String, String> =
             defaults.iter().chain(properties).map(|&(name, value)| (name.to_owned(), value.to_owned())).collect_map();
@@ -66,14 +67,13 @@ impl Drop for TemporaryBroker {
     fn drop(&mut self) {
         if let Some((stop, thread)) = self.running.take() {
             drop(stop);
-            // A panic of that thread has been printed already.
+            // Ignore the result, because a panic in the broker thread was already printed.
             let _ = thread.join();
         }
     }
 }
 
-/// Starts a node, sends its address, and serves until `stopped` ends. When this returns, nothing
-/// uses the node's files any more.
+/// Starts a node, sends its address, and serves until `stopped`. Releases all files on return.
 fn run(config: BrokerConfig, started: &mpsc::Sender<io::Result<String>>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
     // Heavy appends call `block_in_place`, which panics in the single thread of a `#[tokio::test]`.
     // Two workers are enough for a test, and many tests run at once.

@@ -27,7 +27,7 @@ const BROKER: i32 = 1;
 const TOPIC: Uuid = Uuid::from_u128(1000);
 const EPOCH: i32 = 3;
 
-/// A partition on a runtime with one thread for syncs, which the test can hold up.
+/// A partition on a runtime with a single fsync thread, which the test can block.
 struct Fixture {
     runtime: Runtime,
     host: Arc<Host>,
@@ -54,14 +54,14 @@ impl Fixture {
         Fixture { runtime, host, partition, log, _dir: dir }
     }
 
-    /// Lets no sync begin until the result is dropped.
+    /// Blocks all fsyncs until the returned sender is dropped.
     fn hold_syncs(&self) -> mpsc::Sender<()> {
         let (held, gate) = mpsc::channel();
         self.runtime.spawn_blocking(move || gate.recv());
         held
     }
 
-    /// Lets the syncs run, and returns when they have ended.
+    /// Unblocks the fsyncs and waits for them to finish.
     fn release(&self, held: mpsc::Sender<()>) {
         drop(held);
         self.runtime.block_on(self.runtime.spawn_blocking(|| ())).expect("no panic");
@@ -77,7 +77,7 @@ impl Fixture {
         Ok((is_written, self.partition.is_replicated(offset, EPOCH)?))
     }
 
-    /// Makes the next sync fail, which must open the partition's directory.
+    /// Makes the next fsync fail when it opens the partition directory.
     fn break_disk(&self) {
         std::fs::remove_dir_all(self.log.dir()).expect("removed");
     }
@@ -190,7 +190,7 @@ fn flush_ms_needs_no_scheduler_and_delays_no_answer() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
-        // Only a hang reaches this limit.
+        // The timeout is generous, and only guards against a hang.
         it.runtime.block_on(async { tokio::time::timeout(Duration::from_secs(60), flushed).await }).expect("flushed");
     }
 }

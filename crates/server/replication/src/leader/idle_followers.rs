@@ -17,14 +17,14 @@ impl Followers {
             && known == Some((fetch_offset, fetch.log_start_offset, Some(fetch.broker_epoch)))
     }
 
-    /// Counts a follower that has all records as caught up at each request, until the watch ends.
+    /// Marks a follower idle: each session fetch counts it as caught up until the watch closes.
     pub(crate) fn rest(&mut self, replica_id: i32, watch: Arc<Watch>, isr: &[i32]) {
         self.record_idle_fetches(isr);
         self.resting.reserve_exact(1);
         self.resting.push((replica_id, watch));
     }
 
-    /// Returns whether the log of every follower is known to end at this offset.
+    /// Returns whether every follower's log end offset equals `offset`.
     pub(crate) fn all_end_at(&self, offset: i64) -> bool {
         self.progress.iter().all(|follower| follower.log_end_offset == offset)
     }
@@ -37,7 +37,8 @@ impl Followers {
     /// outside the ISR, which would otherwise hold back the high watermark when they return.
     pub(crate) fn record_idle_fetches(&mut self, isr: &[i32]) {
         self.resting.retain(|(replica_id, watch)| {
-            // Checked first, so that the fetch time of a watch that is dropped here is final.
+            // Check the watch before reading its fetch time, so that the time is final if it has
+            // closed.
             let is_open = watch.is_open();
             let follower = self.progress.iter_mut().find(|follower| follower.replica_id == *replica_id);
             if let Some(follower) = follower.filter(|_| isr.contains(replica_id)) {

@@ -8,7 +8,6 @@ use super::*;
 const LEADER: i32 = 1;
 const MAX_LAG_MS: u64 = 100;
 
-/// A leader with its log's end and high watermark, the brokers and the time.
 struct Fixture {
     followers: Followers,
     registration: PartitionRegistration,
@@ -50,7 +49,7 @@ impl Fixture {
         it
     }
 
-    /// Registers a broker with its id as its epoch, and changes the registration.
+    /// Registers a broker with its id as its epoch, and applies `change` to the registration.
     fn change_broker(&mut self, id: i32, change: impl FnOnce(&mut BrokerRegistration)) {
         let endpoint = Endpoint { name: "PLAINTEXT".to_owned(), host: "localhost".to_owned(), port: 9092, security_protocol: 0 };
         let mut broker = BrokerRegistration { id, epoch: i64::from(id), listeners: vec![endpoint], ..Default::default() };
@@ -128,7 +127,7 @@ fn a_joining_follower_holds_the_high_watermark_until_it_stops() {
     it.fetch(2, 10).expect("noted");
     it.log_end_offset = 12;
     assert_eq!(it.high_watermark(), Some(10));
-    // A broker that shuts down will not join, so nobody waits for it (KAFKA-15021).
+    // The high watermark does not wait for a broker in controlled shutdown (KAFKA-15021).
     it.change_broker(2, |broker| broker.in_controlled_shutdown = true);
     assert_eq!(it.high_watermark(), Some(12));
     it.change_broker(2, |_| {});

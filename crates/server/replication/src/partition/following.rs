@@ -1,8 +1,8 @@
-//! The follower's side of a partition: what its fetcher does to the log. Sources:
-//! `Partition.makeFollower`, `ReplicaFetcherThread.processPartitionData`.
+//! Follower-side log operations: appends, truncation and resets. Sources: `Partition.makeFollower`,
+//! `ReplicaFetcherThread.processPartitionData`.
 //!
-//! Invariant: the log changes only while this broker follows under the fetcher's leader epoch. No
-//! other epoch begins before the change is complete.
+//! Invariant: a fetcher modifies the log only while this broker is a follower in the fetcher's
+//! leader epoch. The epoch cannot change during the modification.
 
 use ottla_log::storage::errors::AppendError;
 use ottla_log::storage::log::FetchIsolation;
@@ -12,10 +12,8 @@ use super::{Partition, PartitionAppendError};
 use crate::follower::{EpochEnd, Position, Restart, restart, truncation_offset, up_to_epoch};
 use crate::replica_log::ReplicaLog;
 
-/// The leader's fetch response for one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchedRecords<'a> {
-    /// The offset that the follower requested.
     pub fetch_offset: i64,
     pub records: &'a [u8],
     pub high_watermark: i64,
@@ -31,18 +29,18 @@ impl<L: ReplicaLog> Partition<L> {
         (follows && self.host.is_registered()).then_some((registration.leader, registration.leader_epoch))
     }
 
-    /// Returns where the log ends, or its first gap that the leader has not confirmed.
+    /// Returns the fetch position: the first unverified offset gap, or else the log end offset.
     pub fn position(&self, leader_epoch: i32) -> Result<Position, PartitionAppendError> {
         self.follow(leader_epoch, |_| Ok(()))
     }
 
-    /// Appends what the leader has sent, and takes over its high watermark and log start offset.
+    /// Appends fetched records, and adopts the leader's high watermark and log start offset.
     pub fn append_as_follower(&self, leader_epoch: i32, fetched: &FetchedRecords<'_>) -> Result<Position, PartitionAppendError> {
         let mut advanced = false;
         let position = self.follow(leader_epoch, |log| {
             if log.log_end_offset() != fetched.fetch_offset {
-                // The log has changed since the request, for example because it was moved, or the
-                // request was about a gap.
+                // Skip the append: the log changed after the request (e.g. it moved), or the fetch
+                // only checked a gap.
                 return Ok(());
             }
             self.agreement.agree(leader_epoch);
@@ -85,8 +83,8 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(true)
     }
 
-    /// Notes that the topic's configs have changed, perhaps to compaction and back. The log's config
-    /// cannot show that, because all topics without overrides share one.
+    /// Records a topic config change, which may have briefly enabled compaction. Comparing
+    /// `LogConfig` instances would miss this, because topics without overrides share one.
     pub(crate) fn note_config_change(&self) {
         self.gaps().set_caught_up(None);
     }
@@ -105,12 +103,12 @@ impl<L: ReplicaLog> Partition<L> {
         .inspect(|_| self.waiters.wake_all())
     }
 
-    /// Returns whether this replica must ask where the leader's log starts before it fetches.
+    /// Returns whether this replica must look up the leader's log start offset before fetching.
     ///
-    /// Differs: Kafka fetches from the end of a log without records too. But such a log may have no
-    /// epoch to show that an election has lost its offsets and given them out again. It would join
-    /// the ISR without the leader's records below its end. Such an election leaves no follower in
-    /// sync or eligible, so those need not ask; and they must not move back, because they can lead.
+    /// Differs: Kafka fetches from the end offset even if the log is empty. But an empty log may
+    /// have no epoch to reveal that an unclean election reused its offsets, so it could join the
+    /// ISR without the leader's earlier records. ISR and ELR members skip the check: an unclean
+    /// election would have removed them, and an electable replica must not move backwards.
     pub(crate) fn needs_leader_log_start(&self) -> bool {
         let state = self.state();
         let registration = &state.registration;
@@ -163,7 +161,8 @@ impl<L: ReplicaLog> Partition<L> {
             let log = state.log.as_ref().ok_or(PartitionAppendError::Refused(ErrorCode::KafkaStorageError))?;
             let changed = change(log);
             if changed.is_ok() && !log.is_online() {
-                // The disk may have failed meanwhile, so the leader must not count this log.
+                // The disk may have failed during the write, so do not report the new offset to the
+                // leader.
                 return Err(PartitionAppendError::Refused(ErrorCode::KafkaStorageError));
             }
             changed.map(|()| Position {

@@ -11,7 +11,6 @@ use super::Partition;
 use crate::leader::IsrChange;
 use crate::replica_log::ReplicaLog;
 
-/// An ISR that the controller has accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AcceptedIsr {
     pub isr: Vec<i32>,
@@ -62,15 +61,14 @@ impl<L: ReplicaLog> Partition<L> {
         followers.waits_for(replica_id, &state.moment(&self.host, log, &image.cluster))
     }
 
-    /// Returns the ISR change that awaits the controller's response.
     pub fn pending_isr_change(&self) -> Option<IsrChange> {
         self.state().followers()?.pending().cloned()
     }
 
-    /// Takes the controller's response to `change`. Returns whether to send the change again.
+    /// Applies the controller's response to an ISR change. Returns whether to retry.
     ///
-    /// A change that was refused because the metadata here is old stays pending until newer metadata
-    /// arrives: it may have been made by an earlier request whose response was lost.
+    /// A change rejected for stale metadata stays pending until newer metadata arrives, because an
+    /// earlier request whose response was lost may have applied it.
     pub fn end_isr_change(&self, change: &IsrChange, response: Result<AcceptedIsr, ErrorCode>) -> bool {
         {
             let mut state = self.state_mut();

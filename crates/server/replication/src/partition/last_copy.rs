@@ -1,8 +1,8 @@
 //! Tracks whether a replica that is reassigned away may hold the last copy of a record.
 //!
-//! A follower quarantines committed records that an election lost when it truncates them. But a
-//! frozen, partitioned or throttled one may be replaced before it reaches the new leader.
-//! Differs: Kafka deletes that log too.
+//! A follower quarantines committed records that it truncates after an unclean election. But a
+//! paused, partitioned or throttled follower may be reassigned away before it reaches the new
+//! leader. Differs: Kafka deletes the log even then.
 
 use std::sync::atomic::{AtomicI32, Ordering};
 
@@ -30,7 +30,7 @@ impl LastCopyTracker {
     }
 
     pub(crate) fn may_have_last_copy(&self, log: &Log) -> bool {
-        // A log has the epochs in which it has led, and those of the records that it has copied.
+        // The log's latest epoch also counts: this replica either led or replicated records in it.
         let agreed_epoch = self.agreed_epoch.load(Ordering::Relaxed).max(log.latest_epoch().unwrap_or(-1));
         log.log_end_offset() > log.local_log_start_offset() && agreed_epoch < self.maybe_unclean_epoch.load(Ordering::Relaxed)
     }

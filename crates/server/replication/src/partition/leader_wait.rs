@@ -1,11 +1,9 @@
 //! Briefly delays clients that learn of this broker's leadership before it does.
 //!
-//! The old leader tells clients who leads now (KIP-951), and they may ask the new leader before that
-//! has read the same metadata. If it refused them, they would wait for 100 ms or more before they try
-//! again. Kafka refuses them.
+//! The old leader redirects clients to the new leader (KIP-951), which may not have that metadata
+//! yet. Rejecting them, as Kafka does, causes a retry backoff of 100 ms or more.
 //!
-//! Invariant: a connection waits 50 ms in a second, however many partitions and requests it has
-//! sent to the wrong broker.
+//! Invariant: a connection waits at most 50 ms per second, however many requests it misroutes.
 
 use std::sync::MutexGuard;
 use std::time::Duration;
@@ -45,13 +43,13 @@ impl LeaderWaitBudget {
 }
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Waits a moment for this broker to become the leader, and returns whether it has. Returns false
-    /// at once if it has led until now, because then the client is the one with old metadata.
+    /// Waits briefly for this broker to become leader, and returns whether it did. Returns false
+    /// immediately if it recently lost leadership, because then the client's metadata is stale.
     pub async fn is_about_to_lead(&self) -> bool {
         self.await_leadership(&LeaderWaitBudget::default()).await
     }
 
-    /// As [`Partition::is_about_to_lead`], limited by the connection's wait budget.
+    /// Waits briefly for this broker to become leader, within the connection's wait budget.
     #[doc(hidden)]
     pub async fn await_leadership(&self, budget: &LeaderWaitBudget) -> bool {
         let (lost_leadership_ms, begun_ms) = (self.state().lost_leadership_ms, self.host.clock.monotonic_ms());

@@ -12,23 +12,19 @@ use crate::leader::{FollowerFetch, Moment, Reader};
 use crate::replica_log::ReplicaLog;
 use crate::waiters::dirty_partitions::Watch;
 
-/// The parameters of a fetch from one partition.
 #[derive(Debug, Clone, Copy)]
 pub struct FetchParams {
     pub fetch_offset: i64,
-    /// -1 if unknown.
+    /// The leader epoch that the reader expects, or -1 if unknown.
     pub current_leader_epoch: i32,
-    /// The epoch of the reader's last record, or -1 if unknown. It reveals a log that has diverged
-    /// from this one (KIP-595).
+    /// The epoch of the reader's last record, or -1. Used to detect log divergence (KIP-595).
     pub last_fetched_epoch: i32,
-    /// The limit in bytes.
     pub max_bytes: usize,
     /// Return the first batch even if it is larger than `max_bytes`.
     pub min_one_message: bool,
     pub isolation: FetchIsolation,
 }
 
-/// The result of a fetch from one partition.
 #[derive(Debug)]
 pub enum FetchOutcome {
     Data(ReadInfo),
@@ -43,20 +39,21 @@ pub enum FetchOutcome {
 }
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Reads for a client if this broker leads the partition.
+    /// Serves a consumer fetch. Fails unless this broker is the leader.
     pub fn fetch(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
         let log = self.leader_log(params.current_leader_epoch)?;
         self.read(&log, params)
     }
 
-    /// Reads for a client that can also read from followers (KIP-392).
+    /// Serves a consumer fetch on either a leader or a follower (KIP-392).
     pub fn fetch_from_replica(&self, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
         let log = {
             let state = self.state();
             state.check_leader_epoch(params.current_leader_epoch)?;
-            // A superseded process has a stale log, and would call valid offsets out of range.
+            // A broker whose registration was replaced has a stale log, and would reject valid
+            // offsets.
             if state.gone || !self.host.is_registered() || state.tier_status == TierStatus::AwaitsStore {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
@@ -74,17 +71,16 @@ impl<L: ReplicaLog> Partition<L> {
         state.followers()?.preferred_replica(reader, &state.moment(&self.host, log, &image.cluster))
     }
 
-    /// Returns whether the high watermark has reached the beginning of this leader's epoch. Before
-    /// that, clients may know of later committed records than this leader does.
+    /// Returns whether the high watermark has reached the leader epoch's start offset. Until then,
+    /// clients may have seen a higher high watermark from the previous leader.
     pub fn knows_committed_offsets(&self) -> bool {
         let state = self.state();
         let high_watermark = state.log.as_ref().map_or(-1, |log| log.high_watermark());
         state.followers().is_none_or(|followers| followers.epoch_start_offset() <= high_watermark)
     }
 
-    /// Reads for a follower. `is_new` is true at the first read for a request. Then the fetch offset
-    /// says which records the follower has, which can move the high watermark and add the follower
-    /// to the ISR.
+    /// Serves a follower fetch. The first read of a request (`is_new`) also records the follower's
+    /// progress, which may advance the high watermark and expand the ISR.
     pub fn fetch_as_follower(&self, params: &FetchParams, follower: &FollowerFetch, is_new: bool) -> Result<FetchOutcome, ErrorCode> {
         self.check_disk()?;
         let log = {
@@ -135,7 +131,7 @@ impl<L: ReplicaLog> Partition<L> {
             let moment = state.moment(&self.host, log, &image.cluster);
             // Use the log end offset at read time, so that later appends do not count as lag.
             let at_read = Moment { log_end_offset, ..moment };
-            // Reads below the high watermark are verified anyway.
+            // Check only at or above the high watermark, as reads below it are always verified.
             let is_stuck = params.fetch_offset >= moment.high_watermark && followers.is_stuck(follower.replica_id, params.fetch_offset);
             let progressed = followers.note_fetch(follower, params.fetch_offset, &at_read)?;
             let wants_change = followers.maybe_expand(follower.replica_id, &at_read);
@@ -167,7 +163,8 @@ impl<L: ReplicaLog> Partition<L> {
     fn read(&self, log: &L, params: &FetchParams) -> Result<FetchOutcome, ErrorCode> {
         if params.last_fetched_epoch >= 0 {
             let (epoch, end_offset) = log.end_offset_for_epoch(params.last_fetched_epoch).ok_or(ErrorCode::OffsetOutOfRange)?;
-            // A reader below the log's start must begin again, whatever its epoch (KAFKA-12996).
+            // An offset below the log start offset is out of range, regardless of its epoch
+            // (KAFKA-12996).
             if params.fetch_offset < log.log_start_offset() {
                 return Err(ErrorCode::OffsetOutOfRange);
             }
@@ -181,7 +178,7 @@ impl<L: ReplicaLog> Partition<L> {
                 });
             }
         }
-        // A follower has compared its gaps with the leader before it joined the ISR.
+        // Only the leader checks: a follower verified its offset gaps before joining the ISR.
         if log.is_in_unchecked_gap(params.fetch_offset) && self.is_leader() {
             return Err(ErrorCode::KafkaStorageError);
         }
@@ -216,7 +213,7 @@ impl<L: ReplicaLog> Partition<L> {
         if error.is_damage() && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
     }
 
-    /// Returns the lowest log start offset of the replicas whose brokers are alive.
+    /// Returns the lowest log start offset among the live replicas.
     pub fn low_watermark(&self) -> Result<i64, ErrorCode> {
         let state = self.state();
         let log_start_offset = state.leader_log(self.host.broker_id)?.log_start_offset();
@@ -232,7 +229,8 @@ impl Partition {
     /// `cleanup.policy` keeps every record, so this is the only way to free its space.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_disk()?;
-        // Held over the deletion, so that a move takes over the new start and does not close the log.
+        // Hold the lock, so that a concurrent replica move cannot close the log or miss the new
+        // start offset.
         let state = self.state();
         let log = state.leader_log(self.host.broker_id)?;
         let policy = log.config().cleanup_policy;

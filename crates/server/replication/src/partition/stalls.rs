@@ -1,6 +1,6 @@
 //! Partition behaviour while its disk is stalled, and once that disk is marked failed.
 //!
-//! Invariant: nothing here waits for a lock that a file call can hold.
+//! Invariant: this module never waits for a lock that may be held during disk I/O.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,13 +18,13 @@ use crate::replica_log::ReplicaLog;
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl<L: ReplicaLog> Partition<L> {
-    /// Returns the directory of the partition's log.
+    /// Returns the health state of the partition's log directory.
     #[doc(hidden)]
     pub fn disk(&self) -> Option<Arc<DirHealth>> {
         self.state.disk().clone()
     }
 
-    /// Returns whether a thread that uses this partition now may be stuck for long.
+    /// Returns whether the partition's disk is stalled, so that accessing it may block.
     #[inline]
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
@@ -57,7 +57,7 @@ impl<L: ReplicaLog> Partition<L> {
             return false;
         }
         let was_online = if let Some(mut state) = self.state.try_write() {
-            // A move may have ended just now.
+            // Recheck the disk, because the replica may just have moved to a healthy directory.
             if self.state.disk().take_if(|disk| !disk.is_online()).is_none() {
                 return false;
             }
@@ -86,7 +86,7 @@ impl<L: ReplicaLog> Partition<L> {
     }
 }
 
-/// Returns the registration of a partition that the metadata no longer has.
+/// Returns a placeholder registration for a partition that was removed from the metadata.
 fn unassigned_registration() -> Arc<PartitionRegistration> {
     Arc::new(PartitionRegistration {
         replicas: Vec::new(),

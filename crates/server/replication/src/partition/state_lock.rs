@@ -1,10 +1,9 @@
 //! The lock on a partition's state. Appends hold it during disk I/O, which may hang for ever.
 //!
-//! So waiters poll instead of blocking, and check the disk's health between attempts. Once the disk
-//! has failed, a new state replaces the locked one.
+//! Threads poll the lock instead of blocking, and check the disk's health between attempts. Once
+//! the disk has failed, a new state replaces the locked one.
 //!
-//! Invariant: readers wait for a writer that waits, unless the disk is stalled. Otherwise appends that
-//! overlap would keep it out for ever.
+//! Invariant: a waiting writer blocks new readers unless the disk is stalled, so it cannot starve.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
@@ -18,7 +17,7 @@ pub(super) struct StateLock<T> {
     first: RwLock<T>,
     replacement: OnceLock<Box<RwLock<T>>>,
     waiting_writers: AtomicU32,
-    /// The directory of the partition's log.
+    /// The health state of the partition's log directory.
     disk: Mutex<Option<Arc<DirHealth>>>,
 }
 
@@ -71,7 +70,7 @@ impl<T> StateLock<T> {
         self.current().try_write()
     }
 
-    /// Swaps in a new state, leaving the old to its holders. Returns false if done before.
+    /// Replaces the state; lock holders keep the old one. Returns false if already replaced.
     pub(super) fn replace(&self, state: T) -> bool {
         self.replacement.set(Box::new(RwLock::new(state))).is_ok()
     }

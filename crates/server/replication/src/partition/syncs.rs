@@ -1,8 +1,7 @@
 //! A partition's fsync state in the group commit.
 //!
-//! Invariant: the state is idle only after a check that no sync is due, with no request since. The
-//! log makes its request before the append ends, so an appender that finds the state idle need not
-//! wait.
+//! Invariant: the state is idle only if no fsync is due or newly requested. The log requests the
+//! fsync before the append returns, so an appender that sees the idle state need not wait.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -14,18 +13,17 @@ use crate::replica_log::ReplicaLog;
 use crate::waiters::Waiter;
 
 const IDLE: u8 = 0;
-/// A sync must begin, even if one is under way.
+/// A new fsync is needed, even if one is already running.
 const SYNC_REQUESTED: u8 = 1;
 const RUNNING: u8 = 2;
-/// The partition has lost its log before the records were synced.
+/// The log went offline before its records were synced.
 const FAILED: u8 = 3;
 
-/// Whether a partition waits for a sync.
 #[derive(Default)]
 pub(super) struct SyncState(AtomicU8);
 
 impl SyncState {
-    /// Called under the partition's write lock when it gets another log.
+    /// Clears the failed state. Called under the partition's write lock when its log is replaced.
     pub(super) fn forget_failure(&self) {
         self.change(FAILED, IDLE);
     }
@@ -63,14 +61,14 @@ impl<L: ReplicaLog> Partition<L> {
 }
 
 impl Partition {
-    /// Returns whether the leader's log has done what `flush.messages` asks for the records up to and
-    /// including `last_offset`. Fails as [`Partition::is_committed`] does.
+    /// Returns whether the records through `last_offset` are flushed as `flush.messages` requires.
+    /// Returns the same errors as [`Partition::is_committed`].
     #[doc(hidden)]
     pub fn is_settled(&self, last_offset: i64, leader_epoch: i32) -> Result<bool, ErrorCode> {
         Ok(self.state().leader_log_since(self.host.broker_id, leader_epoch)?.settled_end_offset() > last_offset)
     }
 
-    /// Notes that a sync is due. Returns whether the caller must have [`Partition::sync`] called.
+    /// Marks an fsync as due. Returns whether the caller must schedule [`Partition::sync`].
     pub(crate) fn request_sync(&self) -> bool {
         let wanted = |state| (state != FAILED).then_some(SYNC_REQUESTED);
         self.sync_state.0.fetch_update(Ordering::SeqCst, Ordering::SeqCst, wanted) == Ok(IDLE)
@@ -101,7 +99,8 @@ impl Partition {
                 self.sync_state.set(FAILED);
                 let lost = state.drop_offline_log(&self.host);
                 drop(state);
-                // A log that is online was only closed, because it was deleted or the node stops.
+                // If the log is still online, the error only means that deletion or shutdown closed
+                // it.
                 if let (Some(Err(error)), Some(_)) = (failed, lost.filter(|log| !log.is_online())) {
                     tracing::error!("{}: {error}; taking the partition offline", self.topic_partition);
                 }

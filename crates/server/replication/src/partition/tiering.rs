@@ -30,7 +30,7 @@ pub(super) enum TierStatus {
     ElectedFromIsr,
 }
 
-/// The remote log state that a leader elected with an empty or short log adopts.
+/// The remote log state from which a new leader continues if its local log is empty or behind.
 pub struct RemoteLogState {
     pub log_start_offset: i64,
     /// The end of the remote log, and the markers for the transactions open there.
@@ -44,7 +44,8 @@ impl RemoteLogState {
             if start > log.log_end_offset() {
                 return log.truncate_fully_and_start_at(start);
             }
-            // Only committed records are deleted.
+            // Only committed records are ever deleted, so the high watermark is at least the log
+            // start offset.
             log.maybe_increment_high_watermark(start);
             return log.maybe_increment_log_start_offset(start).map(drop);
         };
@@ -109,21 +110,21 @@ impl<L: ReplicaLog> State<L> {
 }
 
 impl Partition {
-    /// Returns whether this broker was elected with an empty or short log, and waits for
-    /// [`Partition::lead_from_remote_state`].
+    /// Returns whether this broker was elected but must first check remote storage for missing
+    /// records.
     #[doc(hidden)]
     pub fn awaits_remote_state(&self) -> bool {
         self.state().tier_status == TierStatus::AwaitsStore
     }
 
-    /// Returns whether the log itself suggests that the store has records beyond it.
+    /// Returns whether local state suggests that remote storage has records past the log end.
     #[doc(hidden)]
     pub fn may_lack_log_tail(&self) -> bool {
         let state = self.state();
         state.log.as_ref().is_none_or(|log| state.may_lack_log_tail(log))
     }
 
-    /// Returns whether an earlier leader may have moved the log start without this one.
+    /// Returns whether this replica may have missed an earlier leader's log start offset update.
     #[doc(hidden)]
     pub fn may_have_missed_start(&self) -> bool {
         let state = self.state();
@@ -151,7 +152,7 @@ impl Partition {
         begun.inspect_err(|error| self.log_failed(error)).map_err(|_| ErrorCode::KafkaStorageError)
     }
 
-    /// Moves the log start forward to `offset`, durably, if this broker leads in `leader_epoch`.
+    /// Durably advances the log start offset, if this broker is the leader in `leader_epoch`.
     #[doc(hidden)]
     pub fn expire_before(&self, leader_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
         self.check_disk()?;
@@ -170,7 +171,7 @@ impl Partition {
         }
     }
 
-    /// Returns the lowest log start offset of the in-sync replicas, as far as this leader has heard.
+    /// Returns the lowest log start offset last reported by the in-sync replicas.
     #[doc(hidden)]
     pub fn isr_log_start_offset(&self) -> Result<i64, ErrorCode> {
         self.check_disk()?;
@@ -179,14 +180,14 @@ impl Partition {
         Ok(state.followers().map_or(own, |followers| followers.min_log_start_offset(&state.registration.isr, own)))
     }
 
-    /// Runs `work` while no move or repair replaces the log.
+    /// Runs `work` while preventing a replica move or repair from replacing the log.
     pub(crate) fn with_same_log<T>(&self, work: impl FnOnce() -> T) -> T {
         let _state = self.state();
         work()
     }
 
-    /// Closes the active segment if this broker uploads the partition. Returns false if that must wait:
-    /// while earlier segments are not uploaded, a roll would only make more files.
+    /// Rolls the active segment if this broker uploads the partition. Returns false while earlier
+    /// segments still await upload, because rolling would only create more files.
     #[doc(hidden)]
     pub fn roll_for_upload(&self) -> bool {
         if self.is_stalled() {
@@ -197,7 +198,7 @@ impl Partition {
         if log.tier_config().is_none_or(|config| config.copy_disable) {
             return true;
         }
-        // A failure has taken the directory offline, or the disk is full.
+        // Ignore errors: either the log directory is already offline or the disk is full.
         let Some((highest, active)) = log.highest_remote_offset().zip(log.local_segments().ok().and_then(|mut all| all.pop())) else {
             return false;
         };
@@ -226,7 +227,8 @@ impl Partition {
             if !log.is_tiered() || start < 0 {
                 return refusal("this broker and the leader do not agree yet that the topic is tiered");
             }
-            // Only a replica that has asked about a gap can be ahead of the uploads.
+            // The local log extends past the remote segment only if the fetch was checking an
+            // offset gap.
             if end.next_offset < log.log_end_offset() {
                 let gap_end = self.gaps().first_gap_end().filter(|gap_end| *gap_end <= end.next_offset.min(log.high_watermark()));
                 if let Some(gap_end) = gap_end {

@@ -3,7 +3,7 @@
 //! Deferring looks like a lagging broker, which the protocol tolerates. Each change compares the
 //! partition with the whole image, so the latest image covers all missed ones.
 //!
-//! Invariant: two changes of one partition overlap only if the first is stuck in a failed directory.
+//! Invariant: changes to a partition never run concurrently, unless one is stuck on a failed disk.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::{Arc, MutexGuard, Weak};
@@ -19,21 +19,20 @@ use super::{Replicas, assigned_directory};
 use crate::stall_bypass::{self, BypassableWork};
 use crate::partition::Partition;
 
-/// What to do with a partition.
 #[derive(Clone, Copy)]
 pub(super) enum PartitionAction {
-    /// Removes the partition unless the image has its topic.
+    /// Removes the partition if its topic is no longer in the metadata.
     Remove,
     /// Creates, updates or removes the partition to match its registration.
     Apply,
     /// Reapplies the partition's role, because the broker's registration changed.
     ReapplyRole,
     Configure,
-    /// Creates its log if it has none.
+    /// Creates the partition's log if it is missing.
     OpenLog,
 }
 
-/// The partitions whose changes are not done although the image is published.
+/// The partitions that the published metadata has not been applied to yet.
 #[derive(Default)]
 pub(super) struct Backlog {
     /// The partitions whose deferred changes are being applied.
@@ -43,7 +42,7 @@ pub(super) struct Backlog {
 }
 
 impl Replicas {
-    /// Lets changes run on other threads, so that their caller does not wait for a disk that hangs.
+    /// Wraps `self` in an `Arc`, so that changes can run on helper threads and bypass a hung disk.
     #[doc(hidden)]
     pub fn shared(self) -> Arc<Replicas> {
         Arc::new_cyclic(|this| Replicas { this: Weak::clone(this), ..self })
@@ -53,7 +52,7 @@ impl Replicas {
         self.backlog.lock()
     }
 
-    /// Returns whether a partition may not know yet what the published image says of it.
+    /// Returns whether the published metadata may not have been applied to a partition yet.
     #[doc(hidden)]
     pub fn is_behind(&self, topic_partition: &TopicPartition) -> bool {
         let backlog = self.backlog();
@@ -78,7 +77,7 @@ impl Replicas {
         due.iter().for_each(|name| self.host.request_isr_change(name));
     }
 
-    /// Makes the changes in their order. The caller holds `changing`.
+    /// Applies the changes in order. The caller must hold the `changing` lock.
     pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(PartitionAction, TopicPartition)>) {
         let round = ChangeContext { image: Arc::clone(image), configs: Mutex::default() };
         let changed = match self.this.upgrade() {
@@ -89,7 +88,7 @@ impl Replicas {
         self.assign_fetchers(changed.iter().flatten());
     }
 
-    /// Returns the partition if its fetcher may have to change.
+    /// Applies one change. Returns the partition if it may need a different fetcher.
     fn change(&self, change: PartitionAction, name: &TopicPartition, round: &ChangeContext) -> Option<Arc<Partition>> {
         let image = &*round.image;
         if self.must_wait(name, image) {
@@ -137,7 +136,7 @@ impl Replicas {
     }
 }
 
-/// What the changes for one image share.
+/// The state shared by all partition changes for one metadata image.
 struct ChangeContext {
     image: Arc<MetadataImage>,
     /// Cached per topic, because throttled replica lists can have thousands of entries.

@@ -1,7 +1,8 @@
-//! Stops the producers of tiered partitions before a backlog of uploads fills the disk.
+//! Rejects writes to tiered partitions before an upload backlog fills the disk.
 //!
-//! An upload must write to `__remote_log_metadata`, and only an upload frees a tiered segment. So a
-//! disk that an outage of the store had filled would stay full. Kafka has no such guard.
+//! Tiered segments are deleted only after upload, and uploads must write to
+//! `__remote_log_metadata`. So a disk filled during an object store outage would never recover.
+//! Kafka has no such guard.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +14,7 @@ use tracing::{error, info};
 use super::Replicas;
 use crate::partition::Partition;
 
-/// A twentieth of a disk stays free, but at most this much.
+/// The cap on reserved disk space, which is otherwise 5% of the disk.
 const MAX_RESERVED_BYTES: u64 = 2 << 30;
 
 impl Replicas {

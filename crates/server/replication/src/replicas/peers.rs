@@ -25,7 +25,7 @@ pub fn fetched(response: FetchResponse) -> (ErrorCode, i64, Bytes) {
 }
 
 impl Replicas {
-    /// Returns a fetch that leaders and followers both serve, and that does not count for the ISR.
+    /// Builds a debugging-replica Fetch, which any replica serves without affecting the ISR.
     #[doc(hidden)]
     pub fn debug_replica_request(&self, topic_id: Uuid, partition: i32, fetch_offset: i64, max_bytes: i32) -> FetchRequest {
         let partition = FetchPartition { partition, fetch_offset, partition_max_bytes: max_bytes, ..Default::default() };
@@ -47,7 +47,8 @@ impl Replicas {
             let fetchers = self.fetchers().filter(|_| is_running).ok_or("is down")?;
             let connection = fetchers.spare_connection(broker_id).await.map_err(|error| format!("does not answer: {error}"))?;
             let ask = |timestamp| list_offset(&connection, name, DEBUGGING_REPLICA, -1, timestamp);
-            // In this order, retention between the two requests is not mistaken for remote records.
+            // Query the local log start first, so that concurrent retention is not mistaken for
+            // tiering.
             let (_, local_log_start_offset) = ask(EARLIEST_LOCAL_TIMESTAMP).await?;
             let (_, log_start_offset) = ask(EARLIEST_TIMESTAMP).await?;
             let (_, log_end_offset) = ask(LATEST_TIMESTAMP).await?;

@@ -40,7 +40,6 @@ const MAX_NAME_BYTES: usize = 255;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of attempts without progress after which a stray is logged and reported.
 const TRIES_BEFORE_WARNING: u32 = 5;
-/// The maximum number of distinct reasons logged for keeping a stray.
 const MAX_LOGGED_REASONS: usize = 10;
 /// The maximum number of restarts of an interrupted comparison.
 const MAX_RESTARTS: u32 = 5;
@@ -50,7 +49,7 @@ const REFETCH_PAUSE: Duration = Duration::from_millis(100);
 struct StrayLog {
     name: TopicPartition,
     topic_id: Uuid,
-    /// The epoch of the last record and the offset after it, if there is one.
+    /// The stray log's last leader epoch and end offset, or `None` if it is empty.
     last: Option<(Option<i32>, i64)>,
     log_start_offset: i64,
     progress: ComparisonProgress,
@@ -76,10 +75,9 @@ impl StrayLog {
     }
 }
 
-/// The progress of comparing a stray with the leader's log.
 #[derive(Clone, Copy, Default, PartialEq)]
 struct ComparisonProgress {
-    /// The batches before this place have expired.
+    /// The position before which all batches are known to have expired.
     expired: StrayPosition,
     /// The records from the leader's log start to this offset are verified.
     end: i64,
@@ -91,7 +89,7 @@ struct ComparisonProgress {
 enum KeepReason {
     ForGood(String),
     ForNow(String),
-    /// The balancer may not act any more, or the stray's log directory is offline.
+    /// The balancer no longer allows deletion, or the stray's log directory is offline.
     Stopped,
 }
 
@@ -137,7 +135,7 @@ fn extract_records(response: FetchResponse) -> Result<Bytes, KeepReason> {
     }
 }
 
-/// Asks again after an empty response, because a read from a bucket can outlast a fetch.
+/// Fetches from the leader, retrying empty responses because a remote read can outlast a fetch.
 async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> Option<u64>) -> Result<Bytes, KeepReason> {
     let fetching = async {
         loop {
@@ -152,7 +150,7 @@ async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> 
     timeout(REQUEST_TIMEOUT, fetching).await.unwrap_or_else(|_| Ok(Bytes::new()))
 }
 
-/// Waits as long as `bytes` take at the rate, which may change meanwhile.
+/// Sleeps long enough to keep `bytes` within the rate limit, which may change during the wait.
 async fn throttle_bytes(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
     while bytes > 0 {
         let bytes_per_second = rate().ok_or(KeepReason::Stopped)?;
@@ -220,8 +218,8 @@ impl Replicas {
         bytes
     }
 
-    /// Deletes the strays whose records the cluster has. `rate` returns the fetch limit in bytes
-    /// per second, or `None` to stop. The next call resumes with the unverified strays.
+    /// Deletes stray logs whose records are verified to exist on the leader. `rate` returns the
+    /// fetch limit in bytes per second, or `None` to stop. The next call resumes the work.
     #[doc(hidden)]
     pub async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
         let all = self.strays.replaced().clone();
@@ -284,7 +282,7 @@ impl Replicas {
         let Some((epoch, end)) = stray.last else { return Ok(()) };
         let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
         let connection = with_timeout(self.fetchers().ok_or(KeepReason::Stopped)?.spare_connection(leader)).await?;
-        // Most strays that must stay are found here, without a fetch.
+        // The epoch check rules out most undeletable strays without fetching any records.
         let found = with_timeout(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
         if found.0 != epoch || found.1 < end {
             return Err(for_good("the leader lacks its last records, which were either never acknowledged or lost in an unclean election"));
@@ -296,14 +294,15 @@ impl Replicas {
             return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
         }
         self.compare(&segments, stray, (&connection, partition_epoch, start), rate).await?;
-        // A comparison can take hours, in which the start and the retention may change. This also shows
-        // that the leader still runs and leads.
+        // Recheck expiry, because the log start offset and retention may change during a long
+        // comparison. This also confirms that the broker is still the leader.
         stray.progress.expired = (0, 0);
         self.verified_start(&segments, stray, (&connection, leader_epoch)).await?;
         self.check_unchanged(stray, partition_epoch)
     }
 
-    /// Returns where the leader's log begins, if all that the stray has before it has expired.
+    /// Returns the leader's log start offset, after checking that all earlier stray records have
+    /// expired.
     async fn verified_start(
         &self,
         segments: &Arc<Vec<PathBuf>>,
@@ -319,7 +318,7 @@ impl Replicas {
         Ok(start)
     }
 
-    /// Goes on comparing a stray with the leader's log, which begins at `start`.
+    /// Resumes comparing a stray log with the leader's log, whose start offset is `start`.
     async fn compare(
         &self,
         segments: &Arc<Vec<PathBuf>>,

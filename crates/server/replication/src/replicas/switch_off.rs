@@ -1,8 +1,9 @@
 //! Disables tiering for a log (KIP-950). The current leader drops its remote records at once. Other
-//! replicas *drain*: they stay tiered, without uploads or local retention, until their disk has
-//! what the others have. If elected meanwhile, they serve the rest from remote storage.
+//! replicas *drain*: they stay tiered, without uploads or local retention, until they have
+//! backfilled the others' local records. If elected meanwhile, they serve the rest from remote
+//! storage.
 //!
-//! Differs: in Kafka each replica starts at its own first segment, and an election deletes the difference.
+//! Differs: in Kafka each replica keeps only its local segments, so an election can lose records.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

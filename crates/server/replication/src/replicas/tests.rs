@@ -25,7 +25,6 @@ use crate::waiters::Waiter;
 const BROKER: i32 = 1;
 const TOPIC: Uuid = Uuid::from_u128(1000);
 
-/// Replicas on a directory, and the last image that they got.
 struct Fixture {
     replicas: Replicas,
     image: Arc<MetadataImage>,
@@ -260,7 +259,8 @@ fn a_diverged_reader_gets_the_diverging_epoch() {
     };
     assert!(matches!(fetch(1, 3), Ok(FetchOutcome::Data(_))));
     assert!(matches!(fetch(2, 3), Ok(FetchOutcome::Diverging { epoch: 3, end_offset: 1, .. })));
-    // An epoch before all known ones ends where the first known one begins.
+    // For an epoch older than all known epochs, the end offset is the first known epoch's start
+    // offset.
     assert!(matches!(fetch(1, 1), Ok(FetchOutcome::Diverging { epoch: 1, end_offset: 0, .. })));
 }
 
@@ -327,20 +327,20 @@ fn an_alter_partition_response_may_race_with_newer_metadata() {
     let isr_record =
         |isr: &[i32]| PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, isr: Some(isr.to_vec()), ..Default::default() };
 
-    // Newer metadata comes first, so the response is out of date (KAFKA-12686).
+    // Newer metadata arrives before the AlterPartition response, making it stale (KAFKA-12686).
     let change = wanted_change();
     it.publish(&[isr_record(&[BROKER]).into()]);
     assert_eq!(partition.pending_isr_change(), None);
     assert!(!partition.end_isr_change(&change, accepted(&change)));
     assert_eq!(partition.registration().isr, [BROKER]);
 
-    // A refusal because of old metadata keeps the change pending until newer metadata arrives.
+    // A rejection for stale metadata keeps the ISR change pending until newer metadata arrives.
     let change = wanted_change();
     assert!(!partition.end_isr_change(&change, Err(ErrorCode::InvalidUpdateVersion)));
     assert_eq!(partition.pending_isr_change(), Some(change.clone()));
     assert!(partition.end_isr_change(&change, Err(ErrorCode::UnknownServerError)), "it is to be sent again");
 
-    // The response comes first, and the metadata only confirms it.
+    // The AlterPartition response arrives first, and the metadata only confirms it.
     assert!(!partition.end_isr_change(&change, accepted(&change)));
     assert_eq!((partition.registration().isr.as_slice(), partition.pending_isr_change()), (&[BROKER, 2][..], None));
     it.publish(&[isr_record(&[BROKER, 2]).into()]);
@@ -356,7 +356,7 @@ fn a_process_acts_only_under_its_own_registration() {
         RegisterBrokerRecord { broker_id: BROKER, incarnation_id: Uuid::from_u128(incarnation), broker_epoch, ..Default::default() }.into()
     };
     let followed = |it: &Fixture| it.replicas.partition("t", 0).ok().and_then(|partition| partition.leader_to_follow());
-    // The controller refuses this process, because another one has the id.
+    // Another process is registered with this broker id, so this one is rejected.
     it.publish(&[register(4, 40), topic(TOPIC), partition(TOPIC, 2, &[BROKER, 2])]);
     assert_eq!((followed(&it), dir.path().join("t-0").exists()), (None, false));
     it.publish(&[register(5, 50)]);
@@ -375,7 +375,7 @@ fn a_loaded_log_gets_the_config_of_the_first_image() {
     open(dir.path()).publish(&records);
     let mut it = open(dir.path());
     let log = it.replicas.log_dirs().log(&TopicPartition::new("t", 0)).expect("loaded");
-    // The setting was removed while the broker was down, so no record of the image names it.
+    // Simulate a config removed while the broker was down, which no metadata record reflects.
     log.update_config(Arc::new(LogConfig { retention_ms: 1000, ..LogConfig::default() }));
     it.publish(&records);
     assert_eq!(log.config().retention_ms, LogConfig::default().retention_ms);

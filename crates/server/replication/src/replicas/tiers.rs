@@ -1,8 +1,8 @@
 //! Applies tiering configs to logs, or keeps them offline on a broker without remote storage. Also
 //! rolls segments early for upload, and recovers missing leader epochs.
 //!
-//! Invariant: a refused partition has no log, and its files stay as they are. The controller is told
-//! that its directory is lost, so other replicas lead and Metadata lists this one as offline.
+//! Invariant: a tiered partition that this broker cannot serve stays offline, with its files
+//! untouched. Its directory is reported to the controller as lost, so that another replica leads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
@@ -37,7 +37,7 @@ pub type TierConfigs = Box<dyn Fn(&MetadataImage, &str) -> TierConfig + Send + S
 pub(super) struct Tiers {
     configs: Option<TierConfigs>,
     pub(super) remote: OnceLock<Arc<dyn RemoteTier>>,
-    /// Some partitions refuse appends; see [`Replicas::keep_room_for_uploads`].
+    /// Whether any partition is rejecting appends to reserve disk space for uploads.
     pub(super) reserves_disk: AtomicBool,
     /// No other lock is taken while this one is held.
     state: Mutex<State>,
@@ -47,15 +47,15 @@ pub(super) struct Tiers {
 pub(super) struct State {
     refused: BTreeSet<PartitionKey>,
     refusal_changes: u64,
-    /// When `remote.upload.interval.ms` next closes the active segment.
+    /// The time of each partition's next segment roll under `remote.upload.interval.ms`.
     rolls: BTreeMap<TopicPartition, u64>,
-    /// The partitions that are not rolled for a follower again before this time.
+    /// The earliest time at which a follower may trigger another segment roll, per partition.
     rolled_for_followers: BTreeMap<TopicPartition, u64>,
-    /// The logs that lack epochs, each with the time of its next try and the number of tries.
+    /// The logs with missing leader epochs, with the next retry time and attempt count.
     incomplete: BTreeMap<TopicPartition, (u64, u32)>,
     /// The logs that may need backfill after tiering was disabled, with retry time and count.
     pub(super) switched_off: BTreeMap<TopicPartition, (u64, u32)>,
-    /// The logs that stay tiered although their topic is not, and whether their backfill is done.
+    /// The logs still draining after tiering was disabled, and whether their backfill is done.
     pub(super) draining: BTreeMap<TopicPartition, bool>,
 }
 
@@ -84,8 +84,7 @@ impl Replicas {
         self
     }
 
-    /// Lets this broker have tiered partitions. Called after [`Replicas::fetch_with`] and before the
-    /// first image is published.
+    /// Enables tiered storage. Call after [`Replicas::fetch_with`] and before the first image.
     #[doc(hidden)]
     pub fn tier_with(&self, remote: Arc<dyn RemoteTier>) {
         if let Some(fetchers) = self.fetchers() {
@@ -112,7 +111,7 @@ impl Replicas {
 
     pub(super) fn set_tier_config(&self, log: &Log, config: Option<TierConfig>) {
         let config = config.or_else(|| self.is_draining(log.topic_partition()).then_some(DRAINING));
-        // A failure has taken the directory offline.
+        // Ignore errors, which take the log directory offline by themselves.
         let (Ok(()), Some(config)) = (log.set_tier_config(config), config) else { return };
         if self.tiers.remote.get().is_none() {
             return log.freeze();
@@ -126,19 +125,17 @@ impl Replicas {
         }
     }
 
-    /// As [`Replicas::set_tier_config`], for a newly created log. Unless the partition is new too,
-    /// the log may be replacing a lost one.
+    /// Applies the tiering config to a new log. It may be the replacement for a lost log.
     pub(super) fn tier_new_log(&self, log: &Log, config: Option<TierConfig>, registration: &PartitionRegistration) {
         if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
-            // A failure has taken the directory offline.
+            // Ignore errors, which take the log directory offline by themselves.
             let _ = log.set_lost_end(true);
         }
         self.set_tier_config(log, config);
     }
 
-    /// Gives `config` to the partition's log if there is one, whether or not that is in use. Returns
-    /// whether this broker must refuse the partition. It `has_led` if it led before the config
-    /// came, and still does.
+    /// Applies `config` to the partition's log, even if unused. Returns whether the partition must
+    /// stay offline. `has_led` means that this broker is leader both before and after the change.
     pub(super) fn try_apply_tier_config(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>, has_led: bool) -> bool {
         if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
             let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
@@ -160,7 +157,7 @@ impl Replicas {
 
     /// Applies a tiering config change. Returns whether the partition gained or lost its log.
     pub(super) fn configure_tier(&self, partition: &Partition, image: &MetadataImage) -> bool {
-        // A topic that is gone has no configs, which does not switch its tiering off.
+        // Skip deleted topics, whose missing configs must not be treated as disabling tiering.
         let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else { return false };
         let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
         let has_led =
@@ -193,7 +190,7 @@ impl Replicas {
         }
     }
 
-    /// Closes the active segments whose `remote.upload.interval.ms` has passed, and those that a new
+    /// Rolls the active segments whose `remote.upload.interval.ms` has passed, and those that a new
     /// follower would otherwise have to copy. Called about once a second.
     #[doc(hidden)]
     pub fn roll_for_uploads(&self) {

@@ -1,7 +1,7 @@
 //! Tells a fetch session which of its partitions have changed, so that it need not read the others.
 //!
-//! Invariant: a [`Watch`] fires at most once. So a session that its client has abandoned costs each
-//! partition one wake-up, and holds on to no partition.
+//! Invariant: a [`Watch`] fires at most once, so an abandoned session costs each partition only one
+//! wake-up and keeps no partition alive.
 //!
 //! No other lock is taken while this module's lock is held.
 
@@ -12,7 +12,6 @@ use ottla_wire::internal::sync::Mutex;
 
 use super::Waiter;
 
-/// The `ended_ms` of a watch that is still active.
 const NOT_ENDED: u64 = u64::MAX;
 
 /// The changed partitions of one fetch session, shared with the partitions that it watches.
@@ -33,7 +32,7 @@ struct Inbox {
 }
 
 impl DirtyPartitions {
-    /// Notes a request, which counts as a fetch of every partition that is watched now.
+    /// Records a fetch request, which counts as fetching every watched partition.
     pub fn note_fetch(&self, now_ms: u64) {
         self.last_fetch_ms.store(now_ms, Ordering::Release);
     }
@@ -58,7 +57,7 @@ impl DirtyPartitions {
         self.inbox().waiter.iter().for_each(|waiter| waiter.wake());
     }
 
-    /// Returns whether [`DirtyPartitions::hurry`] was called since the last call.
+    /// Clears and returns the flag that requests an immediate response.
     pub fn take_respond_now_flag(&self) -> bool {
         self.is_hurried.load(Ordering::Acquire) && self.is_hurried.swap(false, Ordering::AcqRel)
     }
@@ -78,7 +77,7 @@ impl DirtyPartitions {
 pub struct Watch {
     dirty: Arc<DirtyPartitions>,
     place: usize,
-    /// The time of the session's last request before the end of the watch, or [`NOT_ENDED`].
+    /// The session's last fetch time when the watch ended, or [`NOT_ENDED`].
     ended_ms: AtomicU64,
 }
 
@@ -87,9 +86,9 @@ impl Watch {
         self.ended_ms.load(Ordering::Acquire) == NOT_ENDED
     }
 
-    /// Returns the time of the last request that wanted the partition and found it unchanged.
+    /// Returns the time of the session's last fetch while this watch was active.
     pub(crate) fn last_fetch_ms(&self) -> u64 {
-        // Read first, because a request after the end must not count.
+        // Read before `ended_ms`, so that a fetch after the watch ended is never counted.
         let of_session = self.dirty.last_fetch_ms.load(Ordering::Acquire);
         of_session.min(self.ended_ms.load(Ordering::Acquire))
     }
@@ -102,14 +101,13 @@ impl Watch {
         inbox.waiter.clone()
     }
 
-    /// Returns whether the watch was open.
+    /// Ends the watch, and returns whether it was still active.
     fn end(&self) -> bool {
         let last_fetch_ms = self.dirty.last_fetch_ms.load(Ordering::Acquire);
         self.ended_ms.compare_exchange(NOT_ENDED, last_fetch_ms, Ordering::AcqRel, Ordering::Acquire).is_ok()
     }
 }
 
-/// Ends its watch when dropped.
 #[derive(Debug)]
 pub struct WatchGuard(Arc<Watch>);
 

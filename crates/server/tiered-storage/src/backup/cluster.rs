@@ -18,10 +18,10 @@ use super::store::{BackupError, Result, Store, retry_if_replaced, backup_error, 
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 
-/// Names and values of broker configs. The value of one that is absent is unknown.
+/// Broker config (name, value) pairs. An absent config has an unknown value.
 pub type Configs = Vec<(String, String)>;
 
-/// The broker id under which a restore stores positions.
+/// The placeholder broker id for the replica offsets that a restore writes.
 pub(super) const NO_BROKER: i32 = -1;
 
 /// Returns whether a topic is tiering metadata, which a restored cluster recreates.
@@ -32,9 +32,9 @@ pub fn is_tiering_metadata_topic(topic: &str) -> bool {
 #[derive(Clone, Default, PartialEq)]
 pub struct MetadataBackup {
     pub time_ms: i64,
-    /// The values of a snapshot's records.
+    /// The serialized metadata records, as in a snapshot.
     pub(super) records: Vec<Bytes>,
-    /// Names the secrets that were left out for lack of a key.
+    /// The names of the secrets that were omitted because there is no encryption key.
     pub withheld: Vec<String>,
     pub deleted: Vec<DeletedTopic>,
 }
@@ -45,12 +45,12 @@ pub struct DeletedTopic {
     pub name: String,
     pub id: Uuid,
     pub deleted_ms: i64,
-    /// When the cluster begins to delete its objects.
+    /// The end of the grace period, after which the deleted topic's objects are removed.
     pub kept_until_ms: i64,
     pub configs: Vec<(String, String)>,
     pub partitions: i32,
     pub replication_factor: i16,
-    /// The highest of all partitions.
+    /// The highest leader epoch among the topic's partitions.
     pub leader_epoch: i32,
 }
 stored!(DeletedTopic: name, id, deleted_ms, kept_until_ms, configs, partitions, replication_factor, leader_epoch);
@@ -85,11 +85,11 @@ impl MetadataBackup {
         Ok(delta.next().clone())
     }
 
-    /// Returns the topics that this backup knows and `image` lacks. It fails if `image` is of an empty
-    /// cluster with the same id, which lacks them all.
+    /// Returns the topics that are in this backup but not in `image`. Fails if `image` comes from
+    /// an empty cluster with the same id, which would make every topic look deleted.
     fn find_deleted_topics(&self, image: &MetadataImage, now_ms: i64, grace_ms: i64) -> Result<Vec<DeletedTopic>> {
         let (old, mut deleted) = (self.image()?, self.deleted.clone());
-        // Producer ids never go back, and a restore raises them far.
+        // A lower next producer id indicates a reset cluster, because the ids only increase.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
             return Err(backup_error(
                 "this cluster has the same id as the backup in the bucket, but a different history; stop it, and restore it with a \
@@ -111,8 +111,8 @@ impl MetadataBackup {
         Ok(deleted)
     }
 
-    /// Stores this backup of `image`, and deletes the backups of topics whose grace time is over.
-    /// Returns when the next grace time ends, or `None` if the bucket has metadata after `image`.
+    /// Saves this backup of `image`, and purges deleted topics after their grace period. Returns
+    /// when the next grace period ends, or `None` if the bucket already has newer metadata.
     pub async fn save(mut self, store: &Store, cluster_id: &str, image: &MetadataImage, grace_ms: i64) -> Result<Option<i64>> {
         let (name, now_ms) = (metadata_object_name(cluster_id, image.provenance.offset), self.time_ms);
         let mut versions = store.list(&metadata_folder(cluster_id)).await?;
@@ -127,8 +127,8 @@ impl MetadataBackup {
                 logs::delete_topic(store, topic.id).await?;
             }
         }
-        // All brokers see each change, and the first one stores it. A restored cluster stores its
-        // first change, which is the registration of a broker.
+        // Skip the write if another broker has already saved this change. A restored cluster always
+        // saves its first change, a broker registration.
         let is_known = (&previous.records, &previous.withheld, &previous.deleted) == (&self.records, &self.withheld, &self.deleted);
         if !is_known && previous_name != name {
             store.put(&name, &self).await?;
@@ -180,17 +180,18 @@ fn shutdown_marker_name(cluster_id: &str, broker: impl std::fmt::Display) -> Str
     format!("clusters/{cluster_id}/stopped/{broker}")
 }
 
-/// Records a clean stop: the broker wrote nothing after these positions, and saved the metadata.
+/// Records a clean shutdown: the broker's offsets at `positions_ms` are final, and metadata is
+/// saved.
 pub async fn write_shutdown_marker(store: &Store, cluster_id: &str, broker_id: i32, positions_ms: i64) -> Result<()> {
     store.put(&shutdown_marker_name(cluster_id, broker_id), &positions_ms).await
 }
 
-/// Removes the record of [`write_shutdown_marker`]. The broker's next positions also invalidate it.
+/// Deletes the clean shutdown marker. The broker's next offsets backup also invalidates it.
 pub async fn delete_shutdown_marker(store: &Store, cluster_id: &str, broker_id: i32) -> Result<()> {
     store.delete(&[shutdown_marker_name(cluster_id, broker_id)]).await
 }
 
-/// Where a replica starts and ends.
+/// A replica's start and end offsets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaOffsets {
     pub topic_id: Uuid,
@@ -202,14 +203,14 @@ pub struct ReplicaOffsets {
 }
 stored!(ReplicaOffsets: topic_id, partition, leader_epoch, log_start_offset, high_watermark, is_compacted);
 
-/// The replicas of one broker.
+/// The backed-up offsets of one broker's replicas.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct BrokerOffsets {
     pub(super) time_ms: i64,
     pub(super) present: Vec<ReplicaOffsets>,
     /// Removed replicas with their removal times, needed to restore a deleted topic.
     pub(super) gone: Vec<(i64, ReplicaOffsets)>,
-    /// The retention settings in its properties. Earlier releases have stored none.
+    /// The broker's static retention configs. Empty in backups from earlier releases.
     pub(super) configs: Configs,
 }
 stored!(BrokerOffsets: time_ms, present, gone; 0 => configs);
@@ -237,11 +238,11 @@ impl BrokerOffsets {
 pub struct Backup {
     pub cluster_id: String,
     pub metadata: MetadataBackup,
-    /// By topic id and partition, each with its time.
+    /// The backup time and replica offsets, by (topic id, partition).
     pub(super) positions: BTreeMap<(Uuid, i32), (i64, ReplicaOffsets)>,
-    /// By broker: the retention settings in its properties.
+    /// Each broker's static retention configs.
     pub(super) configs: BTreeMap<i32, Configs>,
-    /// Whether all brokers stopped cleanly, so that existing topics' positions are final.
+    /// Whether all brokers shut down cleanly, so that the offsets of existing topics are final.
     pub(super) is_final: bool,
     pub warnings: Vec<String>,
 }
@@ -278,7 +279,7 @@ impl Backup {
         Ok(backup)
     }
 
-    /// Merges a broker's positions: the furthest replica sets the end, and any raises the start.
+    /// Merges a broker's offsets, keeping the most advanced replica's end and the highest start.
     fn merge(&mut self, positions: BrokerOffsets) {
         let rank = |(time_ms, position): (i64, ReplicaOffsets)| (position.leader_epoch, position.high_watermark, time_ms);
         let time_ms = positions.time_ms;
@@ -292,7 +293,7 @@ impl Backup {
         }
     }
 
-    /// Returns when the cluster has last backed up a change.
+    /// Returns the time of the most recent backup.
     pub fn time_ms(&self) -> i64 {
         self.positions.values().map(|(time_ms, _)| *time_ms).fold(self.metadata.time_ms, i64::max)
     }
@@ -304,7 +305,7 @@ pub(super) async fn cluster_ids(store: &Store) -> Result<BTreeSet<String>> {
     Ok(names.iter().filter(|name| name.contains("/metadata/")).filter_map(|name| name.split('/').nth(1)).map(str::to_owned).collect())
 }
 
-/// Returns what to do if the expected backup is missing.
+/// Returns advice for the user when the expected backup is missing.
 pub(super) async fn missing_backup_advice(store: &Store) -> Result<String> {
     let ids = cluster_ids(store).await?;
     Ok(match ids.is_empty() {

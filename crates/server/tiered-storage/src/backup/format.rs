@@ -1,8 +1,8 @@
-//! The bytes of a backup's objects: a magic word, a version, the fields in the protocol's compact
+//! The backup object format: a magic word, a version, the fields in the protocol's compact
 //! encoding, and a CRC-32C of all that and of the object's name.
 //!
-//! Each structure ends with tagged fields, where a later release may add what an earlier one can
-//! ignore. Any other change needs a new version, and a reader for this one.
+//! Each structure ends with tagged fields, for additions that older releases can ignore. Any other
+//! change requires a new version, and the old version must stay readable.
 
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
@@ -124,7 +124,7 @@ impl<A: BackupCodec, B: BackupCodec> BackupCodec for (A, B) {
     }
 }
 
-/// Returns a tagged field, which the objects of an earlier release lack.
+/// Decodes a tagged field, or returns the default if an older release omitted it.
 pub(super) fn decode_tagged_field<T: BackupCodec + Default>(fields: &TaggedFields, tag: u32) -> Result<T, DecodeError> {
     fields.as_slice().iter().find(|field| field.tag == tag).map_or_else(|| Ok(T::default()), |field| decode(field.data.clone()))
 }

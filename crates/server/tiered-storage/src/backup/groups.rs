@@ -46,7 +46,7 @@ fn with_i16_prefix(number: i16, rest: &[u8]) -> Bytes {
     [&number.to_be_bytes()[..], rest].concat().into()
 }
 
-/// A coordinator record that no later one has replaced.
+/// A live coordinator record, which no later record has superseded.
 pub(super) struct CoordinatorEntry {
     kind: i16,
     key: Bytes,
@@ -62,14 +62,14 @@ impl CoordinatorEntry {
         Ok(())
     }
 
-    /// For an entry of `__consumer_offsets`.
+    /// Decodes a `__consumer_offsets` entry if it is an offset commit.
     pub(super) fn offset_commit(&self) -> Result<Option<(OffsetCommitKey, OffsetCommitValue)>> {
         (self.kind == OFFSET_COMMIT).then(|| Ok((decode_message(0, self.key.clone())?, decode_message(self.version, self.value.clone())?))).transpose()
     }
 }
 
-/// Returns the entries of each partition of the two topics, without what was written after `until_ms`
-/// and without the effect of tombstones after `tombstones_until_ms`.
+/// Reads each partition of `__consumer_offsets` and `__share_group_state`. Ignores records after
+/// `until_ms` and tombstones after `tombstones_until_ms`.
 pub(super) async fn read_entries(store: &Store, logs: &[RestoredPartition], until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Vec<CoordinatorEntry>>> {
     let parts = logs.iter().map(|log| read_partition_entries(store, log, until_ms, tombstones_until_ms).boxed()).collect();
     run_concurrently(16, parts).await
@@ -83,7 +83,8 @@ async fn read_partition_entries(store: &Store, log: &RestoredPartition, until_ms
             let limit_ms = if record.value.is_some() { until_ms } else { tombstones_until_ms };
             let Some(key) = record.key.filter(|_| record.timestamp <= limit_ms) else { return Ok(()) };
             let (kind, key) = split_i16_prefix(key)?;
-            // An update adds to the snapshot before it. Every other record replaces what its key had.
+            // A share update is a delta on the previous snapshot. Other records overwrite their
+            // key.
             let (kind, family) = match (log.topic.as_str(), kind) {
                 (CONSUMER_OFFSETS, LEGACY_OFFSET_COMMIT | OFFSET_COMMIT) => (OFFSET_COMMIT, OFFSET_COMMIT),
                 (CONSUMER_OFFSETS, SHARE_GROUP | SHARE_GROUP_PARTITIONS) => (kind, kind),
@@ -110,7 +111,7 @@ macro_rules! cut_state {
             $state.start_offset = start;
             $state.state_batches.retain(|batch| batch.first_offset < end && start < end);
             $state.state_batches.iter_mut().for_each(|batch| batch.last_offset = batch.last_offset.min(end - 1));
-            // The partition's leader counts them again when it loads the state.
+            // -1 makes the partition leader recompute the count when it loads the state.
             $state.delivery_complete_count = -1;
         }
         is_cut
@@ -121,13 +122,13 @@ struct GroupAdjuster<'a> {
     by_name: BTreeMap<(&'a str, i32), &'a RestoredPartition>,
     by_id: BTreeMap<(Uuid, i32), &'a RestoredPartition>,
     share_states: BTreeSet<(String, Uuid, i32)>,
-    /// The groups, with the partitions in which their offsets have moved.
+    /// For each group, the partitions whose offsets were adjusted.
     groups: BTreeMap<String, BTreeSet<String>>,
     now_ms: i64,
 }
 
 impl GroupAdjuster<'_> {
-    /// Returns whether the entry stays.
+    /// Adjusts a share state entry to the restored log. Returns false to drop it.
     fn adjust_share_state(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
         let key: ShareSnapshotKey = decode_message(0, entry.key.clone())?;
         let Some(partition) = self.by_id.get(&(key.topic_id, key.partition)) else { return Ok(false) };
@@ -141,10 +142,11 @@ impl GroupAdjuster<'_> {
         Ok(true)
     }
 
-    /// Returns whether the entry stays.
+    /// Adjusts a `__consumer_offsets` entry. Returns false to drop it.
     fn group(&mut self, entry: &mut CoordinatorEntry) -> Result<bool> {
         if entry.kind == SHARE_GROUP_PARTITIONS {
-            // The two topics are backed up at different times. The group initializes what it lacks.
+            // Group and share state are backed up separately. The group reinitializes missing
+            // state.
             let group = decode_message::<ShareGroupMetadataKey>(0, entry.key.clone())?.group_id;
             entry.change(|known: &mut ShareGroupStatePartitionMetadataValue| {
                 known.initialized_topics.retain_mut(|topic| {
@@ -158,14 +160,14 @@ impl GroupAdjuster<'_> {
         let Some(partition) = partition.filter(|it| old.topic_id.is_zero() || old.topic_id == it.topic_id) else { return Ok(false) };
         let offset = partition.translate_offset(old.offset);
         self.groups.entry(key.group).or_default().extend((offset != old.offset).then(|| partition.name().to_string()));
-        // The log may lack the old epoch. And without members an offset expires by its own age.
+        // Reset the epoch, which the log may lack, and the commit time, which drives expiry.
         entry.change(|new: &mut OffsetCommitValue| (new.offset, new.leader_epoch, new.commit_timestamp) = (offset, -1, self.now_ms))?;
         Ok(true)
     }
 }
 
-/// Replaces the content of `logs`, which are the partitions of the two topics. Returns the groups,
-/// each with the partitions in which its offset has moved.
+/// Rewrites the `__consumer_offsets` and `__share_group_state` partitions in `logs`. Returns each
+/// group with the partitions whose offsets were adjusted.
 pub(super) async fn adjust_group_state(
     store: &Store,
     logs: &mut [RestoredPartition],

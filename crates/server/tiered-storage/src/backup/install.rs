@@ -1,7 +1,7 @@
 //! Writes the directories of restored nodes.
 //!
-//! Invariant: each directory has the file [`IN_PROGRESS_MARKER`] from before its first change until all are
-//! durable. A node does not start on such a directory, and a restore clears no other.
+//! Invariant: each directory contains [`IN_PROGRESS_MARKER`] until all its changes are durable. A
+//! node does not start on a marked directory, and a restore clears only marked directories.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -30,9 +30,9 @@ pub const IN_PROGRESS_MARKER: &str = "restore-unfinished";
 
 /// A restored node's role in the metadata quorum.
 pub enum QuorumRole {
-    /// It fetches the metadata from the voters.
+    /// The node does not vote, and fetches the metadata from the voters.
     Observer,
-    /// It is in `controller.quorum.voters`.
+    /// The node is a static voter in `controller.quorum.voters`.
     Static,
     Dynamic(VoterSet),
 }
@@ -71,7 +71,7 @@ impl Node {
     fn close(&self, dirs: &LogDirs) -> Result<()> {
         dirs.checkpoint_high_watermarks();
         dirs.shutdown(BROKER_EPOCH);
-        // A shutdown reports no failure, but it leaves the epoch only if all is durable.
+        // Shutdown returns no errors, so check the broker epoch, which it writes only on success.
         if dirs.has_offline_directory() || self.open()?.previous_broker_epoch() != BROKER_EPOCH {
             return Err(backup_error(format!("the logs of node {} could not be synced; check its disks and run the restore again", self.id)));
         }
@@ -104,7 +104,7 @@ impl Node {
     }
 }
 
-/// Writes the directories of nodes, which the caller has claimed. `users` are added to the metadata.
+/// Restores the nodes' directories, which the caller has locked. Adds `users` to the metadata.
 ///
 /// A read-only copy does not own the bucket, so it may find newer backups, and updates `plan`.
 pub async fn restore(store: &Store, nodes: &[Node], plan: &mut RestorePlan, users: &[VersionedRecord], is_copy: bool) -> Result<()> {
@@ -126,7 +126,7 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut RestorePlan, user
     };
     let (image, time_ms, mut parts) = (plan.metadata.image()?, plan.metadata.time_ms, Vec::new());
     let mut partitions: Vec<_> = plan.partitions.iter_mut().collect();
-    // The backups of deleted topics go after their grace time.
+    // Skip topics deleted since, whose backups are removed after the grace period.
     partitions.retain(|it| present.as_ref().is_none_or(|present| present.topics.topic_by_id(it.topic_id).is_some()));
     // Read source offsets first, because a newer backup of them would be unusable.
     partitions.shared_sort_by_key(|it| !it.has_source_offsets);
@@ -145,24 +145,24 @@ pub async fn restore(store: &Store, nodes: &[Node], plan: &mut RestorePlan, user
 /// Appended to the cluster id in [`IN_PROGRESS_MARKER`] when only the markers remain to be removed.
 const COMPLETE_SUFFIX: &str = " whole";
 
-/// What a restore finds in its directories.
+/// The state of any earlier restore in the target directories.
 #[derive(Debug, PartialEq, Eq)]
 pub enum RestoreState {
     Nothing,
-    /// A restore as this cluster was interrupted.
+    /// A restore with this new cluster id was interrupted.
     Unfinished(String),
     /// The restore was complete, but interrupted while removing its marker files.
     Whole(String),
 }
 
-/// Lists a directory, except the marker file and the entries of a new file system.
+/// Lists a directory, ignoring the marker file and entries such as `lost+found`.
 fn list_data_entries(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut entries = if fs::exists(dir) { fs::list(dir).map_err(backup_error)? } else { Vec::new() };
     entries.retain(|entry| !entry.ends_with("lost+found") && !entry.ends_with(IN_PROGRESS_MARKER));
     Ok(entries)
 }
 
-/// Fails if a directory has anything that an unfinished restore has not put there.
+/// Detects an interrupted restore. Fails if a directory contains any other data.
 pub fn detect_restore_state(dirs: &[&PathBuf]) -> Result<RestoreState> {
     let (mut found, mut used) = (RestoreState::Nothing, Vec::<&PathBuf>::new());
     for dir in dirs {
@@ -209,7 +209,7 @@ impl RestoreLock {
         claim.write(cluster_id)?;
         for dir in dirs {
             fs::sync_dir(dir).map_err(backup_error)?;
-            // One directory of a node may lie in another.
+            // Do not delete a configured directory that is nested in this directory.
             for entry in list_data_entries(dir)?.iter().filter(|entry| !dirs.iter().any(|dir| dir.starts_with(entry))) {
                 if fs::is_dir(entry) { fs::remove_dir_all(entry) } else { fs::remove_file(entry) }.map_err(backup_error)?;
             }

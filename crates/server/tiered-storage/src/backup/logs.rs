@@ -1,10 +1,9 @@
-//! The backup of a compacted partition: an index, and the pieces of batches that it lists.
+//! The backup of a compacted partition: an index that lists *pieces* (objects with batches).
 //!
-//! It grows with the log, and is written again when the log has shrunk. It has only batches below
-//! the last stable offset, and no aborted ones, so every record in it is committed.
+//! The backup is incremental, and is rewritten when the log shrinks. It contains only committed
+//! records: no aborted batches, and nothing at or above the last stable offset.
 //!
-//! Each name has the writer's leader epoch. So a former leader neither hides nor deletes what its
-//! successor has written.
+//! Object names include the leader epoch, so a stale leader cannot hide or delete newer backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -24,7 +23,7 @@ const READ_BYTES: usize = 1 << 20;
 const TARGET_OBJECT_BYTES: usize = 4 << 20;
 /// A tail below this size is stored in the index, to avoid a tiny object per round.
 const MAX_INLINE_TAIL_BYTES: usize = 64 << 10;
-/// An index forgets a producer that has been silent for this long while others wrote.
+/// A producer is dropped from the index after being idle for this long while others wrote.
 const PRODUCER_EXPIRY_MS: i64 = 24 * 3_600_000;
 
 /// The latest state of a transactional producer in a partition.
@@ -33,9 +32,9 @@ pub(super) struct TxnProducerState {
     pub(super) id: i64,
     pub(super) epoch: i16,
     pub(super) last_timestamp: i64,
-    /// The first offset of a transaction that lacks its marker.
+    /// The first offset of the producer's open transaction.
     pub(super) open_since: Option<i64>,
-    /// How that transaction has ended, if the bucket says so.
+    /// The open transaction's outcome, if the bucket records it.
     pub(super) is_aborted: Option<bool>,
 }
 stored!(TxnProducerState: id, epoch, last_timestamp, open_since, is_aborted);
@@ -53,7 +52,7 @@ pub(super) struct BackupIndex {
     size_bytes: i64,
     pub(super) producers: Vec<TxnProducerState>,
     pieces: Vec<String>,
-    /// The batches after the last piece.
+    /// The latest batches, stored inline until they fill a separate object.
     tail: Bytes,
 }
 stored!(BackupIndex: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
@@ -88,7 +87,7 @@ impl BackupIndex {
         self.pieces.iter().find(|piece| names.binary_search(piece).is_err())
     }
 
-    /// Returns whether this index still lists all pieces of an earlier one.
+    /// Returns whether this index still references all data objects of `earlier`.
     pub(super) fn keeps_pieces_of(&self, earlier: &BackupIndex) -> bool {
         self.pieces.starts_with(&earlier.pieces)
     }
@@ -97,7 +96,7 @@ impl BackupIndex {
         self.pieces.len() + 1
     }
 
-    /// Returns the batches of a piece, or of the tail.
+    /// Returns the batches of data object `number`, or the inline tail.
     pub(super) async fn part(&self, store: &Store, number: usize) -> Result<Bytes> {
         match self.pieces.get(number) {
             Some(piece) => store.get(piece).await,
@@ -105,7 +104,7 @@ impl BackupIndex {
         }
     }
 
-    /// Reads all batches, and fails where a log would refuse them.
+    /// Reads all batches, and fails if a log would reject any of them.
     pub(super) async fn check(&self, store: &Store, topic_id: Uuid, partition: i32) -> Result<()> {
         let (folder, mut next_offset) = (folder(topic_id, partition), None);
         for number in 0..self.part_count() {
@@ -123,7 +122,7 @@ impl BackupIndex {
         }
     }
 
-    /// Returns the key of one of the last records. It takes at most one request.
+    /// Returns the key of a recent record, using at most one request.
     pub(super) async fn sample_key(&self, store: &Store) -> Result<Option<Bytes>> {
         for number in (0..self.part_count()).rev().take(2) {
             let part = self.part(store, number).await?;
@@ -154,7 +153,7 @@ impl BackupIndex {
         shares_nothing && self.size_bytes > 0 && self.log_start_offset < self.end_offset
     }
 
-    /// Returns whether the log continues this backup, and is not much smaller.
+    /// Returns whether this backup can be extended: the log matches it and has not shrunk much.
     fn fits(&self, log: &Log) -> bool {
         let shares_history =
             log.end_offset_for_epoch(self.last_epoch).is_some_and(|(epoch, end)| epoch == self.last_epoch && end >= self.end_offset);
@@ -167,7 +166,7 @@ struct IndexBuilder {
     tail: Vec<u8>,
     producers: BTreeMap<i64, TxnProducerState>,
     next_offset: i64,
-    /// Whether compaction has removed any of the records that were to be read.
+    /// Whether compaction removed any records from the range being backed up.
     has_gap: bool,
 }
 
@@ -214,8 +213,8 @@ impl IndexBuilder {
         let mut aborted = BTreeSet::new();
         if batches.iter().any(|batch| batch.header().is_transactional()) {
             aborted.extend(log.aborted_transactions(from, to).map_err(backup_error)?.iter().map(|it| (it.producer_id, it.first_offset)));
-            // The cleaner removes an aborted transaction from the index together with its records.
-            // If that has just happened, the caller comes back for the same offset.
+            // Reread to detect concurrent compaction, which drops an aborted transaction's index
+            // entry along with its records. The caller then retries at the same offset.
             if !read()?.starts_with(&bytes) {
                 return Ok(());
             }
@@ -245,7 +244,7 @@ impl IndexBuilder {
     }
 }
 
-/// `aborted` has the producers and first offsets of the transactions whose markers are still to come.
+/// `aborted` holds the (producer id, first offset) of aborted transactions that have not ended yet.
 fn is_aborted(header: &BatchHeader, aborted: &mut BTreeSet<(i64, i64)>) -> bool {
     let begun = (header.producer_id, i64::MIN)..=(header.producer_id, header.last_offset());
     let Some(&transaction) = aborted.range(begun).next().filter(|_| header.is_transactional()) else { return false };
@@ -267,8 +266,8 @@ fn filter_index_names(names: &[String]) -> Vec<String> {
     names.iter().filter(|name| name.rsplit('-').nth(1) == Some("index")).cloned().collect()
 }
 
-/// Brings the backup of a leader's log up to its last stable offset. `is_leader` says whether the
-/// broker still leads in `leader_epoch`.
+/// Backs up a leader's log to its last stable offset. `is_leader` checks whether the broker still
+/// leads in `leader_epoch`.
 pub async fn back_up(
     store: &Store,
     log: &Arc<Log>,
@@ -294,8 +293,8 @@ pub async fn back_up(
     }
     let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), store.is_encrypted());
     let is_usable = !previous_name.is_empty() && previous.is_encrypted == is_encrypted && previous.missing_piece(&names).is_none();
-    // Pieces do not expire as segments do, and nobody reads them before a restore. So they must not
-    // depend on a key that the operator is about to retire.
+    // Rewrite the backup after a key rotation. Unlike segments, its objects never expire, and a
+    // retired key would go unnoticed until a restore.
     let mut continues = is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
     let is_behind = end_offset < previous.end_offset.min(log.log_end_offset());
@@ -323,7 +322,7 @@ pub async fn back_up(
     store.delete(&names).await
 }
 
-/// Returns the partitions that a broker has backed up. An index with the number 0 is from a restore.
+/// Returns the partitions backed up by a broker. Index number 0, written by a restore, is ignored.
 pub async fn backed_up_partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>> {
     let indexes = filter_index_names(&store.list("logs/").await?);
     let named = indexes.iter().filter(|name| last_version_number(std::slice::from_ref(*name)) > 0).filter_map(|name| {
@@ -333,13 +332,13 @@ pub async fn backed_up_partitions(store: &Store) -> Result<BTreeSet<(Uuid, i32)>
     Ok(named.collect())
 }
 
-/// How the backup of a partition ends.
+/// Describes the end of a partition's backup.
 pub struct BackupEnd {
-    /// The address of its folder.
+    /// The URL of the backup's folder.
     pub folder: String,
     /// The offset after the last batch.
     pub offset: i64,
-    /// The highest leader epoch in which a broker has written to it.
+    /// The highest leader epoch that has written to the backup.
     pub writer_epoch: i32,
     last_batch: Option<BatchHeader>,
 }
@@ -360,11 +359,12 @@ impl BackupEnd {
         })
     }
 
-    /// Returns whether a log has another batch at the last offset. `batches` are the log's from there on.
+    /// Returns whether a log's `batches`, read from the backup's last offset, diverge from the
+    /// backup.
     pub fn differs_from(&self, batches: &[u8]) -> bool {
         let own = Batches::new(batches).map_while(|batch| batch.ok()).next().filter(|batch| batch.header().base_offset < self.offset);
         let (Some(own), Some(last)) = (own, &self.last_batch) else { return false };
-        // Compaction changes none of these, and the time only together with the count.
+        // Compaction preserves these fields. It changes the timestamp only if it removes records.
         let identity = |it: &BatchHeader| (it.base_offset, it.next_offset(), it.partition_leader_epoch, it.producer_id);
         let own = own.header();
         identity(own) != identity(last) || (own.record_count == last.record_count && own.max_timestamp != last.max_timestamp)

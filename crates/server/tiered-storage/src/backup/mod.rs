@@ -1,4 +1,4 @@
-//! Cluster backups in the tiered storage bucket, and restores from them and the segments.
+//! Backs up a cluster to the tiered storage bucket, and restores it from backups and segments.
 //!
 //! | Below `ottla/backup/` | Holds | Written by |
 //! |---|---|---|
@@ -9,9 +9,9 @@
 //! | `clusters/ID/plan` | The state with which a restored cluster begins | `ottla restore` |
 //! | `clusters/ID/plan-settled` | The same, once the old cluster can no longer change the bucket | `ottla restore` |
 //!
-//! Invariant: a new version gets a new key and is read back, and the version before it stays. So a
-//! write that fails or lies costs no backup. Invariant: a restored cluster has a new id, so it never
-//! writes below the id of the old one.
+//! Invariant: a new version gets a new key and is read back, and the version before it stays. A
+//! failed or silently corrupted write therefore loses no backup. Invariant: a restored cluster has
+//! a new id, so it never writes below the id of the old one.
 
 pub mod cluster;
 mod format;

@@ -1,5 +1,5 @@
-//! Names the producers whose last transactions a restore may bring back only in part, because each
-//! partition is uploaded at its own times.
+//! Finds transactions that a restore may recover only partially, as partitions upload
+//! independently.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +19,15 @@ pub struct PartialTxn {
     pub transactional_id: Option<String>,
     /// The partitions that end inside a committed transaction, with its first offset there.
     pub cut: Vec<(String, i64)>,
-    /// The same for a transaction whose outcome is unknown, and which the restore aborts.
+    /// The partitions that end inside a transaction with an unknown outcome, which the restore
+    /// aborts.
     pub undecided: Vec<(String, i64)>,
-    /// The partitions that end before the producer's last write to another one.
+    /// The partitions whose backup ends before the producer's last write to another partition.
     pub behind: Vec<String>,
 }
 stored!(PartialTxn: producer_id, transactional_id, cut, undecided, behind);
 
-/// By producer id: the transactional id, and the partitions that its transactions have had.
+/// Maps a producer id to its transactional id and the partitions in its transactions.
 type TxnsByProducer = BTreeMap<i64, (String, BTreeSet<(String, i32)>)>;
 
 async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProducer> {

@@ -25,7 +25,7 @@ const OFFSET_GAP_WARNING: &str = "readers wait there until they are moved past t
 /// How much of the bucket is read to plan a restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum ScanDepth {
-    /// Each piece of a backup, and the manifest and the sizes of each segment.
+    /// Read every backup object, and each segment's manifest and object sizes.
     All,
     /// Only the last few manifests, unless they leave the end offset uncertain.
     Least,
@@ -36,16 +36,16 @@ pub struct RestoredPartition {
     pub topic: String,
     pub topic_id: Uuid,
     pub partition: i32,
-    /// Higher than any epoch of the old cluster.
+    /// The initial leader epoch, which is higher than any epoch of the old cluster.
     pub leader_epoch: i32,
     pub log_start_offset: i64,
     /// The offset after the last restored record. Markers of open transactions may follow.
     pub end_offset: i64,
-    /// The number of offsets that the old cluster is known to have had and the bucket lacks.
+    /// The number of offsets that the old cluster is known to have written but not uploaded.
     pub lost_offsets: i64,
-    /// Whether it is known that no others are lost.
+    /// Whether `lost_offsets` is exact rather than a lower bound.
     pub is_loss_exact: bool,
-    /// The bucket has all that was written before this time.
+    /// All records written before this time are in the bucket.
     pub(super) complete_until_ms: i64,
     pub(super) producers: Vec<TxnProducerState>,
     /// The leader epochs and the producer snapshot of the last tiered segment.
@@ -53,7 +53,8 @@ pub struct RestoredPartition {
     pub(super) index: Option<BackupIndex>,
     /// Whether the topic is neither tiered nor compacted.
     pub is_only_local: bool,
-    /// Whether it has source connector offsets, whose corrections depend on this exact index.
+    /// Whether the partition holds source connector offsets, whose corrections need this exact
+    /// backup.
     pub(super) has_source_offsets: bool,
     /// The records that the restore adds, each as its timestamp, key and value.
     pub(super) corrections: Vec<(i64, (Bytes, Bytes))>,
@@ -70,7 +71,7 @@ pub(super) struct PartitionSpec {
     pub(super) topic_id: Uuid,
     pub(super) leader_epoch: i32,
     pub(super) is_tiered: bool,
-    /// Whether its position in the backup is the last that it had.
+    /// Whether the partition's backed-up offsets are known to be final.
     pub(super) is_final: bool,
 }
 
@@ -123,7 +124,7 @@ async fn plan_partition(store: &Store, backup: &Backup, wanted: &PartitionSpec, 
             if wanted.is_final && known.is_some() { i64::MAX } else { restored.complete_until_ms.max(position_ms) };
     }
     if restored.end_offset <= restored.log_start_offset {
-        // An empty log goes on after the lost records, so that their offsets are not used again.
+        // An empty log starts after the lost records, so that their offsets are not reused.
         let end_offset = restored.log_start_offset.max(position.high_watermark);
         restored =
             RestoredPartition { log_start_offset: end_offset, end_offset, producers: Vec::new(), tiered: None, index: None, ..restored };
@@ -165,7 +166,7 @@ impl RestoredPartition {
         Ok(Some(new))
     }
 
-    /// Reads all that the restore of this partition would read.
+    /// Verifies that all objects needed to restore this partition are readable.
     pub(super) async fn check(&self, store: &Store) -> Result<()> {
         let Some(index) = &self.index else { return Ok(()) };
         match index.check(store, self.topic_id, self.partition).await {
@@ -177,7 +178,7 @@ impl RestoredPartition {
         }
     }
 
-    /// Counts offsets before the end as lost.
+    /// Records a range of lost offsets below the restored end offset.
     fn record_lost_offsets(&mut self, offsets: Range<i64>, effect: &str) {
         if !offsets.is_empty() {
             self.lost_offsets = self.lost_offsets.saturating_add(offsets.end.saturating_sub(offsets.start));
@@ -185,7 +186,7 @@ impl RestoredPartition {
         }
     }
 
-    /// Notes the segments whose manifests have outlasted their other objects.
+    /// Records the segments that have a manifest but are missing other objects.
     async fn confirm(&mut self, store: &Store, history: &History) -> Result<()> {
         let mut parts = Vec::new();
         for segment in &history.segments {
@@ -200,7 +201,7 @@ impl RestoredPartition {
         for (segment, flaw) in history.segments.iter().zip(flaws) {
             let offsets = history.offsets_of(segment);
             match flaw {
-                // It has expired meanwhile.
+                // The segment expired concurrently.
                 Some(flaw) if !listed.iter().any(|it| it.id == segment.id && it.is_whole) => return Err(flaw.into()),
                 Some(flaw) => self.record_lost_offsets(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {OFFSET_GAP_WARNING}")),
                 None => {}

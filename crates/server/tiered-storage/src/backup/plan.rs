@@ -1,8 +1,8 @@
-//! The state with which a restored cluster begins. The first node stores it in the bucket and the
-//! others read it there, so all replicas are equal whatever reaches the bucket in between.
+//! The restore plan: a restored cluster's initial state. The first node stores it in the bucket for
+//! the others, so all replicas are identical even if the bucket changes in between.
 //!
-//! It is the state of a cluster whose brokers have all stopped cleanly. So the controller can tell a
-//! broker that was formatted instead of restored; see [`awaits_restore`].
+//! The plan marks all brokers as cleanly shut down, which lets the controller detect a broker that
+//! was formatted instead of restored; see [`awaits_restore`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -37,10 +37,10 @@ use super::partial_txns::{self, PartialTxn};
 use super::unknown::{self, AddedTopic, UnknownTopic};
 use crate::marker;
 
-/// Where the metadata log begins. It is ahead of an empty log, so that a controller that was only
-/// formatted gets no vote of a restored one.
+/// The restored metadata log's first snapshot. It is ahead of an empty log, so restored controllers
+/// never vote for a freshly formatted controller.
 pub(super) const INITIAL_SNAPSHOT_ID: SnapshotId = SnapshotId { end_offset: 2, epoch: 1 };
-/// The epoch in which all brokers count as stopped.
+/// The broker epoch of the simulated clean shutdown of all restored brokers.
 pub(super) const BROKER_EPOCH: i64 = 1;
 /// The producer id bump of a restore. It exceeds any allocations since the last backup.
 const PRODUCER_ID_BUMP: i64 = 1 << 40;
@@ -55,7 +55,7 @@ pub struct RestorePlan {
     pub old_owner: Option<String>,
     pub brokers: Vec<i32>,
     pub keeps_expired: bool,
-    /// Its time is that of the old cluster's last backup.
+    /// The new cluster's metadata, with the timestamp of the old cluster's last backup.
     pub metadata: MetadataBackup,
     pub partitions: Vec<RestoredPartition>,
     /// The groups, each with the partitions whose committed offset was adjusted.
@@ -63,13 +63,13 @@ pub struct RestorePlan {
     pub torn: Vec<PartialTxn>,
     pub warnings: Vec<String>,
     pub(super) positions: BrokerOffsets,
-    /// Whether the old cluster's last backup is that of a clean stop of all its brokers.
+    /// Whether the last backup was taken at a clean shutdown of all the old brokers.
     pub has_stopped: bool,
     /// Topics in the bucket that the metadata lacks. They are not restored.
     pub unknown_topics: Vec<UnknownTopic>,
     pub added_topics: Vec<AddedTopic>,
     pub connectors: Vec<AffectedConnector>,
-    /// `None` if an earlier release has made the plan.
+    /// The retention that the new brokers need. `None` in plans from earlier releases.
     pub retention: Option<RequiredRetention>,
 }
 stored!(
@@ -81,7 +81,7 @@ stored!(
 pub struct RestoreRequest {
     /// The id of the new cluster.
     pub cluster_id: String,
-    /// `None` for the cluster that owns the bucket.
+    /// The id of the cluster to restore, or `None` for the bucket's owner.
     pub of_cluster: Option<String>,
     /// The new cluster's brokers, or `None` to keep those of the old cluster.
     pub brokers: Option<BTreeSet<i32>>,
@@ -103,17 +103,16 @@ fn final_plan_object_name(cluster_id: &str) -> String {
     format!("{}-settled", plan_object_name(cluster_id))
 }
 
-/// Returns the name under which the restore stores the first positions of a cluster.
+/// Returns the object name for a restored cluster's initial replica offsets.
 fn offsets_object_name(cluster_id: &str, version: i64) -> String {
     format!("{}{version}", cluster::positions_folder(cluster_id, NO_BROKER))
 }
 
-/// Returns whether a cluster has backed up its metadata by itself.
+/// Returns whether the cluster has run, as shown by a metadata backup of its own.
 pub(super) async fn has_cluster_run(store: &Store, cluster_id: &str) -> Result<bool> {
     Ok(last_version_number(&store.list(&cluster::metadata_folder(cluster_id)).await?) >= INITIAL_SNAPSHOT_ID.end_offset)
 }
 
-/// Returns the partitions of the topics that `is_wanted` accepts.
 pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn(&str) -> bool) -> Vec<PartitionSpec> {
     let mut wanted = Vec::new();
     for topic in image.topics.iter().filter(|topic| is_wanted(&topic.name)) {
@@ -130,7 +129,7 @@ pub(super) fn partitions_in(image: &MetadataImage, is_final: bool, is_wanted: fn
 }
 
 impl RestorePlan {
-    /// Returns the plan of a restore that has begun.
+    /// Loads the plan of an already started restore, if any.
     pub async fn load(store: &Store, cluster_id: &str) -> Result<Option<RestorePlan>> {
         store.newest(&store.list(&plan_object_name(cluster_id)).await?).await?.into_result(&mut Vec::new())
     }
@@ -153,7 +152,7 @@ impl RestorePlan {
             return Err(backup_error(format!("the backup has an invalid topic: {reason}")));
         }
         let (image, unknown_topics) = unknown::complete_image(store, &mut backup, image, &request.added_topics).await?;
-        // The coordinators' logs come last, because their pieces are read next and are often replaced.
+        // Plan coordinator topics last: their backups change often and are read right afterwards.
         let of_users = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic));
         let mut partitions = partition::plan_partitions(store, &backup, of_users, request.reading).await?;
         let connectors = sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
@@ -162,13 +161,13 @@ impl RestorePlan {
         let states: Vec<_> = internal.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
         let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
         let groups = groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
-        // The coordinators begin without transactions. So they refuse every old producer, and a
-        // transactional id gets a new producer id. Without their topic, old producers would hang.
+        // Restore `__transaction_state` empty, so old producers are rejected and transactional ids
+        // get new producer ids. If the topic were missing, old producers would hang.
         internal.extend(states.into_iter().map(|old| {
             let RestoredPartition { topic, topic_id, partition, leader_epoch, .. } = old;
             RestoredPartition { topic, topic_id, partition, leader_epoch, ..RestoredPartition::default() }
         }));
-        // These are other logs than before, so their backups must not mix with the old ones.
+        // Give the rewritten topics new ids, so that their backups stay separate from the old ones.
         let (mut random, mut new_ids) = (Random::from_entropy(), BTreeMap::new());
         for partition in &mut internal {
             partition.topic_id = *new_ids.entry(partition.topic_id).or_insert_with(|| Uuid::random(&mut random));
@@ -201,7 +200,7 @@ impl RestorePlan {
         Ok(plan)
     }
 
-    /// Turns the old cluster's metadata into that of the new one.
+    /// Converts the old cluster's image into the new cluster's metadata records.
     fn records(&mut self, mut image: MetadataImage, random: &mut Random) -> Result<Vec<VersionedRecord>> {
         let keeps_replicas = brokers_of(&image).iter().eq(&self.brokers);
         let old = std::mem::take(&mut image.cluster);
@@ -268,7 +267,7 @@ impl RestorePlan {
         run_concurrently(16, parts).await.map(drop)
     }
 
-    /// Reads all that the nodes would read for a plan that an earlier run has stored.
+    /// Verifies that all objects needed by a previously stored plan are readable.
     pub async fn check_backups(&self, store: &Store) -> Result<()> {
         run_concurrently(8, self.partitions.iter().map(|partition| partition.check(store).boxed()).collect()).await.map(drop)
     }
@@ -286,8 +285,8 @@ impl RestorePlan {
         Ok(())
     }
 
-    /// Gives the bucket to the new cluster, after which the old one neither uploads nor deletes. Until
-    /// then it may have gone on, so this returns the plan that all nodes restore.
+    /// Transfers the bucket to the new cluster, which stops the old cluster's uploads and deletes.
+    /// Returns the final plan, because the old cluster may have written since planning.
     pub async fn claim_bucket(self, store: &Store, now_ms: i64) -> Result<RestorePlan> {
         self.hand_over(store).await?;
         let id = self.cluster_id.clone();
@@ -304,8 +303,8 @@ impl RestorePlan {
         Ok(plan)
     }
 
-    /// A leader deletes only pieces that its last index lacks. So a backup that was under way when the
-    /// bucket was taken leaves those that this function finds.
+    /// Returns whether a planned backup was replaced. A leader deletes only objects that its
+    /// latest index omits, so an in-flight backup cannot delete the objects found here.
     async fn is_outdated(&self, store: &Store) -> Result<bool> {
         let mut parts = Vec::new();
         for it in &self.partitions {
@@ -338,7 +337,7 @@ impl RestorePlan {
         Ok(plan)
     }
 
-    /// Stores a backup of the new cluster that comes before all its own.
+    /// Stores an initial backup of the new cluster, which its own later backups supersede.
     async fn back_up(&self, store: &Store, version: i64) -> Result<()> {
         store.put_if_absent(&offsets_object_name(&self.cluster_id, version), &self.positions).await?;
         store.put_if_absent(&cluster::metadata_object_name(&self.cluster_id, version), &self.metadata).await.map(drop)
@@ -355,7 +354,7 @@ impl RestorePlan {
                 "cluster {owner} took ownership of the bucket after the restore as {id} began; retry with another --cluster-id"
             )));
         }
-        // The owner always has a backup, even if it is lost again before it starts.
+        // Back up first, so that the new cluster is restorable even if it is lost before it starts.
         self.back_up(store, 0).await?;
         Ok(marker::transfer_ownership(&store.storage, id).await?)
     }
@@ -367,7 +366,7 @@ async fn source_cluster_id(store: &Store, request: &RestoreRequest, owner: Optio
         return Err(backup_error(format!("no cluster owns {}; {}", store.storage.bucket(), cluster::missing_backup_advice(store).await?)));
     };
     let new = &request.cluster_id;
-    // Another node may just have stored the plan for `new`, and then that one counts.
+    // Another node may have just stored a plan for `new`, which then takes precedence.
     let has_plan = !store.list(&plan_object_name(new)).await?.is_empty();
     if !has_plan && (owner == Some(new) || has_cluster_run(store, new).await?) {
         return Err(backup_error(format!("the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'")));
@@ -386,8 +385,8 @@ pub fn is_restored(image: &MetadataImage) -> bool {
     image.producer_ids.next_producer_id >= Some(PRODUCER_ID_BUMP)
 }
 
-/// Returns whether a broker that registers is not as the restore has left it, while a partition of its
-/// has no leader yet. It could be elected there, and the others would then drop their restored records.
+/// Returns whether a registering broker lacks its restored data while one of its partitions is
+/// still leaderless. If it were elected, the other replicas would truncate their restored records.
 pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epoch: i64) -> bool {
     let is_first = image.cluster.broker(broker_id).is_some_and(|broker| broker.epoch == BROKER_EPOCH && broker.incarnation_id.is_zero());
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
@@ -397,8 +396,8 @@ pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epo
         && partitions.any(|partition| !partition.has_leader() && partition.replicas.contains(&broker_id))
 }
 
-/// Fails if the bucket was taken for this cluster with encryption keys and `store` has none, so that a
-/// broker would upload plain text.
+/// Fails if this cluster was restored with encryption keys but `store` has none, because the broker
+/// would then upload plaintext.
 pub async fn check_encryption_keys(store: &Store, cluster_id: &str) -> Result<()> {
     if !store.is_encrypted() && store.is_sealed(&offsets_object_name(cluster_id, 0)).await? {
         return Err(backup_error(
@@ -409,7 +408,7 @@ pub async fn check_encryption_keys(store: &Store, cluster_id: &str) -> Result<()
     Ok(())
 }
 
-/// Returns a partition as it is after all its brokers have stopped cleanly.
+/// Returns a partition's state after a clean shutdown of all its brokers.
 fn stopped_partition(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> PartitionRegistration {
     let (isr, elr) = if has_elr { (Vec::new(), replicas.clone()) } else { (replicas.iter().copied().take(1).collect(), Vec::new()) };
     PartitionRegistration {
@@ -427,8 +426,8 @@ fn stopped_partition(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> Pa
     }
 }
 
-/// Returns the first positions of the new cluster. Each keeps the time up to which its log is complete,
-/// which only those of gone replicas can.
+/// Returns the new cluster's initial replica offsets. They are stored as removed replicas, because
+/// only those entries have a timestamp for how far each log is complete.
 fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> BrokerOffsets {
     let time_ms = backup.time_ms();
     let restored = partitions.iter().map(|it| {

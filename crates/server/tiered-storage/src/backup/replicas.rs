@@ -20,12 +20,13 @@ const OFFSET_FIXES_PER_BATCH: usize = 100;
 pub enum LiveCluster {
     /// The old cluster, which the restore copies.
     OldCluster,
-    /// The new cluster, which gets a late broker. A newer backup is a prefix of the leader's log.
+    /// The new cluster, when a broker is restored late. Newer backups are prefixes of the leader's
+    /// log.
     NewCluster,
 }
 
-/// Creates a log in each of `dirs`. `time_ms` is that of the markers, which must be equal on all
-/// replicas. If a later backup is used, `partition` says so afterwards. The caller makes the logs durable.
+/// Creates the partition's log in each of `dirs`, without syncing. `time_ms` is the timestamp for
+/// transaction markers, identical on all replicas. Updates `partition` if a newer backup is used.
 pub async fn create_logs(
     store: &Store,
     dirs: Vec<Arc<LogDirs>>,
@@ -96,7 +97,7 @@ fn create_empty_log(dirs: &LogDirs, partition: &RestoredPartition) -> Result<Arc
     Ok(log)
 }
 
-/// Appends batch by batch, because those of a compacted log may lie too far apart for one segment.
+/// Appends one batch at a time, because compacted offsets may span more than one segment allows.
 fn append(log: &Log, batches: &[u8]) -> Result<()> {
     for batch in Batches::new(batches) {
         let batch = batch.map_err(backup_error)?;
@@ -108,13 +109,13 @@ fn append(log: &Log, batches: &[u8]) -> Result<()> {
     Ok(())
 }
 
-/// Commits the log as the bucket has it.
+/// Sets the restored log's high watermark and log start offset.
 fn commit(log: &Log, partition: &RestoredPartition) -> Result<()> {
     if log.log_end_offset() != partition.end_offset {
         return Err(backup_error(format!("the restored log ends at offset {}, expected {}", log.log_end_offset(), partition.end_offset)));
     }
     log.update_high_watermark(log.log_end_offset());
-    // The first batch may begin before the log does.
+    // The first batch may begin before the log start offset.
     log.maybe_increment_log_start_offset(partition.log_start_offset).map(drop).map_err(backup_error)
 }
 

@@ -1,8 +1,8 @@
-//! The broker configs that decide what is deleted, and how a restored cluster gets them.
+//! Backs up and restores the broker configs that control data retention.
 //!
-//! The metadata has only dynamic configs, so each broker stores the values of its own properties with its
-//! positions. Invariant: no restored broker deletes what any old broker would have kept, because each may
-//! come to lead any partition.
+//! The metadata has only dynamic configs, so each broker backs up its static values with its
+//! replica offsets. Invariant: every restored broker retains at least as much as every old broker
+//! did, because it may become the leader of any partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,9 +28,9 @@ const YEAR_MS: &str = "31536000000";
 
 #[derive(Clone, Copy, PartialEq)]
 enum SettingKind {
-    /// A higher value keeps more, and a negative one everything.
+    /// A retention limit. Higher values retain more, and negative means unlimited.
     Limit,
-    /// A limit that removes only records which the bucket has.
+    /// A local retention limit, which deletes only uploaded records.
     LocalLimit,
     /// A list of cleanup policies.
     Policy,
@@ -42,7 +42,7 @@ enum SettingKind {
 struct RetentionSetting {
     name: &'static str,
     kind: SettingKind,
-    /// The value that keeps the most.
+    /// The value that retains the most data.
     safest: &'static str,
 }
 
@@ -53,7 +53,7 @@ const SETTINGS: [RetentionSetting; 11] = [
     RetentionSetting { name: "log.local.retention.bytes", kind: SettingKind::LocalLimit, safest: "-2" },
     RetentionSetting { name: CLEANUP_POLICY, kind: SettingKind::Policy, safest: "" },
     RetentionSetting { name: COMPACTION_LAG, kind: SettingKind::Limit, safest: "9223372036854775807" },
-    // The cleaner writes this deadline into batches, so an endless one could not be undone.
+    // Not unlimited, because the cleaner writes the delete horizon into batches permanently.
     RetentionSetting { name: "log.cleaner.delete.retention.ms", kind: SettingKind::Limit, safest: YEAR_MS },
     RetentionSetting { name: "log.cleaner.enable", kind: SettingKind::Choice, safest: "false" },
     // With `CreateTime`, a record with an old timestamp expires at once.
@@ -63,7 +63,7 @@ const SETTINGS: [RetentionSetting; 11] = [
 ];
 
 impl RetentionSetting {
-    /// Returns the value of a broker with these properties and no dynamic configs.
+    /// Returns the setting's value under these static properties.
     fn static_value(self, properties: &Properties) -> String {
         let value = |name: &str| {
             let definition = config::broker().get(name)?;
@@ -108,7 +108,7 @@ impl RetentionSetting {
     }
 }
 
-/// Returns what a broker with these properties stores in its backup.
+/// Returns the static retention configs to include in a broker's backup.
 pub fn configs_to_back_up(properties: &Properties) -> Configs {
     SETTINGS.iter().map(|setting| (setting.name.to_owned(), setting.static_value(properties))).collect()
 }
@@ -117,10 +117,11 @@ fn find_value<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
     configs.iter().find(|(other, _)| other == name).map(|(_, value)| value.as_str())
 }
 
-/// What a restore needs from the properties of the new brokers.
+/// The retention settings that the new brokers' properties must satisfy.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RequiredRetention {
-    /// Whether the user has given the properties, so that the restore checks them and overrides none.
+    /// Whether the user supplied properties, which the restore then validates instead of
+    /// overriding.
     pub(super) has_properties: bool,
     /// The old values of the configs that the restored metadata does not set for every broker.
     pub(super) required: Configs,
@@ -128,8 +129,7 @@ pub struct RequiredRetention {
 stored!(RequiredRetention: has_properties, required);
 
 impl RequiredRetention {
-    /// Returns a `NAME=VALUE` for each config by which a broker with these properties would delete more
-    /// than the old cluster.
+    /// Returns the required `NAME=VALUE` for each property that retains less than the old cluster.
     pub fn unmet_settings(&self, properties: &Properties) -> Vec<String> {
         let missing = SETTINGS.iter().filter_map(|setting| {
             let old = find_value(&self.required, setting.name)?;
@@ -176,8 +176,7 @@ pub(super) fn restore_configs(
             continue;
         }
         let (default, pair) = (setting.static_value(&Properties::new()), (name.to_owned(), old.clone()));
-        // A lower limit is left out, because it would expire an old backup's records before the user
-        // can react.
+        // Do not restore a limit below the default, which could expire old records immediately.
         let is_needed = setting.deletes_more(&default, &old) || (matches!(setting.kind, SettingKind::Policy | SettingKind::LocalLimit) && old != default);
         if is_protection || (is_needed && !has_properties && setting.is_dynamic()) {
             records.push(config_record(&ConfigResource::broker_default(), name, &old));
@@ -196,10 +195,10 @@ pub(super) fn restore_configs(
 
 /// Returns the value that was in effect on an old broker, if the backup has it.
 fn old_value(setting: RetentionSetting, backup: &Backup, image: &MetadataImage, broker_id: i32) -> Option<String> {
-    // A restored cluster that has not run has only what its restore has stored.
+    // A restored cluster that never ran has only the configs saved by its restore.
     let has_run = backup.configs.keys().any(|id| *id != NO_BROKER);
     let stored = || find_value(backup.configs.get(&if has_run { broker_id } else { NO_BROKER })?, setting.name).map(str::to_owned);
-    // In the backup of an earlier release, each deleted topic shows how long it was to be kept.
+    // Older backups lack the config, but a deleted topic's grace period reveals its value.
     let of_deleted = || {
         let periods = backup.metadata.deleted.iter().map(|topic| topic.kept_until_ms.saturating_sub(topic.deleted_ms).max(0));
         periods.max().filter(|_| setting.name == DELETED_TOPIC_RETENTION).map(|ms| ms.to_string())
@@ -207,8 +206,8 @@ fn old_value(setting: RetentionSetting, backup: &Backup, image: &MetadataImage, 
     setting.dynamic_value(image, broker_id).map(|(_, value)| value).or_else(stored).or_else(of_deleted)
 }
 
-/// Returns the broker configs on which records in the bucket depend, because their topic has no value of
-/// its own. Each has the value that protects them, or `None` for its safest one.
+/// Returns the broker configs that restored topics inherit and that could delete their records,
+/// each with the value that prevents this (`None` for the safest value).
 fn protective_configs(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPartition]) -> BTreeMap<&'static str, Option<&'static str>> {
     let with_records = partitions.iter().filter(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
     let with_records: BTreeSet<(&str, bool)> = with_records.map(|it| (it.topic.as_str(), it.index.is_some())).collect_set();
@@ -224,7 +223,7 @@ fn protective_configs(backup: &Backup, image: &MetadataImage, partitions: &[Rest
             (may_expire && inherits("retention.ms"), RETENTION_MS, None),
             (may_expire && inherits("retention.bytes"), RETENTION_BYTES, None),
             (is_compacted && inherits("min.compaction.lag.ms"), COMPACTION_LAG, None),
-            // Only compacted topics are backed up, so it must stay one.
+            // The topic must stay compacted, because only compacted topics are backed up.
             (is_compacted && inherits("cleanup.policy"), CLEANUP_POLICY, Some("compact")),
         ];
         needed.extend(cases.into_iter().filter(|(applies, ..)| *applies).map(|(_, name, value)| (name, value)));
@@ -232,15 +231,15 @@ fn protective_configs(backup: &Backup, image: &MetadataImage, partitions: &[Rest
     needed
 }
 
-/// What the user must know about the restored configs.
+/// The restored configs to report to the user.
 #[derive(Default)]
 struct RetentionNotices {
     unknown_brokers: BTreeSet<i32>,
-    /// Dynamic defaults that stand in for unknown values.
+    /// Safe dynamic defaults that were set because the old values are unknown.
     protected: Configs,
     /// Dynamic defaults with the old values.
     restored: Configs,
-    /// Old values that cannot be dynamic.
+    /// Old values that cannot be set as dynamic configs.
     overrides: Configs,
     left_out: Configs,
     raised: Vec<String>,

@@ -1,5 +1,5 @@
-//! Keeps source connectors from skipping what their output has lost. Their offsets are in a compacted
-//! topic, whose backup is usually newer than the last upload of the topics that they write.
+//! Rewinds source connector offsets, so that connectors resend the records that a restore lost. The
+//! offsets topic's backup is usually newer than the last upload of the output topics.
 //!
 //! A worker stores an offset only after the records before it are acknowledged. So an offset is
 //! safe if it is older than the time up to which the connector's topics are complete, and the
@@ -27,7 +27,7 @@ const PLACEHOLDER_PREFIX: &str = "ottla restore has held this offset back, becau
 pub struct AffectedConnector {
     pub name: String,
     pub offsets_topic: String,
-    /// Those of its topics that may lack records.
+    /// The connector's output topics that may be missing records.
     pub topics: Vec<String>,
     pub offsets: Vec<SourceOffset>,
 }
@@ -38,12 +38,12 @@ stored!(AffectedConnector: name, offsets_topic, topics, offsets);
 pub struct SourceOffset {
     pub partition: String,
     pub last: String,
-    /// `None` if the offset is held back.
+    /// The restored offset, or `None` if it was replaced with a placeholder.
     pub restored: Option<String>,
 }
 stored!(SourceOffset: partition, last, restored);
 
-/// Returns the connector and the source partition of an offset's key. Old workers wrapped it.
+/// Parses an offset key into (connector, source partition). Accepts old workers' wrapped keys.
 fn parse_key(key: &[u8]) -> Option<(String, Value)> {
     let key: Value = serde_json::from_slice(key).ok()?;
     match key.get("payload").unwrap_or(&key).as_array()?.as_slice() {
@@ -61,14 +61,14 @@ fn parse_placeholder(value: &[u8]) -> Option<String> {
     serde_json::from_slice::<String>(value).ok()?.strip_prefix(PLACEHOLDER_PREFIX).map(str::to_owned)
 }
 
-/// What is known of the topics that the connectors write.
+/// The connectors' output topics, and how complete their restored data is.
 #[derive(Default)]
 struct OutputTopics {
-    /// By topic: for each partition the time up to which it is complete.
+    /// For each topic and partition, the time up to which its restored data is complete.
     complete_until_ms: BTreeMap<String, Vec<i64>>,
-    /// By connector: the topics in its status, and the time up to which that list is complete.
+    /// Each connector's active topics (from the status topic), and the time of that list.
     tracked: BTreeMap<String, (BTreeSet<String>, i64)>,
-    /// Whether a topic is left out whose name is not known.
+    /// Whether the restore omits a topic whose name is unknown.
     lacks_a_name: bool,
 }
 
@@ -92,14 +92,14 @@ impl OutputTopics {
         Ok(())
     }
 
-    /// Returns the topics that a source partition may feed, each with the time up to which it has all
-    /// that came from there. Without a list in the status, that is every topic.
+    /// Returns a source partition's possible output topics, each with the time up to which it is
+    /// complete. Returns all topics if the connector's active topics are not tracked.
     fn of(&self, connector: &str, partition: &Value) -> Vec<(&str, i64)> {
         let (mut topics, listed_ms): (Vec<&String>, i64) = match self.tracked.get(connector) {
             Some((topics, listed_ms)) if !topics.is_empty() => (topics.iter().collect(), *listed_ms),
             _ => (self.complete_until_ms.keys().collect(), i64::MAX),
         };
-        // MirrorMaker keeps a partition's number, and at most puts something before the topic's name.
+        // MirrorMaker preserves partition numbers, and only adds a prefix to topic names.
         let mut only = None;
         if has_only_fields(partition, &["cluster", "topic", "partition"])
             && let Some(source) = partition["topic"].as_str()
@@ -129,14 +129,14 @@ struct KeyVersions {
     until_ms: i64,
     last_ms: i64,
     last: Option<Bytes>,
-    /// The last offset that the output covers, unless a reset has followed it.
+    /// The latest source offset whose records were all restored, unless it was later reset.
     covered: Option<(i64, Bytes)>,
 }
 
-/// By key: its versions in each partition that has it.
+/// For each key, its versions in every partition that contains it.
 type VersionsByKey = BTreeMap<Bytes, Vec<(usize, KeyVersions)>>;
 
-/// Returns the keys of a topic, or `None` if it is not Connect's.
+/// Reads a Connect offsets topic by key. Returns `None` if it is some other topic.
 async fn read_offsets(store: &Store, topic: &[RestoredPartition], outputs: &OutputTopics) -> Result<Option<VersionsByKey>> {
     let (mut keys, mut has_other_keys) = (VersionsByKey::new(), false);
     for (at, restored) in topic.iter().enumerate() {
@@ -170,22 +170,21 @@ fn has_offsets_topic_name(topic: &[RestoredPartition]) -> bool {
     topic[0].topic.to_ascii_lowercase().contains("offset")
 }
 
-/// Adds the corrections to a topic of offsets, and returns the connectors that they concern.
+/// Adds correction records to a Connect offsets topic, and returns the affected connectors.
 async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], outputs: &OutputTopics) -> Result<Vec<AffectedConnector>> {
     let Some(keys) = read_offsets(store, topic, outputs).await? else { return Ok(Vec::new()) };
     topic.iter_mut().for_each(|partition| partition.has_source_offsets = true);
     let mut connectors: BTreeMap<&String, (BTreeSet<&str>, Vec<SourceOffset>)> = BTreeMap::new();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     for (key, places) in &keys {
-        // A key moves when its topic gets more partitions.
+        // Use the newest version, because adding partitions moves a key to another partition.
         let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else { continue };
         let KeyVersions { connector, partition, last: Some(last), .. } = versions else { continue };
         // MirrorMaker's heartbeats and checkpoints never read their offsets.
         if has_only_fields(partition, &["sourceClusterAlias", "targetClusterAlias"]) || has_only_fields(partition, &["group", "topic", "partition"]) {
             continue;
         }
-        // A correction has the time of the offset that it stands for, so that a second restore prefers
-        // it to those in between.
+        // A correction keeps the original offset's timestamp, so a second restore selects it again.
         let (last, restored, correction) = match (parse_placeholder(last), &versions.covered) {
             (Some(held), _) => (held, None, None),
             (None, Some((_, covered))) if covered == last => continue,
@@ -211,7 +210,7 @@ async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], 
     Ok(described.collect())
 }
 
-/// Returns one of a topic's keys, which shows what the topic is for.
+/// Returns a sample record key, used to identify Connect's internal topics.
 async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes> {
     for index in topic.iter().filter_map(|partition| partition.index.as_ref()) {
         if let Some(key) = index.sample_key(store).await? {
@@ -221,7 +220,7 @@ async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes>
     Ok(Bytes::new())
 }
 
-/// Corrects the offsets of sources among `partitions`, which are sorted by topic.
+/// Rewinds the source connector offsets in `partitions`, which must be sorted by topic.
 pub(super) async fn rewind_source_offsets(store: &Store, partitions: &mut [RestoredPartition], unknown: &[UnknownTopic]) -> Result<Vec<AffectedConnector>> {
     let mut topics: Vec<&mut [RestoredPartition]> = partitions.chunk_by_mut(|a, b| a.topic_id == b.topic_id).collect();
     let keys = run_concurrently(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
@@ -237,7 +236,7 @@ pub(super) async fn rewind_source_offsets(store: &Store, partitions: &mut [Resto
     }
     outputs.complete_until_ms.extend(unknown.iter().filter_map(|topic| Some((topic.name.clone()?, vec![0]))));
     let mut connectors = Vec::new();
-    // Without any worker's status, only the name can show that a topic is Connect's.
+    // Without Connect status records, an offsets topic is recognized only by its name.
     for topic in of_offsets.into_iter().filter(|topic| !outputs.tracked.is_empty() || has_offsets_topic_name(topic)) {
         connectors.extend(add_offset_corrections(store, topic, &outputs).await?);
     }

@@ -1,4 +1,4 @@
-//! Reads and writes the objects of backups, checked and, if the segments are, encrypted.
+//! Reads and writes backup objects. They have checksums, and are encrypted if segments are.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -19,7 +19,7 @@ pub(super) const MAX_READ_RETRIES: usize = 20;
 pub enum BackupError {
     #[error(transparent)]
     Remote(#[from] RemoteError),
-    /// An object was named by a listing or an index, and is not there.
+    /// An object referenced by a listing or an index no longer exists.
     #[error("{0}")]
     Gone(String),
     #[error("{0}")]
@@ -44,13 +44,12 @@ pub(super) fn backup_error(reason: impl Display) -> BackupError {
     BackupError::Failed(reason.to_string())
 }
 
-/// Runs work that uses the disk or much CPU time.
 pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(backup_error)?
 }
 
-/// Repeats a read during which an object has gone, because a running cluster replaces its backups and
-/// lets segments expire. An object that is missed twice is lost.
+/// Retries a read if an object disappears, because a running cluster replaces backups and expires
+/// segments. Fails if the same object is missing twice.
 pub(super) async fn retry_if_replaced<T, F: Future<Output = Result<T>>>(mut read: impl FnMut() -> F) -> Result<T> {
     let mut missed = BTreeSet::new();
     loop {
@@ -72,10 +71,10 @@ pub(super) async fn run_concurrently<T>(width: usize, parts: Vec<BoxFuture<'_, R
     }
 }
 
-/// The newest version of an object that is not damaged.
+/// The newest intact version of an object.
 pub(super) struct NewestVersion<T> {
     pub(super) sound: Option<(String, T)>,
-    /// What is wrong with the newer ones.
+    /// The errors of the newer, corrupt versions.
     damage: Vec<String>,
 }
 
@@ -159,14 +158,14 @@ impl Store {
         }
     }
 
-    /// Returns whether this store encrypts with another key than an object has.
+    /// Returns whether the object is not encrypted with this store's active key.
     pub(super) async fn uses_old_encryption_key(&self, name: &str) -> Result<bool> {
         let Some(keys) = self.storage.keys() else { return Ok(false) };
         let bytes = self.storage.bucket().get(&self.key(name), MAX_OBJECT_BYTES).await?;
         Ok(!format::unframe(name, &bytes).is_ok_and(|(_, body)| keys.uses_active_key(&body)))
     }
 
-    /// `versions` are sorted, the oldest first.
+    /// Reads the newest intact version. `versions` must be sorted oldest first.
     pub(super) async fn newest<T: BackupCodec>(&self, versions: &[String]) -> Result<NewestVersion<T>> {
         let mut damage = Vec::new();
         for name in versions.iter().rev() {
@@ -195,7 +194,7 @@ impl Store {
         format::unframe(name, &stored).map(drop).map_err(|_| self.damaged(name, "the object read back differs from what was written"))
     }
 
-    /// Writes an object unless it exists, and returns what it holds then.
+    /// Writes an object unless it exists, and returns the stored value.
     pub(super) async fn put_if_absent<T: BackupCodec>(&self, name: &str, value: &T) -> Result<T> {
         self.storage.bucket().try_put(&self.key(name), self.encode_object(name, value).await?, Condition::Absent).await?;
         self.get(name).await
@@ -209,12 +208,12 @@ impl Store {
     }
 }
 
-/// Returns the number with which the name of the last version ends, or -1.
+/// Returns the numeric suffix of the last version's name, or -1 if there is none.
 pub(super) fn last_version_number(versions: &[String]) -> i64 {
     versions.iter().rev().find_map(|name| name.rsplit(['/', '-']).next()?.parse().ok()).unwrap_or(-1)
 }
 
-/// Returns the number of a new version. The time keeps it above one that the listing has missed.
+/// Returns the next version number. It is time-based, to exceed versions that a listing missed.
 pub(super) fn next_version_number(versions: &[String], now_ms: i64) -> i64 {
     last_version_number(versions).saturating_add(1).max(now_ms)
 }

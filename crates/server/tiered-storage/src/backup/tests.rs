@@ -69,7 +69,7 @@ impl Leader {
         self.log.update_high_watermark(self.log.log_end_offset());
     }
 
-    /// Two such records make a piece.
+    /// Appends a record that is large enough for two to fill a backup object.
     fn write(&self, mut batch: BatchBuilder) {
         batch.append(1, Some(b"key"), Some(&[0; 40_000]), &[]).expect("a record");
         self.append(batch);
@@ -136,7 +136,7 @@ async fn a_backup_excludes_aborted_and_open_transactions() {
 
 #[tokio::test]
 async fn a_backup_follows_a_new_leader_whose_log_is_compacted_or_differs() {
-    // In the first log, a tombstone at offset 2 has removed offset 0 and has gone itself.
+    // In the first log, compaction removed offset 0 and then its tombstone at offset 2.
     for records in [[(1, 0), (3, 1), (4, 1)], [(0, 0), (1, 1), (2, 1)]] {
         let memory = Memory::new();
         let (old, new) = (Leader::with_store(&memory), Leader::with_store(&memory));

@@ -1,4 +1,4 @@
-//! Brings a deleted topic back into a running cluster.
+//! Restores a deleted topic into a running cluster.
 //!
 //! First each future leader builds its logs ([`PrepareLogsRequest`]). Then the controller creates the topic
 //! under its old id, with only those replicas in sync ([`CommitRestoreRequest`]). So clients never see it empty,
@@ -24,11 +24,11 @@ const RESTORE_TAG: u32 = 10_010;
 /// Offsets deleted within this time before a topic's deletion count as deleted with it.
 const OFFSET_DELETION_WINDOW_MS: i64 = 5 * 60_000;
 
-/// What the bucket has of a deleted topic.
+/// The restore plan for a deleted topic, built from the bucket.
 pub struct TopicPlan {
     pub partitions: Vec<RestoredPartition>,
     pub torn: Vec<PartialTxn>,
-    /// By group and partition.
+    /// The committed offsets, by group and partition.
     pub offsets: BTreeMap<String, BTreeMap<TopicPartition, GroupOffset>>,
 }
 
@@ -38,13 +38,13 @@ pub struct GroupOffset {
     pub has_moved: bool,
 }
 
-/// Returns how many partitions a deleted topic had. The last may have come after the metadata's backup.
+/// Returns a deleted topic's partition count, including any added after the metadata backup.
 pub async fn partition_count(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<i32> {
     let traces = unknown::find_unknown_topics(store, backup, &|id, partition, _| id != topic.id || partition < topic.partitions).await?;
     Ok(traces.get(&topic.id).map_or(topic.partitions, |trace| trace.partitions))
 }
 
-/// Finds out where these partitions of a deleted topic start and end.
+/// Determines the start and end offsets of these partitions of a deleted topic.
 pub async fn plan_deleted_partitions(
     store: &Store,
     backup: &Backup,
@@ -99,7 +99,7 @@ pub struct PrepareLogsRequest {
 }
 stored!(PrepareLogsRequest: topic_id, leader_epoch, partitions);
 
-/// The answer to [`PrepareLogsRequest`]. It is empty while the broker works.
+/// The response to [`PrepareLogsRequest`]. It is empty while the logs are being built.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PrepareLogsResponse {
     /// The broker's epoch, once its logs are ready.
@@ -138,7 +138,7 @@ impl PrepareLogsResponse {
     }
 }
 
-/// Asks the controller to create a topic whose leaders have its logs.
+/// Asks the controller to recreate a topic after its leaders have restored the logs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitRestoreRequest {
     pub topic_id: Uuid,
@@ -148,8 +148,8 @@ pub struct CommitRestoreRequest {
 }
 
 impl CommitRestoreRequest {
-    /// It travels as this config of CreateTopics, which a controller that does not know it refuses.
-    /// A tagged field would be ignored, and the topic created empty.
+    /// The CreateTopics config that carries this request. A controller without restore support
+    /// rejects the config, whereas it would ignore a tagged field and create an empty topic.
     pub const CONFIG: &'static str = "ottla.restore";
 
     pub fn to_text(&self) -> String {

@@ -1,7 +1,7 @@
-//! Finds the topics and partitions that the bucket has and the backup of the metadata lacks.
+//! Finds topics and partitions that are in the bucket but not in the metadata backup.
 //!
-//! More partitions of a known topic come back, because its configs and ACLs are known. A whole topic
-//! comes back only if the user asks: it has neither, and the cluster may have deleted it long ago.
+//! Extra partitions of a known topic are always restored. An unknown topic is restored only on
+//! request, because its configs and ACLs are unknown and it may have been deleted long ago.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const TIERED_TOPIC_CONFIGS: [(&str, &str); 4] =
     [("remote.storage.enable", "true"), ("cleanup.policy", "delete"), ("retention.ms", "-1"), ("retention.bytes", "-1")];
 const COMPACTED_TOPIC_CONFIGS: [(&str, &str); 2] = [("remote.storage.enable", "false"), ("cleanup.policy", "compact")];
 
-/// A topic that the metadata lacks, or whose segments it does not expect.
+/// A topic in the bucket that is missing from the metadata, or has unexpected segments.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct UnknownTopic {
     pub id: Uuid,
@@ -52,7 +52,7 @@ impl UnknownTopic {
     }
 }
 
-/// An unknown topic that the user wants back.
+/// An unknown topic that the user asked to restore.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AddedTopic {
     pub id: Uuid,
@@ -69,8 +69,8 @@ fn record_unknown_partition(traces: &mut BTreeMap<Uuid, UnknownTopic>, id: Uuid,
     Ok(trace)
 }
 
-/// Returns what the bucket shows of the partitions that `is_known` rejects. Its last argument says
-/// whether the trace is a segment.
+/// Finds the partitions in the bucket for which `is_known` returns false. The predicate's last
+/// argument is true if the partition was found through a tiered segment.
 pub(super) async fn find_unknown_topics(
     store: &Store,
     backup: &Backup,
@@ -96,7 +96,7 @@ pub(super) async fn find_unknown_topics(
     Ok(traces)
 }
 
-/// Returns the coordinators' topics of the other clusters in the bucket, which each restore leaves behind.
+/// Returns the ids of other clusters' coordinator topics, left in the bucket by earlier restores.
 async fn other_clusters_internal_topics(store: &Store, cluster_id: &str) -> Result<BTreeSet<Uuid>> {
     let mut ids = BTreeSet::new();
     for other in cluster::cluster_ids(store).await?.iter().filter(|other| *other != cluster_id) {
@@ -108,8 +108,8 @@ async fn other_clusters_internal_topics(store: &Store, cluster_id: &str) -> Resu
     Ok(ids)
 }
 
-/// Returns `image` with the partitions that it lacks and with the `added` topics, and the topics that
-/// stay unknown. The backup gets a warning for each change.
+/// Adds the missing partitions and the `added` topics to `image`, with a warning for each. Returns
+/// the new image and the remaining unknown topics.
 pub(super) async fn complete_image(
     store: &Store,
     backup: &mut Backup,
@@ -124,7 +124,7 @@ pub(super) async fn complete_image(
         None => skipped.contains(&id),
     };
     let traces = find_unknown_topics(store, backup, &is_known).await?;
-    // A broker that is long gone still names the topics of its time.
+    // Ignore offsets from long-removed brokers, which may list topics that were deleted since.
     let recent = backup.positions.values().filter(|(time_ms, _)| *time_ms >= backup.metadata.time_ms);
     let recent: BTreeSet<Uuid> = recent.map(|(_, position)| position.topic_id).collect_set();
     let (mut records, mut unknown) = (Vec::new(), Vec::new());
@@ -157,7 +157,7 @@ pub(super) async fn complete_image(
                 let records = records_to_add_topic(delta.next(), &unknown.remove(at), wanted, &brokers, &mut backup.warnings)?;
                 replay(&mut delta, &records)?;
             }
-            // A running cluster has backed it up meanwhile.
+            // A running cluster has since added the topic to its metadata backup.
             None if delta.next().topics.topic_by_id(wanted.id).is_some() => {}
             None => return Err(backup_error(format!("the bucket has no unknown topic with the id {}; a dry run lists them", wanted.id))),
         }
@@ -169,14 +169,13 @@ fn replay(delta: &mut MetadataDelta, records: &[MetadataRecord]) -> Result<()> {
     records.iter().try_for_each(|record| delta.replay(record).map_err(backup_error))
 }
 
-/// Only its replicas count, because a plan gives each partition a new state.
+/// Builds a partition record with only its replicas. The restore plan sets the other fields.
 fn partition_record(topic_id: Uuid, partition_id: i32, replicas: Vec<i32>) -> MetadataRecord {
     let record =
         PartitionRecord { topic_id, partition_id, replicas, leader: NO_LEADER, leader_epoch: 0, partition_epoch: 0, ..Default::default() };
     record.into()
 }
 
-/// Returns the records that make an unknown topic a part of `image`.
 fn records_to_add_topic(
     image: &MetadataImage,
     topic: &UnknownTopic,

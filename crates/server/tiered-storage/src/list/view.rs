@@ -1,5 +1,5 @@
-//! What a list of segments means for one replica: what it can read, drop, expire and delete.
-//! `docs/internals/steps/tiering.md` says where these rules differ from Kafka's `RemoteLogManager`.
+//! Decides which remote segments a replica can read, delete locally, expire and delete remotely.
+//! See `docs/internals/steps/tiering.md` for differences from Kafka's `RemoteLogManager`.
 
 use std::ops::Range;
 
@@ -28,11 +28,11 @@ pub struct ReplicaView<'a> {
 pub struct SegmentSpan {
     pub segment: SegmentMetadata,
     pub start_offset: i64,
-    /// Inclusive. It is below the segment's end if an unclean election has replaced the rest.
+    /// The inclusive end offset. It is below the segment's end if the rest has diverged.
     pub end_offset: i64,
 }
 
-/// `retention.ms` and `retention.bytes`. A negative one does not limit anything.
+/// `retention.ms` and `retention.bytes`. Negative means unlimited.
 #[derive(Clone, Copy, Debug)]
 pub struct Retention {
     pub ms: i64,
@@ -42,11 +42,11 @@ pub struct Retention {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RetentionResult {
     pub log_start_offset: i64,
-    /// When the oldest segment that stays will be too old.
+    /// When the oldest retained segment will expire.
     pub next_ms: Option<i64>,
 }
 
-/// A listed segment that the log does not need.
+/// A remote segment that the log no longer needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeletableSegment {
     pub id: Uuid,
@@ -55,7 +55,7 @@ pub struct DeletableSegment {
     pub state: SegmentState,
 }
 
-/// A segment, and those of its offsets that the replica's log has.
+/// A segment and its offset range that belongs to the replica's log.
 type SegmentSlice<'a> = (&'a SegmentEntry, Range<i64>);
 
 fn is_whole_segment((entry, offsets): &SegmentSlice<'_>) -> bool {
@@ -67,8 +67,8 @@ fn overlap(a: &Range<i64>, b: &Range<i64>) -> bool {
 }
 
 impl<'a> ReplicaView<'a> {
-    /// Two logs that have an offset in the same epoch are equal up to there. So a segment belongs to
-    /// this log up to the last such offset.
+    /// Returns the segment's offsets that belong to this log. Two logs are identical up to the last
+    /// offset that they have in the same leader epoch.
     fn shared_offsets(self, entry: &SegmentEntry) -> Option<Range<i64>> {
         let shared_end = |&(epoch, _): &(i32, i64)| {
             let (theirs, ours) = (entry.offsets_of(epoch)?, epoch_offset_range(self.epochs, epoch, self.log_end_offset)?);
@@ -78,7 +78,7 @@ impl<'a> ReplicaView<'a> {
         Some(entry.start_offset.max(self.log_start_offset)..end).filter(|offsets| !offsets.is_empty())
     }
 
-    /// Returns the part with this offset, or else the next one. It prefers whole segments.
+    /// Returns the slice that contains `offset`, or else the next slice. Prefers whole segments.
     fn part(self, offset: i64) -> Option<SegmentSlice<'a>> {
         let offset = offset.max(self.log_start_offset);
         let rank = |part: &SegmentSlice<'_>| (part.1.start.max(offset), !is_whole_segment(part));
@@ -96,7 +96,7 @@ impl<'a> ReplicaView<'a> {
         best
     }
 
-    /// Returns the parts that follow each other from `offset` up to the first hole.
+    /// Returns the contiguous segment slices from `offset` up to the first gap.
     fn chain(self, offset: i64) -> impl Iterator<Item = SegmentSlice<'a>> {
         let mut next = offset.max(self.log_start_offset);
         std::iter::from_fn(move || {
@@ -110,13 +110,14 @@ impl<'a> ReplicaView<'a> {
         SegmentSpan { segment: self.list.metadata(entry), start_offset: offsets.start, end_offset: offsets.end - 1 }
     }
 
-    /// Returns the span with this offset, or else the next one.
+    /// Returns the span that contains `offset`, or else the next span.
     pub fn span(self, offset: i64) -> Option<SegmentSpan> {
         self.part(offset).map(|part| self.span_of(part))
     }
 
-    /// Returns the first span from `offset` on for whose largest timestamp and `txn_index_empty` the
-    /// function `wanted` is true. Fails with the first offset on the way that neither tier has.
+    /// Returns the first span at or after `offset` for which `wanted(max_timestamp,
+    /// txn_index_empty)` is true. If the search hits an offset that is missing from both tiers,
+    /// fails with that offset.
     pub fn find_span(self, offset: i64, wanted: &mut dyn FnMut(i64, bool) -> bool) -> Result<Option<SegmentSpan>, i64> {
         let mut next = offset.max(self.log_start_offset);
         for part in self.chain(next) {
@@ -128,7 +129,7 @@ impl<'a> ReplicaView<'a> {
         if next < self.local_log_start_offset { Err(next) } else { Ok(None) }
     }
 
-    /// Returns spans that have all these offsets, unless one is not uploaded.
+    /// Returns the spans that cover `offsets`, or `None` if any offset is not uploaded.
     pub fn spans_covering(self, offsets: Range<i64>) -> Option<Vec<SegmentSpan>> {
         let (mut next, mut spans) = (offsets.start.max(self.log_start_offset), Vec::new());
         let mut chain = self.chain(next);
@@ -151,7 +152,7 @@ impl<'a> ReplicaView<'a> {
         self.chain(first).filter(is_whole_segment).last().map_or_else(before, |(_, offsets)| offsets.end) - 1
     }
 
-    /// Returns the offsets of the log that are neither on the disk nor in a finished segment.
+    /// Returns the offset ranges that are missing from both local and remote storage.
     pub fn holes(self) -> Vec<Range<i64>> {
         let (mut next, end, mut holes) = (self.log_start_offset, self.local_log_start_offset, Vec::new());
         while next < end {
@@ -182,22 +183,22 @@ impl<'a> ReplicaView<'a> {
         let mut repaired = self.list.clone();
         events.iter().for_each(|event| repaired.apply(event));
         if !(ReplicaView { list: &repaired, ..self }).holes().is_empty() {
-            // A deletion is too far along to undo, and its remains would hide the log start.
+            // Skip segments whose deletion has started, whose remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }
         events
     }
 
-    /// Returns the log start of an earlier leader, if this replica has not learnt it and the list
-    /// records that the segments before it were deleted. A list that merely lacks them proves nothing.
+    /// Returns a higher log start offset set by an earlier leader, if the list records the deletion
+    /// of the segments before it. Segments that are merely absent are not evidence.
     pub fn proven_log_start_offset(self) -> Option<i64> {
         let hole = self.holes().into_iter().next().filter(|hole| hole.start == self.log_start_offset)?;
         self.list.deleted.iter().find(|deleted| deleted.contains(&hole.start)).map(|deleted| deleted.end.min(hole.end))
     }
 
-    /// For an empty log that is about to lead in `leader_epoch`: returns its new start, and the last
-    /// segment of the latest history. Returns `None` if that has nothing beyond this log.
-    /// `stored` are whole segments of the store that the list may have lost.
+    /// Returns the log start offset and last remote segment from which an empty log resumes as
+    /// leader in `leader_epoch`, or `None` if remote storage has nothing newer. `stored` lists
+    /// complete segments in the bucket that the metadata may have lost.
     pub fn resume_point_for_empty_log(self, leader_epoch: i32, stored: &[SegmentMetadata]) -> Option<(i64, SegmentMetadata)> {
         let list = self.list.with_stored_segments(stored);
         let earlier = || list.finished_segments_from(0).filter(|entry| entry.last_epoch < leader_epoch);
@@ -230,19 +231,19 @@ impl<'a> ReplicaView<'a> {
         entry.end_offset < self.log_start_offset || self.epochs.first().is_some_and(precedes)
     }
 
-    /// Returns the finished segments that make this one needless, which are none if the log has
-    /// passed it. Returns `None` if it has records that they lack.
+    /// Returns the uploaded segments that make `segment` redundant (empty if it is below the log
+    /// start offset), or `None` if it has records that no other segment has.
     pub fn replacements(self, segment: &SegmentMetadata) -> Option<Vec<SegmentSpan>> {
         let entry = SegmentEntry::new(segment, CopyFinished)?;
-        // A log that starts at 0 has deleted nothing. It may just be unaware of the store.
+        // A log start offset of 0 is no evidence of deletion: the log may not know of remote data.
         if self.is_below_log_start(&entry) && self.log_start_offset > 0 {
             return Some(Vec::new());
         }
         self.spans_covering(self.shared_offsets(&entry).filter(|offsets| offsets.end > entry.end_offset)?)
     }
 
-    /// Returns the events that list a stored segment of another history again, so that it expires like
-    /// the rest of that history. Its epochs have ended, so this log can never grow into it.
+    /// Returns the events that re-register a diverged segment, so that it expires normally. Its
+    /// leader epochs have ended, so it can never become part of this log.
     pub fn re_register_events(self, leader_epoch: i32, segment: &SegmentMetadata) -> Vec<Event> {
         let is_foreign = |entry: SegmentEntry| entry.last_epoch < leader_epoch && !self.is_below_log_start(&entry) && self.shared_offsets(&entry).is_none();
         if !SegmentEntry::new(segment, CopyFinished).is_some_and(is_foreign) {
@@ -251,12 +252,12 @@ impl<'a> ReplicaView<'a> {
         vec![Event::new(segment, CopyStarted), Event::new(segment, CopyFinished)]
     }
 
-    /// Returns what the leader of an epoch may delete, oldest first.
+    /// Returns the segments that the leader of `leader_epoch` may delete, oldest first.
     pub fn garbage(self, leader_epoch: i32, is_tiered: bool) -> Vec<DeletableSegment> {
         let holes = self.holes();
         let is_needless = |entry: &SegmentEntry| match entry.state {
             CopyFinished => false,
-            // A deposed leader may still finish it, and followers would then rely on it.
+            // A former leader may still finish this upload, and followers would then rely on it.
             CopyStarted => self.shared_offsets(entry).is_none_or(|offsets| self.spans_covering(offsets).is_some()),
             DeleteStarted | DeleteFinished => !self.fills_gap(entry, &holes),
         };
@@ -269,8 +270,8 @@ impl<'a> ReplicaView<'a> {
     }
 }
 
-/// Returns how many parts can go while at least `limit` bytes stay. It counts only segments that do
-/// not overlap, because the size of an overlap is unknown.
+/// Returns how many slices can be deleted while retaining at least `limit` bytes. Only
+/// non-overlapping segments are counted, because the size of an overlap is unknown.
 fn count_over_size_limit(parts: &[SegmentSlice<'_>], local: &[(i64, u64)], limit: u64) -> usize {
     let (mut kept, mut counted_from) = (0, i64::MAX);
     let mut local = local.iter().rev().peekable();

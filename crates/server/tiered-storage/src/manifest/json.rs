@@ -1,7 +1,7 @@
-//! The fields of a manifest, in the plug-in's order. They are parsed without a tree of values, which
-//! could take many times the size of the text.
+//! The manifest's JSON fields, in the order of Aiven's plug-in. They are deserialized directly,
+//! because a generic JSON tree could be many times larger than the text.
 //!
-//! Where a damaged name would make an optional field vanish, unknown fields are refused.
+//! Unknown fields are rejected wherever a corrupted name could hide an optional field.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(super) struct Manifest {
     pub(super) compression: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) encryption: Option<Encryption>,
-    /// It stays last, because the CRC is appended to it.
+    /// This field must be last, because the CRC is appended to it.
     pub(super) remote_log_segment_metadata: Segment,
 }
 

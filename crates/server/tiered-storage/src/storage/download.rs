@@ -20,14 +20,14 @@ use crate::segment::{IndexType, SegmentMetadata};
 /// Nearly all manifests are smaller than this.
 const USUAL_MANIFEST_SIZE: u64 = 256 << 10;
 
-/// What a reader needs to find and decode the parts of a segment.
+/// The state needed to locate and decode a remote segment's blocks and indexes.
 pub(super) struct OpenSegment {
-    /// A segment of `LocalTieredStorage` gets a manifest that only has its size.
+    /// The manifest. For `LocalTieredStorage`, a synthetic manifest with only the segment size.
     pub(super) manifest: Manifest,
     pub(super) log_key: String,
     key: Option<DataKey>,
-    /// The offsets at which the latest reads have ended, each with the bytes that were read in a row
-    /// up to it. A reader that goes on there reads ahead.
+    /// The end offset and sequential byte count of recent reads. A read that starts at one of these
+    /// offsets triggers read-ahead.
     pub(super) read_ends: Mutex<VecDeque<(i64, u64)>>,
 }
 
@@ -102,7 +102,7 @@ impl RemoteStorage {
         Ok(self.0.bucket.head(key).await.map_err(|error| self.failed(key, &error))?.size)
     }
 
-    /// Refuses a part that a damaged manifest could use to exhaust the memory.
+    /// Rejects an oversized download, so that a corrupt manifest cannot exhaust memory.
     pub(super) fn check_part_size(&self, key: &str, size: u64) -> Result<(), RemoteError> {
         if size <= self.0.config.budget.max(MAX_CHUNK_SIZE) {
             return Ok(());
@@ -111,7 +111,6 @@ impl RemoteStorage {
         Err(RemoteError::Config(format!("{name} has a part of {size} bytes; if that is right, raise rsm.config.fetch.chunk.cache.size")))
     }
 
-    /// Downloads the manifest that has this segment's name.
     pub(super) async fn download_manifest(&self, segment: &SegmentMetadata) -> Result<Manifest, RemoteError> {
         let key = self.key(segment, MANIFEST_SUFFIX)?;
         let (_turn, bytes) = match self.get(&key, USUAL_MANIFEST_SIZE).await {
@@ -126,7 +125,7 @@ impl RemoteStorage {
         Ok(manifest)
     }
 
-    /// As [`RemoteStorage::download_manifest`], for a segment of which more than the name is known.
+    /// Like [`RemoteStorage::download_manifest`], and checks it against the segment's metadata.
     pub(super) async fn manifest_of(&self, segment: &SegmentMetadata) -> Result<Manifest, RemoteError> {
         if self.0.layout == Layout::LocalTieredStorage {
             let chunks = ChunkIndex::for_plain_file(segment.size_bytes);
@@ -188,8 +187,8 @@ impl RemoteStorage {
     ) -> Result<Bytes, RemoteError> {
         let key = self.index_key(segment, index)?;
         let stored = self.stored_index(&key, opened, index).await?;
-        // A snapshot has its own CRC, and the batches confirm each lookup by offset. For the other
-        // indexes that Apache Kafka wrote, only a second answer shows that the first was wrong.
+        // Producer snapshots have a CRC, and offset lookups are verified against the batches. Other
+        // indexes written by Apache Kafka can be verified only by downloading them twice.
         let is_checked = matches!(index, IndexType::Offset | IndexType::ProducerSnapshot) || opened.manifest.additions.is_some();
         if !is_checked && opened.key.is_none() && stored != self.stored_index(&key, opened, index).await? {
             return Err(self.damaged(&key, "two downloads of the object returned different contents"));

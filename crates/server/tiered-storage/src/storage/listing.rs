@@ -20,7 +20,7 @@ use crate::segment::{AbortedTxn, IndexType, ListedSegment, SegmentMetadata};
 const CONCURRENT_REQUESTS: usize = 64;
 
 impl RemoteStorage {
-    /// Lists the segments of all topics, or of those with this name, by topic, partition and offset.
+    /// Lists the segments of `topic`, or of all topics, sorted by topic, partition and offset.
     pub async fn list(&self, topic: Option<&str>) -> Result<Vec<ListedSegment>, RemoteError> {
         self.list_from(&topic.map(|topic| format!("{topic}-")).unwrap_or_default(), topic).await
     }
@@ -79,18 +79,18 @@ impl RemoteStorage {
         .await
     }
 
-    /// Returns the metadata of a whole segment.
+    /// Reads the metadata of a completely uploaded segment.
     pub async fn describe(&self, listed: &ListedSegment) -> Result<SegmentMetadata, RemoteError> {
         let name = metadata_from_listing(listed);
         if self.0.layout == Layout::LocalTieredStorage {
             return self.describe_files(name, listed.modified_ms).await;
         }
         let (key, manifest) = (self.key(&name, MANIFEST_SUFFIX)?, self.download_manifest(&name).await?);
-        // The plug-in's manifest has no CRC, and here no metadata can confirm it.
+        // An Aiven manifest has no CRC, so verify it by downloading it twice.
         if manifest.additions.is_none() && manifest != self.download_manifest(&name).await? {
             return Err(self.damaged(&key, "two downloads of the object returned different contents"));
         }
-        // A prefix need not end with a slash, so a key does not show where the topic's name begins.
+        // Check the topic name, because a prefix without a trailing slash makes keys ambiguous.
         if manifest.segment.topic != listed.topic {
             let (name, topic) = (self.name(&key), manifest.segment.topic.escape_debug().to_string());
             return Err(RemoteError::Config(format!(
@@ -136,7 +136,7 @@ impl RemoteStorage {
         self.delete(&metadata_from_listing(listed)).await
     }
 
-    /// Returns the partitions of the whole segments among `listed`. Fails if one cannot be described.
+    /// Builds each partition's history from its complete segments. Fails on unreadable metadata.
     pub async fn histories(&self, listed: &[ListedSegment]) -> Result<Vec<History>, RemoteError> {
         let whole: Vec<&ListedSegment> = listed.iter().filter(|listed| listed.is_whole).collect();
         let mut partitions: BTreeMap<(String, Uuid, i32), Vec<SegmentMetadata>> = BTreeMap::new();
@@ -174,7 +174,7 @@ impl RemoteStorage {
         self.open_txns_after(last).await
     }
 
-    /// As [`RemoteStorage::open_txns`], at the end of one segment.
+    /// Returns the transactions that are still open at the end of segment `last`.
     pub async fn open_txns_after(&self, last: &SegmentMetadata) -> Result<Vec<OpenTxn>, RemoteError> {
         let (snapshot, aborted) = (self.index(last, IndexType::ProducerSnapshot).await?, self.aborted_txns(last).await?);
         let mut open = Vec::new();
@@ -197,7 +197,7 @@ impl RemoteStorage {
         for at in n..history.segments.len() {
             let segment = &history.segments[at];
             let end = history.offsets_of(segment).end;
-            // The manifest of a partly diverged segment has another history's outcomes.
+            // A partly diverged segment's manifest has transaction outcomes from the diverged log.
             if end > segment.end_offset
                 && let Some(all) = self.aborted_txns(segment).await?
             {

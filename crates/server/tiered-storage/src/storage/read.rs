@@ -16,19 +16,19 @@ use crate::indexes;
 use crate::layout::{LOG_SUFFIX, Layout};
 use crate::segment::{AbortedTxn, IndexType, SegmentMetadata};
 
-/// The most that one read returns, unless its first batch is larger.
+/// The maximum size of one read, unless its first batch is larger.
 const MAX_READ_SIZE: usize = 16 << 20;
 /// The maximum number of sequential readers tracked per segment.
 const MAX_TRACKED_READERS: usize = 64;
 /// The read-ahead per byte read sequentially, so that short reads waste few downloads.
 const READ_AHEAD_FACTOR: u64 = 2;
-/// A larger piece is copied on a blocking thread, where no other client's request waits for it.
+/// Larger copies run on a blocking thread, so that they do not delay other requests.
 const MAX_INLINE_COPY_BYTES: usize = 64 << 10;
 
 /// Whole batches that have passed all checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct VerifiedBatches {
-    /// A copy, so that a slow consumer does not keep evicted blocks in memory.
+    /// The batches, copied so that a slow consumer does not pin evicted cache blocks.
     pub records: Bytes,
     /// The base offset of the first batch.
     pub first_offset: i64,
@@ -74,7 +74,7 @@ impl RemoteStorage {
         reader.read(offset, upper_offset, max_bytes.min(MAX_READ_SIZE), true).await
     }
 
-    /// Evicts a segment without ottla's CRCs after corruption, as any cached part may be at fault.
+    /// On corruption, evicts all of a segment that lacks ottla's CRCs, since any part may be bad.
     fn evict_if_corrupt<T>(&self, opened: &OpenSegment, result: Result<T, RemoteError>) -> Result<T, RemoteError> {
         if opened.manifest.additions.is_none() && matches!(result, Err(RemoteError::Damaged { .. } | RemoteError::Config(_))) {
             self.0.cache.forget(opened.manifest.segment.id);
@@ -82,7 +82,7 @@ impl RemoteStorage {
         result
     }
 
-    /// Starts to download the beginning of a segment. A failure shows when the segment is read.
+    /// Prefetches the start of a segment. Errors are reported only when the segment is read.
     pub fn prefetch(&self, segment: &SegmentMetadata) {
         if self.0.config.read_ahead == 0 {
             return;
@@ -166,8 +166,7 @@ impl RemoteStorage {
         let download: Download<T> = Box::pin(async move {
             let is_optional = index == IndexType::Transaction && storage.0.layout == Layout::LocalTieredStorage;
             let bytes = match storage.download_index(&owned, &shared, index).await {
-                // Brokers before 4.0 did not note whether the file exists, so the batches must show
-                // it.
+                // Brokers before 4.0 did not record whether the index exists, so check the batches.
                 Err(RemoteError::Missing { .. }) if is_optional => {
                     storage.scan(&shared, SegmentVerifier::new(&owned, Bytes::new(), Bytes::new(), Vec::new())).await?;
                     Bytes::new()
@@ -229,7 +228,7 @@ impl Reader<'_> {
         let Some((start, first)) = self.seek(offset, max_bytes).await? else { return Ok(None) };
         let max_bytes = if min_one_batch { max_bytes.max(first.size_bytes()) } else { max_bytes };
         if first.size_bytes() > max_bytes || first.base_offset >= upper_offset {
-            // A damaged header that stayed in the cache would keep every later answer empty too.
+            // Verify the header: if corrupt and cached, it would make all later reads empty too.
             if self.opened.manifest.additions.is_none() {
                 self.batches(start, first.size_bytes(), i64::MAX).await?;
             }
@@ -246,17 +245,17 @@ impl Reader<'_> {
         Ok(Some(VerifiedBatches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end }))
     }
 
-    /// Finds the first batch that ends at or after `offset`, and asks for `max_bytes` from there on.
+    /// Finds the first batch that ends at or after `offset`, and prefetches `max_bytes` from there.
     async fn seek(&mut self, offset: i64, max_bytes: usize) -> Result<Option<(BatchCursor, BatchHeader)>, RemoteError> {
         let (storage, segment) = (self.storage, self.segment);
         if offset > segment.end_offset {
             return Ok(None);
         }
-        // The search begins at an earlier batch, which shows if the wanted one's offset is too low.
+        // Start at an earlier batch, to detect a corrupt, too low offset in the target batch.
         let index = if offset > segment.start_offset { storage.index(segment, IndexType::Offset).await? } else { Bytes::new() };
         let entry = indexes::position_before(&index, segment.start_offset, offset);
         let mut walk = BatchCursor::new(segment, entry.map_or(0, |entry| entry.position as u64));
-        // The batch begins at the next entry at the latest, so all blocks can come at the same time.
+        // The next index entry bounds the batch's position, so all blocks can download in parallel.
         let latest = indexes::position_at_or_after(&index, segment.start_offset, offset).map_or(0, |entry| entry.position as u64);
         let latest = latest.clamp(walk.position, walk.position + self.opened.manifest.chunks.block_size());
         self.prefetch_later_blocks(walk.position..latest + (max_bytes + BATCH_OVERHEAD) as u64);
@@ -276,7 +275,7 @@ impl Reader<'_> {
             skipped = Some((walk, header.size_bytes()));
             walk.advance_past(&header);
         }
-        // Compaction leaves gaps, but so does a flipped bit in the header of the batch before.
+        // Verify the previous batch, because a gap may be caused by a corrupt header.
         if let Some((place, size)) = skipped
             && found.is_none_or(|(_, header)| header.base_offset > offset)
         {
@@ -285,7 +284,7 @@ impl Reader<'_> {
         Ok(found)
     }
 
-    /// Starts the downloads for these positions, except the first one, for which the caller waits.
+    /// Prefetches all blocks in this range but the first, which the caller fetches itself.
     fn prefetch_later_blocks(&self, positions: Range<u64>) {
         let second_block = (positions.start + 1).next_multiple_of(self.opened.manifest.chunks.block_size());
         if !self.skips_cache {

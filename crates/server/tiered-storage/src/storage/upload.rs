@@ -55,7 +55,7 @@ impl RemoteStorage {
             return Err(RemoteError::Config(format!("{} would have {size} bytes; raise rsm.config.chunk.size", self.name(&key))));
         }
         self.0.bucket.put(&key, text).await.map_err(|error| self.failed(&key, &error))?;
-        // This also shows that the credentials allow reading, before the local segment is deleted.
+        // Read the manifest back, which also verifies read access before any local deletion.
         self.manifest_of(segment).await?;
         Ok(layout::encode_custom_metadata(self.0.config.custom_fields, other_bytes + size, &self.0.config.prefix, &self.0.layout.path(segment)))
     }
@@ -110,7 +110,7 @@ struct Encoder {
 
 impl Encoder {
     fn new(config: &Config, segment: SegmentMetadata, mut data: SegmentData) -> Result<Box<Encoder>, RemoteError> {
-        // These two can be made again from the batches. The others cannot.
+        // Only the offset and time indexes can be rebuilt from the batches if they are invalid.
         data.offset_index = indexes::validate_index(IndexType::Offset, data.offset_index.clone()).unwrap_or_default();
         data.time_index = indexes::validate_index(IndexType::Timestamp, data.time_index.clone()).unwrap_or_default();
         let damaged = |reason: String| local_corruption_error(&data, InvalidBatch { position: 0, reason });
@@ -131,7 +131,7 @@ impl Encoder {
             let (data_key, wrapped_key) = keys.new_data_key(aad.clone())?;
             key = Some((data_key, Encryption { wrapped_key, aad }));
         }
-        // The plug-in cannot read an empty list of compressed chunks.
+        // Never compress an empty file: Aiven's plug-in cannot read an empty chunk list.
         let stored = if config.compresses && file_size > 0 && !(config.skips_compressed && is_first_batch_compressed(&data)?) {
             StoredChunkSizes::Compressed { ends: Vec::new() }
         } else {
@@ -150,7 +150,7 @@ impl Encoder {
         [Buffer::with_capacity(size), room(self.chunks.is_compressed()), room(self.chunks.is_compressed() || self.key.is_some())]
     }
 
-    /// Returns the stored form of the next block.
+    /// Reads and encodes the next block for upload.
     fn block(&mut self, block: u64, [plain, mut compressed, mut stored]: [Buffer; 3]) -> Result<Bytes, RemoteError> {
         let positions = self.chunks.original_range(self.chunks.chunks_in_block(block));
         let plain = read(&self.data, positions.start, chunks::len(positions.clone()) as usize, plain)?;
@@ -178,7 +178,7 @@ impl Encoder {
         Ok(stored.freeze())
     }
 
-    /// Returns the manifest and the stored form of each index.
+    /// Returns the manifest and the encoded indexes.
     fn finish(self) -> Result<(Manifest, [Bytes; 5]), RemoteError> {
         let Encoder { segment, data, scan, chunks, chunk_crcs, key } = self;
         let [offsets, times] = [(data.offset_index, scan.offset_index), (data.time_index, scan.time_index)]

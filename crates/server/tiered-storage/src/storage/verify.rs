@@ -13,7 +13,7 @@ use crate::layout::{INDEXES_SUFFIX, LOG_SUFFIX, Layout};
 use crate::segment::{IndexType, SegmentMetadata};
 
 impl RemoteStorage {
-    /// Checks that all objects of a segment exist, with the sizes that are known of them.
+    /// Checks that all of a segment's objects exist and have the expected sizes.
     pub async fn confirm(&self, segment: &SegmentMetadata) -> Result<(), RemoteError> {
         let manifest = self.manifest_of(segment).await?;
         self.check_object_size(&self.key(segment, LOG_SUFFIX)?, manifest.chunks.stored_size()).await?;

@@ -1,9 +1,9 @@
 //! Distinguishes a cluster from a clone of its disks, which has the same ownership tokens and could
 //! take the store from an idle original.
 //!
-//! A broker's *place* is its advertised hosts, and the path and creation time of its metadata
-//! directory. Only a broker at a place listed in `__remote_log_owner` changes the store or adds
-//! places. So a cluster can move one broker at a time, but a clone is locked out.
+//! A broker's *location* is its advertised hosts plus its metadata directory's path and creation
+//! time. Only brokers at locations listed in `__remote_log_owner` may modify the store or add
+//! locations. So a cluster can move one broker at a time, but a clone is locked out.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,7 +22,8 @@ use super::{State, Tiering};
 /// brokers then see it in the registration, which has no field to spare.
 pub fn incarnation_at(metadata_dir: &Path, random: Uuid) -> Uuid {
     let path = metadata_dir.canonicalize().unwrap_or_else(|_| metadata_dir.to_owned());
-    // Not every file system has a creation time. Inode numbers are not stable on all either.
+    // The creation time is optional, as some file systems lack it. Inode numbers are not always
+    // stable.
     let created = path.metadata().and_then(|it| it.created()).ok().and_then(|it| it.duration_since(UNIX_EPOCH).ok());
     let checksum = crc32c::crc32c(format!("{} {}", path.display(), created.unwrap_or_default().as_nanos()).as_bytes());
     let (high, low) = random.halves();
@@ -39,7 +40,7 @@ fn broker_locations(image: &MetadataImage) -> Vec<String> {
     image.cluster.brokers.values().map(|it| broker_location(it)).collect()
 }
 
-/// Records brokers' locations as they join or move, as this one may be gone when they need it.
+/// Records other brokers' locations when they join or move, in case this broker is down later.
 pub(crate) async fn track_broker_locations(tiering: Arc<Tiering>) {
     let mut failures = 0_u32;
     loop {

@@ -22,7 +22,8 @@ pub(super) const TAKEOVER_CONFIG: &str = "remote.log.storage.takeover";
 
 impl Tiering {
     pub(super) fn is_takeover_requested(&self, code: &str) -> bool {
-        // A spent takeover code in the dynamic config must not hide a newer one in the properties.
+        // An already used takeover code in the dynamic config must not hide a newer one in the
+        // properties.
         [&self.config.current(), self.config.static_config()]
             .iter()
             .any(|config| config.value(TAKEOVER_CONFIG).as_str().map(str::trim) == Some(code))
@@ -32,8 +33,8 @@ impl Tiering {
     /// past this one in any partition. Otherwise reverts that cluster's log start offsets.
     pub(super) async fn prepare_takeover(&self, notes: &OwnerLog, found: &MarkerState) -> Result<(), String> {
         let image = self.replicas.image();
-        // If the ownership records were lost, nothing indicates another cluster, and leaders that
-        // lost their logs with them serve no requests until the takeover is done.
+        // Lost ownership records are not evidence of another cluster. Leaders that also lost their
+        // logs cannot serve requests until the takeover completes.
         let has_lost_notes = image.topics.topic(OWNER_TOPIC).is_some() && notes.has_unrecorded_claim(found, &self.ownership.cluster_id);
         self.check_backups_are_not_ahead(&image, has_lost_notes).await?;
         self.check_segments_are_not_ahead(&image, has_lost_notes).await?;
@@ -45,7 +46,8 @@ impl Tiering {
         let mut segments = self.storage().list(None).await.map_err(text)?;
         segments.retain(|listed| listed.is_whole);
         if has_lost_notes {
-            // The list may be lost too. Each empty leader reads its own manifests, so the last ones will do.
+            // The segment list may be lost too. Check only the last segments; leaders read the rest
+            // themselves.
             segments.shared_sort_by_key(|listed| (listed.topic_id, listed.partition, Reverse(listed.start_offset)));
             segments.dedup_by_key(|listed| (listed.topic_id, listed.partition));
         }
@@ -56,7 +58,7 @@ impl Tiering {
             if !self.tier.lists.with((listed.topic_id, listed.partition), is_beyond)? {
                 continue;
             }
-            // A restored cluster lists no segment that had expired before.
+            // A restored cluster's segment list omits segments that expired before the restore.
             let segment = match self.storage().describe(&listed).await {
                 Err(RemoteError::Damaged { .. }) if has_lost_notes => continue,
                 described => described.map_err(text)?,
@@ -99,7 +101,8 @@ impl Tiering {
         for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
             let Some((topic, _)) = partition_in(image, topic_id, partition) else { continue };
             let starts = LogStarts::read(storage, topic_id, partition).await.map_err(text)?;
-            // Another broker has been quicker, so leaders may be storing newer starts already.
+            // If another broker finished the takeover first, leaders may already be storing newer
+            // start offsets.
             if marker::read(storage).await.map_err(text)?.0 != *found {
                 break;
             }
@@ -121,7 +124,7 @@ impl Tiering {
     }
 }
 
-/// Returns the topic and the leader epoch of a partition that this cluster has.
+/// Returns a partition's topic and leader epoch, if it exists in the metadata.
 fn partition_in(image: &MetadataImage, topic_id: Uuid, partition: i32) -> Option<(&TopicImage, i32)> {
     let topic = image.topics.topic_by_id(topic_id)?;
     Some((&**topic, topic.partition(partition)?.leader_epoch))

@@ -34,7 +34,7 @@ impl TieringRound<'_> {
         uploaded
     }
 
-    /// Returns the base offset and the size of the segment to upload now, and notes the lag.
+    /// Returns the base offset and size of the next segment to upload, and records the upload lag.
     fn next_upload(&mut self) -> Option<(i64, u64)> {
         let config = self.log.tier_config()?;
         let first_offset = self.history.local_log_start_offset.max(self.highest_remote_offset + 1);
@@ -139,7 +139,7 @@ impl TieringRound<'_> {
         (segment, data)
     }
 
-    /// Lets local retention delete the segments that this broker finds in its own store.
+    /// Allows local retention to delete segments after verifying they exist in the object store.
     pub(super) async fn release(&mut self) -> Result<(), String> {
         if self.highest_remote_offset < self.history.local_log_start_offset {
             return Ok(());
@@ -152,7 +152,8 @@ impl TieringRound<'_> {
         let offsets = self.history.local_log_start_offset..due.min(self.highest_remote_offset) + 1;
         let spans = self.trusted(|view| view.spans_covering(offsets))?.unwrap_or_default();
         let (found, outcome) = tiering.confirm(&spans).await;
-        // A new replica begins after the segment before the local start, so that one must be whole.
+        // New replicas rebuild from the remote segment just before the local log, so it must be
+        // complete.
         if let Some(last) = spans[..found].iter().rfind(|span| span.end_offset == span.segment.end_offset) {
             self.log.confirm_remote(&self.history, last.end_offset.min(due));
             let log = Arc::clone(&self.log);
@@ -170,8 +171,8 @@ impl TieringRound<'_> {
     }
 }
 
-/// Returns how long `remote.copy.lag.*` holds the first of these segments back, or `None` if only
-/// more records can end that.
+/// Returns how long `remote.copy.lag.*` delays the first segment's upload, or `None` if the upload
+/// must wait for more records.
 fn delay_ms(config: &TierConfig, segments: &[LocalSegment], now_ms: i64) -> Option<u64> {
     let effective = |lag: i64, local_retention: i64| u64::try_from(if lag == -1 { local_retention } else { lag }).ok();
     let (first, newer) = segments.split_first()?;
@@ -179,7 +180,7 @@ fn delay_ms(config: &TierConfig, segments: &[LocalSegment], now_ms: i64) -> Opti
     if effective(config.copy_lag_bytes, config.local_retention_bytes).is_some_and(|lag| newer_bytes >= lag) {
         return Some(0);
     }
-    // As in Kafka, a timestamp in the future does not hold uploads up.
+    // As in Kafka, a future timestamp does not delay the upload.
     let age_ms = u64::try_from(now_ms.saturating_sub(first.largest_timestamp)).unwrap_or(u64::MAX);
     effective(config.copy_lag_ms, config.local_retention_ms).map(|lag| lag.saturating_sub(age_ms))
 }

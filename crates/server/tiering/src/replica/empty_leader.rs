@@ -1,6 +1,6 @@
 //! Recovers a leader elected with an empty or truncated log: it continues after the remote records.
 //!
-//! Differs: Kafka reuses their offsets, and then deletes all remote segments.
+//! Differs: Kafka reuses the remote records' offsets, and then deletes all remote segments.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl TieringRound<'_> {
         let remote_log_state = if !may_lack_log_tail {
             unchanged
         } else if self.log.has_lost_end() || self.view(|view| view.resume_point_for_empty_log(leader_epoch, &[]).is_some())? {
-            // The list may have lost records too, and nothing in it would show that.
+            // Scan the store too, because the segment list may have silently lost entries.
             let (unlisted, starts) = self.search_store().await?;
             self.remote_log_state(leader_epoch, &unlisted, &starts).await?
         } else if self.history.log_end_offset == 0
@@ -62,8 +62,8 @@ impl TieringRound<'_> {
     /// Returns whether the segment list has records beyond a sole replica's log. Such logs are
     /// nearly always complete, so the wait for an unavailable list is bounded.
     async fn check_end(&mut self, leader_epoch: i32) -> Result<bool, String> {
-        // A snapshot was either taken while the broker ran, or lacks the epoch of its next run. Between two
-        // runs lies one epoch without a leader.
+        // A restored disk snapshot either looks like an unclean shutdown, or lacks the leader epoch
+        // of a later run. A normal restart skips only one (leaderless) epoch.
         let has_missed_a_run = self.log.latest_epoch().is_none_or(|latest| latest < leader_epoch - 2);
         self.memory.may_be_rolled_back |= has_missed_a_run || self.tiering.replicas.log_dirs().previous_broker_epoch() < 0;
         let now_ms = self.now_ms();
@@ -91,14 +91,15 @@ impl TieringRound<'_> {
         Ok(is_short)
     }
 
-    /// Returns the whole segments that the list does not have as finished, and the stored log starts.
+    /// Returns complete remote segments not listed as finished, and the stored log start offsets.
     async fn search_store(&self) -> Result<(Vec<SegmentMetadata>, LogStarts), String> {
         let tiering = self.tiering;
         let listings = async {
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
             tiering.create_store_if_unused().await.map_err(with_repair_hint)?;
             let listed = self.list_store().await.map_err(with_repair_hint)?;
-            // The wrong bucket would look like an empty one. That error has its own advice.
+            // Check ownership first, because a wrong bucket would look empty. The error includes
+            // its own advice.
             tiering.check_store(false).await?;
             Ok::<_, String>((listed, tiering.log_starts(&self.replica.partition).await.map_err(with_repair_hint)?))
         };
@@ -129,7 +130,8 @@ impl TieringRound<'_> {
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
             let end = tiering.tier.download_end(&segment).await.map_err(with_repair_hint)?;
             let epochs = end.epochs().map_err(with_repair_hint)?;
-            // A list that lacks old segments must not raise the start of a log that knows it.
+            // A non-empty log keeps its own start offset, because the segment list may lack old
+            // segments.
             let start = if has_records { history.log_start_offset } else { first };
             let start = epochs.first().map_or(start, |&(_, known)| start.max(known)).max(starts.of(&epochs));
             if start < end.next_offset && self.is_contained_up_to(view, &segment, &epochs, start).await.map_err(with_repair_hint)? {
@@ -161,9 +163,9 @@ impl TieringRound<'_> {
         RemoteLogState { log_start_offset, end: None }
     }
 
-    /// Returns markers for the transactions that are open at the end of a segment. Their coordinators have
-    /// ended them before the upload, and send no marker again. A producer's next marker would decide in
-    /// place of the lost one.
+    /// Rebuilds the lost markers of transactions that are open at a segment's end. They completed
+    /// before the upload, so coordinators will not resend them, and a later marker would apply
+    /// instead.
     async fn markers_after(&self, segment: &SegmentMetadata, leader_epoch: i32) -> Result<Vec<u8>, String> {
         let (open, mut markers) = (self.tiering.storage().open_txns_after(segment).await.map_err(text)?, Vec::new());
         for (offset, txn) in (segment.end_offset + 1..).zip(open) {
@@ -179,8 +181,8 @@ impl TieringRound<'_> {
         Ok(markers)
     }
 
-    /// Returns whether the history that ends with `last` and has `epochs` continues this log, and so can
-    /// replace it from `start` on. Fails if it does, but the store lacks records that only this disk has.
+    /// Returns whether the remote log ending with `last` extends the local log, and so can replace
+    /// it from `start`. Fails if it does but some local records are missing from the store.
     async fn is_contained_up_to(&self, view: ReplicaView<'_>, last: &SegmentMetadata, epochs: &[(i32, i64)], start: i64) -> Result<bool, String> {
         let (first, end) = (view.local_log_start_offset.max(start), view.log_end_offset);
         if first >= end {

@@ -1,5 +1,5 @@
-//! The leader's retention over both tiers: it raises the log start, and later deletes what the log no
-//! longer needs. Source: `RLMExpirationTask`.
+//! Retention across local and remote storage. The leader advances the log start offset, and later
+//! deletes obsolete remote segments. Source: `RLMExpirationTask`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::{MAX_SEGMENTS_PER_BATCH, text};
 impl TieringRound<'_> {
     pub(super) async fn expire(&mut self) -> Result<(), String> {
         if self.retention_start_offset().await? > self.history.log_start_offset {
-            // The retention may have been raised while this broker was paused.
+            // Refresh the metadata first: retention may have been increased while this broker was
+            // paused.
             self.tiering.catch_up_with_controller().await?;
             let offset = self.retention_start_offset().await?;
             // Retention frees the disk, so it continues during a store outage.
@@ -66,7 +67,7 @@ impl TieringRound<'_> {
         let [abandoned, missing]: [Vec<Uuid>; 2] =
             [&self.memory.abandoned, &self.memory.missing].map(|ids| ids.iter().copied().filter(is_listed).collect());
         (self.memory.abandoned, self.memory.missing) = (abandoned, missing);
-        // Another leader may have found an abandoned upload whole, and listed it.
+        // Another leader may have found an abandoned upload complete, and marked it finished.
         let is_unfinished = |id: &Uuid| self.view(|view| view.list.state(*id)) == Ok(Some(SegmentState::CopyStarted));
         ids.extend(self.memory.abandoned.iter().copied().filter(is_unfinished));
         for id in self.memory.missing.clone() {
@@ -86,7 +87,8 @@ impl TieringRound<'_> {
         let start = self.history.log_start_offset;
         let passed = segments.partition_point(|segment| segment.end_offset < start);
         if passed > 0 && self.role.is_tiered {
-            // Without the segments, only the stored log start records the log's position.
+            // Store the log start offset first. Once the segments are deleted, nothing else records
+            // it.
             self.store_log_start(start).await?;
         } else if passed > 0 {
             segments.truncate(passed);
@@ -97,8 +99,8 @@ impl TieringRound<'_> {
         self.tiering.delete(&segments, &|| self.has_role()).await
     }
 
-    /// After tiering was switched off, fails while another replica needs the store for records of this
-    /// log. One that is out of sync counts too, because it joins the ISR before it has them.
+    /// After tiering is disabled, fails while another replica still depends on remote segments.
+    /// This includes out-of-sync replicas, which can join the ISR before they finish backfilling.
     async fn check_no_replica_is_draining(&self) -> Result<(), String> {
         let (tiering, partition) = (self.tiering, &self.replica.partition);
         let replicas = if self.role.is_tiered { Vec::new() } else { partition.registration().replicas.clone() };
@@ -112,7 +114,8 @@ impl TieringRound<'_> {
     }
 
     fn garbage(&self) -> Result<Vec<DeletableSegment>, String> {
-        // Without its old epochs the log cannot tell its own segments from those of another history.
+        // With an incomplete epoch history, the log's segments cannot be distinguished from
+        // diverged ones.
         let Some(leader_epoch) = self.role.leader_epoch.filter(|_| self.history.is_complete()) else { return Ok(Vec::new()) };
         let garbage = self.trusted(|view| view.garbage(leader_epoch, self.role.is_tiered))?;
         let mut status = self.replica.status.lock();
@@ -120,7 +123,8 @@ impl TieringRound<'_> {
         Ok(garbage)
     }
 
-    /// A segment's grace time begins when all replicas in sync know that the log starts after it.
+    /// Returns segments whose grace period has ended. It starts once the ISR's log start is past
+    /// them.
     fn past_grace_time(&mut self, garbage: &[DeletableSegment]) -> Result<Vec<Uuid>, String> {
         let known_start = self.replica.partition.isr_log_start_offset().map_err(|code| code.message())?;
         let (delay_ms, now_ms) = (self.tiering.setting("remote.log.delete.delay.ms"), self.now_ms());
@@ -148,8 +152,8 @@ impl TieringRound<'_> {
         Ok(self.tiering.confirm(&others).await.1.is_ok())
     }
 
-    /// A list that has lost records can name a segment which another leader has swept, and lack the one
-    /// that took its place. The first then counts as a hole, which the second fills.
+    /// A truncated segment list may reference a segment that another leader deleted, but not its
+    /// replacement `unlisted`. Marks the deleted segment missing, so the replacement fills the gap.
     async fn note_missing_replacement(&mut self, unlisted: &SegmentMetadata) -> Result<(), String> {
         let spans = self.trusted(|view| view.replacements(unlisted))?.unwrap_or_default();
         if let (found, Err(ottla_tiered_storage::RemoteError::Missing { .. })) = self.tiering.confirm(&spans).await {
@@ -165,12 +169,14 @@ impl TieringRound<'_> {
         self.tiering.write(events).await
     }
 
-    /// Deletes objects that the list does not have, such as those that a deposed leader wrote late.
+    /// Deletes orphaned objects that are not in the segment list, such as a former leader's late
+    /// uploads.
     pub(super) async fn sweep(&mut self) -> Result<(), String> {
         let (abandoned_uploads, had_segments) = self.view(|view| (view.list.abandoned_uploads(), !view.list.topic().is_empty()))?;
-        // A restored cluster lists no segment that had expired before.
+        // A restored cluster's segment list omits segments that expired before the restore.
         let had_segments = had_segments || (self.history.log_start_offset > 0 && is_restored(&self.tiering.replicas.image()));
-        // The previous leader may not have swept, and a truncated list does not show what it lost.
+        // Sweep after a role change: the previous leader may not have, and the list may have lost
+        // entries.
         if abandoned_uploads != self.memory.swept_uploads || (had_segments && self.memory.swept_as != Some(self.role)) {
             self.plan_sweep();
         }
@@ -179,7 +185,8 @@ impl TieringRound<'_> {
             return Ok(());
         }
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
-        // An upload is in the list before it is in the store, so the store is listed first.
+        // List the store first: uploads are recorded before they start, so none is mistaken for an
+        // orphan.
         let mut unlisted = self.list_store().await?;
         self.catch_up().await?;
         let has_holes = self.view(|view| {

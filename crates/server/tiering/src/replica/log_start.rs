@@ -8,7 +8,7 @@ impl TieringRound<'_> {
             self.memory.has_learned_start = self.learn_log_start().await?;
             self.memory.may_be_rolled_back &= !self.memory.has_learned_start;
         }
-        // DeleteRecords may have failed to store it, or an earlier leader ran Apache Kafka.
+        // The stored log start may lag after a failed DeleteRecords or an Apache Kafka leader.
         let start = self.history.log_start_offset;
         if start > self.memory.stored_start && self.view(|view| view.list.begins_before(start))? {
             self.store_log_start(start).await?;
@@ -27,7 +27,8 @@ impl TieringRound<'_> {
         let mut start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
         if start > self.history.log_start_offset {
             tiering.check_store(false).await?;
-            // It may have been another cluster's start, which a takeover has removed meanwhile.
+            // Re-read the start offset: it may have come from another cluster and been reverted by
+            // a takeover.
             start = tiering.log_starts(&replica.partition).await?.of(&self.history.epochs);
         }
         drop(permit);

@@ -6,7 +6,7 @@ use super::*;
 
 const TIER_INVARIANT: Option<&str> = Some("records_are_on_disk_or_in_the_store");
 
-/// Returns a batch for each offset, in this leader epoch. The value names the epoch too.
+/// Builds one batch per offset at leader epoch `epoch`, which is also embedded in the value.
 fn log(offsets: Range<i64>, epoch: i32) -> Bytes {
     let batch = |offset: i64| {
         let mut batch = BatchBuilder::new(Compression::None).base_offset(offset).partition_leader_epoch(epoch);
@@ -26,7 +26,7 @@ fn with_flipped_bit(bytes: &Bytes) -> Bytes {
     damaged.into()
 }
 
-/// Returns a ledger of ten records in epoch 0, whose store has these segments under the IDs 0, 1, ….
+/// Builds a reference log of ten epoch-0 records, with `uploads` as remote segments 0, 1, ….
 fn ledger(uploads: &[(Range<i64>, i32)]) -> ReferenceLog {
     let mut ledger = ReferenceLog { records: records(0..10, 0), was_tiered: true, ..Default::default() };
     (0..10).for_each(|offset| ledger.retention.appended(offset, offset, offset * 1000, 100));

@@ -69,7 +69,7 @@ impl Syscall<'_> {
         PASS_THROUGH
     }
 
-    /// Opens an absolute path without its first slash, and so below the working directory.
+    /// Redirects an absolute path into the working directory by dropping its leading slash.
     fn open_in_directory(&self, flags: i32) -> Result<Outcome> {
         let address = self.arguments[usize::from(self.registers.orig_rax as i64 == libc::SYS_openat)];
         let number = self.tracee.run_substitute_syscall(&self.registers, libc::SYS_open, [address + 1, flags as u64, 0])?;
@@ -153,7 +153,8 @@ impl Syscall<'_> {
                 return return_errno(libc::ENOSPC);
             }
         }
-        // The disk has noted the write, so it must happen before a sync can begin.
+        // Run the write now: the simulated disk has already recorded it, so no sync may start
+        // first.
         self.tracee.run_syscall()?;
         self.report(FileOperation::Write, path);
         PASS_THROUGH
@@ -191,7 +192,7 @@ impl Syscall<'_> {
         return_value(0)
     }
 
-    /// Answers `statx` with the simulated time of the last change.
+    /// Handles `statx`, substituting the simulated modification time.
     pub(super) fn status(&mut self, path: PathBuf) -> Result<Outcome> {
         const STATX_INODE_OFFSET: u64 = 32;
         const STATX_BTIME_OFFSET: u64 = 80;
@@ -221,7 +222,7 @@ impl Syscall<'_> {
         return_value(0)
     }
 
-    /// Answers `statfs`.
+    /// Handles `statfs`.
     pub(super) fn space(&self, path: PathBuf) -> Result<Outcome> {
         const BLOCK: u64 = 4096;
         const BLOCKS: u64 = 1 << 24;

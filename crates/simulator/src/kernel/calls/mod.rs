@@ -31,7 +31,7 @@ enum Outcome {
     Exit(i32),
 }
 
-/// The real kernel makes the call, or has made it.
+/// The outcome for a system call that the real kernel executes.
 const PASS_THROUGH: Result<Outcome> = Ok(Outcome::Now(NextAction::Run));
 
 fn return_value(result: usize) -> Result<Outcome> {
@@ -82,7 +82,7 @@ impl Kernel {
             _ => call.dispatch(),
         };
         let outcome = outcome.with_context(|| format!("system call {}", registers.orig_rax))?;
-        // Calls that only read real files do not count, because their number depends on the machine.
+        // Ignore calls that only read real files, since their number varies between host machines.
         self.has_acted = !matches!(outcome, Outcome::Now(NextAction::Run)) || !call.events.is_empty();
         let thread = &mut call.process.threads[index];
         match outcome {

@@ -8,7 +8,7 @@ use crate::kernel::process::{Descriptor, NextAction, WaitCondition};
 use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 
 impl Syscall<'_> {
-    /// Returns the deadline in a `timespec`, which may be missing.
+    /// Reads a deadline from an optional `timespec` pointer.
     fn deadline_ns(&self, address: u64, is_absolute: bool) -> Result<u64> {
         if address == 0 {
             return Ok(u64::MAX);

@@ -1,4 +1,4 @@
-//! The topics and the offsets on a case's broker, through blocking calls.
+//! A blocking client for the topics and offsets on a test case's broker.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -11,7 +11,6 @@ use tokio::runtime::Runtime;
 use crate::records::TopicRecord;
 
 type Failure = Box<dyn std::error::Error>;
-/// The records of each partition, with their offsets.
 type Partitions = BTreeMap<i32, Vec<(i64, TopicRecord)>>;
 
 pub(super) struct Cluster {
@@ -35,7 +34,7 @@ impl Cluster {
 
     /// There is one broker, so each topic has one replica.
     pub(super) fn create(&self, topics: &[(String, TopicInfo)]) -> Result<(), String> {
-        // The records of cases are from 1970.
+        // Disable retention, because test records have timestamps in 1970.
         let configs = BTreeMap::from([("retention.ms".to_owned(), "-1".to_owned())]);
         let new = |(name, info): &(String, TopicInfo)| NewTopic {
             name: name.clone(),

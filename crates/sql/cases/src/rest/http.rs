@@ -1,5 +1,5 @@
-//! Blocking requests to the case's own servers. They use HTTP/1.0, whose responses end with their
-//! connections, so the first rows of a push query can be read while it runs.
+//! A blocking HTTP client for the test servers. Uses HTTP/1.0 (no chunking), so a push query's
+//! first rows can be read while it is still running.
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -45,7 +45,7 @@ impl Http<'_> {
 }
 
 impl Response {
-    /// Waits until the first entry of a list has begun.
+    /// Blocks until the first element of the JSON array response starts to arrive.
     pub(super) fn wait_for_entry(&mut self) -> Result<(), String> {
         while !self.received.contains(&b'{') && self.receive()? {}
         Ok(())
@@ -57,7 +57,7 @@ impl Response {
         Ok((self.status, json.map_err(|reason| format!("a response {} is not JSON ({reason}): {}", self.status, self.excerpt()))?))
     }
 
-    /// Returns false at the end.
+    /// Reads more of the response. Returns false at EOF.
     fn receive(&mut self) -> Result<bool, String> {
         let mut buffer = [0; 8192];
         let left = Some(self.deadline.saturating_duration_since(Instant::now())).filter(|left| !left.is_zero());

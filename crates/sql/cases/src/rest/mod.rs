@@ -1,4 +1,4 @@
-//! Runs a case over HTTP, against a broker, a registry and a server that live only for it.
+//! Runs a test case over HTTP against a temporary broker, Schema Registry and SQL server.
 
 mod cluster;
 mod http;
@@ -25,8 +25,7 @@ use crate::records::{Codec, DecodedRecord, topic_layout};
 use crate::schedule::TIME_LIMIT;
 use crate::test_env::{PresetSchema, TestEnv};
 
-/// How long to retry a query with a wrong result: a store shows a transaction slightly later than
-/// the broker.
+/// How long to retry on a wrong result, since state stores lag slightly behind commits.
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const JSON: &str = "application/vnd.ksql.v1+json";
@@ -69,7 +68,7 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     }
 }
 
-/// Like ksqlDB's registry for tests, this one checks no compatibility.
+/// Registers schemas with compatibility checks off, like ksqlDB's mock registry.
 fn register_schemas(presets: &[PresetSchema], http: Http<'_>) -> Result<(), String> {
     let change =
         |method, path: &str, body: serde_json::Value| match http.send(method, path, "application/json", &body.to_string())?.json()? {
@@ -162,7 +161,7 @@ impl RestCaseRun<'_> {
         self.cluster.write(&records)
     }
 
-    /// Waits until each persistent query runs, and has committed all records of its topics.
+    /// Waits until every persistent query is running and has committed all of its input.
     fn wait_for_queries(&self) -> Result<(), CaseError> {
         let without_number = |id: &str| id.trim_end_matches(|last: char| last.is_ascii_digit()).to_owned();
         loop {
@@ -185,7 +184,7 @@ impl RestCaseRun<'_> {
         }
     }
 
-    /// `writes_inputs` makes it write the inputs as soon as the response has begun.
+    /// Runs a query. With `writes_inputs`, produces the inputs once the response starts.
     fn query(&self, text: &str, accept: &str, expected: Option<&Json>, writes_inputs: bool) -> Result<(), CaseError> {
         let (path, body) = match accept {
             JSON => ("/query", json!({"ksql": text, "streamsProperties": self.case.properties})),
@@ -204,7 +203,7 @@ impl RestCaseRun<'_> {
                     let failed = entries.iter().find_map(|entry| entry.get("errorMessage")).filter(|_| expected.is_none());
                     (failed.map_or(checked.map_err(CaseError::Failure), |error| Err(format!("the query failed: {error}").into())), settled)
                 }
-                // A server that is still starting a query has no rows to give.
+                // Retry on 503: the server is still starting the query.
                 (503, entity) => (Err(CaseError::Refused(503, entity)), self.sql.deadline - RETRY_PERIOD),
                 (status, entity) => return Err(CaseError::Refused(status, entity)),
             };
@@ -215,7 +214,7 @@ impl RestCaseRun<'_> {
         }
     }
 
-    /// Records have an order only within a partition, so each expected one may be at the head of any.
+    /// Checks a topic's output. Record order is only enforced within each partition.
     fn check_outputs(&self, topic: &str) -> Result<(), String> {
         let (layout, checks) = (topic_layout(self.engine, topic)?, Checks { headers: false, zero_timestamps: true });
         let codec = Codec { layout: &layout, registry: &self.registry, reads_doubles: self.case.reads_doubles };

@@ -1,4 +1,4 @@
-//! Prints a Protobuf message in the text form in which cases expect rows.
+//! Prints a Protobuf message in text format, as used for expected rows in test cases.
 
 use std::fmt::Write;
 
@@ -14,7 +14,7 @@ pub(super) fn print(schema: &str, bytes: &[u8]) -> Result<String, String> {
     Ok(text)
 }
 
-/// Knows the scalars that SQL's types have, and prints the fields in their order on the wire.
+/// Prints fields in wire order. Supports only the scalar types that SQL uses.
 fn print_fields(types: &Types, message: &MessageType, mut bytes: &[u8], indent: &str, out: &mut String) -> Option<()> {
     while !bytes.is_empty() {
         let (number, raw) = WireValue::read_field(&mut bytes).ok()?;

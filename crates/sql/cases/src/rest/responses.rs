@@ -61,7 +61,7 @@ pub(super) fn check_query(expected: &Json, entries: &[Json], is_protobuf: bool, 
     Ok(())
 }
 
-/// Replaces each row of Protobuf by its text form.
+/// Converts each Protobuf row to text format.
 fn with_rows_as_text(entries: &[Json]) -> Result<Vec<Json>, String> {
     let schema = entries.first().map_or(Ok(None), |first| first["header"].text("protoSchema"))?.unwrap_or_default();
     let convert = |entry: &Json| match entry["row"].text("protobufBytes")? {
@@ -74,7 +74,7 @@ fn with_rows_as_text(entries: &[Json]) -> Result<Vec<Json>, String> {
     entries.iter().map(convert).collect()
 }
 
-/// An object may have more fields than are expected.
+/// Compares JSON values, allowing extra object fields in `actual`.
 fn matches_subset(expected: &Json, actual: &Json, statement: &str) -> bool {
     match (expected, actual) {
         (Json::Object(fields), Json::Object(_)) => fields.iter().all(|(name, expected)| match name.strip_suffix("|starts_with") {

@@ -1,4 +1,4 @@
-//! The process with the broker, the registry and the server of one case.
+//! The child process that runs the broker, Schema Registry and SQL server for one test case.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use ottla_wire::internal::sync::Mutex;
 
 pub(super) const SERVICE_ID: &str = "default_";
-/// The time that the process gets to remove its data before it is killed.
+/// How long the process may take to delete its data before it is killed.
 pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(4);
 
 const OVERRIDES: [&str; 7] = [
@@ -26,7 +26,7 @@ const OVERRIDES: [&str; 7] = [
 /// process is killed.
 pub(super) struct Server {
     process: Child,
-    /// The last line of its log, which has only warnings and errors.
+    /// The server's last log line. Only warnings and errors are logged.
     last_line: Arc<Mutex<String>>,
     pub(super) broker: String,
     pub(super) registry: String,
@@ -60,7 +60,7 @@ impl Server {
         });
         std::thread::spawn(move || {
             output.into_iter().flat_map(|output| BufReader::new(output).lines().map_while(Result::ok)).for_each(|it| drop(sender.send(it)));
-            // The reason for an early end is in the log, which must be read before the channel closes.
+            // Drain the log before the channel closes: it explains an early exit.
             drop(log.join());
         });
         while [&server.broker, &server.registry, &server.sql].iter().any(|address| address.is_empty()) {
@@ -92,7 +92,7 @@ impl Drop for Server {
         while matches!(self.process.try_wait(), Ok(None)) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
-        // Both fail harmlessly if it has ended.
+        // Errors are ignored, since the process may have exited already.
         drop(self.process.kill());
         drop(self.process.wait());
     }

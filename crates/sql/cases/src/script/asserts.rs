@@ -55,7 +55,7 @@ pub(super) fn assert_next_record(assertion: &InsertValues, is_tombstone: bool, w
     }
 }
 
-/// Returns the values of a record's columns, with its time and its window among those of the key.
+/// Decodes a record's columns. The timestamp and window bounds count as key columns.
 fn decode_columns(raw: &TopicRecord, source: &Source, world: &TestEnv) -> Result<Vec<(Column, Value)>, String> {
     let (key, window) = raw.key.as_deref().map(|key| split_window(&layout_of_source(source), key)).transpose()?.unzip();
     let mut values = vec![(Column::key(ROWTIME, SqlType::BigInt), Value::BigInt(raw.timestamp))];
@@ -74,7 +74,7 @@ fn decode_columns(raw: &TopicRecord, source: &Source, world: &TestEnv) -> Result
     Ok(values)
 }
 
-/// Prints a value as JSON, and NULL as itself.
+/// Formats a value as JSON, or as `NULL`.
 fn show(value: &Value, sql_type: &SqlType) -> String {
     let spec = FormatSpec::new(Format::Json).with_wrapping(Some(Wrapping::Unwrap));
     let serde = Serde::new(&spec, Part::Value, &[Column::value("V", sql_type.clone())], None).ok();
@@ -85,7 +85,6 @@ fn show(value: &Value, sql_type: &SqlType) -> String {
     }
 }
 
-/// Compares a source with the one that the assertion describes.
 pub(super) fn assert_source(assertion: &CreateSource, world: &TestEnv, session: &Properties) -> Result<(), String> {
     let actual = find_source(world, &assertion.name.name)?;
     let mut scratch = TestEnv::with_registry(world.registry.copy())?;

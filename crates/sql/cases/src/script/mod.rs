@@ -19,11 +19,11 @@ use crate::test_env::{TestEnv, read_text};
 
 enum Step {
     Statement(String, u32),
-    /// From here on an error is expected, with this text in it.
+    /// Expects a later statement to fail with an error containing this text.
     Expect(Option<String>),
 }
 
-/// Returns the tests of a file, which has none if it has no `--@test:`.
+/// Parses a file's tests, each of which starts with `--@test:`.
 pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job>, String> {
     let pieces = split(text);
     if !pieces.iter().flat_map(|run_statement_text| &run_statement_text.directives).any(|directive| directive.name == "test") {

@@ -19,12 +19,12 @@ struct RunningQuery {
 #[derive(Default)]
 pub(super) struct Pipeline {
     queries: IndexMap<String, RunningQuery>,
-    /// The records of each topic that no assertion has taken yet.
+    /// The records not yet consumed by an assertion, per topic.
     unread: HashMap<String, VecDeque<TopicRecord>>,
 }
 
 impl Pipeline {
-    /// A new query gets only the records that come after it. One that replaces another keeps its state.
+    /// Applies a command. New queries see only later records; replaced queries keep their state.
     pub(super) fn apply(&mut self, applied: AppliedCommand) -> Result<(), String> {
         self.queries.retain(|id, _| applied.terminated.iter().all(|query| query.id != *id));
         if let Some(query) = applied.started {
@@ -60,7 +60,7 @@ impl Pipeline {
         self.queries.values().find_map(|running| running.driver.first_incident())
     }
 
-    /// `path` holds the topics through which the record has come.
+    /// Writes a record. `path` lists the topics it has already passed through.
     fn write(&mut self, topic: &str, raw: TopicRecord, path: &mut Vec<String>) -> Result<(), String> {
         if path.iter().any(|earlier| earlier == topic) {
             return Err(format!("Detected illegal cycle in topology: {}->{topic}", path.join("->")));

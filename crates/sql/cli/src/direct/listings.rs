@@ -1,4 +1,4 @@
-//! Answers `SHOW` and `DESCRIBE` without a server, in the form in which a server does.
+//! Runs `SHOW` and `DESCRIBE` without a server, using the server's response format.
 
 use std::collections::BTreeSet;
 

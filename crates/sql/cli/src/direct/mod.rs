@@ -1,7 +1,7 @@
-//! Answers statements without a server.
+//! Direct mode: runs statements without a server.
 //!
-//! The crate `sql-topics` answers queries, and the `printer` shows them. `CREATE STREAM` and
-//! `CREATE TABLE` only declare columns, for as long as the session lasts.
+//! The `sql-topics` crate executes queries, and `printer` displays the results. `CREATE STREAM` and
+//! `CREATE TABLE` only declare columns for the current session.
 
 mod listings;
 mod printer;

@@ -1,4 +1,4 @@
-//! Shows the answer to a query on the screen, and its progress on a terminal.
+//! Prints query results, and a progress bar on terminals.
 
 use std::fs::File;
 use std::io;
@@ -44,7 +44,7 @@ fn is_output_a_file() -> bool {
 impl Sink for Printer<'_, '_> {
     fn begin(&mut self, schema: &LogicalSchema) -> anyhow::Result<()> {
         self.clear();
-        // The rows of a pipe may reach the terminal too, where the bar would draw over them.
+        // Piped output may end up on the terminal, where the progress bar would overwrite it.
         self.shows_progress &= is_output_a_file();
         self.types = schema.columns.iter().map(|column| column.sql_type.clone()).collect();
         Ok(self.screen.begin(schema, None)?)

@@ -37,7 +37,7 @@ impl DirectBackend {
         let megabytes = options.parsed::<std::num::NonZeroU32>("max-memory")?.map_or(MAX_MEMORY_MB, u32::from);
         let config = admin_config(session, options, None)?;
         let registry = match schema_registry::find(session, options, &Default::default())? {
-            // Also in a pipe, because a query on a topic with schemas fails without a registry.
+            // Auto-detect the registry even when piped: topics with schemas need it.
             None => local_registry::find(session, options).await,
             named => named,
         };
@@ -84,9 +84,9 @@ impl DirectBackend {
         Ok(sources)
     }
 
-    /// Returns false if the result lacks records that could not be read.
+    /// Runs a statement. Returns false if unreadable records were skipped.
     pub(crate) async fn execute(&mut self, screen: &mut Screen<'_>, text: &str, properties: &Properties) -> anyhow::Result<bool> {
-        // Those of `--config-file` have not been checked yet.
+        // Properties from `--config-file` have not been validated yet.
         properties.iter().try_for_each(|(name, value)| DirectBackend::check_property(name, value))?;
         if is_query(text) {
             return self.topics.answer(Request { text, properties, row_limit: screen.row_limit }, &mut Printer::new(screen)).await;

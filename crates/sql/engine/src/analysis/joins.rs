@@ -11,11 +11,11 @@ use crate::wording::reject_at;
 pub(crate) struct JoinInfo {
     pub(crate) kind: JoinKind,
     pub(crate) within: Option<Within>,
-    /// The earlier source that the condition names, as a position in the scope.
+    /// The scope index of the earlier source that the ON condition references.
     pub(crate) left_source: usize,
     pub(crate) left: Expr,
     pub(crate) right: Expr,
-    /// Whether the text has the new source's expression first.
+    /// Whether the ON clause lists the right-hand source's expression first.
     pub(crate) flipped: bool,
     pub(crate) place: Span,
     pub(crate) condition: Span,

@@ -18,18 +18,18 @@ pub(crate) enum QueryKind {
     Persistent,
     Push,
     Pull,
-    /// The shell follows topics without a server. It chooses where to start, and the input never ends.
+    /// An unbounded query that the shell runs without a server, from offsets it chooses.
     OneOff,
 }
 
 pub(crate) enum SelectEntry {
-    /// The columns of the source at this position of the scope, or of all.
+    /// `alias.*` for the source at this scope index, or `*` if `None`.
     All(Option<usize>, Span),
     Fields(Expr),
     Single(Expr, Name),
 }
 
-/// A query whose columns all exist. Every expression is qualified.
+/// An analyzed query, in which every column reference is resolved and qualified.
 pub(crate) struct Analysis {
     pub(crate) scope: Scope,
     pub(crate) joins: Vec<JoinInfo>,
@@ -40,7 +40,7 @@ pub(crate) struct Analysis {
     pub(crate) having: Option<Expr>,
     pub(crate) window: Option<Window>,
     pub(crate) is_final: bool,
-    /// Whether it has GROUP BY, or an aggregate call over all rows.
+    /// Whether the query has a GROUP BY or a global aggregate.
     pub(crate) is_aggregation: bool,
     pub(crate) place: Span,
 }
@@ -133,7 +133,7 @@ impl Analysis {
         expression.children().into_iter().try_for_each(|child| self.check_table_functions(child, outer.clone()))
     }
 
-    /// Internal topics have the value format of their source, and KAFKA cannot hold a whole row.
+    /// Rejects the KAFKA value format if internal topics would inherit it: it cannot hold a row.
     fn check_value_formats(&self) -> SqlResult<()> {
         let names = join_commas(self.scope.sources.iter().filter(|aliased| aliased.source.has_kafka_value()).map(|aliased| &aliased.alias));
         let clause = match () {

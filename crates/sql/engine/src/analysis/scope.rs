@@ -1,4 +1,4 @@
-//! The sources of a query, and which of them each column belongs to.
+//! Resolves column references to the sources of a query.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -28,7 +28,7 @@ impl AliasedSource {
     }
 }
 
-/// The sources in the order of the text. The first is that of FROM.
+/// The sources of a query in statement order, starting with the FROM source.
 pub(crate) struct Scope {
     pub(crate) sources: Vec<AliasedSource>,
 }
@@ -62,7 +62,7 @@ impl Scope {
         Ok(scope)
     }
 
-    /// `A.B_C` and `A_B.C` would be one column inside a join.
+    /// Rejects name clashes in a join: `A.B_C` and `A_B.C` both flatten to `A_B_C`.
     fn check_joined_names(&self, query: &Query) -> SqlResult<()> {
         let mut seen = HashMap::new();
         for aliased in self.sources.iter().filter(|_| self.is_join()) {
@@ -131,7 +131,7 @@ impl Scope {
         Ok(())
     }
 
-    /// Refuses a column that does not exist in a qualified expression.
+    /// Rejects references to unknown columns in a qualified expression.
     pub(crate) fn check(&self, expression: &Expr, clause: &str, extras: ExtraColumns) -> SqlResult<()> {
         for node in expression.walk() {
             let ExprKind::Column { source, name } = &node.kind else { continue };
@@ -155,7 +155,7 @@ impl Scope {
         }
         expression.rewrite(&mut |node| {
             let ExprKind::Column { source: Some(source), name } = &node.kind else { return Ok(None) };
-            // Where the source has no windows, the bound is that of the aggregation.
+            // If the source is not windowed, a window bound refers to the aggregation.
             let is_own = self.position(source).is_some_and(|index| self.sources[index].has(name));
             Ok(Some(Expr::new(
                 ExprKind::Column { source: None, name: if is_own { join_column_name(source, name) } else { name.clone() } },
@@ -165,7 +165,7 @@ impl Scope {
     }
 }
 
-/// Columns that a clause can use although no source has them.
+/// Columns that a clause may reference in addition to the source columns.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct ExtraColumns {
     pub(crate) window_bounds: bool,
@@ -181,7 +181,6 @@ pub(crate) fn strip_qualifiers(expression: &Expr) -> SqlResult<Expr> {
     })
 }
 
-/// The name, if the expression is nothing but a column.
 pub(crate) fn column_name(expression: &Expr) -> Option<&Name> {
     if let ExprKind::Column { name, .. } = &expression.kind { Some(name) } else { None }
 }

@@ -1,4 +1,4 @@
-//! The steps of GROUP BY, WINDOW and HAVING.
+//! Plans GROUP BY, WINDOW and HAVING.
 
 use std::sync::Arc;
 
@@ -18,19 +18,17 @@ use crate::wording::{join_commas, plural, reject_at, join_with_conjunction};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The aggregate calls and columns that the clauses of an aggregation use.
 struct AggregateUsage<'a> {
     groups: &'a [Expr],
     is_windowed: bool,
     calls: IndexSet<Expr>,
-    /// The columns outside the calls, which the store must keep.
+    /// The columns used outside aggregate calls, which must be stored with the state.
     kept: IndexSet<Name>,
-    /// The positions of the groups whose columns come from the key instead.
+    /// Indexes of the GROUP BY columns that are read from the key rather than stored.
     from_key: Vec<usize>,
 }
 
-/// Aggregates the rows of `input`, and projects them. `sink` is the name of what a persistent query
-/// writes.
+/// Plans the aggregation and its projection. `sink` names a persistent query's output.
 pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context: &Context<'_>, sink: Option<&Name>) -> SqlResult<Step> {
     let scope = &analysis.scope;
     let mut groups = analysis.group_by.iter().map(|group| scope.flatten(group)).collect::<SqlResult<Vec<_>>>()?;
@@ -108,8 +106,7 @@ impl AggregateUsage<'_> {
         Ok(())
     }
 
-    /// Notes the calls, and returns the columns that are neither in a call nor in an expression of
-    /// GROUP BY.
+    /// Collects aggregate calls, and returns the columns that are neither aggregated nor grouped.
     fn visit<'e>(&mut self, expression: &'e Expr, mut call: Option<&'e Name>, allows_bounds: bool) -> SqlResult<Vec<&'e Expr>> {
         let mut ungrouped = Vec::new();
         match &expression.kind {
@@ -169,7 +166,7 @@ fn result_name(index: usize) -> String {
     format!("KSQL_AGG_VARIABLE_{index}")
 }
 
-/// The key of the result, whose columns have the aliases that SELECT gives them.
+/// Returns the output key columns, named by their SELECT aliases.
 fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &AggregateUsage<'_>, context: &Context<'_>) -> SqlResult<Vec<Column>> {
     let bounds = window_bounds().into_iter().filter(|_| uses.is_windowed && input.key.window.is_none());
     let compiler = context.compiler(&input.schema.columns.iter().cloned().chain(bounds).collect());
@@ -208,14 +205,13 @@ fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &Aggrega
     if missing.is_empty() { Ok(()) } else { Err(missing_keys_error(sink, "grouping expression", &missing).at(missing[0].place)) }
 }
 
-/// Leaves only the columns that the aggregation reads, so that no others travel through its
-/// repartition topic.
+/// Drops columns that the aggregation does not read, to keep the repartition topic small.
 fn prune_input_columns(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, context: &Context<'_>) -> SqlResult<Step> {
     let mut names = uses.kept.clone();
     names.extend(uses.groups.iter().chain(&uses.calls).flat_map(Expr::walk).filter_map(column_name).cloned());
     let mut selects: Vec<Select> = names.into_iter().map(|name| (name.clone(), Expr::column(name))).collect();
     if selects.is_empty() {
-        // Some formats write a row without columns as null, which no aggregation counts.
+        // Keep one column: some formats write an empty row as null, which aggregations skip.
         let time = ExprKind::Column { source: Some(analysis.scope.first().alias.clone()), name: ROWTIME.into() };
         selects.push((ROWTIME.into(), analysis.scope.flatten(&time.into())?));
     }
@@ -227,7 +223,7 @@ fn aggregate(input: Step, uses: &AggregateUsage<'_>, analysis: &Analysis, contex
     let compiler = context.compiler(&input.schema);
     let is_table = input.kind == SourceKind::Table;
     let key = key_columns(&compiler, &input.schema, uses.groups)?;
-    // After an outer join, the column that names the key can be NULL where the key is not.
+    // After an outer join, the join column can be NULL even though the record key is set.
     let doubts_key = context.purpose == QueryKind::OneOff && analysis.joins.iter().any(|join| join.kind != JoinKind::Inner);
     let regroups = is_table || doubts_key || input.key.window.is_some() || changes_key(&input.key_columns(), uses.groups);
     let spec = if input.key.spec.format == Format::None { FormatSpec::new(context.settings.key_format()) } else { input.key.spec.clone() };

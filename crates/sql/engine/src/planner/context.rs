@@ -1,4 +1,4 @@
-//! What planning a query needs, and the steps that every kind of query has.
+//! The planner context, and the plan steps common to all query kinds.
 
 use std::sync::Arc;
 
@@ -30,7 +30,7 @@ fn check_time_literals(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<(
         if !sides.iter().any(|side| matches!(side.kind, ExprKind::Literal(Value::String(_)))) {
             continue;
         }
-        // A side with the variable of a lambda has no type by itself.
+        // Skip operands that use a lambda variable: they cannot be typed in isolation.
         let mut types = sides.iter().filter_map(|side| compiler.type_of(side).ok().flatten());
         let Some(time) = types.find(|sql_type| sql_type.is_time()) else { continue };
         for side in &sides {
@@ -52,11 +52,10 @@ fn check_time_literals(condition: &Expr, compiler: &Compiler<'_>) -> SqlResult<(
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
     pub(crate) purpose: QueryKind,
-    /// The columns that the aggregation of a replaced query stores beside its states.
+    /// The non-aggregate columns stored by the query being replaced.
     pub(crate) stored_before: Option<Vec<Name>>,
     registry: Registry,
-    /// The registry for internal topics. A query that leaves no topic behind must leave no subject
-    /// either.
+    /// The registry for internal topics. Queries without durable topics must not leak subjects.
     internal_registry: Registry,
 }
 
@@ -83,8 +82,8 @@ impl<'a> Context<'a> {
         let (key_format, value_format) = (own(&key.spec), own(value).with_wrapping(None));
         let mut schema = schema.clone();
         if key_format.format == Format::Protobuf && schema.key().count() == 1 {
-            // The column's name is part of the schema, whose id is part of the bytes that choose a
-            // partition. So both sides of a join, and the store that a pull query reads, use one name.
+            // The column name affects the schema id, and thus the key bytes and partition. So both
+            // join sides, and the store that pull queries read, must use the same name.
             schema.columns.iter_mut().filter(|column| column.namespace == Namespace::Key).for_each(|key| key.name = SYNTHETIC_KEY.into());
         }
         let layout = QueryTopic { name: name.to_owned(), schema, key_format, window: key.window, value_format };
@@ -115,15 +114,14 @@ impl<'a> Context<'a> {
         Ok(SourceStep { source: source.clone(), channel, time, from_beginning, needs_key: false })
     }
 
-    /// Keeps the rows of a table in the store `name`, unless they can be computed from one. A
-    /// stream stays as it is.
+    /// Materializes a table in store `name`, unless derivable from a store. No-op for streams.
     pub(crate) fn materialize(&self, step: Step, name: &str) -> SqlResult<Step> {
         let format = value_format(&step);
         self.materialize_as(step, name, &format)
     }
 
-    /// As [`Context::materialize`], with the values in `format` if it can hold them, else in JSON. The
-    /// rows have more than their source's values, such as the key and the time.
+    /// Like [`Context::materialize`], but stores values in `format`, or in JSON if `format` cannot
+    /// represent them. Rows include extra columns such as the key and timestamp.
     pub(crate) fn materialize_as(&self, step: Step, name: &str, format: &FormatSpec) -> SqlResult<Step> {
         if step.kind == SourceKind::Stream || step.store().is_some() {
             return Ok(step);
@@ -135,7 +133,7 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Materialize(store), schema))
     }
 
-    /// Sends rows whose key has changed through the topic `name`.
+    /// Adds a repartition through topic `name` if the key has changed.
     pub(crate) fn repartition(&self, step: Step, name: &str) -> SqlResult<Step> {
         if !step.is_rekeyed() {
             return Ok(step);
@@ -173,7 +171,6 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Filter(term), schema))
     }
 
-    /// Plans a projection whose key columns are `key`.
     pub(crate) fn project(&self, step: Step, name: &str, key: Vec<Column>, selects: &[(Name, Expr)]) -> SqlResult<Step> {
         let compiler = self.compiler(&step.schema);
         let (mut columns, mut terms) = (key, Vec::new());
@@ -184,7 +181,7 @@ impl<'a> Context<'a> {
         Ok(step.then(name, Op::Project(terms), LogicalSchema::new(columns)))
     }
 
-    /// Gives the rows the key `by` in the format `format`, or none if `by` is empty.
+    /// Re-keys the rows by `by`, serialized in `format`. An empty `by` removes the key.
     pub(crate) fn rekey(&self, step: Step, name: &str, by: &[Expr], format: &KeyFormat) -> SqlResult<Step> {
         let compiler = self.compiler(&step.schema);
         let key = key_columns(&compiler, &step.schema, by)?;
@@ -224,13 +221,13 @@ pub(crate) fn value_format(step: &Step) -> FormatSpec {
     if step.walk().iter().any(adds_nulls) { to_nullable_format(source_format(step)) } else { source_format(step) }
 }
 
-/// Whether the values of a step's leftmost source are in a Protobuf that has no NULL.
+/// Whether the step's leftmost source uses non-nullable Protobuf values.
 fn lacks_nulls(step: &Step) -> bool {
     let spec = source_format(step);
     to_nullable_format(spec.clone()) != spec
 }
 
-/// Protobuf reads a NULL back as 0, which `COUNT` would count and `MIN` would keep for ever.
+/// Makes Protobuf nullable. Otherwise NULL reads back as 0, which corrupts `COUNT` and `MIN`.
 pub(crate) fn to_nullable_format(spec: FormatSpec) -> FormatSpec {
     match (spec.format, spec.property(property::NULLABLE_REPRESENTATION)) {
         (Format::Protobuf | Format::ProtobufNoSr, None) => spec.with(property::NULLABLE_REPRESENTATION, "optional"),
@@ -245,7 +242,6 @@ pub(crate) fn compile_term(compiler: &Compiler<'_>, expression: &Expr, role: &st
     })
 }
 
-/// The type of an expression that becomes a column.
 pub(crate) fn type_of(compiler: &Compiler<'_>, expression: &Expr) -> SqlResult<SqlType> {
     match compiler.type_of(expression).map_err(|error| error.at(expression.place))? {
         Some(sql_type) => Ok(sql_type),
@@ -265,14 +261,13 @@ pub(crate) fn key_columns(compiler: &Compiler<'_>, schema: &LogicalSchema, by: &
     by.iter().map(&mut column).collect()
 }
 
-/// Whether `by` is anything but the one column that the key has.
+/// Returns true unless `by` is exactly the existing single key column.
 pub(crate) fn changes_key(key: &[Column], by: &[Expr]) -> bool {
     !matches!((key, by), ([column], [expression]) if column_name(expression) == Some(&column.name))
 }
 
 pub(crate) const WINDOWED_REPARTITION: &str = "Implicit repartitioning of windowed sources is not supported.";
 
-/// Checks the properties TIMESTAMP and TIMESTAMP_FORMAT.
 pub(crate) fn time_column(schema: &LogicalSchema, timestamp: &TimestampColumn) -> SqlResult<TimeColumn> {
     let name = &timestamp.column;
     let found = schema.find_key(name).map(|found| (true, found)).or(schema.find_value(name).map(|found| (false, found)));

@@ -1,4 +1,4 @@
-//! The steps of a query's joins, from left to right.
+//! Plans a query's joins, from left to right.
 
 use std::sync::Arc;
 
@@ -15,9 +15,9 @@ use crate::step::{JoinStrategy, JoinStep, Op, Step};
 use crate::topics::{Topics, require_topic};
 use crate::wording::reject_at;
 
-/// Two sources whose topics must have equally many partitions.
+/// Two sources whose topics must have the same partition count.
 pub(crate) struct CopartitionedSources {
-    /// Aliases and topics.
+    /// The alias and topic of each source.
     sides: [(Name, String); 2],
     place: Span,
 }
@@ -42,7 +42,6 @@ impl CopartitionedSources {
 
 pub(crate) struct JoinPlan {
     pub(crate) step: Step,
-    /// The key of the last join.
     pub(crate) key: JoinKey,
     pub(crate) copartitioned: Vec<CopartitionedSources>,
     pub(crate) warnings: Vec<String>,

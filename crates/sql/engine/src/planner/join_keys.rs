@@ -12,12 +12,12 @@ use crate::analysis::{Analysis, SelectEntry, QueryKind};
 use crate::source::KeyFormat;
 use crate::wording::reject_at;
 
-/// How one side gets the key of its join.
+/// How one side of a join is re-keyed.
 pub(crate) struct SideKeyPlan {
     /// The key expression, over this side's columns.
     pub(crate) by: Expr,
     pub(crate) changes_key: bool,
-    /// The format that the join needs, if the side must be written again for it.
+    /// The required key format, if this side must be re-serialized.
     pub(crate) format: Option<KeyFormat>,
     /// Whether a repartition is forced. Serialized keys contain the schema id, so both sides must
     /// be written with one schema.
@@ -26,24 +26,23 @@ pub(crate) struct SideKeyPlan {
 
 #[derive(Clone)]
 pub(crate) enum JoinKey {
-    /// One of these columns of the sources, which are all equal. They are qualified.
+    /// The key is any of these qualified source columns, which all have the same value.
     Columns(Vec<Expr>),
-    /// No column of a source holds the key.
+    /// A generated key that matches no source column.
     Synthetic,
-    /// The key of the left table.
+    /// A foreign-key join, which keeps the left table's key.
     Foreign,
 }
 
 pub(crate) struct KeyedJoin {
     pub(crate) key: JoinKey,
     pub(crate) columns: Vec<Column>,
-    /// Left and right. `None` leaves a side as it is.
+    /// The re-keying of the left and right side. `None` if a side needs none.
     pub(crate) sides: [Option<SideKeyPlan>; 2],
     /// The qualified expressions whose values equal the key.
     equal: Vec<Expr>,
 }
 
-/// One entry for each join of the analysis.
 pub(crate) fn plan_join_keys(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Vec<KeyedJoin>> {
     let mut keys = KeyPlanner { analysis, context, joins: Vec::new() };
     for info in &analysis.joins {
@@ -117,7 +116,7 @@ impl KeyPlanner<'_> {
         Ok(KeyedJoin { key, columns, sides: [left_side, Some(right_side)], equal })
     }
 
-    /// Whether the joins so far can give a row without the source at `position`.
+    /// Whether the source at `position` is on the nullable side of an earlier outer join.
     fn may_be_missing(&self, position: usize) -> bool {
         self.analysis.joins[..self.joins.len()].iter().enumerate().any(|(index, join)| match join.kind {
             JoinKind::Inner => false,
@@ -172,8 +171,8 @@ impl KeyPlanner<'_> {
         if !is_key(right, &info.right) {
             return refuse_condition("table-table joins require to join on the primary key of the right input table");
         }
-        // After a join by foreign key the rows have the first table's key, so the second's key is a
-        // foreign one.
+        // A foreign-key join keeps the first table's key, so joining on the second table's key is
+        // again a foreign-key join.
         let follows_foreign = info.left_source == 1 && self.joins.first().is_some_and(|join| matches!(join.key, JoinKey::Foreign));
         let is_foreign = follows_foreign || !is_key(left, &info.left);
         if is_foreign && info.kind == JoinKind::Outer {
@@ -202,7 +201,7 @@ impl KeyPlanner<'_> {
         self.analysis.scope.sources[join + side].source.key()
     }
 
-    /// The format of the leftmost side that could do without a repartition.
+    /// Returns the key format of the leftmost side that needs no repartition.
     fn preferred_format(&self, join: usize) -> Option<KeyFormat> {
         let mut sides = (0..2).filter(|&side| !self.joins[join].sides[side].as_ref().is_some_and(|keying| keying.changes_key));
         sides.find_map(|side| match Self::upstream(join, side) {

@@ -67,7 +67,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Si
     let synthetic = step.schema.key().filter(|_| matches!(join_key, Some(JoinKey::Synthetic))).map(|column| column.name.clone());
     let mut all: Vec<Name> = synthetic.chain((0..scope.sources.len()).flat_map(|position| expand_source_star(analysis, position))).collect();
     if let Some(filter) = &analysis.filter {
-        // In a join, flattening gives ROWTIME and the bounds other names.
+        // Convert literals first: in a join, flattening renames ROWTIME and the window bounds.
         let filter = if scope.is_join() { &convert_rowtime_literals(filter)? } else { filter };
         let condition = context.condition(&scope.flatten(filter)?, "WHERE", &step.schema)?;
         step = context.filter(step, "WhereFilter", &condition)?;
@@ -113,7 +113,7 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Si
     Ok(PlannedQuery { step, copartitioned, warnings, repeats_key })
 }
 
-/// Rejects unresolved synthetic key names, all of which the analysis accepts.
+/// Rejects unresolved synthetic key names, which the analysis phase does not check.
 fn check_synthetic_keys(selects: &[Select], schema: &LogicalSchema, analysis: &Analysis) -> SqlResult<()> {
     let mut columns = selects.iter().filter(|_| analysis.scope.is_join()).flat_map(|(_, expression)| expression.walk());
     let is_unknown = |name: &Name| name.starts_with(ottla_sql_language::aliases::SYNTHETIC_KEY) && schema.find(name).is_none();
@@ -145,7 +145,7 @@ fn plan_partition_by(step: Step, by: &[Expr], context: &Context<'_>) -> SqlResul
     context.rekey(step, "PartitionBy", if has_null { &[] } else { by }, &format)
 }
 
-/// Adds a column for each call of a table function, and puts it in the call's place.
+/// Replaces each table function call with a reference to a new column holding its result.
 fn explode(step: Step, selects: &mut [Select], context: &Context<'_>) -> SqlResult<Step> {
     let compiler = context.compiler(&step.schema);
     let (mut schema, mut functions) = (step.schema.clone(), Vec::new());
@@ -189,7 +189,7 @@ fn project(
     target.and_then(|target| target.timestamp).map(|timestamp| time_column(&step.schema, timestamp)).transpose()?;
     match target {
         Some(target) if !missing.is_empty() => Err(missing_key_error(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
-        // A pull query reads this store, and shows a NULL as the table's topic does.
+        // Pull queries read this store, so it must represent NULL like the sink topic does.
         _ => {
             let own = source_format(&step);
             let format = if target.is_some_and(|target| target.loses_nulls) { own } else { to_nullable_format(own) };
@@ -198,8 +198,7 @@ fn project(
     }
 }
 
-/// The rule of ksqlDB's new planner: the key of a stream has those of its columns that are
-/// selected, in the order of SELECT.
+/// Keeps only a stream's selected key columns, in SELECT order, like ksqlDB's new planner.
 fn keep_selected_key_columns(step: Step, selects: &[Select], context: &Context<'_>) -> SqlResult<Step> {
     let is_key = |expression: &&Expr| column_name(expression).is_some_and(|name| step.schema.find_key(name).is_some());
     let key: Vec<_> =

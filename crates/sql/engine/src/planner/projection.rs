@@ -1,4 +1,4 @@
-//! Turns the entries of SELECT into named expressions, and checks that a result has its key.
+//! Resolves SELECT items to named expressions, and checks that the key is selected.
 
 use std::collections::HashSet;
 
@@ -35,14 +35,13 @@ pub(crate) fn expand_star(schema: &LogicalSchema) -> Vec<Name> {
     schema.key().chain(bounds).chain(others).map(|column| column.name.clone()).collect()
 }
 
-/// Expands `alias.*` for the source at `position`.
 pub(crate) fn expand_source_star(analysis: &Analysis, position: usize) -> Vec<Name> {
     let aliased = &analysis.scope.sources[position];
     let names = expand_star(&aliased.source.query_schema());
     if analysis.scope.is_join() { names.iter().map(|name| join_column_name(&aliased.alias, name)).collect() } else { names }
 }
 
-/// Resolves the entries of SELECT. `all` is what `*` stands for.
+/// Resolves the SELECT items. `all` is the expansion of `*`.
 pub(crate) fn resolve_selects(analysis: &Analysis, all: &[Name], compiler: &Compiler<'_>) -> SqlResult<Vec<Select>> {
     let mut selects = Vec::new();
     for item in &analysis.items {
@@ -73,8 +72,8 @@ pub(crate) fn resolve_selects(analysis: &Analysis, all: &[Name], compiler: &Comp
     Ok(selects)
 }
 
-/// Takes the key's columns and the window's bounds out of a persistent query's `resolve_selects`.
-/// Returns the key with its aliases, and the names of its columns that are not selected.
+/// Removes the key columns and window bounds from a persistent query's `selects`. Returns the
+/// aliased key columns, and the names of unselected key columns.
 pub(crate) fn take_key(selects: &mut Vec<Select>, schema: &LogicalSchema) -> SqlResult<(Vec<Column>, Vec<Name>)> {
     let (mut key, mut missing) = (Vec::new(), Vec::new());
     for column in schema.key() {
@@ -153,7 +152,7 @@ pub(crate) fn missing_keys_error(sink: &str, what: &str, required: &[Expr]) -> S
     ))
 }
 
-/// The error of a join that must select one of `viable`.
+/// Builds the error for a join that selects none of the `viable` key expressions.
 pub(crate) fn missing_join_key_error(sink: &str, viable: &[Expr], is_synthetic: bool) -> SqlError {
     let first = join_commas(viable.first());
     let mut message = format!(

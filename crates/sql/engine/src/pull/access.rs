@@ -20,7 +20,7 @@ use crate::wording::{PULL_HELP, join_commas, reject_at};
 /// A condition with more comparisons in disjunctive normal form causes a table scan.
 const MAX_COMPARISONS: usize = 100_000;
 
-/// The first and the last start of a window.
+/// The inclusive range of window start times to read.
 pub(crate) type WindowStartRange = (i64, i64);
 
 pub(crate) const ALL_WINDOW_STARTS: WindowStartRange = (i64::MIN, i64::MAX);
@@ -129,7 +129,7 @@ impl AccessPlanner<'_> {
                     }
                     None => continue,
                 },
-                // What is left of the condition only filters the rows of the key.
+                // Other predicates are applied as a filter after the key lookup.
                 _ if !is_strict => continue,
                 (ExprKind::Comparison { left, right, .. }, None) if column_name(left).or(column_name(right)).is_some() => {
                     "A comparison must be between a key column and a resolvable expression".to_owned()
@@ -218,7 +218,7 @@ fn is_ordering(operator: ComparisonOperator) -> bool {
     !matches!(operator, ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom | ComparisonOperator::IsNotDistinctFrom)
 }
 
-/// A comparison of a column with a constant, turned so that the column comes first.
+/// Matches a column-to-constant comparison, normalized so that the column is on the left.
 fn as_column_comparison(term: &Expr) -> Option<(&str, ComparisonOperator, &Expr)> {
     use ComparisonOperator::{GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual};
     let ExprKind::Comparison { operator, left, right } = &term.kind else { return None };

@@ -31,7 +31,7 @@ use crate::source::{Source, window_bounds};
 use crate::step::{Channel, Op, Step, CompiledTerm};
 use crate::wording::{PULL_HELP, reject_at};
 
-/// The rows of a pull query. The caller counts them for LIMIT.
+/// The result rows of a pull query. The caller enforces LIMIT.
 pub struct PullRows {
     entries: Entries,
     lookup: Arc<Lookup>,
@@ -63,9 +63,9 @@ pub struct PullQuery {
     pub query: Arc<PersistentQuery>,
     pub store: String,
     pub limit: Option<u32>,
-    /// The key, if WHERE is only `key = literal` and [`PullQuery::with_key`] can put another there.
+    /// The key, if WHERE is just `key = literal` and [`PullQuery::with_key`] can replace it.
     pub only_key: Option<Value>,
-    /// Whether it only picks and compares values, so that a row costs about as much as reading it.
+    /// Whether the query only selects and compares values, and so is cheap per row.
     pub is_plain: bool,
     lookup: Arc<Lookup>,
 }
@@ -77,7 +77,6 @@ struct Lookup {
     filter: Option<CompiledTerm>,
 }
 
-/// The key-independent part of a lookup.
 struct SharedLookup {
     query: Arc<PersistentQuery>,
     source: Arc<Source>,
@@ -163,7 +162,7 @@ impl PullQuery {
         })
     }
 
-    /// The same query for another value of the type of `point_lookup_key`, without the cost of a plan.
+    /// Reuses this plan for a different key, which must have the same type as `only_key`.
     pub fn with_key(&self, key: Value) -> SqlResult<PullQuery> {
         let access = Access::Keys(vec![(vec![key.clone()], ALL_WINDOW_STARTS)]);
         let key_bytes = key_bytes(&access, &self.query, &self.lookup.shared.store)?;
@@ -180,7 +179,7 @@ impl PullQuery {
         self.lookup.key_bytes.as_deref()
     }
 
-    /// How many keys it looks up, or `None` if it scans.
+    /// Returns the number of keys to look up, or `None` for a scan.
     pub fn key_count(&self) -> Option<usize> {
         if let Access::Keys(keys) = &self.lookup.access { Some(keys.len()) } else { None }
     }
@@ -190,7 +189,7 @@ impl PullQuery {
         self.lookup.shared.typed_store.clone()
     }
 
-    /// The rows in the partitions that `reader` has.
+    /// Runs the query on the partitions that `reader` covers.
     pub fn rows(&self, reader: StoreReader<Key, Values>, log: &ProcessingLog) -> PullRows {
         let (lookup, log) = (self.lookup.clone(), Logger::new("pull", log));
         let entries: Entries = match &lookup.access {
@@ -258,7 +257,7 @@ fn key_bytes(access: &Access, query: &PersistentQuery, store: &Channel) -> SqlRe
 type Entries = Box<dyn Iterator<Item = Result<(Key, Row, i64), StreamsError>> + Send>;
 
 impl Lookup {
-    /// The entries of the key at `index`, or of the scan.
+    /// Returns the store entries for the key at `index`, or all entries in a scan.
     fn entries(&self, reader: &StoreReader<Key, Values>, index: usize) -> Entries {
         let key = |columns: &[Value]| Key { columns: columns.to_vec(), window: None };
         let plain = |entry: Entry<Key, Values>| (entry.key, entry.value.0, entry.timestamp);

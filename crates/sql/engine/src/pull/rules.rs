@@ -1,4 +1,4 @@
-//! The clauses that a pull query cannot have.
+//! Rejects clauses that pull queries do not support.
 
 use ottla_sql_language::ast::{Expr, Query, SourceKind};
 use ottla_sql_language::{ROWOFFSET, ROWPARTITION, SqlResult, quoted};

@@ -16,7 +16,7 @@ use crate::step::Aggregation;
 #[derive(Clone)]
 struct StateUpdater {
     aggregation: Arc<Aggregation>,
-    /// `None` if no state can outgrow a record, or none is written to one.
+    /// The state size limit. `None` if states always fit in a record or are never produced.
     room: Option<Arc<StateLimit>>,
     log: Logger,
 }

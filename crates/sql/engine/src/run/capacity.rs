@@ -7,7 +7,7 @@ use ottla_sql_formats::Format;
 use ottla_sql_formats::internal::rescale_exact;
 use ottla_sql_language::{SqlType, Value};
 
-/// The days of the years -9999 to 9999.
+/// The epoch days of years -9999 to 9999.
 const PROTOBUF_DAYS: RangeInclusive<i32> = -4_371_587..=2_932_896;
 
 fn is_protobuf(format: Format) -> bool {
@@ -18,7 +18,6 @@ fn checks_precision(format: Format) -> bool {
     matches!(format, Format::Avro | Format::Delimited | Format::Json)
 }
 
-/// Whether [`check_representable`] can refuse any value of the type.
 pub(super) fn has_unrepresentable_values(format: Format, sql_type: &SqlType) -> bool {
     match sql_type {
         SqlType::Decimal { .. } => checks_precision(format),
@@ -44,7 +43,7 @@ pub(super) fn loses_nulls(format: Format, sql_type: &SqlType) -> bool {
 /// Fails if the value does not round-trip through the format.
 pub(super) fn check_representable(format: Format, value: &Value, sql_type: &SqlType) -> Result<(), String> {
     match (value, sql_type) {
-        // Rounding up can add a digit that the type lacks.
+        // Rounding up can exceed the type's precision.
         (Value::Decimal(number), SqlType::Decimal { precision, scale }) if checks_precision(format) => {
             rescale_exact((**number).clone(), *precision, *scale).map(drop)
         }

@@ -1,4 +1,4 @@
-//! Keys and rows as Streams carries them.
+//! The key and row types that flow through the Streams topology.
 
 use ottla_sql_language::{Row, Value};
 use ottla_streams::{Data, Windowed};

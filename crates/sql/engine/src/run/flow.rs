@@ -7,7 +7,7 @@ use super::records;
 use crate::processing_log::Logger;
 use crate::step::Channel;
 
-/// A record of a stream may lack its key, its value or both.
+/// A stream of rows, in which both key and value are nullable.
 pub(crate) type Rows = Stream<Option<Key>, Option<Values>>;
 
 pub(crate) enum Flow {
@@ -17,7 +17,7 @@ pub(crate) enum Flow {
 }
 
 impl Flow {
-    /// The records of a stream, or the changes of a table.
+    /// Converts to a stream. A table becomes its changelog.
     pub(crate) fn into_stream(self) -> Rows {
         match self {
             Flow::Stream(stream) => stream,
@@ -29,7 +29,6 @@ impl Flow {
     }
 }
 
-/// Gives a stream the formats of `channel`.
 pub(crate) fn with_formats(stream: &Rows, channel: &Channel, log: &Logger) -> Rows {
     stream
         .key_format(records::internal_key_format(channel, log).nullable())

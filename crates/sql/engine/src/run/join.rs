@@ -15,7 +15,7 @@ use crate::step::{JoinStrategy, JoinStep, Step};
 
 const DAY_MS: i64 = 86_400_000;
 
-/// The numbers of columns of the two sides.
+/// The column counts of the left and right side.
 #[derive(Clone, Copy)]
 struct ColumnCounts(usize, usize);
 

@@ -1,5 +1,4 @@
-//! Turns a query's steps into operators of Streams. Every check has been made by then, so
-//! building them cannot fail.
+//! Builds Streams operators from a query plan. Infallible, since the plan is already validated.
 
 mod aggregate;
 mod capacity;
@@ -31,11 +30,11 @@ use crate::step::{JoinStrategy, KeyPart, Op, Sink, Step, CompiledTerm};
 pub(crate) struct Builder<'a> {
     pub(crate) app: &'a Topology,
     pub(crate) log: Logger,
-    /// Whether a record without a time stops the query.
+    /// Whether a record without a valid timestamp fails the query.
     pub(crate) stops_without_time: bool,
     pub(crate) is_persistent: bool,
     pub(crate) is_one_off: bool,
-    /// Whether its stream is the changes of a table.
+    /// Whether the input stream is a table's changelog.
     pub(crate) is_changelog: bool,
     /// The state size limit. Set only for a persistent aggregation.
     pub(crate) room: Option<Arc<StateLimit>>,
@@ -75,9 +74,9 @@ impl Builder<'_> {
         self.flow(step, vec![true; step.width()], false).into_stream().for_each(move |key, row, _| take(key, row.map(|row| row.0)));
     }
 
-    /// Adds `step` and all before it. `used` says which of its columns a later step reads; the
-    /// others may be NULL, and those beyond its end missing. `is_looked_up` holds for the table
-    /// that a stream is joined with.
+    /// Builds `step` and its upstream steps. `used` flags the columns read downstream; other
+    /// columns may be NULL, or absent if past the end of `used`. `is_looked_up` is true for the
+    /// table side of a stream-table join.
     fn flow(&self, step: &Step, mut used: Vec<bool>, is_looked_up: bool) -> Flow {
         let log = self.log.step_logger(&step.name);
         let input = |used: Vec<bool>| self.flow(&step.inputs[0], used, is_looked_up);
@@ -110,12 +109,12 @@ impl Builder<'_> {
                 }))
             }
             Op::Repartition(topic) => {
-                // A NULL matches nothing, but Protobuf would read it back as 0, and DELIMITED as a key.
+                // NULL keys must not match, but Protobuf and DELIMITED read them back as non-null.
                 let stream = input(used).into_stream().key_by_with_key(|key, _| key.filter(|key| key.columns != [Value::Null]));
                 Flow::Stream(repartition_through(&stream, topic, &log))
             }
             Op::Materialize(channel) => {
-                // An upgraded query may select a column of a row that was stored before.
+                // Persistent queries store all columns, since an upgrade may select more of them.
                 let flow = input(if self.is_persistent { vec![true; width] } else { used });
                 let store = records::nullable_store(channel, &log);
                 Flow::Table(match flow {
@@ -143,8 +142,7 @@ fn mark_used<'a>(mut used: Vec<bool>, more: impl IntoIterator<Item = &'a [usize]
     used
 }
 
-/// Whether the rows of a step are those of a source. Nothing has stored them or appended to them,
-/// so they need not have all their columns.
+/// Whether the step's rows come from a source through filters only, and so may omit columns.
 fn is_only_filtered(step: &Step) -> bool {
     match step.op {
         Op::Filter(_) | Op::Rename => is_only_filtered(&step.inputs[0]),
@@ -165,7 +163,6 @@ fn filter(flow: Flow, condition: CompiledTerm, is_changelog: bool, log: Logger) 
     }
 }
 
-/// Returns the column index if the term is a plain column reference.
 fn as_column_index(term: &CompiledTerm) -> Option<usize> {
     column_name(&term.expression).and(term.code.columns().first().copied())
 }

@@ -10,8 +10,8 @@ use super::rows::ColumnAppender;
 use crate::processing_log::Logger;
 use crate::step::{SourceStep, TimeColumn};
 
-/// `stops` says whether a record without a time stops the query. A table that `comes_first` is read
-/// before the other sources.
+/// Builds a source stream. With `stops`, a missing timestamp fails the query. With `comes_first`,
+/// the table is loaded before the other sources.
 pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool], stops: bool, comes_first: bool, log: &Logger) -> Rows {
     let (source, channel) = (&reading.source, &reading.channel);
     let mut decoded = used.to_vec();
@@ -57,7 +57,7 @@ pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool],
     } else {
         records
     };
-    // Most queries name only the columns of the value, whose rows then go on as they were decoded.
+    // Fast path: if only value columns are used, forward the decoded rows unchanged.
     if used.len() <= decoded.len() && required.is_none() {
         return records;
     }
@@ -72,7 +72,6 @@ pub(super) fn source_stream(app: &Topology, reading: &SourceStep, used: &[bool],
     })
 }
 
-/// Logs that a record has no time, and returns the message.
 fn log_missing_timestamp(cause: &str, row: Option<&Values>, log: &Logger) -> String {
     let message = format!("Failed to extract timestamp from row: {cause}");
     log.failed(&message, row.map_or(&[], |row| &row.0));
@@ -88,7 +87,7 @@ struct TimestampExtractor {
 impl TimestampExtractor {
     fn read(&self, key: Option<&Key>, row: Option<&Values>, record: &RecordContext) -> Result<i64, String> {
         match self.column.read(key, row.map_or(&[], |row| &row.0)) {
-            // A tombstone must delete its row, and has no other time.
+            // A tombstone has no timestamp column but must still apply: use the record timestamp.
             Err(_) if self.is_table && row.is_none() => Ok(record.timestamp().max(0)),
             time => time,
         }

@@ -1,4 +1,4 @@
-//! The formats of keys and rows, and the stores that have them.
+//! Serdes for keys and rows, and the state store definitions that use them.
 
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ pub(crate) fn value_format(serde: &Serde, log: Option<&Logger>) -> Format<Values
     format(serde.clone(), false, log, Values, |values| &values.0)
 }
 
-/// Makes `plain` write NULL for each column that `format` cannot hold, and log it.
+/// Wraps `plain` to write NULL, and log an error, for values `format` cannot represent.
 fn nullify_unrepresentable<'a, T: Clone + 'static>(
     plain: Format<T>,
     format: SqlFormat,
@@ -91,7 +91,6 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
     plain.map(|read| read, held)
 }
 
-/// The format in which an operator writes the keys of a store or an internal topic.
 pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {
     let layout = &channel.layout;
     let keys = nullify_unrepresentable(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
@@ -108,13 +107,12 @@ pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key
     keys.map(|read| read, scaled)
 }
 
-/// The format in which an operator writes the rows of a store or an internal topic.
 pub(crate) fn internal_value_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
     nullify_unrepresentable(value_format(&channel.value, Some(log)), format, schema.value(), log, |row| &mut row.0)
 }
 
-/// As [`internal_value_format`], for the states of an aggregation that may be large.
+/// Like [`internal_value_format`], but for potentially large aggregation states.
 pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Values> {
     let (schema, format) = (&channel.layout.schema, channel.layout.value_format.format);
     if schema.value().any(|column| capacity::loses_nulls(format, &column.sql_type)) {
@@ -124,7 +122,6 @@ pub(crate) fn large_state_format(channel: &Channel, log: &Logger) -> Format<Valu
     nullify_unrepresentable(values, format, schema.value(), log, |row| &mut row.0)
 }
 
-/// Returns the store definition for reading.
 pub(crate) fn store(channel: &Channel) -> Store<Key, Values> {
     Store::named(channel.layout.name.clone()).key_format(key_format(channel, None)).value_format(value_format(&channel.value, None))
 }

@@ -18,7 +18,7 @@ use crate::step::{Aggregation, KeyPart, Op, Step, CompiledTerm, TimeColumn};
 
 /// Appends headers, pseudo-columns, key columns and window bounds to a row.
 pub(crate) struct ColumnAppender {
-    /// For each column of headers, whether it is used, and the one key that it shows.
+    /// Per header column: whether it is used, and its key if declared as `HEADER('key')`.
     headers: Vec<(bool, Option<Name>)>,
     width: usize,
 }
@@ -67,7 +67,7 @@ pub(crate) fn project(selects: &[(Name, CompiledTerm)], row: &[Value], meter: &m
     Ok(columns)
 }
 
-/// The new key of a record, or none if there are no parts. `width` is that of the rows before.
+/// Computes the new key (`None` if it has no parts). `width` is the input column count.
 pub(crate) fn rekey(
     parts: &[KeyPart],
     old: Option<&Key>,
@@ -99,8 +99,8 @@ pub(crate) fn rekey(
     Ok((!parts.is_empty()).then(|| Key { columns, window: old.and_then(|old| old.window) }))
 }
 
-/// One row for each value of the longest list. A shorter list is filled with NULL. The rows are made
-/// one by one, because each is a copy of all columns.
+/// Zips the table function results into rows, padding shorter lists with NULL. Rows are produced
+/// lazily, because each copies all columns.
 pub(crate) fn explode(functions: &[TableFunction], row: Row, log: &Logger) -> Result<impl Iterator<Item = Row> + use<>, OverBudget> {
     let mut meter = Meter::default();
     let apply = |function: &TableFunction| {
@@ -188,7 +188,6 @@ impl Aggregation {
         if call.result_type() == call.state_type() { Ok(()) } else { capacity::check_representable(format, &call.result(state), call.result_type()) }
     }
 
-    /// Merges the state of a later session into `state`.
     pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) -> Result<(), BoxError> {
         let mut outcome = Ok(());
         for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
@@ -223,7 +222,6 @@ pub(crate) fn apply_after_store(step: &Step, key: &Key, stored: Row, deadline: O
     }
 }
 
-/// The expressions that [`apply_after_store`] computes.
 pub(crate) fn terms_after_store(step: &Step) -> Vec<&CompiledTerm> {
     let own = match &step.op {
         Op::Filter(condition) => vec![condition],
@@ -241,7 +239,6 @@ pub(crate) fn unwrap_or_unwind<T>(result: Result<T, OverBudget>) -> T {
 }
 
 impl TimeColumn {
-    /// Extracts a record's timestamp.
     pub(crate) fn read(&self, key: Option<&Key>, row: &[Value]) -> Result<i64, String> {
         self.read_in(if self.in_key { key.map_or(&[][..], |key| &key.columns) } else { row })
     }

@@ -41,7 +41,7 @@ pub(crate) struct JsonFastPath {
     /// The number of columns in the source's values.
     width: usize,
     time: Option<TimeColumn>,
-    /// `None` if the query names only columns of the value.
+    /// `None` if the query references only value columns.
     widening: Option<ColumnAppender>,
     conditions: Vec<CompiledExpr>,
     /// Each projection, with its input column index if it is a plain column reference.
@@ -52,9 +52,9 @@ pub(crate) struct JsonFastPath {
 struct Keys {
     reader: Format<Key>,
     writer: Format<Key>,
-    /// The layout of the keys, if source and sink have the same one.
+    /// The key serde, if the source and sink use the same key layout.
     shared: Option<Serde>,
-    /// Whether a key's values are needed even if its bytes can stay.
+    /// Whether the key must be decoded even when its bytes are passed through.
     needs_decoding: bool,
 }
 
@@ -149,7 +149,7 @@ impl JsonFastPath {
         fall_back_unless(passage.write(key_bytes, |out| self.values.write(value, draft, out)))
     }
 
-    /// Computes the columns that are not copies, and counts all on the meter as the projection does.
+    /// Evaluates the computed columns. Charges all columns to the budget, like the regular path.
     #[inline]
     fn compute(&self, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
         if self.is_prefix {

@@ -28,7 +28,7 @@ struct Entry {
 
 #[derive(Default)]
 struct StateCache {
-    /// The states that were written and not read since, by their fingerprints.
+    /// States written but not yet read back, keyed by fingerprint.
     written: HashMap<u64, Entry>,
     memory_bytes: usize,
     /// The state read last. Its bytes are reused if it is written back unchanged.
@@ -69,7 +69,7 @@ impl CachingFormat {
         let Some(bytes) = self.plain.encode(topic, state)? else { return Ok(false) };
         out.extend_from_slice(&bytes);
         if bytes.len() >= MIN_BYTES {
-            // An element takes twice the memory that the limits count for it.
+            // `row_bytes` counts only half of an element's actual memory, so double it.
             let memory_bytes = bytes.capacity() + 2 * row_bytes(&state.0, &self.columns);
             self.keep(Entry { bytes, state: state.clone(), memory_bytes });
         }

@@ -13,7 +13,7 @@ use crate::property_map::Properties;
 use crate::step::{Aggregation, Channel, Sink, Step};
 
 const LIMIT_PROPERTY: &str = "max.request.size";
-/// The producer's default, which the brokers' default for a topic just allows.
+/// The producer's default size limit, which just fits the broker's default message limit.
 const DEFAULT_LIMIT_BYTES: usize = 1 << 20;
 /// 1/32 of a record is reserved for headers and for small states that keep growing.
 const RESERVE_DIVISOR: usize = 32;
@@ -27,7 +27,7 @@ pub(super) fn can_grow(state: &SqlType) -> bool {
     state.contains(&|part| matches!(part, SqlType::String | SqlType::Bytes | SqlType::Array(_) | SqlType::Map(..)))
 }
 
-/// A topic that gets a record for each change of a group.
+/// A topic to which every update of a group is written.
 struct Destination {
     topic: String,
     channel: Channel,
@@ -50,7 +50,6 @@ pub(crate) struct StateLimit {
     step: Step,
     changelog: Destination,
     sink: Destination,
-    /// The columns of the store's rows.
     columns: Vec<Column>,
     /// A no-op logger: errors in `step` are logged when the row is actually written.
     silence: Logger,

@@ -20,7 +20,7 @@ pub(crate) struct StatementEnv<'a> {
     pub(crate) overrides: &'a Properties,
     pub(crate) facts: &'a InferredSchemas,
     pub(crate) registry: &'a Registry,
-    /// The statement as descriptions show it.
+    /// The statement text shown by DESCRIBE.
     pub(crate) statement: &'a str,
 }
 
@@ -33,7 +33,7 @@ pub(crate) struct CatalogChange {
     /// A source to add or replace.
     pub(crate) put: Option<Arc<Source>>,
     pub(crate) dropped: Option<Arc<Source>>,
-    /// A type to add, or without a definition to drop.
+    /// A custom type to register, or to drop if its definition is `None`.
     pub(crate) custom_type: Option<(Name, Option<SqlType>)>,
     pub(crate) started: Option<Arc<PersistentQuery>>,
     pub(crate) takes_number: bool,
@@ -45,15 +45,15 @@ pub(crate) struct CatalogChange {
     pub(crate) place: Span,
 }
 
-/// What a command has done, and what the server must now do to its running queries.
+/// The result of applying a command, including the queries the server must start or stop.
 #[derive(Clone, Default)]
 pub struct AppliedCommand {
-    /// Such as `Stream created` or `Created query with ID CSAS_A_0`.
+    /// The status message, such as `Stream created` or `Created query with ID CSAS_A_0`.
     pub message: String,
     pub warnings: Vec<String>,
-    /// A query to start. If one with its id runs, this one replaces it and keeps its state.
+    /// A query to start. It replaces any running query with the same id, and keeps its state.
     pub started: Option<Arc<PersistentQuery>>,
-    /// Queries to stop for good, with their groups, state and internal topics.
+    /// Queries to terminate. Their consumer groups, state and internal topics are deleted.
     pub terminated: Vec<Arc<PersistentQuery>>,
     pub paused: Vec<Arc<PersistentQuery>>,
     pub resumed: Vec<Arc<PersistentQuery>>,

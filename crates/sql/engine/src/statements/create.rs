@@ -51,7 +51,7 @@ pub(crate) fn plan_create(create: &CreateSource, situation: StatementEnv<'_>) ->
     Ok(change)
 }
 
-/// Refuses a name that is taken. Returns the whole change if `IF NOT EXISTS` finds it taken.
+/// Rejects a duplicate name. With `IF NOT EXISTS`, returns a no-op change instead.
 pub(crate) fn check_name(
     name: &Identifier,
     kind: SourceKind,
@@ -76,7 +76,7 @@ fn read_only_error(name: &Identifier, kind: SourceKind) -> SqlError {
     SqlError::new(format!("Cannot add {0} '{1}': CREATE OR REPLACE is not supported on source {0}s.", lowercase_kind(kind), name.name)).at(name.place)
 }
 
-/// The format of `part` by the statement and the defaults, before the registry is asked.
+/// Resolves the key or value format from the statement and defaults, without the registry.
 pub(crate) fn declared_format(create: &CreateSource, with: WithClause<'_>, part: Part, settings: &Settings) -> SqlResult<FormatSpec> {
     let default = if part == Part::Key { KEY_FORMAT } else { VALUE_FORMAT };
     let Some(format) = with.format(part)?.or(settings.format(default)) else {
@@ -122,7 +122,7 @@ fn columns(create: &CreateSource, facts: &InferredSchemas) -> SqlResult<LogicalS
     }
     let mut columns: Vec<_> = stated.headers().cloned().collect();
     for (namespace, inferred) in [(Namespace::Key, &facts.key), (Namespace::Value, &facts.value)] {
-        // Columns that are both stated and inferred are the same.
+        // Avoid duplicates: if columns were also inferred, they equal the declared ones.
         columns.extend(stated.columns.iter().filter(|column| column.namespace == namespace && inferred.is_none()).cloned());
         for (name, sql_type) in inferred.iter().flat_map(|inferred| &inferred.columns) {
             if columns.iter().any(|column| *column.name == **name) {

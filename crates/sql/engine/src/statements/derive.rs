@@ -154,8 +154,7 @@ fn plan_query_start(id: String, is_insert: bool, planned: PlannedQuery, sink: Si
     })
 }
 
-/// The stream or table that a query makes. Unless the statement says otherwise it has the formats
-/// of its first source.
+/// Builds a query's output stream or table. Formats default to the first source's.
 fn build_sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situation: StatementEnv<'_>) -> SqlResult<Source> {
     let (name, settings, schema) = (&create.name.name, situation.settings, &step.schema);
     let first =
@@ -196,14 +195,13 @@ fn build_sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situat
     })
 }
 
-/// Whether the result has the target's columns, in its order, with types that fit.
+/// Whether the result's columns match the target's in order, with assignable types.
 fn is_compatible(result: &LogicalSchema, target: &LogicalSchema) -> bool {
     let alike =
         |(from, to): (&Column, &Column)| from.name == to.name && from.namespace == to.namespace && is_assignable(&from.sql_type, &to.sql_type);
     result.columns.len() == target.columns.len() && result.key().chain(result.value()).zip(target.key().chain(target.value())).all(alike)
 }
 
-/// The id that `WITH (QUERY_ID=…)` gives.
 fn explicit_query_id(insert: &InsertInto, situation: StatementEnv<'_>) -> SqlResult<Option<String>> {
     let with = WithClause::with_allowlist(&insert.properties, |name| name == "QUERY_ID")?;
     let Some(id) = with.text("QUERY_ID")?.map(str::to_uppercase) else { return Ok(None) };

@@ -33,7 +33,7 @@ pub(crate) fn plan_change(statement: &Statement, situation: StatementEnv<'_>) ->
     }
 }
 
-/// The key of a statement in the command topic.
+/// Returns the statement's record key in the command topic.
 pub(crate) fn command_id(statement: &Statement) -> String {
     let query = |id: &Option<Identifier>| id.as_ref().map_or("ALL".to_owned(), |id| id.name.to_string());
     let (kind, entity, action) = match statement {

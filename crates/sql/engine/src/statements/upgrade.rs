@@ -7,7 +7,7 @@ use crate::source::Source;
 use crate::step::{Aggregation, Channel, JoinStrategy, Op, Step};
 use crate::wording::join_commas;
 
-/// A source may only get more columns at the end of its value.
+/// Rejects any change to a source other than appending value columns.
 pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
     let topic = |source: &Source| {
         let window =
@@ -48,7 +48,7 @@ fn format_text(spec: &FormatSpec) -> String {
     properties.chain(spec.wrapping.map(|wrapping| format!(" {}", wrapping.name()))).fold(spec.format.to_string(), |text, more| text + &more)
 }
 
-/// A query may change its filters and projections. Its sources, keys and state stay as they are.
+/// Rejects upgrades that change sources, keys or state. Filters and projections may change.
 pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     let (old, new) = (last_immutable_step(old), last_immutable_step(new));
     let unsupported = match &old.op {
@@ -84,8 +84,7 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
             must_match("StreamSelectKey", "keyExpressions", a, b)?;
         }
         (Op::Materialize(a), Op::Materialize(b)) => {
-            // A format without names would read an old row's pseudo-columns as the columns that
-            // were added to the source since.
+            // Positional formats would misread an old row's pseudo-columns as newly added columns.
             if matches!(a.layout.value_format.format, Format::Delimited | Format::ProtobufNoSr) {
                 must_match("TableSource", "columns", row_text(a), row_text(b))?;
             }
@@ -113,13 +112,13 @@ pub(crate) fn check_query(old: &Step, new: &Step) -> SqlResult<()> {
     old.inputs.iter().zip(&new.inputs).try_for_each(|(old, new)| check_query(old, new))
 }
 
-/// The columns that a query's aggregation stores beside its states, if it has one.
+/// Returns the non-aggregate columns in the query's aggregation store, if any.
 pub(crate) fn stored_columns(step: &Step) -> Option<Vec<Name>> {
     let Op::Aggregate(aggregation) = &step.origin().op else { return None };
     Some(aggregation.store.layout.schema.value().take(aggregation.kept.len()).map(|column| column.name.clone()).collect())
 }
 
-/// The last step that an upgrade cannot change. The store of a join's result goes with its join.
+/// Returns the last step that upgrades cannot change. A join includes its result store.
 fn last_immutable_step(step: &Step) -> &Step {
     let step = step.origin();
     match step.inputs.first().map(Step::origin) {

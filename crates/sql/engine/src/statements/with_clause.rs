@@ -33,19 +33,17 @@ const COMMON_PROPERTIES: [&str; 20] = [
     "VALUE_PROTOBUF_NULLABLE_REPRESENTATION",
 ];
 
-/// The properties that are not allowed with AS SELECT.
 const DECLARATION_ONLY_PROPERTIES: [&str; 4] = ["WINDOW_TYPE", "WINDOW_SIZE", "SOURCE_CONNECTOR", "SOURCED_BY_CONNECTOR"];
 
 #[derive(Clone, Copy)]
 pub(crate) struct WithClause<'a>(&'a Properties);
 
-/// `KEY_` or `VALUE_` and the rest of a property's name.
 pub(crate) fn prefixed_property(part: Part, rest: &str) -> String {
     format!("{}_{rest}", if part == Part::Key { "KEY" } else { "VALUE" })
 }
 
 impl<'a> WithClause<'a> {
-    /// The clause of a CREATE, which `is_declared` unless it has AS SELECT.
+    /// Parses a CREATE statement's WITH clause. `is_declared` is false for AS SELECT.
     pub(crate) fn from_create(properties: &'a Properties, is_declared: bool) -> SqlResult<WithClause<'a>> {
         let with = WithClause::with_allowlist(properties, |name| COMMON_PROPERTIES.contains(&name) || (is_declared && DECLARATION_ONLY_PROPERTIES.contains(&name)))?;
         if let Some(other) = ["KEY_FORMAT", "VALUE_FORMAT"].into_iter().find(|other| with.has(other) && with.has("FORMAT")) {
@@ -97,7 +95,6 @@ impl<'a> WithClause<'a> {
             .at(self.place(name))
     }
 
-    /// Builds the error for a property value that cannot be parsed.
     fn unreadable(self, name: &str, reason: impl std::fmt::Display) -> SqlError {
         SqlError::new(format!("Failed to prepare statement: Configuration {name} is invalid: {reason}")).at(self.place(name))
     }
@@ -109,7 +106,7 @@ impl<'a> WithClause<'a> {
         self.get(name).map(text).transpose()
     }
 
-    /// A whole number that is at least `least`, with or without quotes.
+    /// Parses an optionally quoted integer property, with minimum value `least`.
     pub(crate) fn number<T: TryFrom<i64>>(self, name: &str, least: i64) -> SqlResult<Option<T>> {
         let Some(Property { value, .. }) = self.get(name) else { return Ok(None) };
         match value.as_i64().or_else(|| value.as_str()?.trim().parse().ok()) {
@@ -134,7 +131,6 @@ impl<'a> WithClause<'a> {
         }
     }
 
-    /// The property that names the format of `part`.
     pub(crate) fn format_property(self, part: Part) -> String {
         if self.has("FORMAT") { "FORMAT".to_owned() } else { prefixed_property(part, "FORMAT") }
     }
@@ -149,7 +145,7 @@ impl<'a> WithClause<'a> {
         Ok(old.or(self.text(&prefixed_property(part, "SCHEMA_FULL_NAME"))?))
     }
 
-    /// Adds what the clause says about `part` of the source `name` to `spec`.
+    /// Applies the clause's key or value format options for source `name` to `spec`.
     pub(crate) fn spec(self, part: Part, mut spec: FormatSpec, name: &str) -> SqlResult<FormatSpec> {
         let format = spec.format;
         let default_name = (part == Part::Key && format == Format::Avro).then(|| avro_key_schema_name(name));
@@ -238,7 +234,7 @@ impl<'a> WithClause<'a> {
     }
 }
 
-/// Reads milliseconds from a text such as `10 SECONDS`.
+/// Parses a duration such as `10 SECONDS`.
 fn parse_duration_ms(text: &str) -> Result<i64, String> {
     let parts: Vec<_> = text.split_whitespace().collect();
     let [amount, unit] = parts[..] else { return Err(format!("Expected 2 tokens, got: {}", parts.len())) };

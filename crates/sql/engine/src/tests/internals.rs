@@ -18,7 +18,7 @@ fn insert(rig: &TestEngine, run: &mut QueryRun, source: &str, rows: impl IntoIte
     run.read("O")
 }
 
-/// A stream and two tables whose keys have one format and different names.
+/// Creates a stream and two tables with the same key format but different key column names.
 fn join_fixture(key_format: &str, value_format: &str, query: &str) -> TestEngine {
     let with = |topic| format!("WITH (KAFKA_TOPIC='{topic}', PARTITIONS=4, KEY_FORMAT='{key_format}', VALUE_FORMAT='{value_format}')");
     TestEngine::from_sql(&format!(

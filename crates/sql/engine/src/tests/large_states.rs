@@ -1,4 +1,4 @@
-//! Aggregates whose states grow: what they count, and what happens when a record is full.
+//! Tests of growing aggregate states, including states that exceed the record size limit.
 
 use super::rig::TestEngine;
 

@@ -1,4 +1,4 @@
-//! An engine with topics and a registry in memory, and its queries on the test driver.
+//! Test harness: an engine with in-memory topics and registry, running on the test driver.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -88,7 +88,7 @@ impl TestEngine {
         assert!(error.message.contains(reason), "{text}: {error}");
     }
 
-    /// Starts the query that makes the source `name`.
+    /// Starts the query that writes to `name`.
     pub(super) fn start(&self, name: &str) -> QueryRun {
         self.start_on(name, 1)
     }
@@ -169,7 +169,7 @@ pub(super) struct QueryRun {
 }
 
 impl QueryRun {
-    /// Sends records, and returns what the query has written for them.
+    /// Sends records and returns the resulting output.
     pub(super) fn send(&mut self, records: &str) -> Vec<String> {
         pipe(&mut self.driver, records);
         self.read(&self.sink.clone())

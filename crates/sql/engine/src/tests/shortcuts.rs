@@ -1,4 +1,4 @@
-//! A query gives the same records, incidents and errors with its shortcut as with its operators.
+//! Tests that the fast path and the operators give the same records, log entries and errors.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use crate::run::shortcut::JsonFastPath;
 use crate::{Incident, PersistentQuery};
 
 const COLUMNS: &str = "n INT, big BIGINT, s STRING, ok BOOLEAN, d DOUBLE, m DECIMAL(4,1), words ARRAY<STRING>, t BIGINT";
-/// The columns before `COLUMNS`, and the properties beside the topic and the format of the values.
+/// Per source: the columns to prepend to `COLUMNS`, and extra WITH properties.
 const SOURCES: [(&str, &str); 9] = [
     ("k STRING KEY,", ""),
     ("k STRING KEY,", ", TIMESTAMP='t'"),
@@ -24,7 +24,7 @@ const SOURCES: [(&str, &str); 9] = [
     ("k STRING KEY,", ", WINDOW_TYPE='TUMBLING', WINDOW_SIZE='1 SECOND'"),
     ("", ""),
 ];
-/// What follows `CREATE STREAM o`. A source without a key leaves out `k,`.
+/// Query texts to append to `CREATE STREAM o`. `k,` is removed for keyless sources.
 const QUERIES: [&str; 10] = [
     "AS SELECT * FROM i WHERE n >= 5",
     "AS SELECT * FROM i",
@@ -48,7 +48,7 @@ const KEYS: [&[u8]; 9] = [
     b"\"k\"\0\0\0\0\0\0\0\x01",
     b"not \xff UTF-8",
 ];
-/// For each of `COLUMNS`, its name and values that mostly fit.
+/// The JSON field name and mostly valid sample values for each of `COLUMNS`.
 const MEMBERS: [(&str, &str); 8] = [
     ("n", "0|1|5|7|-0|05|2.9|4294967303|\"6\""),
     ("BIG", "0|3|-3|9223372036854775807|1e0"),
@@ -137,7 +137,7 @@ fn fast_path_matches_the_operators() {
             for is_strict in [false, true] {
                 let (mut rig, text) = (test_engine(source), if has_key { text.to_owned() } else { text.replace(" k,", "") });
                 if is_strict {
-                    // Some of these limits lie between the sizes of a row with a short text and a long one.
+                    // Vary the limit, so that for some seeds only rows with long strings exceed it.
                     let budget = Budget::new(40 + seed as usize % 7 * 15, usize::MAX, Duration::MAX);
                     rig.engine = rig.engine.with_budgets(Arc::default(), Arc::new(budget));
                     rig.session.insert("ksql.timestamp.throw.on.invalid".into(), "true".into());

@@ -1,4 +1,4 @@
-//! What statements do to the catalog, to topics and to subjects.
+//! Tests of how statements affect the catalog, topics and subjects.
 
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ fn a_replay_needs_no_cluster_and_ignores_the_other_servers_defaults() {
     assert!(replayed.is_paused("CTAS_SUMS_1"));
 }
 
-/// A release that fails this test cannot go on with the state of an earlier one.
+/// If this test fails, state written by earlier releases is no longer usable.
 #[test]
 fn a_stored_command_keeps_its_names_and_bytes() {
     let command = |text: &str| -> Command {

@@ -26,14 +26,14 @@ use crate::schemas::columns_of;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SchemaGuess {
     pub part: Part,
-    /// It is strict unless the columns come from a JSON or Protobuf schema.
+    /// The inferred format. Decoding is strict unless a JSON or Protobuf schema is used.
     pub spec: FormatSpec,
-    /// A key is one column, ROWKEY, or none if no record has a key. A bare value is ROWVAL. Other
-    /// names are in upper case, unless two would then be the same.
+    /// The inferred columns. A key becomes ROWKEY (absent if all keys are null), and an unwrapped
+    /// value ROWVAL. Other names are uppercased unless they would collide.
     pub columns: Vec<Column>,
-    /// One for each column of JSON or of text, and none otherwise.
+    /// Inference details per column for JSON and text. Empty for other formats.
     pub members: Vec<Member>,
-    /// Whether it is a BIGINT only because 0 and 0.0 have the same bytes.
+    /// Whether only zeros were sampled, so the BIGINT could equally be a DOUBLE.
     has_only_zeros: bool,
 }
 
@@ -81,12 +81,12 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
             return guess(topic, sample, None);
         }
         let written = frames.last().map(|frame| registry.schema(frame.id, Some(&subject))).transpose().map_err(failed)?.flatten();
-        // Such keys have a window after them, or only look as if they had a schema.
+        // Keys that fail to decode are either windowed or only resemble the wire format.
         if part == Part::Key && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| decodes_no_sample(stored, last.id, &frames)) {
             return Ok(sample.guess_without_schema());
         }
-        // The latest schema has the columns that newer records will have. Only the record itself
-        // tells which message of a Protobuf file it is.
+        // Prefer the latest schema, which has the newest columns. The Protobuf message type,
+        // however, must come from a record.
         let message = written.as_ref().zip(frames.last()).and_then(|(stored, frame)| SchemaCodec::message_of(stored, frame));
         let newer = latest.filter(|latest| match &written {
             Some(written) => written.schema.schema_type == latest.schema.schema_type,

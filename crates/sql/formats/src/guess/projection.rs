@@ -46,7 +46,7 @@ impl UsedFields {
 pub struct SchemaDrift {
     /// Describes a value that does not fit its type. The row is then invalid.
     pub record_mismatch: Option<String>,
-    /// A member that the columns leave out.
+    /// A JSON field that is missing from the inferred columns.
     pub member: Option<String>,
     /// A string column contained a number for the first time.
     pub has_number: bool,
@@ -61,7 +61,7 @@ impl SchemaDrift {
 pub struct Projection {
     part: Part,
     root: Root,
-    /// The positions of the wanted columns.
+    /// The indexes of the columns to decode.
     wanted: Vec<usize>,
     context: Context,
 }
@@ -75,16 +75,16 @@ enum Node {
     Scalar(InferredType),
     Array(Box<Node>),
     Map(Box<Node>),
-    /// An object that has never had a member.
+    /// An object that was empty in every sampled record.
     Empty,
     Struct(Fields),
 }
 
 struct Fields {
-    /// Each spelling, with its reader if it is wanted.
+    /// Each field name as spelled in the records, with a decoder if the query uses the field.
     list: Vec<(Box<str>, Option<Node>)>,
     places: HashMap<Box<str>, usize>,
-    /// Whether every member counts, and not only those that the query names.
+    /// Whether the query uses the whole object rather than individual fields.
     is_whole: bool,
 }
 
@@ -96,7 +96,7 @@ struct Context {
 }
 
 impl Projection {
-    /// `guess` has the format JSON, and `used` has an entry for each of its columns.
+    /// `guess` must be a JSON schema guess, and `used` must have one flag per column.
     pub fn new(guess: &SchemaGuess, used: &[bool], interest: &UsedFields, is_time: fn(&str) -> bool) -> Projection {
         let node = |place: usize| {
             let name = &guess.columns[place].name;
@@ -157,7 +157,7 @@ impl Fields {
         let (mut is_closed, mut expected) = (parser.eat(b'}'), 0);
         while !is_closed {
             let name = parser.name()?;
-            // Most records have their members in one order, which saves the hashing.
+            // Try the expected position before hashing: field order rarely varies between records.
             let place = match self.list.get(expected) {
                 Some((spelling, _)) if **spelling == *name => Some(expected),
                 _ => self.places.get(&*name).copied(),
@@ -184,7 +184,7 @@ impl Fields {
 }
 
 impl Node {
-    /// A struct that `is_in_parts` gets only the fields that the query names.
+    /// If `is_in_parts`, only the struct fields that the query references are decoded.
     fn new(kind: &InferredType, is_in_parts: bool, interest: &UsedFields) -> Node {
         match kind {
             InferredType::Array(item) => Node::Array(Node::new(item, false, interest).into()),
@@ -198,7 +198,7 @@ impl Node {
         }
     }
 
-    /// `name` is that of the innermost member.
+    /// Decodes one value. `name` is the name of the innermost enclosing field.
     fn read(&mut self, parser: &mut Parser<'_>, depth: usize, name: &str, context: &mut Context) -> Result<Value, SyntaxError> {
         match (self, parser.peek()) {
             (Node::Struct(fields), Some(b'{')) => {
@@ -240,7 +240,7 @@ impl Node {
         match (self, json) {
             (_, Json::Null) => Some(Value::Null),
             (Node::Scalar(InferredType::BigInt), _) => json.as_long().map(Value::BigInt),
-            // Jackson reads a decimal first, which has no negative zero.
+            // Map -0.0 to 0.0 to match Jackson, which parses via BigDecimal.
             (Node::Scalar(InferredType::Double), _) => exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
             (Node::Scalar(InferredType::Text(_)), Json::String(text)) => Some(context.text(text)),
             (Node::Scalar(InferredType::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),

@@ -25,7 +25,7 @@ pub struct Sample {
     pub(super) frames: VecDeque<Vec<u8>>,
     shape: Shape,
     rules: InferenceRules,
-    /// The delimiter of the first text, and the number of its fields.
+    /// The delimiter and field count of the first text record.
     first_line: Option<(char, usize)>,
 }
 
@@ -60,7 +60,7 @@ impl Sample {
         self.counts.framed * 2 > self.counts.all
     }
 
-    /// Adds a key or a value that is not null. A blank value changes nothing.
+    /// Adds a non-null key or value to the sample. Blank values are ignored.
     pub fn add(&mut self, bytes: &[u8]) {
         if self.part == Part::Value && is_blank(bytes) {
             return;
@@ -182,14 +182,14 @@ pub(super) fn is_double(bytes: &[u8]) -> bool {
     bytes.len() == 8 && (matches!(bytes[0] & 0x7f, 0x3e..=0x43) || bytes == [0; 8])
 }
 
-/// Returns the text of a key or a value, unless its start shows that it is not meant as JSON.
+/// Returns the bytes as a string if they look like the start of JSON.
 pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).trim_matches([' ', '\t', '\n', '\r']);
     match part {
-        // A key of digits is more often a text than a number, and the next one may have a letter.
+        // Treat all-digit keys as strings: other keys may well contain letters.
         Part::Key => text.starts_with(['{', '[', '"']).then_some(text),
-        // A number with a leading zero is a code, which would lose that zero.
+        // Treat digits with a leading zero as a string, to preserve the zero.
         Part::Value => (!matches!(text.as_bytes(), [b'0', b'0'..=b'9', ..])).then_some(text),
     }
 }

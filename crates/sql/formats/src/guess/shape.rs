@@ -1,6 +1,6 @@
 //! Summarizes the values seen at one JSON path, and infers their type.
 //!
-//! Invariant: the order of the values decides only the order of members, never a type.
+//! Invariant: sample order affects only the field order, never the inferred types.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,7 @@ use crate::json::exact_double;
 const MAX_FIELDS: usize = 200;
 /// Values nested deeper become a STRING of their JSON.
 const MAX_DEPTH: usize = 16;
-/// The digits of the widest integer.
+/// The maximum number of digits in an inferred integer.
 const MAX_DIGITS: u32 = 38;
 
 /// The narrowest type for all values at a JSON path. More specific than its [`SqlType`].
@@ -26,13 +26,13 @@ pub enum InferredType {
     BigInt,
     Decimal,
     Double,
-    /// Texts that are all times.
+    /// Strings that all parse as timestamps.
     Times,
     /// The fallback, which holds any value.
     Text(StringContent),
     Array(Box<InferredType>),
     Map(Box<InferredType>),
-    /// It has no member if all objects were empty.
+    /// A JSON object. The member list is empty if all sampled objects were.
     Struct(Vec<Member>),
 }
 
@@ -41,13 +41,13 @@ pub enum InferredType {
 pub enum StringContent {
     Plain,
     Numbers,
-    /// Most of its texts are times.
+    /// Most of the strings parse as timestamps.
     Times,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// In upper case, unless two names would then be the same.
+    /// The SQL name: uppercased, unless that would cause a collision.
     pub name: Name,
     /// The name as spelled in the records.
     pub spelling: String,
@@ -76,10 +76,10 @@ pub(super) fn fits_decimal(number: &str) -> bool {
     is_integer(number) && number.len() <= MAX_DIGITS as usize
 }
 
-/// What all shapes of one sample share.
+/// Inference settings and limits shared across one sample.
 pub(super) struct InferenceRules {
     pub(super) is_time: fn(&str) -> bool,
-    /// How many more members the inner objects may have. It bounds the memory of a sample.
+    /// The remaining allowance of nested fields, which bounds the sample's memory.
     pub(super) room: usize,
 }
 
@@ -91,7 +91,7 @@ pub(super) struct Shape {
     exceeds_decimal: bool,
     exceeds_double: bool,
     texts: u64,
-    /// How many of the texts are times.
+    /// The number of strings that parse as timestamps.
     times: u64,
     items: Option<Box<Shape>>,
     objects: Option<Objects>,
@@ -99,7 +99,7 @@ pub(super) struct Shape {
 
 enum Objects {
     Members(IndexMap<String, Shape>),
-    /// The shape of the values under all names.
+    /// Objects treated as a map, with the merged shape of all their values.
     Map(Box<Shape>),
 }
 
@@ -184,7 +184,7 @@ impl Shape {
         if let Some(items) = other.items {
             self.items.get_or_insert_default().merge(*items);
         }
-        // A merge makes no more members than there were.
+        // No limit is needed, because merging never adds members.
         let mut room = usize::MAX;
         match other.objects {
             Some(Objects::Members(members)) => {

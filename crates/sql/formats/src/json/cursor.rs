@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use ottla_data::json::DIALECT;
 use ottla_java::json::{Dialect, Json, Parser, SyntaxError, is_plain_ascii};
 
-/// The dialect of a value inside the record's object.
+/// The parser settings for values nested in the top-level object.
 const NESTED_DIALECT: Dialect = Dialect { max_depth: DIALECT.max_depth - 1, ..DIALECT };
 /// Any number of this many digits fits an `i64`.
 const MAX_DIGITS: usize = 18;
@@ -65,7 +65,7 @@ impl<'a> Cursor<'a> {
         if self.word("true") { Some(true) } else { self.word("false").then_some(false) }
     }
 
-    /// Reads a string in ASCII without an escape.
+    /// Reads an ASCII string that contains no escapes.
     #[inline(always)]
     pub(super) fn plain_text(&mut self) -> Option<&'a str> {
         let inside = self.rest().strip_prefix(b"\"")?;
@@ -99,7 +99,7 @@ impl<'a> Cursor<'a> {
         Some(number)
     }
 
-    /// Reads any name of a member, with its colon.
+    /// Reads a field name and the following colon.
     pub(super) fn name(&mut self) -> Option<Cow<'a, str>> {
         match self.plain_text() {
             Some(name) => self.sign(b':').then_some(name.into()),
@@ -123,8 +123,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-/// Counts the bytes before the first quote, backslash, control character or byte beyond ASCII. It
-/// looks at eight at a time.
+/// Counts bytes up to the first quote, backslash, control or non-ASCII byte, 8 at a time.
 #[inline(always)]
 fn unescaped_ascii_len(bytes: &[u8]) -> usize {
     let each = |byte: u8| u64::from_ne_bytes([byte; 8]);

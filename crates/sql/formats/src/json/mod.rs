@@ -1,4 +1,4 @@
-//! JSON: a document for each key or value, read with Jackson's coercions and written with its bytes.
+//! The JSON format. Reads with Jackson's coercions, and writes the same bytes as Jackson.
 
 mod cursor;
 mod read;
@@ -23,11 +23,11 @@ use crate::layout::{Input, RowCodec};
 
 pub(crate) struct Json {
     fields: Arc<[Field]>,
-    /// The name of each field, as [`write::encode_member_name`] gives it.
+    /// The field names, pre-encoded by [`write::encode_member_name`].
     heads: Box<[Box<[u8]>]>,
     is_unwrapped: bool,
     reader: Reader,
-    /// `None` if every record needs a tree.
+    /// The fast-path scanner. `None` if every record needs the tree parser.
     scanner: Option<Scanner>,
 }
 
@@ -44,7 +44,7 @@ impl Json {
     }
 }
 
-/// Reads the first value of a text. If `is_strict`, nothing may follow it.
+/// Parses the first JSON value. If `is_strict`, trailing content is an error.
 pub(crate) fn document(text: &str, is_strict: bool) -> Result<json::Json<'_>, RecordError> {
     let mut parser = Parser::new(text, DIALECT);
     if parser.peek().is_none() {
@@ -67,7 +67,6 @@ pub(crate) fn leading_value(bytes: &[u8]) -> Option<String> {
 }
 
 impl Json {
-    /// See [`Serde::transcode`](crate::Serde::transcript).
     pub(crate) fn transcript(&self, to: &Json, copies: &[Option<usize>], looked_at: &[bool]) -> Option<Transcoder> {
         let scanner = self.scanner.clone().filter(|_| !to.is_unwrapped)?;
         Transcoder::new(scanner, (&self.fields, &to.fields), copies, looked_at)

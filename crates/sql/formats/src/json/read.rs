@@ -67,7 +67,7 @@ fn lossy_value_error(text: &str, sql_type: &SqlType) -> TypeMismatch {
     format!("{text} does not fit the guessed type {sql_type}").into()
 }
 
-/// Returns the double for a number, unless it is out of range, or an integer that would lose a digit.
+/// Converts a number to a double. `None` on overflow, or if an integer would lose precision.
 pub(crate) fn exact_double(node: &Json<'_>) -> Option<f64> {
     let Json::Number(text) = node else { return None };
     let number = text.parse::<f64>().ok().filter(|number| number.is_finite())?;
@@ -96,7 +96,7 @@ impl Reader {
                 as_text(node, &mut text);
                 text.into()
             }
-            // As a number, a code such as "00501" would lose its zeros.
+            // Coercing a string such as "00501" to a number would drop its leading zeros.
             (SqlType::Integer | SqlType::BigInt | SqlType::Double | SqlType::Decimal { .. }, Json::String(_)) if self.is_strict => {
                 return Err(lossy_value_error("A text", sql_type));
             }
@@ -116,7 +116,7 @@ impl Reader {
             (SqlType::Double, Json::Number(text)) => {
                 let number = if self.is_strict { exact_double(node) } else { text.parse().ok() };
                 let number: f64 = number.ok_or_else(|| lossy_value_error(text, sql_type))?;
-                // Jackson reads a decimal first, which has no negative zero.
+                // Map -0.0 to 0.0 to match Jackson, which parses via BigDecimal.
                 Value::Double(if number == 0.0 { 0.0 } else { number })
             }
             (SqlType::Double, Json::String(text)) => Value::Double(parse_double(text).ok_or_else(|| coercion_error(sql_type))?),
@@ -167,9 +167,9 @@ impl Reader {
         if self.is_strict && !is_exact() { Err(lossy_value_error(text, sql_type)) } else { Ok(number) }
     }
 
-    /// A field takes the last member of its name, or else the last one that has its name in upper case.
+    /// Matches JSON members to fields by exact name, else uppercased. The last duplicate wins.
     pub(super) fn fields(self, members: &Members<'_>, fields: &[Field], uses: &dyn Fn(usize) -> bool) -> Result<Vec<Value>, TypeMismatch> {
-        // In an inferred schema each spelling of a name has its own field, which alone matches it.
+        // Inferred schemas have one field per spelling, so such names must match exactly.
         let spelled: Vec<&str> = fields.iter().map(|field| &*field.name).filter(|name| self.is_strict && upper(name) != *name).collect();
         let is_free = |own: &str| !spelled.contains(&own);
         let index = (members.len().saturating_mul(fields.len()) > MAX_LINEAR_PAIRS).then(|| {
@@ -201,7 +201,7 @@ fn upper(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_lowercase()) { name.into() } else { name.to_uppercase().into() }
 }
 
-/// Prints what a STRING column makes of a value. An array is printed as Java prints a list.
+/// Coerces a JSON value to STRING. Arrays are formatted like Java's `List.toString`.
 fn as_text(node: &Json<'_>, out: &mut String) {
     match node {
         Json::String(text) => out.push_str(text),
@@ -217,7 +217,7 @@ fn as_text(node: &Json<'_>, out: &mut String) {
     }
 }
 
-/// Prints Jackson's tree, which has each name once and its numbers as decimals.
+/// Serializes like a Jackson tree: duplicate keys are removed and numbers are decimals.
 pub(crate) fn as_json(node: &Json<'_>) -> String {
     let mut tree = node.clone();
     tree.edit(&mut |json| match json {

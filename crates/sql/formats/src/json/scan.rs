@@ -1,7 +1,7 @@
 //! Reads the members of an object straight into a row, without a tree.
 //!
-//! Invariant: it yields the same row as the tree parser, or declines. It declines duplicate
-//! members, and all invalid records so that errors have one source.
+//! Invariant: the scanner yields the same row as the tree parser, or falls back to it. Duplicate
+//! members and invalid records always fall back, so only the tree parser reports errors.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::ops::Range;
@@ -32,7 +32,7 @@ pub(super) struct Scanner {
 #[derive(Clone)]
 struct Slot {
     field: Field,
-    /// Its name has no letter in lower case, so it takes a member in any case.
+    /// Whether matching is case-insensitive, which it is if the name has no lowercase letters.
     ignores_case: bool,
     /// The quoted name in 8-byte words, each with a mask of the bits that must match.
     pattern: Box<[(u64, u64)]>,
@@ -48,7 +48,7 @@ impl Slot {
         Slot { field: field.clone(), ignores_case, pattern }
     }
 
-    /// May give a false negative near the end of a record.
+    /// Whether `bytes` starts with this field's name. May miss a match near the record's end.
     #[inline(always)]
     fn is_named_by(&self, bytes: &[u8]) -> bool {
         let (words, _) = bytes.as_chunks();
@@ -57,7 +57,7 @@ impl Slot {
     }
 }
 
-/// Orders a name in upper case and one in any case. Their lengths decide most comparisons.
+/// Compares names by length first, then ignoring case. `upper` must be uppercase.
 fn compare_names(upper: &[u8], name: &[u8]) -> std::cmp::Ordering {
     upper.len().cmp(&name.len()).then_with(|| upper.iter().copied().cmp(name.iter().map(u8::to_ascii_uppercase)))
 }
@@ -123,7 +123,7 @@ impl Scanner {
         let name = cursor.name()?;
         let place = match name.is_ascii() {
             true => self.find(&name).filter(|place| self.slots[*place].ignores_case || *self.slots[*place].field.name == *name),
-            // A letter such as ß has its upper case in ASCII.
+            // Some non-ASCII letters uppercase to ASCII, such as ß to SS.
             false => self.find(&name.to_uppercase()).filter(|place| self.slots[*place].ignores_case),
         };
         if place.is_none() {
@@ -143,7 +143,7 @@ struct SeenFields {
     expected: usize,
     /// No field from this index on has been seen.
     untouched: usize,
-    /// A bitset. In wider rows fields share a bit, which at worst causes a needless fallback.
+    /// A bitset of seen fields. Past 128 fields bits are shared, at worst causing a fallback.
     seen: u128,
 }
 
@@ -182,7 +182,7 @@ fn set<T>(value: &mut Value, is_wanted: bool, found: T, make: impl FnOnce(T) -> 
     }
 }
 
-/// It takes a copy of the cursor, so that the caller's can stay in registers.
+/// Takes the cursor by value, so that the caller's cursor can stay in registers.
 #[inline(never)]
 fn read_value_slow<'a>(mut cursor: Cursor<'a>, sql_type: &SqlType, want: FieldUse, value: &mut Value) -> Option<Cursor<'a>> {
     *value = Reader { is_strict: false }.value(&cursor.value()?, sql_type, want != FieldUse::Check).ok()?;

@@ -17,7 +17,7 @@ pub struct Transcoder {
 struct OutputColumn {
     head: Box<[u8]>,
     sql_type: SqlType,
-    /// The input column that it copies.
+    /// The index of the input column to pass through, if any.
     copy: Option<usize>,
 }
 
@@ -26,14 +26,14 @@ struct OutputColumn {
 pub struct RowBuffer {
     /// The decoded columns. The caller may append more.
     pub row: Row,
-    /// The values of the written columns that are not copies, in their order.
+    /// The values of the computed output columns, in order.
     pub computed: Row,
-    /// Where the record has each column's bytes. A range is empty if they cannot be copied.
+    /// Each column's byte range in the input record. Empty if it cannot be copied verbatim.
     places: Vec<Range<usize>>,
 }
 
 impl RowBuffer {
-    /// If a column of `record` is copied as bytes, returns the length of its text, or 0 for another type.
+    /// For a column copied verbatim, returns its string length (0 for non-strings).
     #[inline]
     pub fn copied_text_bytes(&self, record: &[u8], column: usize) -> Option<usize> {
         let json = self.bytes_of(record, column)?;
@@ -46,7 +46,7 @@ impl RowBuffer {
         if place.is_empty() { None } else { record.get(place) }
     }
 
-    /// Sets `width` columns to NULL. Most are already, and then cost no call.
+    /// Resets `width` columns to NULL, skipping those that already are.
     #[inline]
     fn reset(&mut self, width: usize) {
         if self.row.len() != width || self.places.len() != width {
@@ -60,7 +60,7 @@ impl RowBuffer {
 }
 
 impl Transcoder {
-    /// Returns `None` if a copy has another type than its column.
+    /// Returns `None` if a pass-through column's input and output types differ.
     pub(super) fn new(
         scanner: Scanner,
         (from, to): (&[Field], &[Field]),
@@ -86,8 +86,8 @@ impl Transcoder {
         self.scanner.read(record, row, |column| self.wants[column], |column, place| places[column] = place).is_some()
     }
 
-    /// Appends the result for the record that `draft` was read from. Returns false if a value does
-    /// not fit its column, which `Serde::write` can explain; `out` then ends in a part of it.
+    /// Appends the output for `record`, which was read into `draft`. Returns false, leaving partial
+    /// output, if a value does not fit its column; `Serde::write` then gives the error.
     pub fn write(&self, record: &[u8], draft: &RowBuffer, out: &mut Vec<u8>) -> bool {
         let mut computed = draft.computed.iter();
         let written = list(out, b"{}", &self.members, |out, OutputColumn { head, sql_type, copy }| {

@@ -7,7 +7,6 @@ use crate::decimals;
 use crate::error::RecordError;
 use crate::layout::type_mismatch;
 
-/// Returns a member's name in quotes, with the colon.
 pub(super) fn encode_member_name(name: &str) -> Box<[u8]> {
     let mut head = Vec::new();
     string(&mut head, name);

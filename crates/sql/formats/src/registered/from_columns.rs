@@ -25,13 +25,12 @@ pub fn options_of(spec: &FormatSpec) -> Options {
     }
 }
 
-/// Returns the Protobuf message that `spec` names. Connect's default name stands for none.
+/// Returns the Protobuf message name in `spec`. Connect's default name counts as unset.
 pub fn message_name(spec: &FormatSpec) -> Option<&str> {
     let name = spec.property(property::FULL_SCHEMA_NAME).map(str::trim);
     name.filter(|name| spec.format == Format::Protobuf && !name.starts_with("ConnectDefault"))
 }
 
-/// Returns the type of a whole key or value.
 pub(super) fn root_type(columns: &[Column], is_unwrapped: bool) -> SqlType {
     match columns {
         [column] if is_unwrapped => column.sql_type.clone(),
@@ -39,19 +38,19 @@ pub(super) fn root_type(columns: &[Column], is_unwrapped: bool) -> SqlType {
     }
 }
 
-/// Returns whether PROTOBUF_NOSR writes a single column without a message around it. Only a struct
-/// can do without one; the wrapper message of any other type has the bytes of one wrapped column.
+/// Returns whether PROTOBUF_NOSR writes a single struct column as the top-level message. For other
+/// types, wrapped and unwrapped encodings are identical.
 pub(super) fn is_bare_message(spec: &FormatSpec, columns: &[Column]) -> bool {
     spec.is_unwrapped() && matches!(columns, [Column { sql_type: SqlType::Struct(_), .. }])
 }
 
-/// Returns the schema of PROTOBUF_NOSR, which no registry holds.
+/// Generates the schema for PROTOBUF_NOSR, which is never registered.
 pub fn unregistered_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<StoredSchema> {
     let spec = spec.clone().with_wrapping(spec.wrapping.filter(|_| is_bare_message(spec, columns)));
     Ok(StoredSchema { id: 0, schema: generate_schema(&spec, columns)?, dependencies: Vec::new() })
 }
 
-/// Avro needs a name for each record and map, which is the path that leads to it.
+/// Converts a SQL type. For Avro, each record and map is named after its field path.
 fn connect_schema(sql_type: &SqlType, avro_name: Option<&str>) -> Schema {
     let below = |sql_type, step: &str| connect_schema(sql_type, avro_name.map(|name| format!("{name}_{step}")).as_deref());
     let named = |ty| {
@@ -97,7 +96,6 @@ fn check_avro_names(schema: &Schema) -> Result<(), String> {
     }
 }
 
-/// Returns the schema for columns, in the text that a registry stores.
 pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResult<SchemaText> {
     let schema_type = spec.format.schema_type().unwrap_or(SchemaType::Protobuf);
     let language = match schema_type {
@@ -123,7 +121,7 @@ pub(crate) fn generate_schema(spec: &FormatSpec, columns: &[Column]) -> SqlResul
         }
     };
     let text = registry::text(schema_type, Some(&schema), options_of(spec));
-    // Connect's advice is about a setting that SQL does not have.
+    // Strip Connect's hint, which mentions a setting that SQL lacks.
     let text = text.map_err(|error| refused(&error.to_string().trim_end_matches(", or set the converter's scrub.invalid.names")))?;
     let parsed = ottla_schema::parse(schema_type, &text, &[], Strictness::New).map_err(|error| refused(&error))?;
     Ok(SchemaText { schema_type, text: parsed.canonical().into(), references: Vec::new() })

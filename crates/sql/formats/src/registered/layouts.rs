@@ -59,7 +59,7 @@ impl RowWriter {
 
 struct WriterSchema {
     stored: StoredSchema,
-    /// One for each Protobuf message that records have had, and one in all for the other formats.
+    /// Cached readers: one per Protobuf message type seen, or just one for other formats.
     sources: RwLock<Sources>,
     /// Parsed lazily, for records that may lack their Protobuf message indexes.
     parsed: OnceLock<Option<Arc<dyn ottla_schema::Schema>>>,
@@ -79,11 +79,11 @@ pub(crate) struct RegistryCodec {
     part: Part,
     root: SqlType,
     own: SchemaText,
-    /// Reads JSON_SR whose schema Connect has no type for.
+    /// The fallback reader for JSON_SR schemas that map to no Connect type.
     plain: Option<Json>,
     registry: Option<Arc<dyn SchemaRegistry>>,
     written: RwLock<WriterSchemaCache<Arc<WriterSchema>>>,
-    /// Keyed by topic.
+    /// Cached writers, keyed by topic.
     targets: RwLock<HashMap<String, Arc<RowWriter>>>,
 }
 
@@ -203,7 +203,7 @@ fn parse_frame(part: Part, input: Input<'_>) -> Result<Framed<'_>, RecordError> 
         .ok_or_else(|| RecordError::bad_record("Unknown magic byte! The record has no Schema Registry id"))
 }
 
-/// JSON_SR that is read by the columns alone, with the coercions of JSON.
+/// Reads JSON_SR as plain JSON, ignoring the registered schema.
 pub(crate) struct LenientJsonSrCodec {
     pub(crate) reader: Json,
     pub(crate) writer: Arc<dyn RowCodec>,
@@ -220,7 +220,7 @@ impl RowCodec for LenientJsonSrCodec {
     }
 }
 
-/// PROTOBUF_NOSR: the message that follows from the columns, without a prefix.
+/// The PROTOBUF_NOSR codec: derives the message from the columns, and writes no schema id.
 pub(crate) struct ProtobufNoSrCodec {
     source: RowReader,
     target: RowWriter,

@@ -1,5 +1,5 @@
-//! AVRO, PROTOBUF, JSON_SR and PROTOBUF_NOSR. As in ksqlDB, a row passes through Connect's data, so
-//! the bytes and the schemas are those of Connect's converters.
+//! The AVRO, PROTOBUF, JSON_SR and PROTOBUF_NOSR formats. Like ksqlDB, they convert rows through
+//! Connect's data model, so bytes and schemas match Connect's converters.
 
 mod layouts;
 mod from_columns;

@@ -1,4 +1,4 @@
-//! A registered schema, ready to read and write Connect's values.
+//! A codec that reads and writes Connect values for one registered schema.
 
 use std::sync::Arc;
 
@@ -64,7 +64,6 @@ impl SchemaCodec {
         }
     }
 
-    /// Returns the name of the Protobuf message that a record holds.
     pub(crate) fn message_of(stored: &StoredSchema, frame: &Framed<'_>) -> Option<String> {
         message_name(&*stored.parse().ok()?, frame.message(&mut [0; limits::DEPTH]).ok()?.0)
     }
@@ -78,12 +77,12 @@ impl SchemaCodec {
         &self.prefix
     }
 
-    /// Reads the data behind the prefix.
+    /// Decodes the payload that follows the wire format prefix.
     pub fn read(&self, data: &[u8]) -> Result<Value, RecordError> {
         self.plan.read(Bytes::copy_from_slice(data), &|text| self.tell(text)).map(|data| data.value).map_err(RecordError::bad_record)
     }
 
-    /// Appends the data, without the prefix.
+    /// Appends the encoded payload, without the wire format prefix.
     pub fn write(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), RecordError> {
         self.plan.write(value, out, &|text| self.tell(text)).map_err(RecordError::bad_record)
     }

@@ -11,7 +11,7 @@ use crate::layout::{java_map, type_mismatch};
 
 pub(super) enum ReadPlan {
     Scalar(SqlType),
-    /// A decimal that gets the column's scale.
+    /// A decimal to rescale to the column's precision and scale.
     Fitted(u32, u32),
     Array(Box<ReadPlan>),
     Map(Box<[ReadPlan; 2]>),
@@ -22,8 +22,7 @@ pub(super) enum ReadPlan {
 }
 
 impl ReadPlan {
-    /// `is_own_avro` stands for Avro without a schema id, which fits decimals and has `_` for a dot
-    /// in a name.
+    /// `is_own_avro` (Avro with no schema id set) rescales decimals and maps `.` in names to `_`.
     pub(super) fn new(sql_type: &SqlType, schema: &Schema, is_own_avro: bool, path: &str) -> ReadPlan {
         let below = |sql_type, schema, step: &str| ReadPlan::new(sql_type, schema, is_own_avro, &format!("{path}->{step}"));
         let is_decimal = schema.logical() == Some(Logical::Decimal);

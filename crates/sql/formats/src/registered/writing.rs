@@ -13,11 +13,11 @@ use crate::layout::type_mismatch;
 /// A conversion plan for one type. The format's writer rejects scalars that do not fit.
 pub(super) enum WritePlan {
     Scalar,
-    /// A decimal that gets this precision and scale.
+    /// A decimal to rescale to this precision and scale.
     Fitted(u32, u32),
     Array(Box<WritePlan>),
     Map(Box<[WritePlan; 2]>),
-    /// For each of Connect's fields, the field that fills it.
+    /// For each Connect field, the index and plan of the SQL field that supplies it.
     Struct(SchemaRef, Vec<Option<(usize, WritePlan)>>),
 }
 
@@ -30,7 +30,7 @@ impl WritePlan {
                 WritePlan::Map([WritePlan::new(key, keys, format)?, WritePlan::new(value, values, format)?].into())
             }
             (SqlType::Struct(fields), Type::Struct(members)) => {
-                // Of two entries with one name the later counts, so the exact names come last.
+                // Insert exact names last, so that they override uppercased ones.
                 let upper = members.iter().enumerate().map(|(index, member)| (member.name.to_uppercase(), index));
                 let indexes: HashMap<String, usize> = upper.chain(members.iter().map(|member| member.name.clone()).zip(0..)).collect();
                 let mut filled = Vec::from_iter(members.iter().map(|_| None));

@@ -14,8 +14,8 @@ use tokio::sync::oneshot;
 use super::model::{SchemaRegistry, StoredSchema};
 use crate::error::RegistryError;
 
-/// The registry's codes for a subject, a version and a schema that it lacks, and for a subject that is
-/// soft deleted. A wrong path or a proxy also answers with 404, but with none of these.
+/// The error codes for subject, version or schema not found, and subject soft-deleted. They
+/// distinguish these cases from a 404 caused by a wrong URL or a proxy.
 const NOT_FOUND_CODES: [i32; 4] = [40401, 40402, 40403, 40404];
 
 const DISABLE_RULES: &str = "set ksql.schema.registry.rule.executors._default_.disabled=true";
@@ -28,8 +28,8 @@ pub struct HttpRegistry {
 }
 
 impl HttpRegistry {
-    /// Takes `schema.registry.url` and the other properties of Confluent's clients. It does not
-    /// connect, and its notices go to the log.
+    /// Creates a client from Confluent client properties such as `schema.registry.url`. Connects
+    /// lazily, and logs its warnings.
     pub fn new(properties: BTreeMap<String, String>) -> Result<HttpRegistry, RegistryError> {
         let config = registry_properties(properties).and_then(|properties| RegistryConfig::new(&properties)).map_err(to_registry_error)?;
         Ok(HttpRegistry { registry: Registry::new(config, None), thread: OnceLock::new(), notices: Notices::new_logging() })
@@ -49,7 +49,7 @@ impl HttpRegistry {
         HttpRegistry::new([(URL.to_owned(), url.to_owned())].into())
     }
 
-    /// Takes the `ksql.schema.registry.` properties of a server. Returns `None` if they have no URL.
+    /// Creates a client from the `ksql.schema.registry.*` properties. `None` if no URL is set.
     pub fn from_server_properties(properties: &BTreeMap<String, String>) -> Result<Option<HttpRegistry>, RegistryError> {
         let own = properties.iter().filter_map(|(key, value)| {
             let key = key.strip_prefix("ksql.schema.registry.")?;

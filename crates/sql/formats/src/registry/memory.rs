@@ -1,4 +1,4 @@
-//! A registry in memory, for tests of statements. Like ksqlDB's, it checks no compatibility.
+//! An in-memory Schema Registry for tests. Like ksqlDB's mock, it skips compatibility checks.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,19 @@ pub struct MemoryRegistry {
 #[derive(Clone, Default)]
 struct State {
     schemas: BTreeMap<i32, StoredSchema>,
-    /// The last id that the registry has chosen itself. Imports do not move it.
+    /// The last auto-assigned schema id. Imports do not advance it.
     last_id: i32,
     /// The ids of each subject's versions.
     subjects: BTreeMap<String, Vec<i32>>,
 }
 
 impl MemoryRegistry {
-    /// Registers a schema under a given id, as a registry in the mode IMPORT does.
+    /// Registers a schema under a given id, like a registry in IMPORT mode.
     pub fn import(&self, subject: &str, schema: &SchemaText, id: i32) -> Result<i32, RegistryError> {
         self.state.lock().add(subject, schema, Some(id))
     }
 
-    /// Returns a registry with the same schemas, whose changes do not reach this one.
+    /// Returns an independent deep copy.
     #[must_use]
     pub fn copy(&self) -> MemoryRegistry {
         MemoryRegistry { state: Mutex::new(self.state.lock().clone()), notices: Notices::default() }

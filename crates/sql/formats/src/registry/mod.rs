@@ -1,4 +1,4 @@
-//! The Schema Registry as SQL needs it, behind a synchronous trait.
+//! A synchronous Schema Registry interface, and its implementations.
 
 mod http;
 mod memory;

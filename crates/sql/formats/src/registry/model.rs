@@ -12,7 +12,7 @@ pub fn subject(topic: &str, part: Part) -> String {
     format!("{topic}-{}", part.name())
 }
 
-/// A schema that a registry holds, with all schemas to which it refers.
+/// A registered schema, together with all the schemas it references.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredSchema {
     pub id: i32,
@@ -25,7 +25,6 @@ impl StoredSchema {
         ottla_schema::parse(self.schema.schema_type, &self.schema.text, &self.dependencies, Strictness::Stored)
     }
 
-    /// The total size of the schema texts in bytes.
     pub(crate) fn size(&self) -> usize {
         self.schema.text.len() + self.dependencies.iter().map(|dependency| dependency.text.len()).sum::<usize>()
     }
@@ -33,7 +32,7 @@ impl StoredSchema {
 
 /// A blocking Schema Registry client. `None` means that the registry reported no such schema.
 pub trait SchemaRegistry: Send + Sync {
-    /// `subject` lets the registry find the context of the id.
+    /// Fetches a schema by id. `subject` selects the schema context.
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError>;
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError>;
@@ -51,7 +50,7 @@ pub trait SchemaRegistry: Send + Sync {
         Ok(())
     }
 
-    /// Reports a warning about records that were read or written with its schemas.
+    /// Reports a serialization or deserialization warning.
     fn tell(&self, _text: &str) {}
 
     /// Returns the new warnings about the schemas of records that were read.
@@ -59,7 +58,7 @@ pub trait SchemaRegistry: Send + Sync {
         Vec::new()
     }
 
-    /// Refuses a schema that [`register`](Self::register) would find incompatible, and changes nothing.
+    /// Runs the compatibility check of [`register`](Self::register) without registering.
     fn check(&self, subject: &str, schema: &SchemaText) -> Result<(), RegistryError>;
 
     fn subjects(&self, prefix: &str) -> Result<Vec<String>, RegistryError>;

@@ -42,8 +42,8 @@ fn write_rule_stops_the_query_without_skipping_rows() {
     let ruled = (200, r#"{"id": 1, "version": 1, "schema": "\"int\"", "ruleSet": {"domainRules": [{"name": "hide"}]}}"#);
     let (config, overriding) = ((200, "{}"), (200, r#"{"overrideRuleSet": {"domainRules": [{"name": "hide"}]}}"#));
     let unknown = (404, r#"{"error_code": 40403, "message": "Schema not found"}"#);
-    // The requests are for the config and the latest version, so a subject with a rule gets a look-up
-    // and no new version. After a registration they come again, and then one for the id.
+    // The client fetches the config and latest version. If there is a rule, it looks the schema up
+    // instead of registering. After registering, it fetches both again, then the id.
     for answers in [&[overriding, plain, unknown][..], &[config, ruled, unknown], &[config, plain, plain, config, plain, ruled]] {
         let registry = std::sync::Arc::new(mock_registry(answers));
         let serde = Serde::new(&FormatSpec::new(Format::Avro), Part::Value, &super::columns("A INT"), Some(registry)).unwrap();
@@ -62,7 +62,7 @@ fn stream_may_use_an_existing_version_with_a_write_rule() {
 #[test]
 fn uint64_sign_overflow_warns_once() {
     let version = (200, r#"{"id": 1, "version": 1, "schemaType": "PROTOBUF", "schema": "message M { optional uint64 n = 1; }"}"#);
-    // The requests are for the id by the reader and by the writer, and then for the rules.
+    // Expected requests: the schema by id (reader, then writer), followed by the rules.
     let client = mock_registry(&[version, version, (200, "{}"), version, version]).client().clone();
     let registry = std::sync::Arc::new(HttpRegistry::from(client));
     let spec = FormatSpec::new(Format::Protobuf).with(crate::property::SCHEMA_ID, "1");

@@ -1,4 +1,4 @@
-//! JSON, DELIMITED, KAFKA and NONE.
+//! Tests of the JSON, DELIMITED, KAFKA and NONE formats.
 
 use ottla_java::json::{self, Dialect, Json};
 

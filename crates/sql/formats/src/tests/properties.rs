@@ -44,7 +44,7 @@ fn value_of(sql_type: &SqlType, has_nulls: bool) -> BoxedStrategy<Value> {
     if has_nulls { prop_oneof![1 => Just(Value::Null), 4 => present].boxed() } else { present }
 }
 
-/// A format with columns that it can hold, and a row of them.
+/// Generates a format, columns that it supports, and a matching row.
 fn rows() -> impl Strategy<Value = (Format, Vec<Column>, Row)> {
     let formats = vec![Format::Json, Format::JsonSr, Format::Avro, Format::Protobuf, Format::ProtobufNoSr, Format::Delimited];
     prop::sample::select(formats).prop_flat_map(|format| {

@@ -27,7 +27,7 @@ pub(super) fn build_by_offset(setup: &AggregateSetup, is_latest: bool) -> SqlRes
 struct ByOffset {
     is_latest: bool,
     skips_null: bool,
-    /// `None` keeps one value, without an array around it.
+    /// The number of values to return as an array. `None` returns a single scalar.
     count: Option<usize>,
 }
 
@@ -42,7 +42,7 @@ fn sequence_number(entry: &Value) -> Option<i64> {
 }
 
 impl ByOffset {
-    /// The entries are in the order of their arrival.
+    /// Stores up to `count` of `entries`, which must be in arrival order.
     fn keep(&self, state: &mut Value, entries: Vec<Value>, count: usize) -> Outcome<()> {
         let dropped = if self.is_latest { entries.len().saturating_sub(count) } else { 0 };
         replace_state(state, entries.into_iter().skip(dropped).take(count))

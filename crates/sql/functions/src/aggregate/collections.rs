@@ -118,7 +118,7 @@ pub(super) fn attribute(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     AggregateImpl::new(SqlType::array(entry), setup.input.clone(), Attribute)
 }
 
-/// The state has each value with the number of its rows.
+/// The `ATTR` aggregate. Its state holds a row count per distinct value.
 struct Attribute;
 
 impl Attribute {

@@ -1,8 +1,7 @@
 //! `COUNT_DISTINCT`.
 //!
-//! The state is an array of INT. A short one holds the sorted hashes of the values, so small groups are
-//! small and counted exactly but for a collision. At its full length it holds the registers of a
-//! HyperLogLog, six to a number.
+//! The state is an INT array. For small groups it holds sorted value hashes, so the count is exact
+//! barring collisions. At full length it holds HyperLogLog registers, six per INT.
 
 use std::sync::Arc;
 
@@ -111,7 +110,7 @@ impl Fold for Distinct {
     }
 }
 
-/// Ertl's estimator from the number of registers of each rank, which needs no table of corrections.
+/// Ertl's HyperLogLog estimator over the rank histogram. Needs no bias correction table.
 fn estimate(ranks: &[u32; 32]) -> f64 {
     let all = REGISTERS as f64;
     let mut power = f64::from(ranks[0]) / all;

@@ -1,7 +1,7 @@
 //! `AVG`, `STDDEV_SAMP`, `STDDEV_SAMPLE` and `CORRELATION`.
 //!
-//! Differs: ksqlDB adds integers in their own type, so its mean of a few million timestamps is wrong.
-//! Here their sum has 38 digits.
+//! ksqlDB sums integers in their own type, so averaging a few million timestamps overflows. ottla
+//! uses a 38-digit sum.
 
 use bigdecimal::{BigDecimal, ToPrimitive};
 use ottla_sql_language::{Field, SqlResult, SqlType, Value};
@@ -25,7 +25,7 @@ fn build_moments(setup: &AggregateSetup, of_variance: Option<fn(f64) -> f64>) ->
     AggregateImpl::new(SqlType::structure(fields)?, SqlType::Double, Moments { is_exact, of_variance })
 }
 
-/// An exact and an approximate part, of which one is always 0.
+/// A sum, as either an integer or a double. The unused part is 0.
 #[derive(Clone, Copy, Default)]
 struct Total(i128, f64);
 
@@ -66,7 +66,7 @@ impl State {
         if self.count == 0 { 0.0 } else { self.sum.to_double() / self.count as f64 }
     }
 
-    /// Returns how much of `squares` is due to one of the values, by Youngs and Cramer's formula.
+    /// Returns one value's contribution to `squares` (Youngs-Cramer formula).
     fn variance_contribution(&self, value: Total) -> f64 {
         let distance = Total::default().plus(value, self.count).plus(self.sum, -1).to_double();
         if self.count < 2 { 0.0 } else { distance * distance / (self.count as f64 * (self.count - 1) as f64) }
@@ -75,7 +75,7 @@ impl State {
 
 struct Moments {
     is_exact: bool,
-    /// `None` for the mean.
+    /// Maps the variance to the result. `None` for `AVG`.
     of_variance: Option<fn(f64) -> f64>,
 }
 
@@ -143,7 +143,7 @@ pub(super) fn correlation(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
 struct Correlation;
 
 impl Correlation {
-    /// The count is the last of the sums.
+    /// Decodes the running sums. The last element is the row count.
     fn sums(state: &Value) -> [f64; 6] {
         std::array::from_fn(|index| Arguments(items(state)).double(index).unwrap_or(0.0))
     }

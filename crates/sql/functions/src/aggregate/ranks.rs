@@ -45,7 +45,7 @@ pub(super) fn top_k(setup: &AggregateSetup, is_distinct: bool) -> SqlResult<Aggr
     AggregateImpl::new(SqlType::array(item.clone()), SqlType::array(item), TopK { k, is_distinct })
 }
 
-/// The state is in descending order. Of equal values the earlier stands first.
+/// Keeps the top values in descending order, with ties in arrival order.
 struct TopK {
     k: usize,
     is_distinct: bool,

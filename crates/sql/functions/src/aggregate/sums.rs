@@ -23,7 +23,7 @@ struct Sum {
 }
 
 impl Sum {
-    /// `sign` is 1 or -1.
+    /// Adds `by` to the sum if `sign` is 1, or subtracts it if -1.
     fn change(&self, state: &mut Value, by: &Value, sign: i32) -> Outcome<()> {
         match (state, by) {
             (_, Value::Null) => {}

@@ -1,4 +1,4 @@
-//! `+`, `-`, `*`, `/` and `%`, as Java computes them: integers wrap around, and NULL is a failure.
+//! Arithmetic with Java semantics: integers wrap on overflow, and a NULL operand is an error.
 
 use ottla_sql_language::ast::{ArithmeticOperator, Expr};
 use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};

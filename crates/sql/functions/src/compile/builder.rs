@@ -21,7 +21,7 @@ pub(super) type Columns = HashMap<Name, (usize, SqlType)>;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum CompileMode {
-    /// Only the type is wanted. As in ksqlDB, casts and most predicates are then not entered.
+    /// Type inference only. Like ksqlDB, skips the operands of casts and most predicates.
     Typing,
     Running,
     /// For pull queries: a failed subexpression fails the whole expression.
@@ -32,10 +32,10 @@ pub(super) struct Builder<'a> {
     pub(super) columns: &'a Columns,
     pub(super) settings: &'a Settings,
     pub(super) purpose: CompileMode,
-    /// The parameters of the enclosing lambdas, from the outermost on.
+    /// The parameters of the enclosing lambdas, outermost first.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
-    /// Whether the next node keeps its decimal scales: it is a whole column, or only partly read.
+    /// Whether to skip decimal rescaling for the next node (a whole or partly read column).
     pub(super) keeps_scales: bool,
 }
 
@@ -65,7 +65,7 @@ impl Builder<'_> {
             ExprKind::Lambda { .. } => Err(SqlError::new("A lambda can only be an argument of FILTER, REDUCE or TRANSFORM.")),
             _ => self.nodes(expr.children()).and_then(|operands| self.operation(expr, operands)),
         };
-        // As in ksqlDB, a column shows a decimal with the scale that it came with.
+        // Like ksqlDB, preserve a decimal column's original scale.
         node.map(|node| if keeps_scales { node } else { rescale_decimals(node) }).map_err(|error| error.at(expr.place))
     }
 
@@ -190,7 +190,7 @@ impl Builder<'_> {
         }))
     }
 
-    /// ksqlDB refuses a `CASE` with an operand. Here each `WHEN` is compared with it.
+    /// Compiles `CASE`, including the `CASE operand WHEN` form that ksqlDB rejects.
     fn case<'e>(
         &mut self,
         expr: &'e Expr,
@@ -199,7 +199,7 @@ impl Builder<'_> {
         default: Option<&'e Expr>,
     ) -> SqlResult<Node<'e>> {
         let operand = operand.map(|operand| self.node(operand)).transpose()?;
-        // The operand is computed once, and kept like the parameter of a lambda.
+        // Evaluate the operand once, and store it in a lambda variable slot.
         let slot = self.variables.len();
         self.variables.extend(operand.as_ref().map(|_| (Name::from(""), SqlType::Boolean)));
         let parts = self.nodes(whens.iter().flat_map(|(when, then)| [when, then]).chain(default).collect());
@@ -253,7 +253,6 @@ impl Builder<'_> {
     }
 }
 
-/// Returns a node that is only for type checking.
 pub(super) fn type_only_node(expr: &Expr, sql_type: Option<SqlType>) -> Node<'_> {
     Node { constant: None, ..Node::constant(expr, sql_type, Value::Null) }
 }
@@ -294,7 +293,7 @@ fn eval_bool(code: &Code, context: &mut Context) -> Outcome<bool> {
     code(context)?.as_bool().ok_or_else(|| Failure::new("A condition is NULL"))
 }
 
-/// The parts are the pairs of `WHEN` and `THEN`, and last the `ELSE` if there is one.
+/// `parts` holds alternating `WHEN` and `THEN` nodes, followed by the optional `ELSE`.
 fn compile_case<'e>(expr: &'e Expr, operand: Option<Node<'e>>, slot: usize, parts: Vec<Node<'e>>) -> SqlResult<Node<'e>> {
     let (mut parts, mut branches, mut common, mut default) = (parts.into_iter(), Vec::new(), None::<SqlType>, None);
     while let Some(mut when) = parts.next() {

@@ -1,4 +1,4 @@
-//! Calls of functions: the choice of the overload, the casts of the arguments, and the types of lambdas.
+//! Compiles function calls: overload resolution, argument casts and lambda typing.
 
 use ottla_sql_language::ast::{Expr, ExprKind};
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value};
@@ -20,7 +20,7 @@ pub(super) struct ResolvedCall {
     /// The arguments that are computed for each row.
     pub(super) values: Vec<Code>,
     types: Vec<Option<SqlType>>,
-    /// The positions among `values`, and the names, of the parameters for which NULL is a failure.
+    /// The index in `values` and the name of each parameter that must not be NULL.
     required: Vec<(usize, String)>,
     lambdas: Vec<Code>,
     literals: Vec<Value>,
@@ -140,7 +140,7 @@ impl ResolvedCall {
     }
 }
 
-/// Computes the arguments and hands them to `action`. A few of them need no allocation.
+/// Evaluates the arguments and calls `action`. Short argument lists avoid allocation.
 pub(super) fn with_evaluated_args<R>(
     codes: &[Code],
     context: &mut Context,

@@ -1,4 +1,4 @@
-//! Finds the one type of the items of an `ARRAY`, a `MAP` or an `IN` list, from left to right.
+//! Infers the common element type of an `ARRAY`, `MAP` or `IN` list, from left to right.
 
 use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
@@ -14,7 +14,7 @@ enum Mismatch {
     Other(SqlError),
 }
 
-/// Returns the common type, which NULLs alone do not have, and the items converted to it.
+/// Returns the common type and the converted items, or `None` if all items are NULL.
 pub(super) fn unify<'e>(items: &[Node<'e>], mode: Mode) -> SqlResult<Option<(SqlType, Vec<Node<'e>>)>> {
     let common = fold_common_type(items, None).map_err(|(Mismatch::Types(error) | Mismatch::Other(error))| error)?;
     let Some(common) = common else { return Ok(None) };

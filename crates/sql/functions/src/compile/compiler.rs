@@ -25,13 +25,13 @@ pub struct Compiler<'a> {
 }
 
 impl<'a> Compiler<'a> {
-    /// For rows that hold the **value** columns of `schema` in order. As in ksqlDB, the caller adds keys
-    /// and pseudo-columns to the value.
+    /// Creates a compiler over the **value** columns of `schema`. Like in ksqlDB, the caller must
+    /// copy key and pseudo-columns into the value.
     pub fn new(schema: &LogicalSchema, settings: &'a Settings) -> Compiler<'a> {
         Compiler::with_columns(schema.value().map(|column| (column.name.clone(), column.sql_type.clone())), settings)
     }
 
-    /// For rows that hold `columns` in order. Of two with one name the first counts.
+    /// Creates a compiler over `columns`. For duplicate names, the first wins.
     pub fn with_columns(columns: impl IntoIterator<Item = (impl Into<Name>, SqlType)>, settings: &'a Settings) -> Compiler<'a> {
         let mut by_name = Columns::new();
         for (index, (name, sql_type)) in columns.into_iter().enumerate() {
@@ -56,13 +56,13 @@ impl<'a> Compiler<'a> {
         }
     }
 
-    /// Returns the type of `expression`, which may call aggregate and table functions. As in ksqlDB, it
-    /// does not look into casts and most predicates, so [`Compiler::compile`] can still refuse it.
+    /// Infers the type of `expression`, which may call aggregate and table functions. Like ksqlDB,
+    /// skips casts and most predicates, so [`Compiler::compile`] may still fail.
     pub fn type_of(&self, expression: &Expr) -> SqlResult<Option<SqlType>> {
         Ok(self.builder(CompileMode::Typing).node(expression)?.sql_type)
     }
 
-    /// Compiles a scalar expression. `role` is what errors call it: `Select`, `Predicate` and so on.
+    /// Compiles a scalar expression. `role` labels it in errors, such as `Select` or `Predicate`.
     pub fn compile(&self, expression: &Expr, role: &str) -> SqlResult<CompiledExpr> {
         let mut builder = self.builder(self.purpose);
         builder.keeps_scales = role == "Select";
@@ -103,7 +103,7 @@ impl<'a> Compiler<'a> {
         })
     }
 
-    /// A failure of an argument makes that argument NULL, as if an earlier step had computed it.
+    /// Resolves an aggregate or table function call. Arguments that fail evaluate to NULL.
     fn resolve(&self, call: &Expr, kind: FunctionKind) -> SqlResult<(ResolvedCall, Builder<'_>)> {
         let mut builder = self.builder(self.purpose);
         let resolved = match &call.kind {
@@ -129,7 +129,7 @@ pub struct CompiledExpr {
 }
 
 impl CompiledExpr {
-    /// The type of its values, which a bare `NULL` does not have.
+    /// Returns the result type, or `None` for an untyped `NULL`.
     pub fn sql_type(&self) -> Option<&SqlType> {
         self.sql_type.as_ref()
     }
@@ -194,8 +194,8 @@ impl Aggregate {
         self.folding.fold.init()
     }
 
-    /// Evaluates the arguments over `row` and adds them to `state`. After a failure the state is as it
-    /// was, and the query must stop if the failure [is fatal](crate::Failure::is_fatal).
+    /// Evaluates the arguments on `row` and adds them to `state`. An error leaves the state
+    /// unchanged; the query must stop if the error [is fatal](crate::Failure::is_fatal).
     pub fn add(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
         let add = |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.add(state, arguments));
         Context::run(row, (&self.budget, &mut *meter), report, add)?;
@@ -230,7 +230,6 @@ pub struct TableFunction {
 }
 
 impl TableFunction {
-    /// The type of the output values.
     pub fn sql_type(&self) -> &SqlType {
         &self.sql_type
     }
@@ -251,9 +250,9 @@ impl TableFunction {
     }
 }
 
-/// Evaluates an expression without columns and fits it to the column `name`, as `INSERT VALUES` and the
-/// keys of pull queries do. `operation` is what errors call the statement, such as `insert value`.
-/// All constants of a statement share one meter.
+/// Evaluates a constant and coerces it to the type of column `name`, for `INSERT VALUES` and pull
+/// query keys. `operation` labels errors, such as `insert value`. All constants in a statement
+/// share one meter.
 pub fn resolve_constant(
     expression: &Expr,
     name: &str,

@@ -13,9 +13,7 @@ pub(super) struct Node<'e> {
     pub(super) expr: &'e Expr,
     pub(super) sql_type: Option<SqlType>,
     pub(super) code: Code,
-    /// The value, if it is the same for every row.
     pub(super) constant: Option<Value>,
-    /// The column index, if this is a plain column reference.
     pub(super) column: Option<usize>,
     /// A constructor's elements before conversion. For a map: all keys, then all values.
     pub(super) parts: Vec<Node<'e>>,
@@ -30,7 +28,7 @@ impl<'e> Node<'e> {
         Node { expr, sql_type, constant: Some(value.clone()), code: Arc::new(move |_| Ok(value.clone())), column: None, parts: Vec::new() }
     }
 
-    /// Converts the values to `to`. A constant is converted once, unless that fails.
+    /// Adds a cast to `to`. Constants are folded at compile time if the cast succeeds.
     pub(super) fn cast(&self, to: &SqlType, mode: Mode) -> SqlResult<Node<'e>> {
         let Some(from) = self.sql_type.clone().filter(|from| from != to) else {
             return Ok(Node {

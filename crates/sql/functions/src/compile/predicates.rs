@@ -17,11 +17,11 @@ use crate::context::{Code, Context};
 use crate::failure::{Failure, Outcome, fail};
 use crate::{decimal, java};
 
-/// An operator with its right side.
+/// A comparison operator and its right operand.
 struct Comparand {
     operator: ComparisonOperator,
     right: Code,
-    /// The value of `right`, if it is the same for every row.
+    /// The value of `right`, if it is a constant.
     constant: Option<Value>,
     /// The temporal type to which a string operand is parsed.
     time: Option<SqlType>,
@@ -31,7 +31,7 @@ struct Comparand {
 
 pub(super) fn comparison<'e>(expr: &'e Expr, left: Node, tests: &[(ComparisonOperator, Node)]) -> SqlResult<Node<'e>> {
     let tests = tests.iter().map(|(operator, right)| Comparand::new(&left, *operator, right)).collect::<SqlResult<Vec<_>>>()?;
-    // Most conditions compare a column with a constant, which needs a copy of neither.
+    // Fast path: compare a column with a constant without cloning either.
     let (column, left) = (left.column, left.code);
     Ok(Node::new(expr, SqlType::Boolean, move |context| {
         let row = context.row;
@@ -92,7 +92,7 @@ impl Comparand {
             };
             return Err(SqlError::new(format!("Cannot compare {} ({left_type}) to {} ({right_type}) with {name}.", left.expr, right.expr)));
         }
-        // A constant is converted once where that cannot change the outcome.
+        // Convert a constant at compile time when that cannot affect the result.
         let is_printed_double =
             |value: &Value| double(value).and_then(|near| Ok(decimal::from_value(&near.into())? == decimal::from_value(value)?)) == Ok(true);
         let converts = match &right.constant {
@@ -118,7 +118,7 @@ impl Comparand {
             return Ok(self.operator == if are_both { ComparisonOperator::IsNotDistinctFrom } else { ComparisonOperator::IsDistinctFrom });
         }
         context.read(left)?;
-        // Only NaN has no order, and is neither equal nor unequal to anything.
+        // Only NaN is unordered. Every comparison with it is false, even `<>`.
         Ok(self.order(left, right)?.is_some_and(|order| match self.operator {
             ComparisonOperator::Equal | ComparisonOperator::IsNotDistinctFrom => order.is_eq(),
             ComparisonOperator::NotEqual | ComparisonOperator::IsDistinctFrom => order.is_ne(),

@@ -1,4 +1,4 @@
-//! The functions on arrays. Positions count from 1, and NULL is an element like any other.
+//! Array functions. Indexes are 1-based, and NULL elements get no special treatment.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::cmp::Ordering;
@@ -105,7 +105,7 @@ fn generate_series(arguments: Arguments, _: &[Code], context: &mut Context) -> O
     limits::check_elements(count)?;
     context.ensure_capacity(count * limits::ELEMENT_BYTES)?;
     let is_int = matches!(arguments.get(0), Value::Integer(_));
-    // With a range of `usize`, the array is allocated once.
+    // A `usize` range has an exact length, so the array is allocated only once.
     let numbers = (0..count).map(|index| start + index as i128 * step);
     Ok(Value::array(numbers.map(|number| if is_int { Value::Integer(number as i32) } else { Value::BigInt(number as i64) })))
 }

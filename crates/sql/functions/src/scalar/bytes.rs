@@ -1,4 +1,4 @@
-//! The functions that convert between bytes, their texts and numbers.
+//! Functions that convert bytes to and from strings and numbers.
 
 use bytes::Bytes;
 use md5::{Digest, Md5};
@@ -87,7 +87,8 @@ fn from_bytes(arguments: Arguments) -> Outcome {
     Ok(if encoding == Encoding::Hex { text.to_ascii_uppercase() } else { text }.into())
 }
 
-/// Reads more forms than `TO_BYTES`: `0x…` and `x'…'`, and Base64 of either alphabet among other characters.
+/// More lenient than `TO_BYTES`: accepts `0x…`, `x'…'`, and standard or URL-safe Base64 mixed with
+/// other characters.
 fn encode(arguments: Arguments) -> Outcome {
     let (text, from, to) = (arguments.text(0)?, Encoding::from_name(arguments.text(1)?)?, Encoding::from_name(arguments.text(2)?)?);
     let plain = match from {
@@ -114,7 +115,7 @@ fn uuid(arguments: Arguments) -> Outcome {
         Value::Bytes(_) => return Ok(Value::Null),
         _ => {
             getrandom::fill(&mut bytes).map_err(|error| Failure::new(error.to_string()))?;
-            // Version 4, variant 1.
+            // Set the UUID's version (4) and variant (1) bits.
             (bytes[6], bytes[8]) = (bytes[6] & 0x0f | 0x40, bytes[8] & 0x3f | 0x80);
         }
     }

@@ -1,4 +1,4 @@
-//! The functions on dates and times. Where a call names no zone it works in UTC, on every server.
+//! Date and time functions. The default time zone is always UTC.
 
 use ottla_java::time::calendar::DAY_MS;
 use ottla_java::time::{DateTimeFormatter, SimpleDateFormat, Temporal, ZoneId};
@@ -84,7 +84,7 @@ fn convert_zone() -> ScalarClosure {
     })
 }
 
-/// The pattern is the second argument and the zone the third.
+/// Wraps a function whose second argument is a format pattern and third a time zone.
 fn with_pattern(body: fn(Arguments, &DateTimeFormatter, &ZoneId) -> Outcome) -> ScalarClosure {
     let (patterns, zones) = (Cache::new(|pattern| Ok(DateTimeFormatter::from_pattern(pattern)?)), zone_cache());
     Box::new(move |arguments| {

@@ -49,7 +49,7 @@ fn extract() -> ScalarClosure {
     })
 }
 
-/// Reads the steps `.name`, `[name]` and `["any name"]` that follow the `$`.
+/// Parses a JSONPath: `$` followed by `.name`, `[name]` or `["any name"]` segments.
 fn parse_json_path(path: &str) -> Option<Vec<String>> {
     let (mut characters, mut steps) = (path.strip_prefix('$')?.chars().peekable(), Vec::new());
     while let Some(opening) = characters.next() {

@@ -1,5 +1,4 @@
-//! JSON as the JSON functions see it: numbers keep their digits, and text after the first value
-//! is ignored.
+//! The parser for the JSON functions. Preserves number precision and ignores trailing text.
 
 use ottla_java::json::{Dialect, Json, Parser};
 
@@ -7,7 +6,7 @@ use crate::decimal;
 use crate::failure::{Failure, Outcome};
 use crate::limits::{ELEMENT_BYTES, MAX_VALUE_BYTES, check_bytes};
 
-/// A number that is too long fails only where it is printed.
+/// Overlong numbers are accepted when parsing, and fail only if printed.
 const DIALECT: Dialect =
     Dialect { max_depth: 200, max_digits: usize::MAX, max_values: MAX_VALUE_BYTES / ELEMENT_BYTES, ..Dialect::STANDARD };
 
@@ -18,7 +17,7 @@ pub(super) fn parse(text: &str) -> Outcome<Option<Json<'_>>> {
     json.map_err(|error| Failure::new(format!("Invalid JSON format: {}", error.reason)))
 }
 
-/// Prints without white space. `is_plain` says that a number must not have an exponent.
+/// Serializes compact JSON. With `is_plain`, numbers are written without exponents.
 pub(super) fn to_compact_string(mut json: Json<'_>, is_plain: bool) -> Outcome<String> {
     // A short exponent can expand to many digits, so check the size along the way.
     let mut bytes = 0;
@@ -41,7 +40,7 @@ pub(super) fn to_compact_string(mut json: Json<'_>, is_plain: bool) -> Outcome<S
     check_bytes(text.len()).map(|()| text)
 }
 
-/// Returns the characters of a string, and anything else as JSON.
+/// Returns a string without quotes, and any other value as JSON.
 pub(super) fn unquoted(json: Json<'_>) -> Outcome<String> {
     if let Json::String(text) = json { Ok(text.into_owned()) } else { to_compact_string(json, false) }
 }

@@ -20,7 +20,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "LAMBDA":
         "Replaces each element by the lambda's result. For a map, one lambda makes the keys and another the values." Lambda(transform);
 };
 
-/// As in ksqlDB, a map that a lambda makes cannot have a NULL value or the same key twice.
+/// Inserts a lambda's result. Like ksqlDB, rejects NULL values and duplicate keys.
 fn insert(entries: &mut Entries, key: Value, value: Value) -> Outcome<()> {
     if value.is_null() {
         fail!("A value of the new map is NULL");

@@ -89,7 +89,7 @@ fn round_half_up(number: f64) -> f64 {
 
 fn round(arguments: Arguments, of_double: fn(f64) -> f64, mode: fn(&BigDecimal) -> RoundingMode) -> Outcome {
     let to_places = |number: &BigDecimal, places: i64| {
-        // Places beyond the number's digits change nothing, and would cost memory.
+        // Clamp the scale: extra decimal places would only waste memory.
         number.with_scale_round(places.max(-i64::from(MAX_PRECISION) - 1).min(number.fractional_digit_count()), mode(number))
     };
     Ok(match (arguments.get(0), arguments.get(1).as_i64()) {
@@ -112,7 +112,7 @@ fn log(arguments: Arguments) -> Outcome {
 
 fn power(arguments: Arguments) -> Outcome {
     let (base, exponent) = (arguments.double(0)?, arguments.double(1)?);
-    // C gives 1 here, and Java NaN.
+    // For ±1 to a non-finite power, return NaN like Java. C's `pow` gives 1.
     Ok(Value::Double(if base.abs() == 1.0 && !exponent.is_finite() { f64::NAN } else { base.powf(exponent) }))
 }
 

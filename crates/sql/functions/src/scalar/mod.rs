@@ -1,4 +1,4 @@
-//! The functions that work on one row, by category.
+//! Scalar and table functions, by category.
 
 pub(crate) mod arrays;
 pub(crate) mod bytes;

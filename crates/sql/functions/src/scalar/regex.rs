@@ -1,4 +1,4 @@
-//! The functions with regular expressions, which have Java's syntax.
+//! Regular expression functions, using Java's regex syntax.
 
 use ottla_sql_language::Value;
 use ottla_wire::internal::java::regex::{RegexMatch, MissingGroup, Regex};
@@ -30,7 +30,7 @@ fn matches<'a>(pattern: &'a Regex, text: &'a str) -> impl Iterator<Item = Outcom
     pattern.find_all(text).map(|found| found.map_err(|_| Failure::new("The regular expression needs too much backtracking")))
 }
 
-/// Returns nothing for a group that the pattern does not have.
+/// Returns the requested capture group index, or `None` if the pattern has no such group.
 fn group(pattern: &Regex, arguments: Arguments) -> Outcome<Option<usize>> {
     let Ok(group) = usize::try_from(arguments.integer_or(2, 0)) else { fail!("The capture group index must not be negative") };
     Ok(Some(group).filter(|group| *group <= pattern.group_count()))

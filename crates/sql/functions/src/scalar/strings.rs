@@ -1,4 +1,4 @@
-//! The functions on strings, some of which take bytes too. Positions count UTF-16 units from 1.
+//! String functions, some of which also accept BYTES. Positions are 1-based UTF-16 offsets.
 
 use std::sync::LazyLock;
 
@@ -65,7 +65,6 @@ fn length_of(value: &Value) -> usize {
     value.as_str().map_or_else(|| raw_bytes(value).len(), utf16_len)
 }
 
-/// Returns the bytes of BYTES or of a string.
 fn raw_bytes(value: &Value) -> &[u8] {
     if let Value::Bytes(bytes) = value { bytes } else { value.as_str().unwrap_or("").as_bytes() }
 }
@@ -181,7 +180,7 @@ fn pad(arguments: Arguments, on_left: bool) -> Outcome {
 
 /// `part` maps the count argument and the string length to the range to mask.
 ///
-/// Differs: a character beyond U+FFFF is masked as one, where ksqlDB counts its halves.
+/// Unlike in ksqlDB, a surrogate pair is masked as a single character.
 fn mask(arguments: Arguments, first_mask: usize, part: fn(usize, usize) -> (usize, usize)) -> Outcome {
     static CLASSES: LazyLock<Vec<Regex>> =
         LazyLock::new(|| [r"\p{Lu}", r"\p{Ll}", r"\p{Nd}"].into_iter().filter_map(|class| Regex::new(class).ok()).collect());

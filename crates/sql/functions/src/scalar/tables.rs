@@ -13,7 +13,7 @@ pub(crate) const FUNCTIONS: &[Function] = functions! { "TABLE":
         Table(|a| Ok(a.items(0).to_vec()));
 };
 
-/// Counts in binary over the elements that are not NULL, with the last element as the lowest bit.
+/// Enumerates combinations as a bitmask over the non-NULL elements, last element lowest.
 fn cube(arguments: Arguments) -> Outcome<Vec<Value>> {
     let columns = arguments.items(0);
     let (mut rows, mut row, mut size) = (Vec::new(), vec![Value::Null; columns.len()], 0);

@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// The parts, with their escapes. A URI such as `mailto:ann@example.com` has only a scheme and a fragment.
+/// URI components, still percent-encoded. An opaque URI such as `mailto:ann@example.com` has only a
+/// scheme and a fragment.
 #[derive(Default)]
 pub(super) struct Uri<'a> {
     pub(super) scheme: Option<&'a str>,
@@ -15,7 +16,7 @@ pub(super) struct Uri<'a> {
 
 const RESERVED: &str = ";/?:@&=+$,[]";
 
-/// Returns a part that has only letters, digits, marks, escapes, visible characters beyond ASCII, and `also`.
+/// Accepts only unreserved characters, escapes, visible non-ASCII characters and `also`.
 fn validate_component<'a>(part: &'a str, also: &str) -> Option<&'a str> {
     let is_allowed = |(index, character): (usize, char)| match character {
         '%' => part.as_bytes().get(index + 1..index + 3).is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit)),

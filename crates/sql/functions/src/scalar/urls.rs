@@ -42,7 +42,7 @@ fn decode_parameter(arguments: Arguments) -> Outcome {
     Ok(decode(&text.replace('+', " ")).into())
 }
 
-/// Differs: ksqlDB decodes before it splits, and so cuts a value short at an escaped `&`.
+/// Splits before decoding. ksqlDB does the reverse, truncating values at an escaped `&`.
 fn parameter(arguments: Arguments) -> Outcome {
     let (Some(query), wanted) = (uri(arguments)?.query, arguments.text(1)?) else { return Ok(Value::Null) };
     let mut pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));

@@ -1,4 +1,4 @@
-//! The aggregates: their results, and that merging and undoing agree with adding.
+//! Tests of aggregate results, and that merge and undo are consistent with add.
 
 use ottla_sql_language::{SqlType, Value, parse_expression};
 use proptest::prelude::*;

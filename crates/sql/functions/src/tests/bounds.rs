@@ -1,4 +1,4 @@
-//! No call panics, and none makes a value or does work without bound.
+//! Tests that no function panics or uses unbounded memory or time.
 
 use ottla_sql_language::{MAX_DEPTH, parse_expression};
 
@@ -65,7 +65,7 @@ fn no_function_panics_on_edge_values() {
         for variant in function.variants() {
             let choices: Vec<_> = variant.parameters.iter().map(|parameter| edge_values(&parameter.type_name)).collect();
             let all: usize = choices.iter().map(|choice| choice.len()).product();
-            // A step that shares no factor with the lengths reaches every value of every parameter.
+            // A stride coprime to the list lengths covers every value of every parameter.
             for mut index in (0..all.min(60)).map(|turn| turn * 9973 % all) {
                 let mut next = |choice: &&[&'static str]| {
                     let chosen = choice[index % choice.len()];

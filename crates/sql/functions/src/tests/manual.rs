@@ -1,4 +1,4 @@
-//! The list of functions in docs/sql/functions.md is made from their descriptions.
+//! Generates the function reference in docs/sql/functions.md from the descriptions.
 
 use ottla_wire::internal::SharedSort;
 
@@ -6,7 +6,7 @@ use crate::{Function, functions};
 
 const GENERATED_MARKER: &str = "<!-- A test writes the rest of this page: UPDATE_DOCS=1 cargo test -p ottla-sql-functions manual -->\n";
 
-/// Joins the overloads that have the same names of parameters.
+/// Formats the overloads, merging those with identical parameter names.
 fn format_overloads(function: &Function) -> String {
     let mut forms: Vec<String> = Vec::new();
     for variant in function.variants() {
@@ -41,7 +41,7 @@ fn the_manual_lists_every_function() {
     super::check(&written.lines().filter_map(parse_example_row).collect::<String>());
 }
 
-/// A row of a table that begins with two pieces of code is an expression and its value.
+/// Parses a Markdown table row whose first two code cells are an expression and its result.
 fn parse_example_row(line: &str) -> Option<String> {
     let (sql, rest) = line.strip_prefix("| `")?.split_once("` | `")?;
     let (value, remark) = rest.split_once('`')?;

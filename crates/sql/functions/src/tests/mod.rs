@@ -1,4 +1,4 @@
-//! Expressions are written as SQL, and compared by their text after a cast to STRING.
+//! Test helpers that evaluate SQL expressions and compare the results as strings.
 
 mod aggregates;
 mod bounds;

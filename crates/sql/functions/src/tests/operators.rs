@@ -1,4 +1,4 @@
-//! Operators, casts, constructors and the choice of overloads.
+//! Tests of operators, casts, constructors and overload resolution.
 
 use ottla_sql_language::{NoTypes, SqlType, Value, parse_expression, parse_schema, parse_type};
 

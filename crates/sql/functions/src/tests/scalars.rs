@@ -1,4 +1,4 @@
-//! The scalar and table functions, at their edges.
+//! Edge-case tests of the scalar and table functions.
 
 use ottla_sql_language::parse_expression;
 

@@ -75,7 +75,7 @@ fn dst_transition_uses_the_earlier_offset() {
     );
 }
 
-/// Returns what a call gives, or nothing if it fails. `{}` stands for each of the texts.
+/// Evaluates `sql` with `texts` substituted for `{}`. Returns `None` on error.
 fn call(sql: &str, texts: &[&str]) -> Option<String> {
     let sql = texts.iter().fold(sql.to_owned(), |sql, text| sql.replacen("{}", &format!("'{}'", text.replace('\'', "''")), 1));
     Some(run(&sql)).filter(|result| !result.starts_with("null !"))

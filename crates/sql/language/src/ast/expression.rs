@@ -1,4 +1,4 @@
-//! Expressions, and walking and rewriting them.
+//! The expression AST, with traversal and rewriting.
 
 use std::hash::{Hash, Hasher};
 
@@ -43,7 +43,7 @@ pub enum ExprKind {
         source: Option<Name>,
         name: Name,
     },
-    /// A use of a parameter of a lambda that surrounds it.
+    /// A reference to a parameter of an enclosing lambda.
     LambdaVariable(Name),
     /// A unit of time as a function's argument, as in `TIMESTAMPADD(HOURS, …)`.
     IntervalUnit(TimeUnit),
@@ -62,7 +62,7 @@ pub enum ExprKind {
         negative: bool,
         value: Box<Expr>,
     },
-    /// `a || b` is not among these: it is parsed as a `CONCAT` call.
+    /// A binary arithmetic operation. `a || b` is parsed as a `CONCAT` call instead.
     Arithmetic {
         operator: ArithmeticOperator,
         left: Box<Expr>,
@@ -78,7 +78,7 @@ pub enum ExprKind {
         left: Box<Expr>,
         right: Box<Expr>,
     },
-    /// Also stands around the predicate for `NOT BETWEEN`, `NOT IN` and `NOT LIKE`.
+    /// `NOT`. Also wraps the predicate in `NOT BETWEEN`, `NOT IN` and `NOT LIKE`.
     Not(Box<Expr>),
     IsNull(Box<Expr>),
     IsNotNull(Box<Expr>),
@@ -195,7 +195,7 @@ impl TimeUnit {
         }
     }
 
-    /// The plural, in upper case.
+    /// Returns the unit's plural keyword, such as `HOURS`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Milliseconds => "MILLISECONDS",
@@ -225,7 +225,7 @@ impl From<ExprKind> for Expr {
     }
 }
 
-/// The body of `children` and `children_mut`, which differ only in their references.
+/// The shared implementation of `children` and `children_mut`.
 macro_rules! children {
     ($kind:expr, $iter:ident, $deref:ident) => {
         match $kind {
@@ -265,7 +265,7 @@ impl Expr {
         Self { kind, place }
     }
 
-    /// A column without a source.
+    /// Creates an unqualified column reference.
     pub fn column(name: impl Into<Name>) -> Self {
         ExprKind::Column { source: None, name: name.into() }.into()
     }

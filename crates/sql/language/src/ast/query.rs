@@ -6,7 +6,7 @@ use crate::error::Span;
 /// The maximum number of hopping windows that one row may fall into.
 pub const MAX_WINDOWS_PER_ROW: i64 = 100_000;
 
-/// A span that equals every other, so that nodes can derive `PartialEq`.
+/// A span that always compares equal, so that derived `PartialEq` ignores positions.
 #[derive(Clone, Copy, Debug, Default, Eq)]
 pub struct NodeSpan(pub Span);
 
@@ -26,7 +26,7 @@ pub struct Query {
     pub group_by: Vec<Expr>,
     pub partition_by: Vec<Expr>,
     pub having: Option<Expr>,
-    /// `None` only in a pull query: the parser gives a persistent query without EMIT `Changes`.
+    /// `None` only for pull queries. Persistent queries default to `Changes`.
     pub emit: Option<Emit>,
     pub limit: Option<u32>,
     pub at: NodeSpan,
@@ -59,7 +59,7 @@ pub enum SelectItem {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Relation {
     pub source: Identifier,
-    /// The source's own name if the statement gives no other.
+    /// The alias, which defaults to the source name.
     pub alias: Identifier,
 }
 
@@ -80,7 +80,7 @@ pub enum JoinKind {
     Outer,
 }
 
-/// `WITHIN size` has the size as both `before` and `after`.
+/// A join window. `WITHIN size` sets both `before` and `after` to `size`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Within {
     pub before: Interval,
@@ -88,7 +88,7 @@ pub struct Within {
     pub grace: Option<Interval>,
 }
 
-/// A length of time as it was written.
+/// A duration, in the unit that the statement used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interval {
     pub amount: i64,
@@ -96,7 +96,7 @@ pub struct Interval {
 }
 
 impl Interval {
-    /// The length in milliseconds. The parser refuses one that is negative or does not fit.
+    /// Converts to milliseconds. The parser has already rejected negative values and overflow.
     pub fn millis(self) -> i64 {
         self.amount.saturating_mul(self.unit.millis())
     }

@@ -1,4 +1,4 @@
-//! Statements, also those that only a test file has.
+//! The statement AST, including test-only statements.
 
 use super::expression::{Expr, Identifier};
 use super::query::{NodeSpan, Interval, Query};
@@ -48,14 +48,13 @@ pub enum Statement {
         name: Identifier,
         if_exists: bool,
     },
-    /// `None` is ALL.
+    /// `TERMINATE id`, or `TERMINATE ALL` if `None`.
     Terminate(Option<Identifier>),
-    /// `None` is ALL.
+    /// `PAUSE id`, or `PAUSE ALL` if `None`.
     Pause(Option<Identifier>),
-    /// `None` is ALL.
+    /// `RESUME id`, or `RESUME ALL` if `None`.
     Resume(Option<Identifier>),
     List(Listing),
-    /// `DESCRIBE name`.
     Describe {
         name: Identifier,
         extended: bool,
@@ -105,13 +104,13 @@ pub enum Statement {
         exists: bool,
         timeout: Option<Interval>,
     },
-    /// `RUN SCRIPT 'path'`, which only a shell or a test file may hold.
+    /// `RUN SCRIPT 'path'`. Valid only in the shell and in test files.
     RunScript(String),
-    /// `ASSERT VALUES`, of a test file.
+    /// `ASSERT VALUES` (test files only).
     AssertValues(InsertValues),
-    /// `ASSERT NULL VALUES … KEY`, of a test file.
+    /// `ASSERT NULL VALUES … KEY` (test files only).
     AssertTombstone(InsertValues),
-    /// `ASSERT STREAM` or `ASSERT TABLE`, of a test file.
+    /// `ASSERT STREAM` or `ASSERT TABLE` (test files only).
     AssertSource(CreateSource),
 }
 
@@ -137,7 +136,7 @@ pub enum ConnectorKind {
     Sink,
 }
 
-/// What `SHOW` or `LIST` asks for.
+/// The kind of object that `SHOW` or `LIST` lists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
     Properties,
@@ -212,7 +211,7 @@ pub struct InsertInto {
 #[derive(Clone, Debug, PartialEq)]
 pub struct InsertValues {
     pub target: Identifier,
-    /// Empty if the statement names none; else as many as `values`.
+    /// The explicit column list. Either empty or the same length as `values`.
     pub columns: Vec<Identifier>,
     pub values: Vec<Expr>,
 }
@@ -226,7 +225,7 @@ pub struct Print {
     pub limit: Option<u32>,
 }
 
-/// The entries of a WITH clause in their order. The parser checks only that no name occurs twice.
+/// The entries of a WITH clause, in order. The parser only rejects duplicate names.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Properties(pub Vec<Property>);
 

@@ -1,4 +1,4 @@
-//! The parser's position among the tokens, its limits, and the wording of its errors.
+//! The parser's token cursor, nesting limits and error formatting.
 
 use std::collections::HashMap;
 use std::fmt::Display;
@@ -13,7 +13,7 @@ use crate::types::SqlType;
 
 /// The maximum depth of an expression or type, which bounds the stack use of recursive passes.
 ///
-/// `a + b + c` has three. A long chain of AND or of OR becomes a balanced tree, so it has few.
+/// `a + b + c` has depth 3. Long AND or OR chains are balanced, so they stay shallow.
 pub const MAX_DEPTH: usize = 100;
 
 pub const MAX_STATEMENT_BYTES: usize = 1 << 20;
@@ -24,7 +24,7 @@ pub(crate) const MAX_NESTING: usize = MAX_DEPTH + 2;
 /// The maximum number of statement characters quoted in an error.
 const MAX_QUOTED_CHARS: usize = 1_000;
 
-/// The types that CREATE TYPE has named.
+/// Looks up custom types registered by CREATE TYPE.
 pub trait TypeRegistry {
     fn resolve(&self, name: &str) -> Option<SqlType>;
 }
@@ -38,12 +38,11 @@ impl TypeRegistry for NoTypes {
     }
 }
 
-/// Which statements a text may hold.
+/// The set of statements that the parser accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Grammar {
-    /// The statements that a server accepts.
     Server,
-    /// Also RUN SCRIPT and the assertions of a test file.
+    /// Server statements, plus RUN SCRIPT and test assertions.
     Script,
 }
 
@@ -51,7 +50,6 @@ pub(crate) struct Parser<'a> {
     pub(crate) text: &'a str,
     origin: Span,
     pub(crate) tokens: Vec<Token<'a>>,
-    /// The end-of-input token.
     end: Token<'a>,
     pub(crate) position: usize,
     nesting: usize,
@@ -67,7 +65,7 @@ pub(crate) struct Parser<'a> {
     pub(super) lambda_parameters: HashMap<Name, usize>,
     /// The qualifiers of column references, which FROM must define.
     pub(super) qualifiers: Vec<Identifier>,
-    /// Whether the text is an ad-hoc query, which has more names and types, and errors of one line.
+    /// Whether parsing an ad-hoc query: more identifiers and types, and single-line errors.
     pub(crate) is_standard: bool,
     pub(crate) standard: State,
 }
@@ -129,12 +127,12 @@ impl<'a> Parser<'a> {
         self.text.get(offset(place.start)..offset(place.end)).unwrap_or_default()
     }
 
-    /// Takes the next token if it is this keyword or symbol.
+    /// Consumes the next token if it matches `text`.
     pub(crate) fn eat(&mut self, text: &str) -> bool {
         self.eat_all(&[text])
     }
 
-    /// Takes the next tokens if they are all of these, in order.
+    /// Consumes the next tokens only if they match the whole sequence `texts`.
     pub(crate) fn eat_all(&mut self, texts: &[&str]) -> bool {
         let matches = texts.iter().enumerate().all(|(distance, text)| self.ahead(distance).is(text));
         if matches {
@@ -151,7 +149,6 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Takes the bracket that ends a list.
     pub(crate) fn close_list(&mut self, bracket: &str) -> SqlResult<()> {
         match self.eat(bracket) {
             true => Ok(()),
@@ -160,7 +157,7 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// One or more items between commas.
+    /// Parses a non-empty comma-separated list.
     pub(crate) fn list<T>(&mut self, mut item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         let mut items = Vec::new();
         loop {
@@ -171,14 +168,14 @@ impl<'a> Parser<'a> {
         }
     }
 
-    /// Any number of items between commas, and then `bracket`.
+    /// Parses a possibly empty comma-separated list, and the closing `bracket`.
     pub(crate) fn list_until<T>(&mut self, bracket: &str, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         let items = if self.peek().is(bracket) { Vec::new() } else { self.list(item)? };
         self.close_list(bracket)?;
         Ok(items)
     }
 
-    /// One or more items in parentheses.
+    /// Parses a non-empty list in parentheses.
     pub(crate) fn parenthesized<T>(&mut self, item: impl FnMut(&mut Self) -> SqlResult<T>) -> SqlResult<Vec<T>> {
         self.expect("(")?;
         let items = self.list(item)?;
@@ -186,7 +183,7 @@ impl<'a> Parser<'a> {
         Ok(items)
     }
 
-    /// Whether the token is an identifier. Ad-hoc queries call this only where any word is one.
+    /// Whether the token is an identifier. In ad-hoc queries, any word qualifies here.
     pub(crate) fn is_identifier(&self, distance: usize) -> bool {
         let token = self.ahead(distance);
         match token.kind {
@@ -212,7 +209,7 @@ impl<'a> Parser<'a> {
         Ok(Identifier { name: name.into(), place: token.place })
     }
 
-    /// The name of a stream or table, which becomes part of the names of topics.
+    /// Parses a stream or table name, which must be valid in topic names.
     pub(super) fn source_name(&mut self) -> SqlResult<Identifier> {
         let identifier = self.identifier()?;
         let Identifier { name, place } = &identifier;
@@ -263,7 +260,7 @@ impl<'a> Parser<'a> {
         self.refusal.map_or(Ok(result), Err)
     }
 
-    /// The next token as an error shows it.
+    /// Formats the next token for an error message.
     pub(crate) fn shown_token(&self) -> String {
         let is_secret = mark_secret_tokens(&self.tokens.iter().collect::<Vec<_>>()).get(self.position) == Some(&true);
         if is_secret { MASK.to_owned() } else { format!("'{}'", truncate_text(self.peek().text, 100)) }

@@ -18,12 +18,12 @@ pub(super) fn expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
     boolean(parser).map(|boxed| *boxed)
 }
 
-/// An expression without comparisons and logic at its top.
+/// Parses an expression with no top-level comparison or logical operator.
 pub(super) fn value_expression(parser: &mut Parser<'_>) -> SqlResult<Expr> {
     value(parser).map(|boxed| *boxed)
 }
 
-/// Makes a node of `kind`, whose children are the expressions that were made last.
+/// Creates a node whose children are the most recently parsed expressions.
 fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> ExprResult {
     let expr = Box::new(Expr::new(kind, place));
     let first_child = parser.depths.len().saturating_sub(expr.children().len());
@@ -32,12 +32,12 @@ fn node(parser: &mut Parser<'_>, kind: ExprKind, place: Span) -> ExprResult {
     if depth > MAX_DEPTH { Err(too_deep(place)) } else { Ok(expr) }
 }
 
-/// As `node`, for the text from `start` up to here.
+/// Like `node`, with a span from `start` to the current position.
 fn node_since(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> ExprResult {
     node(parser, kind, parser.since(start))
 }
 
-/// An operand of AND or OR, with its depth and the place of the operator before it.
+/// An AND or OR operand, with its depth and the span of the preceding operator.
 struct Operand {
     expr: Box<Expr>,
     depth: usize,
@@ -74,7 +74,7 @@ fn parse_and_or_chains(parser: &mut Parser<'_>, first: Box<Expr>) -> ExprResult 
     }
 }
 
-/// Joins one or more operands. Balancing keeps their order, and so the result.
+/// Builds an AND or OR tree. Balancing preserves operand order, so results are unchanged.
 fn build_logical_chain(parser: &mut Parser<'_>, operator: LogicalOperator, operands: Vec<Operand>) -> ExprResult {
     let is_balanced = operands.len() > MAX_LEFT_DEEP_OPERANDS;
     combine_operands(parser, operator, operands, is_balanced)
@@ -252,7 +252,7 @@ fn parse_dereference(parser: &mut Parser<'_>, base: Box<Expr>, start: Span) -> E
     node_since(parser, ExprKind::Dereference { base, field }, start)
 }
 
-/// ksqlDB's grammar has AT TIME ZONE, and ksqlDB refuses it.
+/// Parses AT TIME ZONE only to reject it, like ksqlDB.
 fn parse_time_zone(parser: &mut Parser<'_>) -> SqlResult<()> {
     let start = parser.peek().place;
     if parser.eat_all(&["AT", "TIME", "ZONE"]) {
@@ -322,7 +322,6 @@ fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     node_since(parser, ExprKind::Case { operand, whens, default }, start)
 }
 
-/// Two expressions with `separator` between them.
 fn parse_pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
     let first = boolean(parser)?;
     parser.expect(separator)?;

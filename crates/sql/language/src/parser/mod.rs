@@ -1,4 +1,4 @@
-//! The grammar, by recursive descent.
+//! The recursive descent parser for ksqlDB's grammar.
 
 mod cursor;
 mod expression;
@@ -25,14 +25,14 @@ pub fn parse_statement(text: &str, types: &dyn TypeRegistry) -> SqlResult<Statem
     parse_at(text, START_SPAN, types, Grammar::Script)
 }
 
-/// One statement that begins at `origin` of a script.
+/// Parses one statement that starts at position `origin` in a script.
 pub(crate) fn parse_at(text: &str, origin: Span, types: &dyn TypeRegistry, grammar: Grammar) -> SqlResult<Statement> {
     let mut parser = Parser::new(text, origin, types)?;
     let statement = statement::whole_statement(&mut parser, grammar)?;
     parser.finish(statement)
 }
 
-/// Checks the syntax of one statement, and nothing that depends on the statements before it.
+/// Checks one statement's syntax, skipping checks that depend on earlier statements.
 pub(crate) fn check_syntax_at(text: &str, origin: Span, grammar: Grammar) -> SqlResult<()> {
     let mut parser = Parser::new(text, origin, &NoTypes)?;
     statement::whole_statement(&mut parser, grammar)?;
@@ -51,7 +51,7 @@ pub fn parse_type(text: &str, types: &dyn TypeRegistry) -> SqlResult<SqlType> {
     parser.finish(sql_type)
 }
 
-/// Columns as CREATE STREAM lists them, without the parentheses: `ID INT KEY, NAME STRING`.
+/// Parses a column list without parentheses, such as `ID INT KEY, NAME STRING`.
 pub fn parse_schema(text: &str, types: &dyn TypeRegistry) -> SqlResult<LogicalSchema> {
     let mut parser = Parser::new(text, START_SPAN, types)?;
     let elements = if parser.is_at_end() { Vec::new() } else { parser.list(statement::table_element)? };

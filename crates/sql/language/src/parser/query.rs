@@ -37,7 +37,7 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     };
     let limit = parse_limit(parser, if emit.is_none() { "Pull queries" } else { "Queries" })?;
     if !parser.is_at_end() && !parser.peek().is(";") {
-        // ksqlDB leaves the second line empty here, and its cases match on that.
+        // ksqlDB leaves the error's detail line empty here, and its test cases expect that.
         let mut error = parser.syntax_error("");
         let clauses = "JOIN, WINDOW, WHERE, GROUP BY, PARTITION BY, HAVING, EMIT and LIMIT";
         error.message += &format!("\nThe query cannot go on with {}. Its clauses are {clauses}, in this order.", parser.shown_token());
@@ -83,7 +83,7 @@ fn parse_select_item(parser: &mut Parser<'_>) -> SqlResult<SelectItem> {
 
 fn parse_relation(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     let source = parser.source_name()?;
-    // EMIT and PARTITION are not reserved, so the word after them decides.
+    // EMIT and PARTITION are not reserved, so disambiguate with the following token.
     let (next, after) = (parser.peek(), parser.ahead(1));
     let is_clause = (next.is("EMIT") && parser.is_identifier(1) && !after.is("EMIT") && !after.is("PARTITION"))
         || (next.is("PARTITION") && after.is("BY"));
@@ -160,7 +160,7 @@ pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
     Ok(Window { name, kind, retention, grace, at: NodeSpan(parser.since(start)) })
 }
 
-/// `GROUP BY` or `PARTITION BY` with its expressions, which may all stand in one pair of parentheses.
+/// Parses `GROUP BY` or `PARTITION BY`. The expression list may be parenthesized.
 fn parse_by_clause(parser: &mut Parser<'_>, word: &str) -> SqlResult<Vec<Expr>> {
     let start = parser.peek().place;
     if !parser.eat(word) {
@@ -178,7 +178,7 @@ fn parse_by_clause(parser: &mut Parser<'_>, word: &str) -> SqlResult<Vec<Expr>> 
     Ok(expressions)
 }
 
-/// Whether parentheses come next that are empty or have a comma directly inside.
+/// Whether the next tokens are `()` or a parenthesized list with a top-level comma.
 fn is_at_tuple(parser: &Parser<'_>) -> bool {
     if !parser.peek().is("(") {
         return false;

@@ -1,4 +1,4 @@
-//! Types, and the literals that they share with expressions.
+//! Parses types and literals.
 
 use ottla_java::decimal::parse_with_limits;
 
@@ -12,7 +12,6 @@ use crate::value::Value;
 /// The limit on a statement's type nodes. Nested custom types can grow exponentially.
 const MAX_TYPE_PARTS: usize = 100_000;
 
-/// A type, and its depth.
 type TypeWithDepth = (SqlType, usize);
 
 pub(crate) fn sql_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
@@ -101,7 +100,7 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
     }
     let name = parser.identifier()?.name;
     if parser.peek().is("(") {
-        // A length, as in VARCHAR(20), means nothing.
+        // Ignore a length, as in VARCHAR(20).
         parser.parenthesized(|parser| {
             if parser.peek().kind != TokenKind::Integer && !parser.peek().is("STRING") {
                 return Err(parser.syntax_error("Expecting {'STRING', INTEGER_VALUE}"));
@@ -113,7 +112,6 @@ fn simple_type(parser: &mut Parser<'_>, start: Span) -> SqlResult<SqlType> {
     Ok(type_or_placeholder(parser, start, known.ok_or_else(|| SqlError::new(format!("Cannot resolve unknown type: {name}")))))
 }
 
-/// Returns the type, or records the error and returns a placeholder.
 fn type_or_placeholder(parser: &mut Parser<'_>, start: Span, sql_type: SqlResult<SqlType>) -> SqlType {
     sql_type.unwrap_or_else(|error| {
         parser.refuse(parser.since(start), error);
@@ -144,7 +142,7 @@ fn number(parser: &mut Parser<'_>) -> SqlResult<Value> {
         _ => (decimal(&text), "Number has more digits than a DECIMAL"),
     };
     Ok(value.unwrap_or_else(|| {
-        // In this message ksqlDB counts one column too many.
+        // Reproduce ksqlDB's off-by-one column number in this message.
         parser.refuse(parser.since(start), format!("line {}:{}: {problem}: {text:.100}", start.line, start.column + 1));
         Value::Integer(1)
     }))
@@ -158,7 +156,7 @@ fn decimal(text: &str) -> Option<Value> {
     parse_with_limits(text, text.len(), MAX_PRECISION.into()).map(Value::from)
 }
 
-/// A whole number for the clause `purpose`.
+/// Parses an integer. `purpose` names the clause in errors.
 pub(crate) fn integer(parser: &mut Parser<'_>, purpose: &str) -> SqlResult<i64> {
     let start = parser.peek().place;
     Ok(number(parser)?.as_i64().unwrap_or_else(|| {

@@ -1,4 +1,4 @@
-//! Statements.
+//! Parses statements.
 
 use std::collections::HashSet;
 
@@ -38,7 +38,7 @@ const COMMANDS: [&str; 18] = [
     "ALTER",
 ];
 
-/// A statement and its semicolon, if it has one.
+/// Parses a statement and its optional semicolon.
 pub(super) fn whole_statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> {
     let statement = statement(parser, grammar)?;
     if !parser.is_at_end() {
@@ -83,7 +83,6 @@ fn statement(parser: &mut Parser<'_>, grammar: Grammar) -> SqlResult<Statement> 
     })
 }
 
-/// The edit distance between `known` and `typed`.
 pub(crate) fn edit_distance(known: &str, typed: &str) -> usize {
     let mut row: Vec<usize> = (0..=known.len()).collect();
     for letter in typed.bytes().take(32) {
@@ -229,7 +228,7 @@ fn parse_alter(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     let name = parser.source_name()?;
     let add = parser.list(|parser| {
         parser.expect("ADD")?;
-        // COLUMN may itself be the name.
+        // COLUMN is an optional keyword, but may also be the column's name.
         if !matches!(parser.ahead(2).text, "," | ";" | "<EOF>" | "<" | "(") {
             parser.eat("COLUMN");
         }
@@ -299,7 +298,6 @@ fn parse_create(parser: &mut Parser<'_>) -> SqlResult<Statement> {
     }))
 }
 
-/// The name, columns and properties of a stream or table.
 fn parse_source(parser: &mut Parser<'_>, kind: SourceKind) -> SqlResult<CreateSource> {
     let name = parser.source_name()?;
     let elements = if parser.peek().is("(") { parser.parenthesized(table_element)? } else { Vec::new() };
@@ -366,7 +364,6 @@ fn check_elements(parser: &mut Parser<'_>, kind: SourceKind, elements: &[TableEl
     }
 }
 
-/// A WITH clause, if one comes next.
 fn parse_with_clause(parser: &mut Parser<'_>, ignores_case: bool) -> SqlResult<Properties> {
     if !parser.eat("WITH") {
         return Ok(Properties::default());

@@ -1,4 +1,4 @@
-//! The tree of a query in standard SQL.
+//! The AST for standard SQL queries.
 
 use crate::ast::{ArithmeticOperator, ComparisonOperator, Emit, Identifier, LogicalOperator, Window, Within};
 use crate::error::Span;
@@ -13,7 +13,7 @@ pub struct Query {
     pub order_by: Vec<OrderItem>,
     pub limit: Option<u64>,
     pub offset: u64,
-    /// Only the outermost query can have it.
+    /// The EMIT clause, allowed only on the outermost query.
     pub emit: Option<Emit>,
 }
 
@@ -52,7 +52,7 @@ pub enum SetOperator {
 pub struct Select {
     pub distinct: Distinct,
     pub items: Vec<SelectItem>,
-    /// Tables with commas between them are a cross join.
+    /// The FROM clause. Comma-separated tables become a cross join.
     pub from: Option<Relation>,
     /// ksqlDB's `WINDOW TUMBLING`, `HOPPING` or `SESSION`.
     pub window: Option<Window>,
@@ -79,7 +79,7 @@ pub enum GroupBy {
     All,
     /// `GROUP BY (a, b)` is `GROUP BY a, b`, and `GROUP BY ()` has no key.
     Keys(Vec<Expr>),
-    /// `ROLLUP`, `CUBE` or `GROUPING SETS`. Each set has positions among the keys.
+    /// `ROLLUP`, `CUBE` or `GROUPING SETS`. Each set is a list of key indexes.
     Sets {
         keys: Vec<Expr>,
         sets: Vec<Vec<usize>>,
@@ -110,8 +110,8 @@ pub struct Alias {
 
 #[derive(Clone, Debug)]
 pub enum Relation {
-    /// A topic, a declared source or a name after `WITH`. A name with a dot or a hyphen keeps its case,
-    /// as if it had quotes, and each dot in any name becomes an underscore.
+    /// A topic, declared source or CTE. Names containing a dot or hyphen keep their case as if
+    /// quoted. Dots are always replaced with underscores.
     Named {
         name: Identifier,
         alias: Option<Alias>,
@@ -180,8 +180,7 @@ pub enum ExprKind {
     /// NULL, BOOLEAN, INTEGER, BIGINT, DOUBLE (`1e3`), DECIMAL (`1.5`, or an integer beyond BIGINT) or
     /// STRING. A minus before digits is part of the number.
     Literal(Value),
-    /// `a`, `a.b` or `a.b.c`: a column, perhaps after its table and before its fields, or a
-    /// lambda's parameter.
+    /// `a`, `a.b` or `a.b.c`: a lambda parameter, or a column with optional table and fields.
     Path(Vec<Identifier>),
     /// `base->field`, or `base.field` where the base is not a path.
     Field {
@@ -206,7 +205,7 @@ pub enum ExprKind {
         left: Box<Expr>,
         right: Box<Expr>,
     },
-    /// A chain of one operator is flat, so that a long one needs no deep recursion.
+    /// An AND or OR chain, flattened to avoid deep recursion.
     Logical {
         operator: LogicalOperator,
         operands: Vec<Expr>,
@@ -263,7 +262,7 @@ pub enum CastType {
     Interval,
 }
 
-/// A call by name, or syntax that stands for one:
+/// A function call, or syntax that desugars to one:
 ///
 /// | Text | Name and arguments |
 /// |---|---|
@@ -281,16 +280,16 @@ pub enum CastType {
 /// | `DATEADD(DAYS, …)`, with a unit as a bare word | the unit as a text |
 #[derive(Clone, Debug)]
 pub struct Call {
-    /// In upper case.
+    /// The function name, in upper case.
     pub name: Identifier,
-    /// `COUNT(*)` has none.
+    /// Empty for `COUNT(*)`.
     pub arguments: Vec<Expr>,
     pub is_distinct: bool,
     /// `ORDER BY` after the arguments.
     pub order_by: Vec<OrderItem>,
     pub within_group: Vec<OrderItem>,
     pub filter: Option<Expr>,
-    /// The parser replaces the name of a window by its definition.
+    /// The OVER clause, with named windows already inlined.
     pub over: Option<Over>,
 }
 

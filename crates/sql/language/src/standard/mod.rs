@@ -1,4 +1,4 @@
-//! The grammar of ad-hoc queries: standard SQL as PostgreSQL has it, and all that ksqlDB's `SELECT` has.
+//! The grammar for ad-hoc queries: PostgreSQL-style SQL, plus ksqlDB's `SELECT` extensions.
 
 mod ast;
 pub(crate) mod parser;

@@ -1,4 +1,4 @@
-//! Tests of the grammar of ad-hoc queries. Most compare a text with another that spells it out.
+//! Tests of the ad-hoc query parser. Most compare a query with a more explicit equivalent.
 
 use proptest::prelude::*;
 
@@ -13,7 +13,6 @@ fn parse_error(text: &str) -> SqlError {
     parse_query(text, &NoTypes).map(drop).expect_err(text)
 }
 
-/// Returns the syntax tree without spans.
 fn ast_without_spans(text: &str) -> String {
     let tree = format!("{:?}", parsed(text));
     let mut parts = tree.split("Span {");
@@ -322,7 +321,7 @@ fn unsupported_syntax_is_rejected_by_name() {
 
 #[test]
 fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
-    // Each has a start, what is repeated before and after a name, and the levels of one repetition.
+    // Each case: prefix, text repeated before and after a name, and depth per repetition.
     let shapes = [
         ("SELECT ", "", " + a", 1),
         ("SELECT ", "", " || a", 1),
@@ -362,7 +361,7 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
         for (start, repeated) in [("", "("), ("", "WITH a AS ("), ("SELECT ", "("), ("SELECT 1 FROM ", "("), ("SELECT a::", "ARRAY<")] {
             assert!(parse_error(&format!("{start}{}", repeated.repeat(5_000))).message.contains("too large to parse"), "{start}{repeated}");
         }
-        // A chain on top of a deep operand is as deep as both.
+        // The depths of an operator chain and its nested operand add up.
         assert!(parse_error(&format!("SELECT {}a{}{}", "f(".repeat(60), ")".repeat(60), " + a".repeat(60))).message.contains("too large"));
         parsed(&format!("SELECT a{}", " OR a".repeat(5_000)));
     };
@@ -372,7 +371,7 @@ fn the_deepest_queries_need_little_stack_and_deeper_ones_are_refused() {
 /// The operators that associate to the left, with their precedence in PostgreSQL's manual.
 const OPERATORS: &[(&str, u8)] = &[("||", 1), ("~", 1), ("+", 2), ("-", 2), ("*", 3), ("/", 3), ("%", 3), ("^", 4), ("AT TIME ZONE", 5)];
 
-/// Returns the chain of these operators between names, with parentheses around every operation.
+/// Builds an expression from `operators`, with every operation parenthesized.
 fn fully_parenthesize(operators: &[(&str, u8)]) -> String {
     match (0..operators.len()).rev().min_by_key(|index| operators[*index].1) {
         Some(top) => format!("({} {} {})", fully_parenthesize(&operators[..top]), operators[top].0, fully_parenthesize(&operators[top + 1..])),

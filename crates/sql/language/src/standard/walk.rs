@@ -11,7 +11,7 @@ use crate::ast::Identifier;
 use crate::name::Name;
 
 impl Query {
-    /// Returns the first mention of each topic or source, without the names that `WITH` defines.
+    /// Returns the first reference to each topic or source, excluding CTEs.
     pub fn tables(&self) -> Vec<Identifier> {
         let (mut tables, mut seen) = (NameCollector::from_query(self).tables, HashSet::new());
         tables.shared_sort_by_key(|table| table.place.start);
@@ -41,7 +41,7 @@ impl NameCollector {
     }
 
     fn query(&mut self, query: &Query) {
-        // Without RECURSIVE, a definition sees only those before it.
+        // Without RECURSIVE, a CTE can reference only earlier CTEs.
         for table in &query.with {
             if !query.is_recursive {
                 self.query(&table.query);

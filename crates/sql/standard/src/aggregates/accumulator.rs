@@ -1,4 +1,4 @@
-//! An aggregate function whose arguments have been checked, and its state for one group or frame.
+//! Resolved aggregate functions, and their accumulators for one group or window frame.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::VecDeque;
@@ -16,7 +16,7 @@ use crate::types::Type;
 const MAX_STATE_BYTES: usize = 256 << 20;
 
 pub(crate) trait Accumulator: Send {
-    /// Takes the arguments for one row, also if they are NULL.
+    /// Adds one row's arguments, including NULLs.
     fn add(&mut self, arguments: &[Value]) -> Outcome<()>;
 
     /// Removes the oldest row. Supported only after `Aggregate::start_sliding`.
@@ -27,7 +27,7 @@ pub(crate) trait Accumulator: Send {
     /// Returns the result so far. More rows may follow.
     fn result(&mut self) -> Outcome;
 
-    /// Returns about how much memory is held, in constant time.
+    /// Estimates memory usage. Must run in constant time.
     fn bytes(&self) -> usize;
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct Aggregate {
 }
 
 impl Aggregate {
-    /// `resolve` fills in the name.
+    /// Creates an unnamed aggregate. `resolve` sets the name later.
     pub(super) fn new<A: Accumulator + 'static>(ty: Type, start: impl Fn() -> A + Send + Sync + 'static) -> Aggregate {
         Aggregate { name: "".into(), ty, follows_order: false, is_distinct: false, start: boxed_factory(start), start_sliding: None }
     }
@@ -71,7 +71,7 @@ impl Aggregate {
         (self.start)()
     }
 
-    /// Starts the state for a frame whose start moves.
+    /// Creates an accumulator for a sliding window frame.
     pub(crate) fn start_sliding(&self) -> Box<dyn Accumulator> {
         match &self.start_sliding {
             Some(start) => start(),
@@ -113,11 +113,11 @@ pub(super) fn check_size(bytes: usize) -> Outcome<()> {
 /// Buffers rows, and replays them into another accumulator on demand.
 struct BufferingAccumulator {
     start: AccumulatorFactory,
-    /// If this is set, the last argument orders the rows, in descending order if it is true.
+    /// If set, rows are sorted by their last argument: `true` means descending.
     sorting: Option<bool>,
     rows: VecDeque<Box<[Value]>>,
     row_bytes: usize,
-    /// Has consumed the first `replayed` rows.
+    /// The wrapped accumulator, which has consumed the first `replayed` rows.
     inner: Box<dyn Accumulator>,
     replayed: usize,
 }

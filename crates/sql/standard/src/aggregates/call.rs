@@ -13,19 +13,19 @@ pub(super) struct Call<'a> {
     /// The per-row arguments, once constants have been captured.
     pub(super) arguments: Vec<Expr>,
     pub(super) within_group: Option<(Expr, bool)>,
-    /// The texts of the constants that the result depends on.
+    /// The constant arguments that affect the result, as strings.
     pub(super) captured: Vec<String>,
     pub(super) settings: &'a Settings,
 }
 
 impl Call<'_> {
-    /// Returns the types of the arguments, of which there must be `N`.
+    /// Returns the argument types, failing unless there are exactly `N`.
     pub(super) fn types<const N: usize>(&self) -> SqlResult<[Type; N]> {
         let types: Vec<Type> = self.arguments.iter().map(|argument| argument.ty.clone()).collect();
         types.try_into().map_err(|_| self.usage_error("has the wrong number of arguments"))
     }
 
-    /// Refuses a type that does not pass the test, unless it is that of NULL.
+    /// Rejects a type that fails `test`. The NULL type is always accepted.
     pub(super) fn require(&self, ty: &Type, test: impl Fn(&Type) -> bool, wanted: &str) -> SqlResult<()> {
         if *ty == Type::Null || test(ty) {
             return Ok(());
@@ -43,7 +43,6 @@ impl Call<'_> {
         Some(captured)
     }
 
-    /// Pops a trailing count argument.
     pub(super) fn pop_count_arg(&mut self) -> SqlResult<Option<usize>> {
         match self.capture(Value::as_i64) {
             Some(..1) => Err(self.usage_error("needs a count of 1 or greater")),
@@ -51,8 +50,7 @@ impl Call<'_> {
         }
     }
 
-    /// Makes the value of `WITHIN GROUP` the first argument, and returns whether its order is
-    /// descending.
+    /// Moves the `WITHIN GROUP` expression to the first argument. Returns true if descending.
     pub(super) fn take_within_group(&mut self) -> bool {
         let Some((value, is_descending)) = self.within_group.take() else { return false };
         self.arguments.insert(0, value);

@@ -14,7 +14,7 @@ use crate::ordering::compare;
 #[derive(Clone, Copy)]
 pub(super) enum RowSelector {
     Extreme(Ordering),
-    /// The second argument is compared. The first row wins a tie.
+    /// Picks the row with the lowest or highest second argument. The first row wins a tie.
     ExtremeBy(Ordering),
     First {
         skips_null: bool,
@@ -22,7 +22,7 @@ pub(super) enum RowSelector {
     Last {
         skips_null: bool,
     },
-    /// The value that all rows have, or else NULL.
+    /// The value common to all rows, or NULL if they differ.
     Shared,
 }
 

@@ -1,4 +1,4 @@
-//! The counts, and `BOOL_AND` and `BOOL_OR`.
+//! The counting aggregates, plus `BOOL_AND` and `BOOL_OR`.
 
 use ottla_sql_language::{SqlResult, Value};
 

@@ -9,15 +9,15 @@ use crate::types::Type;
 pub(super) trait Fold: Copy + Send + Sync + 'static {
     type State: Clone + Send;
 
-    /// Returns the state for one row, or `None` if the row does not count.
+    /// Returns the state for a single row, or `None` if the row is ignored.
     fn single(self, arguments: &[Value]) -> Option<Self::State>;
 
-    /// This cannot fail, because a sliding frame also merges rows whose result nobody asks for.
+    /// Must not fail, because sliding frames also merge states whose results are never used.
     fn merge(self, state: &mut Self::State, later: &Self::State);
 
     fn result(self, state: &Self::State) -> Outcome;
 
-    /// Returns the result if no row counts.
+    /// Returns the result for an empty input.
     fn empty(self) -> Value {
         Value::Null
     }
@@ -72,9 +72,9 @@ impl<F: Fold> Accumulator for RunningAccumulator<F> {
 /// A two-stack sliding window. It never subtracts, so evicted NaNs or huge values leave no error.
 struct SlidingAccumulator<F: Fold> {
     fold: F,
-    /// The oldest row is on top. Each state is that of its row and all rows below it.
+    /// The pop stack, oldest row on top. Each entry aggregates its row and all rows below it.
     older: Vec<Option<F::State>>,
-    /// The newest row is on top. Each state is that of one row.
+    /// The push stack, newest row on top. Each entry holds a single row's state.
     newer: Vec<Option<F::State>>,
     of_newer: Option<F::State>,
     stack_bytes: usize,

@@ -35,7 +35,7 @@ struct Counts {
 }
 
 impl Counts {
-    /// Returns how often the value has occurred now. NULL is not counted.
+    /// Increments a value's count and returns it. NULL is not counted.
     fn add(&mut self, value: &Value) -> Outcome<i64> {
         /// The per-entry overhead: key pointer, count, hash and index slot.
         const ENTRY_BYTES: usize = 48;

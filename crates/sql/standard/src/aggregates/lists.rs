@@ -1,4 +1,4 @@
-//! Aggregates that keep values in the order of their rows, in an array or a text.
+//! Aggregates that collect values into an array or string, in row order.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt::Write;
@@ -61,7 +61,7 @@ fn list(call: &Call, keep: ListPolicy) -> SqlResult<Aggregate> {
 #[derive(Clone, Copy)]
 struct ListPolicy {
     limit: usize,
-    /// Whether a value beyond the limit pushes out the oldest.
+    /// Whether new values evict the oldest once the limit is reached.
     is_latest: bool,
     skips_null: bool,
     skips_repeats: bool,

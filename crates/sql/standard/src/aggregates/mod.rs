@@ -1,4 +1,4 @@
-//! The aggregate functions, with PostgreSQL's results. ksqlDB's are among them.
+//! The aggregate functions, including ksqlDB's, with PostgreSQL semantics.
 //!
 //! The streaming aggregates are not reused: they copy their state per row, and their sums wrap
 //! around. The caller handles `DISTINCT`, `FILTER` and `ORDER BY`.
@@ -90,8 +90,8 @@ pub(crate) fn names() -> Vec<&'static str> {
     DEFINITIONS.iter().flat_map(|(names, ..)| names.iter().copied()).collect()
 }
 
-/// Checks a call, and returns the expressions whose values `Accumulator::add` gets for each row.
-/// `within_group` has the value of that clause, and whether its order is descending.
+/// Type-checks a call, and returns the per-row argument expressions for `Accumulator::add`.
+/// `within_group` is the WITHIN GROUP expression and whether it sorts descending.
 pub(crate) fn resolve(
     name: &str,
     arguments: Vec<Expr>,

@@ -1,7 +1,7 @@
 //! Variances, covariances and regressions.
 //!
-//! The sums are merged by the formula of Chan, Golub and LeVeque. They are sums of distances from the
-//! first value, so that a large offset costs no precision, and equal values have no variance at all.
+//! Sums are merged with the Chan-Golub-LeVeque formula. Values are shifted by the first one, so a
+//! large offset loses no precision and equal values have exactly zero variance.
 
 use ottla_sql_language::{SqlResult, Value};
 
@@ -37,13 +37,13 @@ pub(super) fn statistic(call: &mut Call, statistic: Statistic) -> SqlResult<Aggr
     Ok(statistic.aggregate(Type::Double))
 }
 
-/// With one argument, `x` is NULL throughout, and counts as 0.
+/// Running moments of two variables. For one-argument functions, `x` is treated as 0.
 #[derive(Clone)]
 pub(super) struct Moments {
     count: f64,
     y: VariableMoments,
     x: VariableMoments,
-    /// The sum of the products of both distances from the means.
+    /// The co-moment: the sum of (x - mean x) * (y - mean y).
     products: f64,
 }
 
@@ -54,7 +54,6 @@ struct VariableMoments {
     sum: f64,
     /// The sum of the squared distances from the mean.
     squares: f64,
-    /// Whether no value was an infinity or NaN.
     is_finite: bool,
 }
 
@@ -64,7 +63,7 @@ impl VariableMoments {
         VariableMoments { origin: value.clone(), sum: 0.0, squares: 0.0, is_finite }
     }
 
-    /// Returns the distance between the two means, times both counts.
+    /// Merges in `later`. Returns the difference of the means, multiplied by both counts.
     fn merge(&mut self, count: f64, later: &VariableMoments, later_count: f64) -> f64 {
         let later_sum = later.sum + later_count * difference(&later.origin, &self.origin);
         let distance = count * later_sum - later_count * self.sum;
@@ -98,9 +97,9 @@ impl Moments {
 
     fn correlation(&self) -> f64 {
         let product = self.x.squares * self.y.squares;
-        // One root rounds less than two, but the product may be out of range.
+        // A single square root is more accurate, but the product may overflow or underflow.
         let spread = if product.is_normal() { product.sqrt() } else { self.x.squares.sqrt() * self.y.squares.sqrt() };
-        // An overflow must show in the result, which a division by infinity would hide.
+        // Propagate overflow, which dividing by infinity would hide.
         if spread.is_finite() { (self.products / spread).clamp(-1.0, 1.0) } else { spread }
     }
 

@@ -6,7 +6,7 @@ use ottla_sql_language::Value;
 
 use crate::function::{Failure, Outcome};
 
-/// PostgreSQL turns a part of a month into days at this rate.
+/// PostgreSQL converts fractional months using 30-day months.
 const MONTH_MS: i64 = 30 * 24 * 60 * 60 * 1000;
 
 pub(super) fn overflow(type_name: &str, next_step: &str) -> Failure {
@@ -31,7 +31,7 @@ pub(super) fn double_of(number: &Value) -> f64 {
     }
 }
 
-/// Subtracts before it rounds, so that large numbers that are close together keep their distance.
+/// Subtracts before converting to double, to keep precision for large, close values.
 pub(super) fn difference(left: &Value, right: &Value) -> f64 {
     match (left, right) {
         (Value::BigInt(left), Value::BigInt(right)) => {
@@ -43,17 +43,16 @@ pub(super) fn difference(left: &Value, right: &Value) -> f64 {
     }
 }
 
-/// Returns a quotient with at least 20 significant digits, and at least the places of the dividend.
+/// Divides with at least 20 significant digits, and at least the dividend's scale.
 pub(super) fn decimal_quotient(dividend: &BigDecimal, divisor: i64, min_scale: u32) -> BigDecimal {
     const SIGNIFICANT_DIGITS: i64 = 20;
-    // The result must not depend on trailing zeros, which mean nothing.
+    // Normalize, so that trailing zeros do not affect the result.
     let dividend = dividend.normalized();
     let min_whole_digits = ottla_java::decimal::integer_digit_count(&dividend) - i64::from(divisor.ilog10() + 1);
     let scale = (SIGNIFICANT_DIGITS - min_whole_digits).max(dividend.fractional_digit_count()).max(min_scale.into());
     BigDecimal::new(rounded_quotient(&dividend.with_scale(scale).into_bigint_and_scale().0, divisor), scale)
 }
 
-/// Returns the months and the milliseconds of an INTERVAL.
 pub(super) fn interval_parts(interval: &[Value]) -> [i128; 2] {
     [0, 1].map(|index: usize| interval.get(index).and_then(Value::as_i64).unwrap_or(0).into())
 }

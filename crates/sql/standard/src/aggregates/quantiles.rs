@@ -23,7 +23,7 @@ const DAY_MS: i64 = 24 * 60 * 60 * 1000;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Method {
-    /// The result may lie between two values.
+    /// Interpolates between adjacent values.
     Continuous,
     /// The result is the first value at or above the fraction.
     Discrete,
@@ -86,7 +86,7 @@ struct Quantiles {
     is_descending: bool,
 }
 
-/// The quantile for a fraction that is NULL is NULL.
+/// The requested fractions. A NULL fraction yields a NULL quantile.
 enum Fractions {
     One(Option<i64>),
     Many(Vec<Option<i64>>),
@@ -152,7 +152,7 @@ impl Sample for Box<[u8]> {
 struct Samples<T> {
     quantiles: Arc<Quantiles>,
     ranked: RankedMultiset<T>,
-    /// Only a sliding frame keeps the order of its rows.
+    /// The values in row order. Kept only for sliding frames.
     rows: Option<VecDeque<Option<T>>>,
     held_bytes: usize,
 }
@@ -219,10 +219,10 @@ impl<T: Sample> Accumulator for Samples<T> {
     }
 }
 
-/// Interpolates linearly at the fraction `parts / WHOLE`.
+/// Interpolates linearly at `parts / FRACTION_DENOMINATOR`.
 fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
     let weighted = |from: i128, to: i128| from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts);
-    // The result lies between two numbers of 64 bits, so it has no more.
+    // Cannot overflow: the result lies between two `i64` values.
     let between = |from: i64, to: i64| rounded_quotient(&weighted(from.into(), to.into()).into(), FRACTION_DENOMINATOR).to_i64().unwrap_or(from);
     let share = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
     Ok(match (from, to) {

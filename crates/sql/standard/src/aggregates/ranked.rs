@@ -8,7 +8,7 @@ const ITEMS_PER_CHUNK_COUNT: usize = 8;
 
 /// Unsorted until the first lookup, then kept in sorted chunks with O(sqrt n) operations.
 pub(super) struct RankedMultiset<T> {
-    /// No chunk is empty, and no item is above one in a later chunk.
+    /// Non-empty chunks, in ascending order of their items.
     chunks: Vec<Vec<T>>,
     /// Non-empty only while `chunks` is empty.
     unsorted: Vec<T>,
@@ -45,7 +45,7 @@ impl<T: Ord> RankedMultiset<T> {
         }
     }
 
-    /// Returns the item that has `rank` items before it.
+    /// Returns the item with the given 0-based rank.
     pub(super) fn get(&mut self, mut rank: usize) -> Option<&T> {
         self.sort();
         for chunk in &self.chunks {
@@ -57,7 +57,7 @@ impl<T: Ord> RankedMultiset<T> {
         None
     }
 
-    /// Sorts into one chunk, which is split only on a change: most are queried just once.
+    /// Sorts into one chunk. Splitting is deferred, since most sets are queried only once.
     fn sort(&mut self) {
         if !self.unsorted.is_empty() {
             self.unsorted.sort_unstable();
@@ -65,7 +65,7 @@ impl<T: Ord> RankedMultiset<T> {
         }
     }
 
-    /// Returns the first chunk that reaches up to the item, or else the last.
+    /// Returns the first chunk whose maximum is at least `item`, or else the last chunk.
     fn chunk_for(&self, item: &T) -> Option<usize> {
         let (_, before_last) = self.chunks.split_last()?;
         Some(before_last.partition_point(|chunk| chunk.last() < Some(item)))

@@ -139,7 +139,7 @@ impl Fold for Sum {
     }
 }
 
-/// As in ksqlDB, a row without elements counts as 0.
+/// `SUM_LIST`. Like in ksqlDB, a row with no elements contributes 0.
 #[derive(Clone, Copy)]
 struct SumList {
     sum: Sum,

@@ -1,4 +1,4 @@
-//! The results of the aggregates. DuckDB gives the same, except where PostgreSQL or ksqlDB differs.
+//! Tests of aggregate results. They match DuckDB, except where PostgreSQL or ksqlDB differs.
 
 use bigdecimal::BigDecimal;
 use ottla_sql_functions::FunctionKind;
@@ -87,7 +87,7 @@ fn assert_fatal(outcome: Outcome, words: &str) {
     assert!(matches!(&outcome, Err(Failure::Fatal(message)) if message.contains(words)), "{outcome:?}");
 }
 
-/// Returns every call of a function that can be made of two columns of a type, and constants.
+/// Returns all valid calls of a function on two columns of type `ty` and constants.
 fn all_valid_calls(name: &str, ty: &Type) -> Vec<Resolved> {
     let (first, second) = (column(0, ty.clone()), column(1, ty.clone()));
     let mut calls = vec![call(name, std::slice::from_ref(&first)), call(name, &[first.clone(), second.clone()])];
@@ -152,7 +152,8 @@ fn sliding_frame_matches_recomputation() {
                 run(Ok((aggregate.clone(), arguments.clone())), &columns.each_ref().map(|column| column[rows.clone()].to_vec())).unwrap()
             };
             let check = |actual: Outcome, expected: Value| match (actual.unwrap(), expected) {
-                // The order of the merges changes the rounding, which grows with the largest value.
+                // Allow a tolerance relative to the largest value, since merge order affects
+                // rounding.
                 (Value::Double(a), Value::Double(b)) if b.is_finite() => {
                     assert!((a - b).abs() <= 1e-3 + 1e-9 * b.abs(), "{aggregate:?} {a} {b}")
                 }

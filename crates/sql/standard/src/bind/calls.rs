@@ -16,10 +16,10 @@ use crate::operators::{field, may_be_inexact, sort_key};
 use crate::plan::{AggregateCall, Op};
 use crate::types::Type;
 
-/// Rounding to more places than these adds no further zeros.
+/// The maximum scale to which a rounded decimal is zero-padded.
 const MAX_PRINTED_PLACES: i64 = 38;
 
-/// The functions whose last argument is a time, so that ROWTIME can stand there.
+/// Functions whose last argument is a timestamp, and so may be ROWTIME.
 const TIME_FUNCTIONS: [&str; 14] = [
     "DATE",
     "DATE_BIN",
@@ -81,7 +81,7 @@ impl Binder<'_> {
         Ok(self.column(id))
     }
 
-    /// A rounded decimal gets the new scale, unless a streaming query could compute the same call.
+    /// Gives a rounded decimal its new scale, unless it must match a streaming query's type.
     fn type_of_rounding(&self, name: &str, arguments: &[Expr]) -> Option<Type> {
         let ("ROUND" | "TRUNC" | "TRUNCATE", [number, places]) = (name, arguments) else { return None };
         let is_padded = !matches!(number.ty, Type::Decimal { .. }) || self.has_streaming_semantics(number);
@@ -93,7 +93,7 @@ impl Binder<'_> {
         number.ty != ANY_DECIMAL && number.columns().is_subset(&self.stream_columns) && !may_be_inexact(number)
     }
 
-    /// Resolves an aggregate, whose arguments may have calls of stages before `first_refused`.
+    /// Binds an aggregate call, rejecting nested calls of stage `first_refused` or later.
     pub(super) fn pending(&mut self, call: &Call, first_refused: Stage, place: Span) -> SqlResult<PendingAggregate> {
         let mut arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<Vec<_>>>()?;
         let filter = call.filter.as_ref().map(|filter| self.condition(filter, "FILTER")).transpose()?;
@@ -141,7 +141,7 @@ impl Binder<'_> {
         if self.level.parameters.iter().any(|(_, parameter)| parameter.columns().iter().any(|id| used.contains(id))) {
             return reject_at(place, "An aggregate cannot use the parameter of an enclosing lambda.");
         }
-        // By the standard, such a call would make the query around this one an aggregation.
+        // In standard SQL, an aggregate of only outer columns belongs to the enclosing query.
         if !used.is_empty() && !self.level.columns.iter().any(|column| used.contains(&column.id)) {
             return reject_at(place, "This aggregate uses only columns of the query around it. Select it there, in a subquery of FROM.");
         }
@@ -154,7 +154,7 @@ impl Binder<'_> {
         Ok(self.column(id))
     }
 
-    /// Adds the arguments of all aggregates to the rows.
+    /// Adds a computed column for each aggregate argument.
     pub(super) fn aggregate_calls(
         &mut self,
         rows: &mut Rows,

@@ -43,7 +43,7 @@ impl Binder<'_> {
             ComparisonOperator::LessThan | ComparisonOperator::LessThanOrEqual => ComparisonOperator::LessThan,
             ComparisonOperator::GreaterThan | ComparisonOperator::GreaterThanOrEqual => ComparisonOperator::GreaterThan,
         };
-        // The first pair that differs decides.
+        // Rows compare lexicographically.
         let mut ways = Vec::new();
         for (index, (left, right)) in lefts.iter().zip(rights).enumerate() {
             let before = lefts.iter().zip(rights).take(index);

@@ -11,14 +11,14 @@ use crate::operators::{self, coerce, unify};
 use crate::plan::SubqueryKind;
 use crate::types::Type;
 
-/// Limits on expression size and depth. Aliases and BETWEEN can expand a short text without bound.
+/// Limits on expression size and depth, since expanding aliases and BETWEEN can blow up.
 const MAX_EXPR_NODES: usize = 1_000_000;
 const MAX_EXPR_DEPTH: usize = 1_000;
 /// The memory limit for constant folding, which nothing else limits or cancels.
 const MAX_CONSTANT_BYTES: usize = 128 << 20;
 
 impl Binder<'_> {
-    /// Binds an expression that may call no aggregate, window function or table function.
+    /// Binds an expression, rejecting aggregate, window and table function calls.
     pub(super) fn scalar(&mut self, expression: &syntax::Expr, clause: &str) -> SqlResult<Expr> {
         let value = self.expression(expression)?;
         self.level.calls.reject_calls_in(&value, clause, expression.place).map(|()| value)

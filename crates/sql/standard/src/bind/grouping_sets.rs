@@ -12,14 +12,14 @@ use crate::operators::literal;
 use crate::plan::{Op, Plan};
 use crate::types::Type;
 
-/// The result of `GROUPING` is an INT with a bit for each argument.
+/// Limited because `GROUPING` returns an INT with one bit per argument.
 const MAX_ARGUMENTS: usize = 31;
 
 /// The columns that distinguish a row's copies for each grouping set.
 pub(super) struct GroupingSetColumns {
     /// For each key, the column that is NULL in the sets without that key.
     pub(super) keys: Vec<ColumnId>,
-    /// The position of the set.
+    /// The column holding the grouping set's index.
     pub(super) set: ColumnId,
     /// The results of `GROUPING`.
     pub(super) groupings: Vec<ColumnId>,
@@ -40,7 +40,7 @@ impl Binder<'_> {
         Ok(self.column(id))
     }
 
-    /// Repeats the rows for each set, which has positions among `keys`.
+    /// Duplicates each row once per grouping set. Sets are lists of indexes into `keys`.
     pub(super) fn repeat_for_sets(
         &mut self,
         rows: &mut Rows,
@@ -51,7 +51,7 @@ impl Binder<'_> {
         if let Some(call) = calls.groupings.iter().find(|call| !call.arguments.iter().all(|argument| keys.contains(argument))) {
             return reject_at(call.place, "GROUPING takes only keys of GROUP BY, written exactly as in that clause.");
         }
-        // A key may be written several times.
+        // Map duplicate keys to their first occurrence.
         let first_like = |key: &Expr| keys.iter().position(|other| other == key).unwrap_or(0);
         let firsts: Vec<usize> = keys.iter().map(first_like).collect();
         let mut table = Vec::new();

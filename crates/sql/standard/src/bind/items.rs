@@ -114,7 +114,7 @@ impl Binder<'_> {
         Ok(columns.into_iter().map(item).collect())
     }
 
-    /// ksqlDB's PARTITION BY changes no row, but `*` then begins with the new key and ends with the old.
+    /// Reorders `*` for ksqlDB's PARTITION BY: the new key comes first, and the old key last.
     fn with_key_first(&mut self, mut all: Vec<Item>, key: &[syntax::Expr]) -> SqlResult<Vec<Item>> {
         if key.is_empty() {
             return Ok(all);

@@ -65,7 +65,7 @@ impl Binder<'_> {
     }
 
     fn joined(&mut self, kind: JoinKind, mut left: Rows, mut right: Rows, conditions: Vec<Expr>) -> SqlResult<Rows> {
-        // SQLite makes no index for the right side of a RIGHT JOIN.
+        // Swap the sides, because SQLite does not auto-index the right side of a RIGHT JOIN.
         if kind == JoinKind::Right {
             std::mem::swap(&mut left, &mut right);
         }
@@ -127,7 +127,7 @@ impl Binder<'_> {
     }
 }
 
-/// Returns whether ksqlDB could run the join: it has one equality, and adds another source.
+/// Returns whether ksqlDB supports the join: a single equality with a different source.
 fn is_ksql_join(join: &Join) -> bool {
     fn names(relation: &syntax::Relation, wanted: &Identifier) -> bool {
         match relation {

@@ -1,4 +1,4 @@
-//! TRANSFORM, FILTER and REDUCE. A map goes through them as the array of its entries.
+//! Binds TRANSFORM, FILTER and REDUCE. Maps are processed as arrays of entries.
 
 use ottla_sql_language::standard::{self as syntax, Call, ExprKind};
 use ottla_sql_language::{Span, SqlResult};
@@ -11,7 +11,7 @@ use crate::operators::{coerce, field, structure, unify};
 use crate::types::Type;
 
 impl Binder<'_> {
-    /// Returns `None` for any other function.
+    /// Binds a TRANSFORM, FILTER or REDUCE call. Returns `None` for other functions.
     pub(super) fn with_lambda(&mut self, text: &Call, place: Span) -> SqlResult<Option<Expr>> {
         let name = text.name.name.trim_start_matches("LIST_").trim_start_matches("ARRAY_");
         let Some((collection, rest)) = text.arguments.split_first().filter(|_| matches!(name, "TRANSFORM" | "FILTER" | "REDUCE")) else {
@@ -43,7 +43,8 @@ impl Binder<'_> {
                 Expr::new(Kind::Lambda(Iteration::Filter { item }), array.ty.clone(), vec![array, body])
             }
             ("REDUCE", [start, lambda]) => {
-                // The lambda may give a wider type than the first state has, as in a sum that starts at 0.
+                // The lambda's type may be wider than the initial state's, as in a sum starting at
+                // 0.
                 let start = self.expression(start)?;
                 let narrow = self.new_column(start.ty.clone());
                 let trial = self.lambda(lambda, &[&[self.column(narrow)], &seen[..]].concat())?;

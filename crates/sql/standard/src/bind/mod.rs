@@ -1,4 +1,4 @@
-//! Resolves the names and types of a query, and makes its plan.
+//! The binder: resolves a query's names and types, and builds its logical plan.
 
 mod calls;
 mod comparisons;
@@ -46,7 +46,7 @@ pub(crate) struct BoundQuery {
     pub(crate) has_star: bool,
 }
 
-/// The rows of a query, and the columns that it shows.
+/// A bound query: its plan and output columns.
 struct Relation {
     rows: Rows,
     outputs: Vec<Output>,
@@ -74,12 +74,12 @@ struct Binder<'a> {
     level: SelectScope,
     /// The enclosing SELECTs, innermost last.
     outer: Vec<SelectScope>,
-    /// How many tables, and how many parts of expressions, have been bound.
+    /// The number of table references and expression nodes bound so far.
     relations: usize,
     parts: usize,
-    /// The size of the constants that have been computed.
+    /// The total size of the folded constants.
     constant_bytes: usize,
-    /// The columns that a streaming query also has: those of tables, and their aggregates.
+    /// The columns that would also exist in a streaming query: table columns and aggregates.
     stream_columns: Columns,
     /// Set when binding fails on an unknown column or field.
     lacks_name: Cell<bool>,
@@ -117,7 +117,6 @@ pub(crate) fn bind(query: &Query, tables: &[Table], settings: &Settings) -> Resu
     })
 }
 
-/// Returns the names of the functions that the binder resolves itself.
 pub(crate) fn own_function_names() -> Vec<&'static str> {
     pending::POSITIONAL_FUNCTIONS.into_iter().chain(["GROUPING", "UNNEST"]).collect()
 }
@@ -126,7 +125,6 @@ fn reject_at<T>(place: Span, message: impl Into<String>) -> SqlResult<T> {
     Err(SqlError::new(message).at(place))
 }
 
-/// Attaches `place` to an error that has no span yet.
 fn with_span<T>(place: Span, result: SqlResult<T>) -> SqlResult<T> {
     result.map_err(|error| error.at(place))
 }

@@ -134,7 +134,7 @@ fn break_ties(call: &mut WindowCall, arrival: &[SortKey]) {
     }
 }
 
-/// Returns the offset of RANGE as SQLite subtracts it from the key.
+/// Converts a RANGE offset to the unit in which SQLite stores the sort key.
 fn range_offset_sql(key: &mut Expr, offset: Expr) -> SqlResult<Option<String>> {
     let Some(constant) = offset.as_constant().cloned() else { return Ok(None) };
     Ok(match (&key.ty, constant) {
@@ -167,8 +167,8 @@ fn to_unscaled_integer(decimal: Expr, scale: u32) -> Expr {
     })
 }
 
-/// SQLite's `lag` misses the rows that a negative offset names, but its `lead` sees the whole
-/// partition. Both would give the default for an offset that is NULL.
+/// Works around SQLite: `lag` mishandles negative offsets while `lead` does not, and both return
+/// the default value for a NULL offset.
 fn allow_negative_offset(name: &'static str, mut arguments: Vec<Expr>) -> SqlResult<(&'static str, Vec<Expr>)> {
     let is_plain = |offset: &Expr| offset.as_constant().and_then(Value::as_i64).is_some_and(|count| count >= 0);
     if !matches!(name, "lag" | "lead") || arguments.get(1).is_none_or(is_plain) {
@@ -183,7 +183,7 @@ fn allow_negative_offset(name: &'static str, mut arguments: Vec<Expr>) -> SqlRes
     Ok(("lead", arguments))
 }
 
-/// Returns the type of the result, and the arguments as SQLite needs them.
+/// Binds a non-aggregate window function. Returns its type and its SQLite arguments.
 fn bind_positional(name: &str, mut arguments: Vec<Expr>, place: Span) -> SqlResult<(Type, Vec<Expr>)> {
     let is_count = |value: &Expr| value.as_constant().and_then(Value::as_i64).is_some_and(|count| count > 0);
     let is_offset = |value: &Expr| value.ty.is_integer();

@@ -63,12 +63,12 @@ pub(super) struct SortExpr {
     pub(super) value: Expr,
     pub(super) is_descending: bool,
     pub(super) nulls_first: bool,
-    /// The position of the selected expression that it names.
+    /// The index of the SELECT item that this sort key references.
     pub(super) item: Option<usize>,
 }
 
 impl SortExpr {
-    /// As in PostgreSQL, NULL is above all values.
+    /// By default NULL sorts as the largest value, like in PostgreSQL.
     pub(super) fn from_order_item(item: &OrderItem, value: Expr) -> SortExpr {
         SortExpr { value, is_descending: item.is_descending, nulls_first: item.nulls_first.unwrap_or(item.is_descending), item: None }
     }
@@ -100,7 +100,7 @@ impl PendingCalls {
         self.stages_in(value).min()
     }
 
-    /// Refuses an expression that has a call of stage `first`, or of a later one.
+    /// Rejects an expression containing a call of stage `first` or later.
     pub(super) fn reject_from_stage(&self, first: Stage, value: &Expr, clause: &str, place: Span) -> SqlResult<()> {
         let (what, advice) = match self.stages_in(value).filter(|stage| *stage >= first).min() {
             None => return Ok(()),
@@ -122,13 +122,12 @@ impl PendingCalls {
     }
 }
 
-/// An argument is not computed for the rows that FILTER leaves out, because it may fail for those.
+/// Skips evaluating an argument for rows excluded by FILTER, where it might fail.
 pub(super) fn guard_with_filter(filter: Option<&Expr>, value: &Expr) -> Expr {
     let Some(filter) = filter.filter(|_| !value.arguments.is_empty()) else { return value.clone() };
     null_unless(filter.clone(), value)
 }
 
-/// Returns the value where the condition holds, and otherwise NULL.
 pub(super) fn null_unless(condition: Expr, value: &Expr) -> Expr {
     Expr::new(Kind::Case, value.ty.clone(), vec![condition, value.clone(), Expr::constant(Value::Null, value.ty.clone())])
 }

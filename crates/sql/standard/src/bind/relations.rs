@@ -77,7 +77,7 @@ impl Binder<'_> {
         Ok(Source { rows, columns })
     }
 
-    /// Binds an expression of FROM, which sees only `columns` and the queries around this one.
+    /// Binds a FROM expression with only `columns` and the enclosing queries in scope.
     pub(super) fn within<T>(&mut self, columns: &[ScopeColumn], bind: impl FnOnce(&mut Self) -> T) -> T {
         let own = std::mem::replace(&mut self.level, SelectScope { columns: columns.to_vec(), ..SelectScope::default() });
         let bound = bind(self);
@@ -85,7 +85,7 @@ impl Binder<'_> {
         bound
     }
 
-    /// Joins each row of `left` with the values that a function gives for it.
+    /// Laterally joins each row of `left` with a table function's output.
     pub(super) fn unnest(&mut self, mut left: Source, function: &syntax::Relation, keeps_empty: bool) -> SqlResult<Source> {
         let syntax::Relation::Function { name, arguments, has_ordinality, alias } = function else { return Ok(left) };
         self.count_relation(name.place)?;
@@ -96,7 +96,7 @@ impl Binder<'_> {
         let own_name = alias.as_ref().map_or(&name.name, |alias| &alias.name.name);
         let mut columns = vec![ScopeColumn::new(None, own_name.clone(), item, Role::Value)];
         columns.extend(has_ordinality.then(|| ScopeColumn::new(None, "ORDINALITY".into(), ordinal, Role::Value)));
-        // The fields of an item can be named as if they were columns of its table.
+        // Expose a struct element's fields as columns.
         if let Type::Struct(fields) = self.types[item.0].clone() {
             let values = fields.iter().map(|(name, _)| field(self.column(item), name)).collect::<SqlResult<_>>()?;
             let ids = self.columns_for(&mut left.rows, values);
@@ -110,7 +110,7 @@ impl Binder<'_> {
         Ok(Source { rows: own.rows, columns: left.columns })
     }
 
-    /// Returns the columns of the item and of its ordinal.
+    /// Adds an UNNEST operator, and returns its element and ordinal columns.
     pub(super) fn add_unnest(&mut self, rows: &mut Rows, array: Expr, keeps_empty: bool) -> (ColumnId, ColumnId) {
         let item = self.new_column(if let Type::Array(item) = &array.ty { (**item).clone() } else { Type::Null });
         let ordinal = self.new_column(Type::BigInt);
@@ -131,7 +131,7 @@ pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
     Source { rows: Rows { time: None, ..rows }, columns }
 }
 
-/// Gives the columns their table's name, and the names after its alias.
+/// Applies a table alias and its optional column aliases.
 fn apply_alias(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) -> SqlResult<Source> {
     let name = alias.map(|alias| &alias.name.name).or(own);
     source.columns.iter_mut().for_each(|column| column.source = name.cloned());

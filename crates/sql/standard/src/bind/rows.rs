@@ -26,7 +26,6 @@ impl Rows {
     }
 }
 
-/// Returns `first`, with `ties` to break its ties.
 pub(super) fn append_tiebreakers(mut first: Vec<SortKey>, ties: &[SortKey]) -> Vec<SortKey> {
     for key in ties {
         if first.iter().all(|known| known.column != key.column) {
@@ -37,7 +36,7 @@ pub(super) fn append_tiebreakers(mut first: Vec<SortKey>, ties: &[SortKey]) -> V
 }
 
 impl Binder<'_> {
-    /// Returns a column of `rows` for each expression, and adds those that it lacks.
+    /// Returns a column for each expression, adding computed columns to `rows` as needed.
     pub(super) fn columns_for(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Vec<ColumnId> {
         let (output_columns, mut added) = (rows.plan.output_columns(), Vec::<(ColumnId, Expr)>::new());
         let mut columns = Vec::new();
@@ -66,7 +65,7 @@ impl Binder<'_> {
         self.columns_for(rows, keys)
     }
 
-    /// Returns an aggregate that the binder needs itself, and that takes one column as it is.
+    /// Resolves a single-column aggregate for the binder's internal use.
     pub(super) fn aggregate_of(&self, name: &str, column: ColumnId) -> SqlResult<Aggregate> {
         Ok(aggregates::resolve(name, vec![self.column(column)], None, self.context.settings)?.0)
     }
@@ -113,7 +112,6 @@ impl Binder<'_> {
         id
     }
 
-    /// Adds an aggregate over all rows that have the same values in `partition`.
     pub(super) fn add_partition_aggregate(&mut self, rows: &mut Rows, name: &str, column: ColumnId, partition: &[ColumnId]) -> SqlResult<ColumnId> {
         let function = WindowFunction::Aggregate(self.aggregate_of(name, column)?);
         Ok(self.add_window(rows, (function, vec![column]), partition, Vec::new()))
@@ -123,7 +121,7 @@ impl Binder<'_> {
         self.add_window(rows, (WindowFunction::Positional("row_number"), Vec::new()), partition, order)
     }
 
-    /// Keeps the first of all rows that have the same values in `partition`.
+    /// Keeps only the first row for each distinct value of the `partition` columns.
     pub(super) fn keep_first(&mut self, rows: &mut Rows, partition: &[ColumnId], order: Vec<SortKey>) {
         let number = self.add_row_number(rows, partition, order);
         let sides = vec![self.column(number), Expr::constant(Value::BigInt(1), Type::BigInt)];

@@ -41,7 +41,7 @@ impl ScopeColumn {
 #[derive(Default)]
 pub(super) struct SelectScope {
     pub(super) columns: Vec<ScopeColumn>,
-    /// The names after AS, which later clauses may use.
+    /// The SELECT aliases, which later clauses may reference.
     pub(super) aliases: Vec<(Name, Expr)>,
     /// The columns left after GROUP BY. An alias takes precedence over any other column.
     pub(super) grouped: Option<Columns>,
@@ -49,7 +49,7 @@ pub(super) struct SelectScope {
     pub(super) shadowed_keys: Vec<Expr>,
     /// Whether an expression is bound only to compare it with `shadowed_keys`.
     pub(super) is_trial: bool,
-    /// The parameters of the lambdas around the present expression.
+    /// The parameters of the enclosing lambdas.
     pub(super) parameters: Vec<(Name, Expr)>,
     pub(super) calls: PendingCalls,
 }
@@ -58,7 +58,7 @@ pub(super) fn equals_ignoring_case(left: &str, right: &str) -> bool {
     if left.is_ascii() && right.is_ascii() { left.eq_ignore_ascii_case(right) } else { left.to_uppercase() == right.to_uppercase() }
 }
 
-/// Returns the items with this name, or if there is none, those that have it in another case.
+/// Returns the exact name matches, or else the case-insensitive ones.
 pub(super) fn find_by_name<'a, T>(items: impl Iterator<Item = &'a T>, name: &str, name_of: impl Fn(&T) -> &str) -> Vec<&'a T> {
     let mut alike: Vec<&T> = items.filter(|item| equals_ignoring_case(name_of(item), name)).collect();
     if alike.iter().any(|item| name_of(item) == name) {
@@ -67,7 +67,6 @@ pub(super) fn find_by_name<'a, T>(items: impl Iterator<Item = &'a T>, name: &str
     alike
 }
 
-/// Returns the one column that a name without a table stands for.
 pub(super) fn resolve_unqualified<'a>(columns: &'a [ScopeColumn], name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
     require_unambiguous(find_by_name(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name), name)
 }
@@ -95,7 +94,7 @@ impl Binder<'_> {
     pub(super) fn path(&self, path: &[Identifier]) -> SqlResult<Expr> {
         for (depth, level) in self.levels().enumerate() {
             if let Some((base, fields)) = self.resolve_path_head(path, level, depth == 0)? {
-                // Where a column is called like a table, `t.x` may also mean a column that the table lacks.
+                // If `t` is both a column and a table, `t.x` may be a missing column of the table.
                 let may_be_table = fields.len() + 1 == path.len() && !source_columns(&level.columns, &path[0].name).is_empty();
                 let value = fields.iter().try_fold(base, |base, name| self.field_of(base, name));
                 return value.inspect_err(|_| self.lacks_name.set(self.lacks_name.get() || may_be_table));
@@ -109,7 +108,7 @@ impl Binder<'_> {
         with_span(name.place, self.part_of(base, |base| field(base, &name.name)))
     }
 
-    /// Takes a field or an element, and notes if a struct lacks it.
+    /// Binds a field or element access, setting `lacks_name` for an unknown struct field.
     pub(super) fn part_of(&self, base: Expr, take: impl FnOnce(Expr) -> SqlResult<Expr>) -> SqlResult<Expr> {
         let is_struct = matches!(base.ty, Type::Struct(_));
         take(base).inspect_err(|_| self.lacks_name.set(is_struct))

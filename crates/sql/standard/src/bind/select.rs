@@ -1,4 +1,4 @@
-//! One SELECT. It binds all clauses first, and then stacks their operators in the order of standard SQL.
+//! Binds one SELECT: first all its clauses, then their operators in SQL evaluation order.
 
 use ottla_sql_language::standard::{self as syntax, Distinct, ExprKind, GroupBy, OrderItem, Select};
 use ottla_sql_language::{Span, SqlResult, Value, quoted_if_needed};
@@ -69,7 +69,7 @@ impl Binder<'_> {
         let mut bind_after_grouping = self.bind_after_grouping(select, items, order_by)?;
         let mut calls = std::mem::take(&mut self.level.calls);
 
-        // Only a condition on a window's bounds has to wait for them.
+        // Filters run before windowing, unless they reference the window bounds.
         let uses_bounds = |filter: &Expr| bounds.into_iter().flatten().any(|bound| filter.columns().contains(&bound));
         let (after, before) = filter.map(crate::rewrite::conjuncts).unwrap_or_default().into_iter().partition(uses_bounds);
         rows.plan.filter(before);
@@ -88,7 +88,7 @@ impl Binder<'_> {
         self.project(rows, bind_after_grouping, &select.distinct, select.place)
     }
 
-    /// ORDER BY after UNION, VALUES or parentheses sees only their columns.
+    /// Binds ORDER BY after UNION, VALUES or parentheses, with only output columns in scope.
     pub(super) fn sorted(&mut self, relation: Relation, order_by: &[OrderItem]) -> SqlResult<Relation> {
         let outputs = relation.outputs.clone();
         let item = |it: &Output| Item { heading: it.heading.clone(), ..Item::new(self.column(it.id), it.name.clone(), Span::default()) };
@@ -125,8 +125,8 @@ impl Binder<'_> {
         }
     }
 
-    /// `SELECT COUNT(*) … GROUP BY 1` is how ksqlDB puts all rows into one group, and any number will
-    /// do there. It stays a constant wherever it cannot stand for a column.
+    /// Whether a GROUP BY number is a constant because it cannot be a column position. ksqlDB users
+    /// write `SELECT COUNT(*) … GROUP BY 1`, with any number, to aggregate all rows.
     fn is_constant_key(&self, key: &syntax::Expr, items: &[Item]) -> bool {
         let ExprKind::Literal(Value::Integer(number)) = key.kind else { return false };
         let item = usize::try_from(number).ok().and_then(|number| items.get(number.checked_sub(1)?));
@@ -139,8 +139,8 @@ impl Binder<'_> {
         key.as_column().is_none() && names.any(|name| aliases.iter().any(|(alias, _)| equals_ignoring_case(alias, name)))
     }
 
-    /// Returns the key of GROUP BY that a later clause repeats. In `x / 2 AS x … HAVING x / 2 > 1`
-    /// the name is the column's although an alias has it too.
+    /// Matches an expression against the GROUP BY keys. In `x / 2 AS x … HAVING x / 2 > 1`, `x`
+    /// then refers to the column, not the alias.
     pub(super) fn repeated_key(&mut self, expression: &syntax::Expr) -> Option<Expr> {
         if self.level.shadowed_keys.is_empty() {
             return None;
@@ -188,7 +188,6 @@ impl Binder<'_> {
             .collect()
     }
 
-    /// Adds the keys' columns to the rows.
     fn keys(&mut self, rows: &mut Rows, values: Vec<Expr>) -> Keys {
         let ids = self.columns_for(rows, values.clone());
         Keys::new(rows, values.into_iter().zip(ids).collect())
@@ -220,7 +219,7 @@ impl Binder<'_> {
             .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
             .chain(calls.tables.iter_mut().map(|(_, array)| array));
         for (value, place) in items.chain(others.map(|value| (value, place))) {
-            // The plan of a subquery would still name the column from before the sets.
+            // A correlated subquery would still reference the column from before grouping.
             if repetition.is_some() && self.has_subquery_on(value, &keys.gone) {
                 return reject_at(place, "A subquery cannot use the columns of grouping sets. Put the grouping into a WITH.");
             }
@@ -265,13 +264,13 @@ impl Binder<'_> {
     }
 }
 
-/// Whether a set omits a constant key, which could not be made NULL there when selected.
+/// Whether a grouping set omits a constant key, which cannot be nulled out in the output.
 fn any_set_omits_constant(sets: &[Vec<usize>], keys: &[Expr]) -> bool {
     let is_in_all = |key: &Expr| sets.iter().all(|set| set.iter().any(|position| keys[*position] == *key));
     keys.iter().any(|key| key.as_constant().is_some() && !is_in_all(key))
 }
 
-/// Returns the position of the selected expression that a number or a bare name stands for.
+/// Resolves an ordinal or alias to the index of a SELECT item.
 fn select_item_position(key: &syntax::Expr, items: &[Item], clause: &str) -> SqlResult<Option<usize>> {
     match &key.kind {
         ExprKind::Literal(Value::Integer(number)) => match usize::try_from(*number) {

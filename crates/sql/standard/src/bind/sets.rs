@@ -33,7 +33,7 @@ impl Binder<'_> {
         let mut parts = [self.columns_for(&mut left.rows, of_left), self.columns_for(&mut right.rows, of_right)];
         let outputs = self.outputs_like(&left.outputs, &types);
         let mut columns: Vec<ColumnId> = outputs.iter().map(|output| output.id).collect();
-        // SQLite has ALL only for UNION. Once equal rows are numbered, they all differ.
+        // SQLite lacks INTERSECT ALL and EXCEPT ALL, so number duplicates to make them distinct.
         let counts_rows = is_all && operator != SetOperator::Union;
         if counts_rows {
             for (side, part) in [&mut left, &mut right].into_iter().zip(&mut parts) {

@@ -1,4 +1,4 @@
-//! Subqueries in expressions.
+//! Binds subqueries in expressions.
 
 use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::standard::{self as syntax, ExprKind, Query};
@@ -24,7 +24,7 @@ impl Binder<'_> {
         Ok(self.register(usage, relation.rows.plan, vec![relation.outputs[0].id], Vec::new()))
     }
 
-    /// Returns whether a subquery in the expression takes one of these columns from outside.
+    /// Returns whether the expression has a subquery correlated on any of `columns`.
     pub(super) fn has_subquery_on(&self, value: &Expr, columns: &Columns) -> bool {
         value.walk().any(|node| matches!(node.kind, Kind::Subquery(index) if !self.subqueries[index].plan.outer().is_disjoint(columns)))
     }
@@ -74,7 +74,7 @@ impl Binder<'_> {
         Ok(if is_all { any.negated() } else { any })
     }
 
-    /// The least and the greatest candidate decide, so the subquery need not run again for each value.
+    /// Evaluates `ANY` against the subquery's MIN and MAX, to avoid rerunning it per value.
     fn any_via_min_max(&mut self, operator: ComparisonOperator, value: Expr, relation: Relation, candidate: ColumnId) -> SqlResult<Expr> {
         let mut rows = relation.rows;
         let is_null = Expr::predicate(Kind::IsNull, vec![self.column(candidate)]);
@@ -85,9 +85,9 @@ impl Binder<'_> {
         self.group(&mut rows, Vec::new(), calls)?;
         let summary = self.column_for(&mut rows, structure(fields)?);
         let summary = self.register(SubqueryKind::Value, rows.plan, vec![summary], Vec::new());
-        // One call takes all fields, because SQLite compiles a subquery again for each mention.
+        // Pass all fields to one call, because SQLite recompiles a subquery per reference.
         let any = Function::new(format!("{} ANY", operator.symbol()), move |values| {
-            // Without a candidate, even HAS_NULL is NULL.
+            // HAS_NULL is NULL if the subquery is empty, in which case `ANY` is false.
             let [least, greatest, Value::Boolean(has_null)] = items(&values[1]) else { return Ok(false.into()) };
             let outcomes = [least, greatest].map(|extreme| apply_comparison(operator, &values[0], extreme));
             let is_found = outcomes.contains(&Some(true));

@@ -64,7 +64,7 @@ impl Binder<'_> {
         Ok(())
     }
 
-    /// Returns the columns with the first and the last time of each row's session.
+    /// Assigns rows to session windows, and returns the session start and end columns.
     fn sessions(&mut self, rows: &mut Rows, time: Expr, keys: &[Expr], gap: i64) -> SqlResult<[ColumnId; 2]> {
         let (mut partition, time) = (self.columns_for(rows, keys.to_vec()), self.column_for(rows, time));
         let order = append_tiebreakers(vec![SortKey::ascending(time)], &rows.order);
@@ -87,7 +87,7 @@ fn time_function_call(name: &str, time: Expr, length: i64, compute: fn(i64, i64)
     })
 }
 
-/// As in Kafka Streams, no window starts before 1970 unless its row does.
+/// Like in Kafka Streams, window starts are never negative unless `time` is.
 fn hopping_starts(time: i64, size: i64, advance: i64) -> impl Iterator<Item = i64> {
     let earliest = time.saturating_sub(size).saturating_add(advance);
     let earliest = if time >= 0 { earliest.max(0) } else { earliest };

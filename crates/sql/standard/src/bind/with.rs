@@ -15,7 +15,7 @@ pub(super) struct CommonTable {
     name: Name,
     outputs: Vec<Output>,
     order: Vec<SortKey>,
-    /// The position among the shared plans. A recursion has none while its step is being bound.
+    /// The index into the shared plans. `None` while a recursive CTE's step is being bound.
     index: Option<usize>,
     is_used: bool,
 }
@@ -42,7 +42,7 @@ impl Binder<'_> {
         }
         let mut first = self.body(left, &[])?;
         rename(&mut first.outputs, table)?;
-        // The step is bound with the types of the first rows, and a literal there should not limit it.
+        // Widen INT to BIGINT, so that a literal in the anchor does not limit the recursion.
         let wide = |ty: &Type| if *ty == Type::Integer { Type::BigInt } else { ty.clone() };
         let types: Vec<Type> = first.outputs.iter().map(|output| wide(&self.types[output.id.0])).collect();
         let working = self.outputs_like(&first.outputs, &types);
@@ -72,7 +72,7 @@ impl Binder<'_> {
         outputs.iter().zip(types).map(|(output, ty)| Output { id: self.new_column(ty.clone()), ..output.clone() }).collect()
     }
 
-    /// Converts in the operator that computes the columns, since SQLite wants a step to be one SELECT.
+    /// Casts in the existing projection, since SQLite needs a recursive step to be one SELECT.
     fn converted(&mut self, relation: &mut Relation, types: &[Type]) -> SqlResult<Vec<ColumnId>> {
         let mut computed = Vec::new();
         if let Op::Compute(columns) = &mut relation.rows.plan.op {
@@ -84,7 +84,6 @@ impl Binder<'_> {
         Ok(self.columns_for(&mut relation.rows, values))
     }
 
-    /// Resolves a reference to a CTE.
     pub(super) fn common_table(&mut self, name: &Identifier) -> SqlResult<Option<Relation>> {
         let Some(table) = self.common.iter_mut().rfind(|table| table.name == name.name) else { return Ok(None) };
         let is_first = !std::mem::replace(&mut table.is_used, true);

@@ -23,7 +23,7 @@ fn any_type(random: &mut Random, depth: u32) -> Type {
     }
 }
 
-/// The values come from small sets, so that many are equal or start alike.
+/// Draws from small value sets, so that duplicates and shared prefixes are common.
 fn any_value(random: &mut Random, ty: &Type) -> Value {
     const DOUBLES: [f64; 9] = [0.0, 5e-324, 1.0, 1.5, 9.3e18, f64::MAX, f64::INFINITY, f64::NAN, f64::MIN_POSITIVE];
     let bits = random.next_u64();

@@ -1,4 +1,4 @@
-//! Checks the arguments of a call against what its function takes.
+//! Type-checks a call's arguments against the function's parameters.
 
 use std::collections::HashMap;
 
@@ -14,11 +14,11 @@ use crate::operators::values::{excerpt, text};
 use crate::operators::{cast_to, coerce, to_integer, to_timestamp};
 use crate::types::Type;
 
-/// The names of a function, and what makes its expression from a call.
+/// A function's names, and the binder for its calls.
 pub(super) type Definition = (&'static [&'static str], fn(Call) -> SqlResult<Expr>);
 
 pub(super) struct Call<'a> {
-    /// The name as it was typed.
+    /// The function name as written in the query.
     pub(super) name: &'a str,
     /// The canonical name, so that calls through aliases compare equal.
     pub(super) identity: &'a str,
@@ -31,12 +31,12 @@ pub(super) struct Call<'a> {
 pub(super) enum Param {
     Any,
     Text,
-    /// The body gets an INT or a BIGINT.
+    /// Passed to the function as INT or BIGINT.
     Integer,
     Number,
-    /// A date, a timestamp or the text of one. The body gets a TIMESTAMP.
+    /// A date or timestamp, possibly as a string. Passed to the function as TIMESTAMP.
     Timestamp,
-    /// An interval or the text of one.
+    /// An interval, possibly as a string.
     Span,
     List,
 }
@@ -46,7 +46,7 @@ impl<'a> Call<'a> {
         self.takes_at_least(parameters.len(), parameters)
     }
 
-    /// Converts the arguments. The parameters after the `required` ones may be left out.
+    /// Coerces the arguments to `parameters`, of which the first `required` are mandatory.
     pub(super) fn takes_at_least(mut self, required: usize, parameters: &[Param]) -> SqlResult<Call<'a>> {
         let (most, given) = (parameters.len(), self.arguments.len());
         if !(required..=most).contains(&given) {
@@ -59,7 +59,6 @@ impl<'a> Call<'a> {
         Ok(self)
     }
 
-    /// Checks that there are `required` arguments or more.
     pub(super) fn require_min_args(self, required: usize) -> SqlResult<Call<'a>> {
         match self.arguments.len() {
             given if given < required => Err(self.refusal(&format!("takes {required} or more arguments, not {given}"))),
@@ -94,18 +93,18 @@ impl<'a> Call<'a> {
         SqlError::new(format!("{} {problem}. See the manual's page \"Functions in ad-hoc queries\".", self.name))
     }
 
-    /// Returns the type of an argument, or NULL if the call has none there.
+    /// Returns an argument's type, or the NULL type if the argument was omitted.
     pub(super) fn ty(&self, position: usize) -> &Type {
         self.arguments.get(position).map_or(&Type::Null, |argument| &argument.ty)
     }
 
-    /// Returns an argument that chooses what the function does, such as a unit.
+    /// Returns an argument that must be a string constant, such as a time unit.
     pub(super) fn constant(&self, position: usize, what: &str) -> SqlResult<&str> {
         let constant = self.arguments.get(position).and_then(constant_text);
         constant.ok_or_else(|| self.refusal(&format!("needs {what} in quotes as argument {}", position + 1)))
     }
 
-    /// Returns the length of the unit that an argument names.
+    /// Parses a time unit argument into an interval.
     pub(super) fn unit(&self, position: usize) -> SqlResult<Interval> {
         let name = self.constant(position, "a unit such as 'day'")?;
         Interval::unit(name).ok_or_else(|| self.refusal(&format!("does not know the unit {}", excerpt(name))))
@@ -141,7 +140,7 @@ pub(super) enum CompiledArg<T> {
 const CACHE_SIZE: usize = 32;
 
 impl<T> CompiledArg<T> {
-    /// Refuses a constant that cannot be compiled.
+    /// Compiles a constant argument up front, failing if it is invalid.
     pub(super) fn new(argument: &Expr, compile: impl Fn(&str) -> Result<T, String> + Send + Sync + 'static) -> SqlResult<CompiledArg<T>> {
         match constant_text(argument) {
             Some(text) => compile(text).map(CompiledArg::Constant).map_err(|problem| SqlError::new(format!("{problem}."))),

@@ -40,10 +40,9 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     }),
 ];
 
-/// 3 January 2000, a Monday, from which buckets count unless they are months.
+/// Monday, 3 January 2000: the origin for time buckets, except month-based ones.
 const FIRST_MONDAY_MS: i64 = 946_857_600_000;
 
-/// A field of a time or an interval.
 struct Field {
     /// Aliases besides the unit's own names.
     names: &'static [&'static str],
@@ -145,7 +144,7 @@ fn date_part(call: Call) -> SqlResult<Expr> {
     extract_as_decimal(call, &name)
 }
 
-/// As in PostgreSQL the result is a decimal, so that a division keeps its fraction.
+/// Returns a DECIMAL like PostgreSQL, so that dividing the result does not truncate.
 fn extract_as_decimal(call: Call, name: &str) -> SqlResult<Expr> {
     extract_field(call, name, ANY_DECIMAL, |number, places| BigDecimal::new(number.into(), places).into())
 }
@@ -160,7 +159,7 @@ fn last_day(call: Call) -> SqlResult<Expr> {
     })
 }
 
-/// Returns the start of the bucket that holds a time. One of the buckets starts at `origin`.
+/// Returns the start of the bucket containing `ms`. Buckets are aligned to `origin`.
 fn bucket_start(ms: i64, width: Interval, origin: i64) -> Outcome {
     let start = match width {
         Interval { months: 0, ms: length @ 1.. } => {
@@ -188,14 +187,14 @@ fn with_unit(mut call: Call, ty: Type, body: fn(Interval, &[Value]) -> Outcome) 
 
 fn truncate(call: Call) -> SqlResult<Expr> {
     with_unit(call.takes(&[Text, Timestamp])?, Type::Timestamp, |unit, values| {
-        // Centuries and millennia begin with their year 1.
+        // Centuries and millennia start in years such as 2001, not 2000.
         let origin = if unit.months >= 1200 { epoch_day(2001, 1, 1) * DAY_MS } else { FIRST_MONDAY_MS };
         bucket_start(integer(&values[0]), unit, origin)
     })
 }
 
-/// Counts the boundaries of a unit between two times, as DuckDB does. With two arguments it is MySQL's
-/// function, which subtracts the second date from the first.
+/// Counts the unit boundaries between two times, like DuckDB. The two-argument form follows MySQL,
+/// and subtracts the second date from the first.
 fn date_diff(call: Call) -> SqlResult<Expr> {
     if call.arguments.len() == 2 {
         return call

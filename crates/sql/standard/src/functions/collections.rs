@@ -45,7 +45,7 @@ fn item_type(array: &Type) -> Type {
     if let Type::Array(item) = array { Type::clone(item) } else { Type::Null }
 }
 
-/// Returns whether ksqlDB's functions hand back values of this type as they are.
+/// Returns whether values of this type pass through ksqlDB's functions unchanged.
 fn passes_unchanged(ty: &Type) -> bool {
     !ty.contains(&|inner| *inner == Type::Interval)
 }
@@ -71,7 +71,7 @@ fn map_values(call: Call) -> SqlResult<Expr> {
     })
 }
 
-/// Gives an array's elements and the second argument one type.
+/// Coerces the array's elements and the second argument to a common type.
 fn unify_with_element(call: Call) -> SqlResult<Call> {
     let mut call = call.takes(&[List, Any])?;
     // Use a placeholder column: a constant would be coerced to the other type.
@@ -112,7 +112,7 @@ pub(super) fn contains(call: Call) -> SqlResult<Expr> {
     call.build(Type::Boolean, move |values| Ok(index_of(&values[0], &values[1], &ty)?.is_some().into()))
 }
 
-/// As in PostgreSQL, it also finds NULL.
+/// Finds an element's position in an array. Like in PostgreSQL, NULL can be searched for.
 fn position(call: Call) -> SqlResult<Expr> {
     let call = unify_with_element(call)?;
     let ty = call.ty(1).clone();

@@ -1,4 +1,4 @@
-//! The functions that choose among their arguments.
+//! Conditional functions, such as `COALESCE`.
 
 use std::cmp::Ordering;
 

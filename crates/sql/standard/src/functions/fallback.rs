@@ -18,7 +18,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
     let (name, variants) = (function.name, function.variants());
     let mut arguments = Vec::new();
     for (position, argument) in call.arguments.into_iter().enumerate() {
-        // Equal decimals are equal to these functions only if they have the same scale.
+        // Normalize decimal scales, because ksqlDB's functions treat 1.5 and 1.50 as different.
         arguments.push(to_display_expr(match declared_param_types(&variants, position)[..] {
             ["TIMESTAMP"] => to_timestamp(argument, name)?,
             ["DATE"] => to_date(argument, name)?,
@@ -33,7 +33,7 @@ pub(super) fn call(call: Call) -> SqlResult<Expr> {
             let types = types_of(&arguments);
             match compile(&types) {
                 Ok(compiled) => compiled,
-                // Only a function that gives NULL for NULL needs to know the type of that NULL.
+                // If the call only failed on an untyped NULL, the function is strict: return NULL.
                 Err(_) if with_typed_null(&types).any(|types| compile(&types).is_ok()) => return Ok(null_result(arguments)),
                 Err(_) => return Err(flatten_error(&refusal)),
             }
@@ -49,21 +49,19 @@ fn types_of(arguments: &[Expr]) -> Vec<Type> {
     arguments.iter().map(|argument| argument.ty.clone()).collect()
 }
 
-/// Builds the call in the streaming dialect's syntax tree.
 pub(super) fn to_ksql_call(name: &str, types: &[Type]) -> ast::Expr {
     let argument =
         |(position, ty): (usize, &Type)| if *ty == Type::Null { ast::Expr::literal(Value::Null) } else { stream_plan::operand(position) };
     ExprKind::Call { name: name.into(), arguments: types.iter().enumerate().map(argument).collect() }.into()
 }
 
-/// Returns the names of the types that the overloads take at a position.
 fn declared_param_types(variants: &[Variant], position: usize) -> Vec<&str> {
     let mut names: Vec<&str> = variants.iter().filter_map(|variant| Some(&*variant.parameters.get(position)?.type_name)).collect();
     names.dedup();
     names
 }
 
-/// Narrows counts and sums, and the integers of JSON, to what the parameters take.
+/// Narrows wide integers (counts, sums, JSON numbers) to the declared parameter types.
 fn narrow_arguments(arguments: Vec<Expr>, variants: &[Variant]) -> SqlResult<Vec<Expr>> {
     let narrow = |(position, argument): (usize, Expr)| {
         let names = declared_param_types(variants, position);
@@ -91,7 +89,6 @@ fn with_typed_null(types: &[Type]) -> impl Iterator<Item = Vec<Type>> {
     })
 }
 
-/// Flattens ksqlDB's multi-line list of overloads.
 fn flatten_error(refusal: &SqlError) -> SqlError {
     let lines = refusal.message.lines().filter(|line| !line.starts_with("For detailed information"));
     let (overloads, sentences): (Vec<&str>, Vec<&str>) = lines.partition(|line| line.ends_with(')'));

@@ -21,10 +21,10 @@ use self::binding::{Call, Definition};
 pub(crate) use self::tables::{is_table_function, table_function};
 use crate::expression::Expr;
 
-/// What all calls in a query share.
+/// Per-query state shared by all function calls.
 pub(crate) struct Context<'a> {
     pub(crate) settings: &'a Settings,
-    /// The moment at which the query began.
+    /// The query's start time.
     pub(crate) now_ms: i64,
 }
 
@@ -43,7 +43,7 @@ fn definitions() -> impl Iterator<Item = &'static Definition> {
     groups.into_iter().flatten()
 }
 
-/// Returns the call of a scalar function, whose name is in upper case.
+/// Binds a scalar function call. `name` must be uppercase.
 pub(crate) fn call(name: &str, arguments: Vec<Expr>, context: &Context) -> SqlResult<Expr> {
     match definitions().find(|(names, _)| names.contains(&name)) {
         Some((names, bind)) => bind(Call { name, identity: names[0], arguments, context }),

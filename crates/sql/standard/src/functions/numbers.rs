@@ -67,7 +67,7 @@ fn round_to_integer(value: &Value, of_double: fn(f64) -> f64, mode: RoundingMode
 }
 
 fn round_to_places(number: &BigDecimal, places: i64, mode: RoundingMode) -> BigDecimal {
-    // Places beyond the number's digits change nothing, and would cost memory.
+    // Clamp the scale: extra decimal places would only waste memory.
     let rounded = number.with_scale_round(places.max(-MAX_DIGITS - 1).min(number.fractional_digit_count()), mode);
     if rounded.fractional_digit_count() < 0 { rounded.with_scale(0) } else { rounded }
 }
@@ -85,12 +85,12 @@ fn round(call: Call, of_double: fn(f64) -> f64, mode: RoundingMode) -> SqlResult
     })
 }
 
-/// The result type of rounding, which matches streaming queries where they have the call.
+/// Returns the result type of rounding, matching streaming queries where they support it.
 fn rounded_type(number: &Expr, places: Option<&Expr>) -> Type {
     let (whole, scale) = decimals::digit_counts(&number.ty);
     match (&number.ty, places.map(Expr::as_constant)) {
         (Type::Integer | Type::BigInt, _) => Type::BigInt,
-        // With ksqlDB's BIGINT, ROUND(x * 100) / 100 would be a division of integers.
+        // Not BIGINT like ksqlDB, which would make ROUND(x * 100) / 100 an integer division.
         (Type::Double, None) => ANY_DECIMAL,
         (Type::Decimal { .. }, None) => decimals::decimal_type(whole.max(1), 0),
         // Inexact quotients have 20 or more places, and do not occur in streaming queries.
@@ -99,7 +99,7 @@ fn rounded_type(number: &Expr, places: Option<&Expr>) -> Type {
     }
 }
 
-/// A function on doubles that is not defined everywhere.
+/// Builds a DOUBLE function that is undefined where `is_outside` returns true.
 fn domain_checked_call(call: Call, function: fn(f64) -> f64, is_outside: fn(f64) -> bool) -> SqlResult<Expr> {
     let name = call.identity.to_owned();
     call.takes(&[Number])?.build(Type::Double, move |values| match double(&values[0]) {
@@ -126,7 +126,7 @@ fn logarithm(call: Call) -> SqlResult<Expr> {
         if base <= 0.0 || base == 1.0 || number <= 0.0 {
             return no_value(format!("LOG is not defined for {} and {}", double_text(base), double_text(number)));
         }
-        // The quotient can just miss a whole exponent, as it does for 10 and 1000.
+        // Floating-point division can narrowly miss an integer result, as in LOG(10, 1000).
         let exponent = number.ln() / base.ln();
         Ok(if base.powf(exponent.round()) == number { exponent.round() } else { exponent }.into())
     })

@@ -26,7 +26,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
 ];
 
 enum Like {
-    /// The literal parts between the `%`, of a pattern without `_`.
+    /// A pattern without `_`, split at each `%` into literals.
     Parts(Vec<String>),
     Regex(Regex),
 }
@@ -77,7 +77,7 @@ impl Like {
     }
 }
 
-/// As in the standard, there is no escape character unless the call names one.
+/// Binds `LIKE`. Per the SQL standard, there is no default escape character.
 fn like(call: Call, ignores_case: bool) -> SqlResult<Expr> {
     let call = call.takes_at_least(2, &[Text, Text, Text])?;
     let mut escape = if call.arguments.len() == 3 { call.constant(2, "an escape character")? } else { "" }.chars();
@@ -141,7 +141,7 @@ fn has_backreference(replacement: &Expr) -> bool {
     false
 }
 
-/// PostgreSQL's function, which replaces the first match unless one of the flags is `g`.
+/// PostgreSQL's `REGEXP_REPLACE`: replaces the first match, or all with the `g` flag.
 fn replace(call: Call) -> SqlResult<Expr> {
     let call = call.takes_at_least(3, &[Text, Text, Text, Text])?;
     let flags = if call.arguments.len() == 4 { call.constant(3, "flags")? } else { "" };

@@ -19,7 +19,7 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["RANGE"], |call| series(call, false)),
 ];
 
-/// Returns whether a call among the selected expressions turns one row into many.
+/// Returns whether the function expands to multiple rows when used in the select list.
 pub(crate) fn is_table_function(name: &str) -> bool {
     matches!(name, "UNNEST" | "EXPLODE" | "CUBE_EXPLODE")
 }
@@ -73,7 +73,7 @@ fn series(call: Call, includes_end: bool) -> SqlResult<Expr> {
     })
 }
 
-/// As in PostgreSQL, each time is the one before it plus the step.
+/// Generates timestamps by repeatedly adding the step, like PostgreSQL.
 fn time_series(call: Call, includes_end: bool) -> SqlResult<Expr> {
     call.takes(&[Timestamp, Timestamp, Span])?.build(Type::array(Type::Timestamp), move |values| {
         let (start, end, step) = (integer(&values[0]), integer(&values[1]), Interval::from_value(&values[2]));

@@ -1,4 +1,4 @@
-//! Tests of the functions, in the notation of the operators' tests.
+//! Function tests. See the operator tests for the notation.
 
 use std::collections::BTreeSet;
 

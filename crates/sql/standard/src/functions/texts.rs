@@ -53,7 +53,7 @@ fn takes_text_or_bytes(call: Call) -> SqlResult<Call> {
     call.takes(&[first])
 }
 
-/// Converts all arguments to BYTES if one is, and to texts otherwise.
+/// Coerces all arguments to BYTES if any is BYTES, otherwise to STRING.
 fn coerce_for_concat(arguments: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
     let ty = if arguments.iter().any(|argument| argument.ty == Type::Bytes) { Type::Bytes } else { Type::String };
     let convert = |argument| if ty == Type::Bytes { coerce(argument, &ty) } else { cast_to(argument, &ty) };
@@ -95,7 +95,7 @@ fn length_of(value: &Value) -> usize {
     value.as_str().map_or_else(|| raw_bytes(value).len(), |text| text.chars().count())
 }
 
-/// Splits a text after a number of characters, or at its end.
+/// Splits a string at a character index, clamped to its length.
 fn split_after(text: &str, characters: i64) -> (&str, &str) {
     let characters = usize::try_from(characters.max(0)).unwrap_or(usize::MAX);
     text.split_at(text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at))
@@ -103,7 +103,7 @@ fn split_after(text: &str, characters: i64) -> (&str, &str) {
 
 /// Positions before 1 consume length. With `counts_back` (ksqlDB, MySQL) they count from the end.
 fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
-    // As in PostgreSQL, only SUBSTR reads a text of digits as a position.
+    // Like in PostgreSQL, only SUBSTR treats a numeric string as a position.
     let is_pattern = |start: &Expr| start.ty.is_text() && (counts_back || parse_if_numeric(start.clone()).ty.is_text());
     if matches!(&call.arguments[..], [_, start] if start.as_constant().is_some() && is_pattern(start)) {
         return patterns::substring(call);
@@ -143,7 +143,7 @@ fn position(call: Call) -> SqlResult<Expr> {
     })
 }
 
-/// ksqlDB's INSTR finds the position, but it gives 0 for NULL.
+/// Wraps ksqlDB's INSTR, which by itself would return 0 for a NULL argument.
 fn nth_position(call: Call) -> SqlResult<Expr> {
     let has_null = call.arguments.iter().any(|argument| argument.as_constant().is_some_and(Value::is_null));
     let mut found = fallback::call(call)?;
@@ -190,7 +190,7 @@ fn replace(values: &[Value]) -> Outcome {
     Ok(whole.replace(old, new).into())
 }
 
-/// A character that has no counterpart is removed.
+/// `TRANSLATE`. Characters without a replacement are removed.
 fn translate(values: &[Value]) -> Outcome {
     let (mut counterparts, mut replacements) = (HashMap::new(), text(&values[2]).chars());
     for character in text(&values[1]).chars() {

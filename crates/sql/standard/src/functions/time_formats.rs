@@ -1,4 +1,4 @@
-//! Prints and reads times by the formats of `strftime` and by PostgreSQL's templates.
+//! Formats and parses times with `strftime` formats and PostgreSQL templates.
 
 use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::{Offset, TimeZone};
@@ -25,14 +25,14 @@ pub(super) const FUNCTIONS: &[Definition] = &[
 /// A part of a format, in jiff's notation.
 struct FormatSegment {
     format: String,
-    /// PostgreSQL pads the names of months and days with blanks.
+    /// The padded width. PostgreSQL pads month and day names with spaces.
     width: usize,
     is_lower_case: bool,
 }
 
 type FormatTranslator = fn(&str) -> Result<Vec<FormatSegment>, String>;
 
-/// Numeric template patterns, case-insensitive. Each precedes its own prefixes.
+/// Numeric template patterns, case-insensitive. Ordered so that the longest match wins.
 const NUMERIC_PATTERNS: &[(&str, &str)] = &[
     ("YYYY", "%Y"),
     ("IYYY", "%G"),
@@ -62,7 +62,7 @@ fn piece(format: impl Into<String>) -> FormatSegment {
     FormatSegment { format: format.into(), width: 0, is_lower_case: false }
 }
 
-/// Translates the letters that mean something else to DuckDB than to jiff.
+/// Translates the DuckDB format specifiers that differ from jiff's.
 fn from_strftime(format: &str) -> Vec<FormatSegment> {
     let (mut characters, mut translated) = (format.chars(), String::new());
     while let Some(character) = characters.next() {
@@ -90,7 +90,7 @@ fn from_template(template: &str) -> Result<Vec<FormatSegment>, String> {
                 let quoted = rest[1..].split('"').next().unwrap_or("");
                 (piece(quoted.replace('%', "%%")), (quoted.len() + 2).min(rest.len()))
             }
-            // PostgreSQL has more patterns, which must not be copied as if they were text.
+            // Reject unsupported PostgreSQL patterns instead of copying them as literal text.
             None if first.is_ascii_alphabetic() && !matches!(first, 'T' | 'Z') || begins_with(rest, "TH") => {
                 return Err(format!("Unknown pattern at {}. Put plain text in double quotes", excerpt(rest)));
             }
@@ -106,7 +106,7 @@ fn begins_with(text: &str, pattern: &str) -> bool {
     text.get(..pattern.len()).is_some_and(|front| front.eq_ignore_ascii_case(pattern))
 }
 
-/// Reads the pattern with which a text begins, and returns its length too.
+/// Parses the template pattern at the start of `text`. Also returns its length.
 fn pattern(text: &str, is_unpadded: bool) -> Option<(FormatSegment, usize)> {
     if let Some((name, format)) = NUMERIC_PATTERNS.iter().find(|(name, _)| begins_with(text, name) && !begins_with(text, "SSSS")) {
         let drops_zeros = is_unpadded && format.len() == 2;
@@ -133,10 +133,9 @@ fn format_value(time: &Value, pieces: &[FormatSegment]) -> Outcome {
     check_bytes(whole.len()).map(|()| whole.into())
 }
 
-/// A format from a record could make a text many times its own size.
+/// Limits format strings, which may come from records and expand to many times their size.
 const MAX_FORMAT_BYTES: usize = 1000;
 
-/// Translates and validates the format in the second argument.
 fn compile_format_arg(call: &Call, translate: FormatTranslator) -> SqlResult<CompiledArg<Vec<FormatSegment>>> {
     CompiledArg::new(&call.arguments[1], move |format| {
         if format.len() > MAX_FORMAT_BYTES {

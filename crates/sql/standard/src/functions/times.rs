@@ -52,7 +52,6 @@ fn now(call: Call, ty: &Type) -> SqlResult<Expr> {
     cast_to(literal(Value::Timestamp(call.takes(&[])?.context.now_ms)), ty)
 }
 
-/// Defaults a missing argument to the current time.
 fn default_to_now(mut call: Call) -> Call {
     if call.arguments.is_empty() {
         call.arguments.push(literal(Value::Timestamp(call.context.now_ms)));
@@ -83,7 +82,7 @@ fn shift(call: Call, operator: ArithmeticOperator, ty: &Type) -> SqlResult<Expr>
     arithmetic(operator, time, multiply_unit(unit, amount)?)
 }
 
-/// A date stays a date, as in ksqlDB, and so does the text of one. Other times keep their hours.
+/// Shifts a date or date string to a DATE, like ksqlDB. Other inputs keep their time of day.
 fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     let (name, is_timestamp) = (call.name, *call.ty(2) == Type::Timestamp);
     let is_date = |spelled: &str| spelled.trim().len() <= "2026-01-31".len();
@@ -94,7 +93,7 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     Ok(Expr::strict_call("IN THE FORM OF", Type::TimeText, forms, move |forms| Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())))
 }
 
-/// Reads a year, a month and a day.
+/// Builds a DATE from year, month and day arguments.
 fn date(values: &[Value]) -> Outcome<i32> {
     let [year, month, day] = [0, 1, 2].map(|position| integer(&values[position]));
     if year.unsigned_abs() > 5_000_000 || !(1..=12).contains(&month) || !(1..=month_length(year, month)).contains(&day) {
@@ -103,7 +102,7 @@ fn date(values: &[Value]) -> Outcome<i32> {
     Ok(epoch_day(year, month, day) as i32)
 }
 
-/// Reads an hour, a minute and seconds.
+/// Builds a TIME from hour, minute and second arguments.
 fn make_time(values: &[Value]) -> Outcome<i32> {
     let (hour, minute, seconds) = (integer(&values[0]), integer(&values[1]), double(&values[2]));
     if !(0..24).contains(&hour) || !(0..60).contains(&minute) || !(0.0..60.0).contains(&seconds) {

@@ -1,4 +1,4 @@
-//! `+`, `-`, `*`, `/`, `%` and the signs.
+//! The binary operators `+`, `-`, `*`, `/` and `%`, and unary plus and minus.
 
 use bigdecimal::{BigDecimal, Zero};
 use ottla_sql_language::ast::ArithmeticOperator;
@@ -14,7 +14,7 @@ use crate::expression::{Expr, Kind};
 use crate::function::Outcome;
 use crate::types::Type;
 
-/// The name of the call that divides decimals.
+/// The internal function name for decimal division.
 const EXACT_DIVISION: &str = "DECIMAL /";
 
 pub(crate) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
@@ -56,7 +56,7 @@ fn numeric_operation(operator: ArithmeticOperator, left: Expr, right: Expr) -> E
     Expr::strict_call(&name("DECIMAL"), ty, vec![left, right], body)
 }
 
-/// Returns `None` after an overflow.
+/// Returns `None` on overflow.
 fn apply_to_integers(operator: ArithmeticOperator, left: i64, right: i64) -> Outcome<Option<i64>> {
     Ok(match operator {
         ArithmeticOperator::Add => left.checked_add(right),
@@ -78,7 +78,7 @@ fn apply_to_doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 
     }
 }
 
-/// Whether a decimal division may be non-terminating. A folded constant shows that by its length.
+/// Whether a decimal quotient may be inexact. Folded constants are judged by digit count.
 pub(crate) fn may_be_inexact(expression: &Expr) -> bool {
     let always_ends = |divisor: &Value| {
         exact(divisor).is_ok_and(|divisor| {

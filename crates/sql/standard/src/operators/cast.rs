@@ -1,4 +1,4 @@
-//! `CAST`, and the conversions of values behind it and behind coercions.
+//! `CAST`, and the value conversions shared with implicit coercion.
 
 use std::sync::Arc;
 
@@ -54,7 +54,7 @@ fn build_cast(value: Expr, to: Type, digits: DecimalRounding, is_try: bool) -> S
         return Ok(Expr { ty: to, ..value });
     }
     let convert = conversion(&value.ty, &to, digits).ok_or_else(|| unsupported(&value.ty, &to))?;
-    // The name has the type, because a coercion may change the type of the call.
+    // Include the target type in the name, because coercion may change the call's type.
     let name = format!("{}{} {to}", if is_try { "TRY_" } else { "" }, if digits == DecimalRounding::Rounded { "CAST" } else { "CONVERT" });
     Ok(Expr::strict_call(&name, to, vec![value], move |values| match convert(&values[0]) {
         Err(_) if is_try => Ok(Value::Null),
@@ -73,7 +73,7 @@ fn unsupported(from: &Type, to: &Type) -> SqlError {
     SqlError::new(format!("Cast of {from} to {to} is not supported. {advice}"))
 }
 
-/// Converts the operand of a function or an operator that needs a time.
+/// Coerces an operand to TIMESTAMP. `user` names the function or operator in errors.
 pub(crate) fn to_timestamp(value: Expr, user: &str) -> SqlResult<Expr> {
     to_date_or_timestamp(value, &Type::Timestamp, user)
 }
@@ -108,7 +108,6 @@ pub(crate) fn to_integer(value: Expr, to: &Type) -> SqlResult<Expr> {
     }
 }
 
-/// Returns whether every value of `from` is a value of `to` as it is.
 pub(super) fn is_identity_cast(from: &Type, to: &Type, digits: DecimalRounding) -> bool {
     match (from, to) {
         (Type::Null, _) | (Type::TimeText, Type::String) => true,
@@ -130,7 +129,7 @@ fn apply(convert: &Conversion, value: &Value) -> Outcome {
     if value.is_null() { Ok(Value::Null) } else { convert(value) }
 }
 
-/// Returns `None` if no value could be converted.
+/// Returns the conversion function, or `None` if the types are incompatible.
 pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Option<Conversion> {
     match (from, to) {
         _ if is_identity_cast(from, to, digits) => conversion_from_fn(|value| Ok(value.clone())),
@@ -180,7 +179,7 @@ pub(super) fn conversion(from: &Type, to: &Type, digits: DecimalRounding) -> Opt
     }
 }
 
-/// Fields are matched by name, and one that the source lacks is NULL.
+/// Converts structs by field name. Fields missing from the source become NULL.
 fn struct_conversion(from: &[(Name, Type)], to: &[(Name, Type)], digits: DecimalRounding) -> Option<Conversion> {
     let mut sources = Vec::new();
     for (name, field) in to {
@@ -249,7 +248,7 @@ fn parse_bool(text: &str) -> Option<bool> {
     (is_true != begins(["false", "no", "off", "0"])).then_some(is_true)
 }
 
-/// Reads `NaN` and `Infinity`, but not digits that are too large for a double.
+/// Parses `NaN` and `Infinity`, but rejects numbers that overflow a double.
 fn parse_non_finite(text: &str) -> Option<f64> {
     text.parse().ok().filter(|_| !text.contains(|character: char| character.is_ascii_digit()))
 }

@@ -12,7 +12,7 @@ use super::values::excerpt;
 use crate::expression::Expr;
 use crate::types::Type;
 
-/// A type, and whether it is a constant's: string literals coerce to any type.
+/// An operand's type and whether it is constant, since string literals coerce to any type.
 type Operand<'a> = (&'a Type, bool);
 
 /// Widens a value, or parses a time. A string literal converts to any type that it parses as.
@@ -49,7 +49,6 @@ fn is_implicit(from: &Type, to: &Type, is_constant: bool) -> bool {
     }
 }
 
-/// Whether a string converts implicitly to this type.
 fn string_coerces_to(to: &Type, is_constant: bool) -> bool {
     match to {
         Type::Date | Type::Time | Type::Timestamp | Type::Bytes => true,
@@ -108,7 +107,7 @@ pub(super) fn common_type((left, left_is_constant): Operand, (right, right_is_co
         (Type::Map(left_key, left), Type::Map(right_key, right)) => {
             Type::Map(Arc::new(inner(left_key, right_key)?), Arc::new(inner(left, right)?))
         }
-        // As in ksqlDB, the type has the fields of both, and those of the later value come first.
+        // Like ksqlDB, use the union of both structs' fields, with the right side's first.
         (Type::Struct(left), Type::Struct(right)) => {
             let mut fields = Vec::new();
             for (position, (name, right)) in right.iter().enumerate() {

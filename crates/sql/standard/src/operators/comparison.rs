@@ -18,7 +18,6 @@ use crate::function::{Failure, Function, Outcome};
 use crate::ordering;
 use crate::types::Type;
 
-/// The longest list of constants that is searched item by item.
 const MAX_LINEAR_SEARCH_ITEMS: usize = 8;
 /// The maximum node count of an expression that is re-evaluated for each list item.
 const SMALL_EXPRESSION: usize = 16;
@@ -40,14 +39,14 @@ pub(crate) fn coerce_operands(left: Expr, right: Expr) -> SqlResult<(Expr, Expr)
     };
     let converted = |side: Expr| match (&side.ty, &common) {
         (Type::Decimal { .. }, Type::Decimal { .. }) => Ok(side),
-        // Its type must not depend on the other side, so that the items of a list share it.
+        // Use a fixed decimal type, so that all items of an IN list get the same coercion.
         (Type::Integer | Type::BigInt, Type::Decimal { .. }) => coerce(side, &ANY_DECIMAL),
         _ => coerce(side, &common).map(sort_key),
     };
     Ok((converted(left)?, converted(right)?))
 }
 
-/// Gives a constant the type of the other side, unless that would change its value.
+/// Coerces a constant to the other operand's type, if that is lossless.
 fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
     let constant = if other.ty.is_number() { parse_if_numeric(constant) } else { constant };
     let Some(value) = constant.as_constant() else { return constant };
@@ -61,7 +60,7 @@ fn coerce_constant(constant: Expr, other: &Expr) -> Expr {
         (Type::BigInt | Type::Decimal { .. }, Type::Integer | Type::BigInt)
         | (Type::Double, Type::Decimal { .. })
         | (Type::Timestamp, Type::Date) => true,
-        // Beyond this bound, several integers equal one double.
+        // Above this bound, a double cannot represent every integer.
         (Type::Double, Type::Integer | Type::BigInt) => matches!(value, Value::Double(number) if number.abs() < 9e15),
         _ => false,
     };
@@ -116,7 +115,7 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
     let is_volatile = |part: &Expr| matches!(&part.kind, Kind::Call(function) if function.is_volatile);
     let can_repeat = value.walk().nth(SMALL_EXPRESSION).is_none() && !value.walk().any(is_volatile);
     let uses_sets = list.len() > MAX_LINEAR_SEARCH_ITEMS || !can_repeat;
-    // Items may convert the value in different ways, and each way has its own set.
+    // Items may coerce the value differently, so build one lookup set per coercion.
     let (mut tests, mut sets) = (Vec::new(), Vec::<(Expr, Type, Vec<Value>)>::new());
     for item in &list {
         let (wanted, item) = comparable_item(&value, item)?;
@@ -127,7 +126,7 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
                 None => sets.push((wanted, item.ty.clone(), vec![member.clone()])),
             },
         }
-        // Copies of the value would differ if it is volatile, and would multiply in nested lists.
+        // Avoid duplicating the value: it may be volatile, or grow exponentially when nested.
         if !can_repeat && tests.len() + sets.len() > 1 {
             let (_, mut all) = unify([value].into_iter().chain(list).collect())?;
             return search(all.remove(0), nested::array(all)?);
@@ -141,7 +140,7 @@ pub(crate) fn in_list(value: Expr, list: Vec<Expr>) -> SqlResult<Expr> {
     })
 }
 
-/// As in ksqlDB, a text can be searched for among constant numbers, which become texts.
+/// Like ksqlDB, allows `string IN (1, 2)` by converting the numeric constants to strings.
 fn comparable_item(value: &Expr, item: &Expr) -> SqlResult<(Expr, Expr)> {
     let can_be_text = value.ty == Type::String && item.as_constant().is_some() && (item.ty.is_number() || item.ty == Type::Boolean);
     match coerce_operands(value.clone(), item.clone()) {

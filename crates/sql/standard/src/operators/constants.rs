@@ -39,12 +39,12 @@ fn type_of(value: &Value) -> Type {
     }
 }
 
-/// Returns the text of a constant. As in PostgreSQL, its context may give it another type.
+/// Returns a string literal's value. Like in PostgreSQL, context may coerce its type.
 pub(crate) fn constant_text(expression: &Expr) -> Option<&str> {
     expression.as_constant().filter(|_| expression.ty.is_text())?.as_str()
 }
 
-/// Reads a constant text that holds a number as that number, and leaves all else as it is.
+/// Converts a numeric string literal to a number. Other expressions are unchanged.
 pub(crate) fn parse_if_numeric(expression: Expr) -> Expr {
     let number = constant_text(&expression).map(trim).and_then(|text| match text.parse::<i64>() {
         Ok(number) => Some(i32::try_from(number).map_or(Value::BigInt(number), Value::Integer)),

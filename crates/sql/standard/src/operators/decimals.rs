@@ -12,15 +12,15 @@ use super::values::{integer, no_value};
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
 
-/// The type of a number that is printed with just the places that it has.
+/// A decimal type whose values print with their own scale, without zero padding.
 pub(crate) const ANY_DECIMAL: Type = Type::Decimal { precision: 38, scale: 0 };
 
 pub(crate) const MAX_DIGITS: i64 = MAX_PRECISION as i64;
 
-/// The most significant digits that PostgreSQL gives to a quotient of short operands.
+/// The maximum number of significant digits in PostgreSQL's quotient of small operands.
 pub(super) const QUOTIENT_DIGITS: i64 = 21;
 
-/// Returns the digits before and after the point of an exact type.
+/// Returns the number of integer and fractional digits of an integer or decimal type.
 pub(crate) fn digit_counts(ty: &Type) -> (i64, i64) {
     match *ty {
         Type::Decimal { precision, scale } => (i64::from(precision) - i64::from(scale), scale.into()),
@@ -34,7 +34,6 @@ pub(crate) fn decimal_type(whole: i64, scale: i64) -> Type {
     Type::Decimal { precision: (whole.max(0) + scale).clamp(1, MAX_DIGITS) as u32, scale: scale as u32 }
 }
 
-/// Returns the smallest DECIMAL that holds two exact types.
 pub(super) fn common_decimal_type(left: &Type, right: &Type) -> Type {
     let (left, right) = (digit_counts(left), digit_counts(right));
     decimal_type(left.0.max(right.0), left.1.max(right.1))
@@ -46,7 +45,7 @@ pub(super) fn result_type(operator: ArithmeticOperator, left: &Type, right: &Typ
     match operator {
         ArithmeticOperator::Add | ArithmeticOperator::Subtract => decimal_type(left_whole.max(right_whole) + 1, scale),
         ArithmeticOperator::Multiply => decimal_type(left_whole + right_whole + 1, left_scale + right_scale),
-        // Such an operand stands for a large integer, as a sum does, whose quotient needs no padding.
+        // A 38-digit integer operand, such as a SUM, yields a quotient without zero padding.
         ArithmeticOperator::Divide if scale == 0 && left_whole.max(right_whole) >= 38 => decimal_type(left_whole.max(right_whole), 0),
         ArithmeticOperator::Divide => decimal_type(left_whole + right_scale, 6.max(left_scale + right_whole + right_scale + 1)),
         ArithmeticOperator::Modulus => decimal_type(left_whole.min(right_whole), scale),
@@ -57,7 +56,7 @@ pub(super) fn parse(text: &str) -> Option<BigDecimal> {
     parse_with_limits(text, 2 * MAX_PRECISION as usize, MAX_SCALE)
 }
 
-/// Returns any number as a decimal. A double has the digits with which it is printed.
+/// Converts a number to a decimal. Doubles are converted via their string form.
 pub(crate) fn exact(value: &Value) -> Outcome<Cow<'_, BigDecimal>> {
     match value {
         Value::Decimal(number) => Ok(Cow::Borrowed(&**number)),
@@ -78,7 +77,7 @@ pub(super) fn compute(operator: ArithmeticOperator, left: &BigDecimal, right: &B
     compute_with_scale(operator, left, right, 0)
 }
 
-/// Computes a quotient to at least `places` places, so that it is not padded with false zeros.
+/// Computes quotients to at least `places` decimals, so that all printed digits are real.
 pub(super) fn compute_with_scale(operator: ArithmeticOperator, left: &BigDecimal, right: &BigDecimal, places: u32) -> Outcome<BigDecimal> {
     limit_digits(match operator {
         ArithmeticOperator::Add => left + right,
@@ -115,12 +114,12 @@ fn quotient(left: &BigDecimal, right: &BigDecimal, places: u32) -> BigDecimal {
             scale = scale.max(operand.normalized().fractional_digit_count());
         }
     }
-    // One further digit decides the rounding.
+    // Compute one extra digit for rounding.
     let longer = unscaled(left, scale + 1 + right_scale) / &*divisor;
     BigDecimal::new(longer, scale + 1).with_scale_round(scale, RoundingMode::HalfUp)
 }
 
-/// Keeps repeated multiplication from growing a number without end.
+/// Caps the digit count, so that repeated multiplication cannot grow without bound.
 fn limit_digits(number: BigDecimal) -> Outcome<BigDecimal> {
     let (bits, scale) = (number.as_bigint_and_scale().0.bits(), number.fractional_digit_count());
     if bits < 1000 && scale.abs() < 1000 {
@@ -132,7 +131,7 @@ fn limit_digits(number: BigDecimal) -> Outcome<BigDecimal> {
     Ok(number.with_scale_round(scale.clamp(0, MAX_SCALE as i64), RoundingMode::HalfUp))
 }
 
-/// Returns the same number with at least `places` places, and no zeros after those.
+/// Pads to `places` decimal places, and strips any trailing zeros beyond them.
 pub(super) fn pad_to_scale(number: &BigDecimal, places: i64) -> BigDecimal {
     let needed = if number.fractional_digit_count() > places { number.normalized().fractional_digit_count() } else { places };
     number.with_scale(needed.max(places))

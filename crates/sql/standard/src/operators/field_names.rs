@@ -1,10 +1,10 @@
-//! Matches the name of a field, which may be typed in another case.
+//! Case-insensitive lookup of struct fields.
 
 use ottla_sql_language::Name;
 
 use crate::types::Type;
 
-/// Finds the field with exactly this name, or else the only one that has it in another case.
+/// Finds a field by exact name, or else by a unique case-insensitive match.
 pub(super) fn position_of(fields: &[(Name, Type)], name: &str) -> Option<usize> {
     let similar = || exactly_one((0..fields.len()).filter(|position| equals_ignoring_case(&fields[*position].0, name)));
     fields.iter().position(|(own, _)| &**own == name).or_else(similar)

@@ -12,10 +12,10 @@ use crate::function::{Failure, Outcome};
 
 pub(crate) const MINUTE_MS: i64 = 60_000;
 pub(crate) const HOUR_MS: i64 = 3_600_000;
-/// The length of a month where intervals are compared or months are split, as in PostgreSQL.
+/// A 30-day month, used like in PostgreSQL for comparisons and fractional months.
 pub(crate) const MONTH_MS: i64 = 30 * DAY_MS;
 
-/// A longer text is not an interval. The limit keeps the numbers in it short.
+/// The maximum length of an interval string, which also bounds the numbers in it.
 const MAX_TEXT_LEN: usize = 200;
 
 const UNITS: &[(&[&str], Interval)] = &[
@@ -33,7 +33,7 @@ const UNITS: &[(&[&str], Interval)] = &[
     (&["millennium", "millennia", "millenniums"], Interval::from_months(12_000)),
 ];
 
-/// The months fit an INT, and both parts can be negated.
+/// Months and milliseconds. Months fit in an INT, and negating either part cannot overflow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Interval {
     pub(crate) months: i64,
@@ -56,7 +56,7 @@ impl Interval {
         Interval { months, ms: 0 }
     }
 
-    /// `None` stands for a part that has overflowed already.
+    /// Range-checks both parts. `None` means that the caller's arithmetic overflowed.
     pub(crate) fn try_from_parts(months: Option<i64>, ms: Option<i64>) -> Outcome<Interval> {
         let months = months.filter(|months| months.unsigned_abs() <= i32::MAX as u64);
         months.zip(ms.filter(|ms| *ms != i64::MIN)).map(|(months, ms)| Interval { months, ms }).ok_or_else(out_of_range)
@@ -72,7 +72,7 @@ impl Interval {
         UNITS.iter().find(|(names, _)| names.iter().any(|known| known.eq_ignore_ascii_case(name))).map(|(_, length)| *length)
     }
 
-    /// Returns the milliseconds by which intervals are compared.
+    /// Returns the total length in milliseconds, for comparisons.
     pub(crate) fn length(self) -> i64 {
         self.months.saturating_mul(MONTH_MS).saturating_add(self.ms)
     }
@@ -158,7 +158,7 @@ impl Interval {
     }
 }
 
-/// Returns the beginning that passes the test, and the rest without the blanks before it.
+/// Splits off the prefix matching `test`, and trims leading whitespace from the rest.
 fn split_while(text: &str, test: fn(char) -> bool) -> (&str, &str) {
     let (front, rest) = text.split_at(text.find(|character| !test(character)).unwrap_or(text.len()));
     (front, rest.trim_start())

@@ -18,7 +18,6 @@ pub(super) fn map_leaf_types(ty: &Type, replace: &dyn Fn(&Type) -> Type) -> Type
     }
 }
 
-/// Replaces each non-NULL leaf value.
 pub(super) fn map_leaves(value: &Value, ty: &Type, sorts_maps: bool, replace: &dyn Fn(&Value, &Type) -> Outcome) -> Outcome {
     let inner = |value: &Value, ty: &Type| map_leaves(value, ty, sorts_maps, replace);
     Ok(match (value, ty) {

@@ -1,8 +1,8 @@
 //! The operators, casts and constructors. Each checks the types of its operands and returns the
 //! expression that computes it.
 //!
-//! Invariant: an operand is never dropped, even if its type says that it is NULL. Its column must
-//! still be read, because a record may show that the column has another type.
+//! Invariant: operands are never optimized away, even if NULL-typed. Their columns must still be
+//! read, because a later record may change the inferred type.
 
 mod arithmetic;
 mod cast;

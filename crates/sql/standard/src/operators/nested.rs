@@ -17,7 +17,7 @@ use crate::function::Function;
 use crate::ordering::compare;
 use crate::types::Type;
 
-/// Each step of a short query can double a type, or nest it deeper.
+/// Limits type size, which a short query could otherwise grow exponentially.
 const MAX_TYPE_PARTS: usize = 100_000;
 const MAX_TYPE_DEPTH: usize = 200;
 
@@ -81,7 +81,7 @@ fn is_within_type_limits(ty: &Type, depth: usize, parts: &mut usize) -> bool {
         }
 }
 
-/// Returns a field of a struct, or the entry of a map that has the name as its key.
+/// Accesses a struct field, or a map entry by key.
 pub(crate) fn field(base: Expr, name: &str) -> SqlResult<Expr> {
     match base.ty.clone() {
         Type::Null => Ok(null_result(vec![base])),
@@ -118,7 +118,7 @@ fn unknown_field(fields: &[(Name, Type)], name: &str) -> SqlError {
     SqlError::new(format!("Could not find field {}. {advice}", quoted(name)))
 }
 
-/// Positions count from 1, and negative ones from the end. A missing element is NULL.
+/// Binds `base[index]`. Indexes are 1-based; negative ones count from the end. NULL if absent.
 pub(crate) fn subscript(base: Expr, index: Expr) -> SqlResult<Expr> {
     match (base.ty.clone(), constant_text(&index)) {
         (Type::Null, _) => Ok(null_result(vec![base, index])),

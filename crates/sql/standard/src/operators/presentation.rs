@@ -1,4 +1,4 @@
-//! Gives values the form in which they are printed.
+//! Converts values to their display form.
 
 use ottla_sql_language::Value;
 
@@ -9,7 +9,7 @@ use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::types::Type;
 
-/// Pads and trims decimals as their types say, and turns intervals into texts.
+/// Pads or trims decimals to their type's scale, and converts intervals to strings.
 pub(crate) fn to_display_expr(value: Expr) -> Expr {
     if !value.ty.contains(&|ty| matches!(ty, Type::Decimal { .. } | Type::Interval)) {
         return value;

@@ -9,19 +9,18 @@ use crate::types::Type;
 
 const ROLE: &str = "Select";
 
-/// Returns the column that stands for the value at a position.
+/// Returns a reference to the placeholder column for the operand at `position`.
 pub(crate) fn operand(position: usize) -> ast::Expr {
     ast::Expr::column(format!("C{position}"))
 }
 
-/// Returns a compiler whose columns are the operands.
 pub(crate) fn compiler<'a>(types: &[Type], settings: &'a Settings) -> Compiler<'a> {
     Compiler::with_columns(types.iter().enumerate().map(|(position, ty)| (format!("C{position}"), ty.to_sql())), settings)
 }
 
 pub(crate) fn compile(expression: &ast::Expr, types: &[Type], settings: &Settings) -> SqlResult<CompiledExpr> {
     compiler(types, settings).compile(expression, ROLE).map_err(|error| {
-        // The compiler quotes the expression, which has our columns and not the user's.
+        // Strip the quoted expression, which shows placeholder columns instead of the user's.
         let message = error.message.strip_prefix(&format!("Invalid {ROLE}: ")).unwrap_or(&error.message);
         SqlError::new(format!("{}.", message.rsplit_once(". expression: ").map_or(message, |(cause, _)| cause)))
     })
@@ -40,7 +39,7 @@ pub(crate) fn run(operands: &[Value], code: &dyn Fn(&mut Meter, FailureCallback)
     if message.contains(&format!("than the limit of {} MiB", MAX_VALUE_BYTES >> 20)) || message.ends_with(" MiB for one row") {
         return Err(too_large());
     }
-    // Some of ksqlDB's functions fail for NULL, where the standard has NULL as the result.
+    // Some ksqlDB functions fail on NULL input, whereas standard SQL returns NULL.
     if operands.iter().any(Value::is_null) {
         return Ok(Value::Null);
     }

@@ -1,8 +1,8 @@
-//! Tests of the operators, and the notation that the tests of the functions share.
+//! Operator tests, and the test notation shared with the function tests.
 //!
-//! A line is an expression in the stream plan's grammar, `==>`, and its printed value, perhaps with
-//! ` :: ` and its type. `WARNS` is NULL with a warning. `FATAL` and `REFUSED` come with a part of the
-//! message. `COL(x)` is a column with the value x, and `ISO(x)` one that holds the text of a time.
+//! Each line is `EXPRESSION ==> VALUE [:: TYPE]`, in ksqlDB's grammar. `WARNS` expects NULL with a
+//! warning. `FATAL` and `REFUSED` are followed by an error substring. `COL(x)` is a column with
+//! value x, and `ISO(x)` a column holding a timestamp string.
 
 use bigdecimal::{BigDecimal, Zero};
 use ottla_sql_functions::{Settings, format_timestamp};
@@ -77,7 +77,6 @@ impl Binder {
     }
 }
 
-/// Returns the printed value and the type.
 pub(crate) fn outcome(text: &str) -> (String, String) {
     let mut binder = Binder::default();
     let expression = match binder.parse(text) {

@@ -17,7 +17,7 @@ use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::types::Type;
 
-/// One of the operands is a time or an interval.
+/// Binds arithmetic in which at least one operand is a time or an interval.
 pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) -> SqlResult<Expr> {
     let left = coerce_literal(left, operator, &right.ty)?;
     let right = coerce_literal(right, operator, &left.ty)?;

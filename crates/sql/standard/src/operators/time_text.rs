@@ -4,7 +4,7 @@ use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
 
 const SECOND_US: i64 = 1_000_000;
 
-/// Returns whether a text is a date, with or without a time: `2026-03-07`, `2026-03-07 14:30` or
+/// Returns whether a string is a date, with or without a time: `2026-03-07`, `2026-03-07 14:30` or
 /// `2026-03-07T14:30:00.123456+01:00`.
 pub fn is_time_text(text: &str) -> bool {
     Reader { rest: text.as_bytes(), is_strict: true }.instant().is_some()
@@ -15,7 +15,7 @@ pub(super) fn parse_instant(text: &str) -> Option<i64> {
     Reader { rest: text.trim().as_bytes(), is_strict: false }.instant()
 }
 
-/// Returns the microseconds since midnight of a text such as `9:30` or `09:30:00.5`.
+/// Parses a string such as `9:30` or `09:30:00.5` to microseconds since midnight.
 pub(super) fn time_of_day(text: &str) -> Option<i64> {
     let mut reader = Reader { rest: text.as_bytes(), is_strict: false };
     reader.clock().filter(|_| reader.rest.is_empty())
@@ -60,7 +60,7 @@ impl Reader<'_> {
         Some(micros)
     }
 
-    /// Digits beyond the microseconds are dropped.
+    /// Parses fractional seconds, truncating to microseconds.
     fn fraction(&mut self) -> Option<i64> {
         let count = self.rest.iter().take_while(|byte| byte.is_ascii_digit()).count();
         let kept = count.min(6);

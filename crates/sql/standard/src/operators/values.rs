@@ -13,7 +13,6 @@ use crate::types::Type;
 const ELEMENT_BYTES: usize = 16;
 const MAX_EXCERPT_CHARS: usize = 100;
 
-/// Returns the result of an operation on a value whose type is NULL.
 pub(crate) fn null_result(operands: Vec<Expr>) -> Expr {
     Expr::strict_call("NULL", Type::Null, operands, |_| Ok(Value::Null))
 }
@@ -39,7 +38,6 @@ pub(crate) fn double(value: &Value) -> f64 {
     }
 }
 
-/// Returns the elements of an array or the fields of a struct.
 pub(crate) fn items(value: &Value) -> &[Value] {
     if let Value::Array(items) | Value::Struct(items) = value { items } else { &[] }
 }
@@ -48,12 +46,10 @@ pub(crate) fn int_from_usize(number: usize) -> Value {
     Value::Integer(i32::try_from(number).unwrap_or(i32::MAX))
 }
 
-/// Returns the bytes of BYTES or of a text.
 pub(crate) fn raw_bytes(value: &Value) -> &[u8] {
     if let Value::Bytes(bytes) = value { bytes } else { text(value).as_bytes() }
 }
 
-/// Joins the parts that are not NULL.
 pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool) -> Outcome {
     let present = || parts.iter().filter(|part| !part.is_null());
     let separator_bytes = raw_bytes(separator).len();
@@ -64,7 +60,7 @@ pub(crate) fn join_non_null(parts: &[Value], separator: &Value, is_binary: bool)
     Ok(present().map(text).collect::<Vec<_>>().join(text(separator)).into())
 }
 
-/// Returns an INT or a BIGINT. `None` stands for a number that has overflowed already.
+/// Builds a range-checked INT or BIGINT. `None` means the caller's arithmetic overflowed.
 pub(crate) fn checked_integer(number: Option<i64>, is_int: bool) -> Outcome {
     let (value, name, wider) = if is_int {
         (number.and_then(|number| i32::try_from(number).ok()).map(Value::Integer), "INT", "BIGINT")
@@ -78,7 +74,7 @@ pub(crate) fn no_value<T>(message: impl Into<String>) -> Outcome<T> {
     Err(Failure::NoValue(message.into()))
 }
 
-/// Quotes the beginning of a text for a message.
+/// Truncates and quotes a string for an error message.
 pub(crate) fn excerpt(text: &str) -> String {
     let shown: String = text.chars().take(MAX_EXCERPT_CHARS).collect();
     format!("'{}{}'", shown.escape_debug(), if shown.len() < text.len() { "…" } else { "" })
@@ -119,7 +115,7 @@ pub(crate) fn add_element_size(value: &Value, total: &mut usize) -> Outcome<()> 
     add_size(value, total)
 }
 
-/// Collects an array, and stops at the first element that fails or passes the limit.
+/// Collects an array, failing on the first error or when the size limit is exceeded.
 pub(crate) fn collect_array(elements: &mut dyn Iterator<Item = Outcome>) -> Outcome {
     let (mut all, mut size) = (Vec::new(), 0);
     for element in elements {

@@ -11,12 +11,12 @@ use crate::plan::{Read, Step};
 use crate::tables::Table;
 
 const FULL_RANGE: RangeInclusive<i64> = i64::MIN..=i64::MAX;
-/// A range of more partitions is not listed.
+/// The largest partition range that is expanded into an explicit set.
 const MAX_PARTITIONS: i64 = 100_000;
 
-/// Narrows the scan by a condition that is about to become its next step.
+/// Tightens the scan's bounds using a filter that is being pushed into it.
 pub(super) fn narrow_scan(read: &mut Read, table: &Table, condition: &Expr) {
-    // A LIMIT counts the records before the condition sees them.
+    // A filter after a LIMIT cannot narrow the scan without changing the result.
     if read.steps.iter().any(|step| matches!(step, Step::Limit { .. })) {
         return;
     }

@@ -26,12 +26,12 @@ fn has_conjunct(branch: &Expr, part: &Expr) -> bool {
     branch == part || branch.kind == Kind::And && branch.arguments.iter().any(|operand| has_conjunct(operand, part))
 }
 
-/// Takes out the conditions that can be checked where only `columns` are known.
+/// Removes and returns the conditions that reference only `columns`.
 fn take_evaluable(conditions: &mut Vec<Expr>, columns: &Columns) -> Vec<Expr> {
     conditions.extract_if(.., |condition| condition.is_pure() && condition.columns().is_subset(columns)).collect()
 }
 
-/// Filters the rows of `plan` by `conditions`.
+/// Applies `conditions` to `plan`, as close to the scans as possible.
 pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
     let Plan { op, inputs } = plan;
     match (op, &mut inputs[..]) {
@@ -55,7 +55,7 @@ pub(super) fn push_down(plan: &mut Plan, mut conditions: Vec<Expr>) {
             push_down(right, to_right);
         }
         (Op::Compute(_) | Op::Unnest { .. }, [input]) => push_down(input, take_evaluable(&mut conditions, &input.output_columns())),
-        // Without keys there is a row even if no row passes.
+        // Don't push below a global aggregate, which emits a row even for empty input.
         (Op::Aggregate(grouping), [input]) if !grouping.keys.is_empty() => {
             push_down(input, take_evaluable(&mut conditions, &grouping.keys.iter().copied().collect()));
         }

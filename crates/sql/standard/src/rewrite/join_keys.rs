@@ -10,7 +10,7 @@ use crate::types::Type;
 pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
     plan.inputs.iter_mut().for_each(|input| compute_keys(input, types));
     let Plan { op: Op::Join { conditions, .. } | Op::Filter(conditions), inputs } = plan else { return };
-    // Both ends of a range must name one column, or only one of them would limit the search.
+    // Reuse columns, so that SQLite can apply both bounds of a range to one index.
     let mut known: Vec<(Expr, ColumnId)> = Vec::new();
     for condition in conditions {
         let Kind::Compare(operator) = condition.kind else { continue };
@@ -41,7 +41,7 @@ pub(super) fn compute_keys(plan: &mut Plan, types: &mut Vec<Type>) {
     }
 }
 
-/// Computes the column at its table, unless an outer join could put NULL in its place.
+/// Pushes a computed column down to its table, but not into an outer join's nullable side.
 fn push_down_column(plan: &mut Plan, id: ColumnId, value: Expr) {
     let whole_sides = match plan.op {
         Op::Join { kind: JoinKind::Inner, .. } => 2,

@@ -10,7 +10,7 @@ use crate::expression::Expr;
 use crate::plan::{Op, Plan, QueryPlan, Step};
 use crate::tables::{Scan, Table};
 
-/// Returns the scans that are left.
+/// Optimizes the plan, and returns the remaining scans.
 pub(crate) fn rewrite(program: &mut QueryPlan, tables: &[Table]) -> Vec<Scan> {
     inline_shared(program);
     let QueryPlan { root, subqueries, shared, types, .. } = program;

@@ -1,4 +1,4 @@
-//! Drops the columns and calls that nothing needs, from the result down to the scans.
+//! Prunes unused columns and calls, working from the result down to the scans.
 
 use crate::expression::{Expr, Kind};
 use crate::plan::{Columns, Op, Plan, QueryPlan, Read, Set, Step, Subquery, columns_of_order};

@@ -54,15 +54,15 @@ pub(super) struct TempTable {
 pub(super) struct SelectBlock {
     pub(super) from: String,
     pub(super) is_join: bool,
-    /// The tables that stand directly after FROM.
+    /// The tables listed directly in the FROM clause.
     pub(super) tables: Vec<TempTable>,
-    /// The columns that FROM has.
+    /// The columns available from the FROM clause.
     pub(super) columns: Vec<ColumnId>,
     pub(super) conditions: Vec<String>,
     pub(super) computed: Vec<(ColumnId, String)>,
     /// GROUP BY, or ORDER BY and LIMIT.
     pub(super) ending: String,
-    /// Whether a further clause would change what the block's aggregates, windows or LIMIT see.
+    /// Whether adding a clause would change the input to its aggregates, windows or LIMIT.
     pub(super) is_closed: bool,
     pub(super) has_limit: bool,
 }
@@ -76,7 +76,7 @@ impl SelectBlock {
         SelectBlock { from: format!("({query})"), columns, ..SelectBlock::default() }
     }
 
-    /// Returns whether it is nothing but FROM and WHERE.
+    /// Returns whether the block has only FROM and WHERE clauses.
     pub(super) fn is_plain(&self) -> bool {
         !self.is_closed && self.computed.is_empty()
     }
@@ -99,7 +99,7 @@ impl SelectBlock {
         format!("SELECT {items} FROM {}{filter}{}", self.from, self.ending)
     }
 
-    /// Makes the block the subquery of a new one.
+    /// Wraps the block as a subquery in a new SELECT.
     pub(super) fn nested(self, needed: &Columns) -> SelectBlock {
         // The OFFSET stops SQLite from flattening the subquery and duplicating its expressions.
         let barrier = if self.has_limit || self.computed.is_empty() { "" } else { " LIMIT -1 OFFSET 0" };

@@ -25,13 +25,13 @@ use crate::types::Type;
 
 /// The memory limit for SQLite's page cache, and for each sort.
 const MAX_CACHE_BYTES: usize = 16 << 20;
-/// The states of a query's aggregates may always take this much together.
+/// The minimum memory allowance for all of a query's aggregate states combined.
 const SMALL_STATES_BYTES: usize = 1 << 20;
 /// The number of SQLite instructions between cancellation checks.
 const CANCEL_CHECK_INSTRUCTIONS: i32 = 10_000;
 /// The number of error messages that are buffered. Further errors are only counted.
 const MAX_BUFFERED_FAILURES: usize = 16;
-/// SQLite wants the step of a recursion to be one SELECT.
+/// SQLite requires a recursive CTE's step to be a single SELECT.
 const RECURSIVE_STEP_ERROR: &str = "The step of a recursion can only join, filter and select its rows. \
     Move DISTINCT, GROUP BY, UNNEST, window functions and subqueries of FROM to a WITH before it, or to the query after it.";
 
@@ -39,7 +39,7 @@ const RECURSIVE_STEP_ERROR: &str = "The step of a recursion can only join, filte
 struct CallbackState {
     frame: Frame,
     further_failures: u64,
-    /// Why a function has ended the query.
+    /// The fatal error raised by a callback, if any.
     fatal: Option<String>,
     /// Also checked in callbacks, which may be slow but count as one SQLite instruction.
     is_cancelled: Arc<AtomicBool>,
@@ -70,7 +70,7 @@ pub(super) struct Database {
     connection: Connection,
     calling: Callbacks,
     pub(super) max_bytes: usize,
-    /// The size of the states of all aggregates.
+    /// The total size of all aggregate states.
     state_bytes: Arc<AtomicUsize>,
 }
 
@@ -111,7 +111,6 @@ impl Database {
         self.checked(self.connection.execute_batch(statements))
     }
 
-    /// Runs an INSERT, and returns how many rows it has added.
     pub(super) fn insert(&self, statement: &str) -> anyhow::Result<u64> {
         self.execute(statement).map(|()| self.connection.changes())
     }
@@ -154,7 +153,7 @@ impl Database {
         shared.frame.failures.clear();
     }
 
-    /// SQLite calls a deterministic function without arguments only once.
+    /// Registers a scalar function. SQLite evaluates deterministic nullary functions only once.
     pub(super) fn define_scalar(
         &self,
         name: &str,
@@ -203,15 +202,15 @@ struct SqliteAggregate {
 }
 
 struct State {
-    /// A panic ends the query, so nothing looks at this afterwards.
+    /// Unwind-safe, because a panic fails the query and the accumulator is never used again.
     accumulator: AssertUnwindSafe<Box<dyn Accumulator>>,
-    /// What this state has added to `total`.
+    /// This state's contribution to `total`.
     bytes: usize,
     total: Arc<AtomicUsize>,
 }
 
 impl State {
-    /// Returns the size of all states, now that this one has changed.
+    /// Re-measures this state, and returns the new total size of all states.
     fn update_memory_usage(&mut self) -> usize {
         self.total.fetch_sub(self.bytes, Relaxed);
         self.bytes = self.accumulator.bytes();
@@ -231,7 +230,7 @@ impl SqliteAggregate {
         State { accumulator: AssertUnwindSafe(accumulator), bytes: 0, total: self.state_bytes.clone() }
     }
 
-    /// A window's FILTER is a further argument.
+    /// Checks a window function's FILTER, which is passed as an extra argument.
     fn is_filtered_out(&self, context: &Context<'_>) -> bool {
         context.len() > self.types.len() && matches!(context.get_raw(self.types.len()), ValueRef::Null | ValueRef::Integer(0))
     }

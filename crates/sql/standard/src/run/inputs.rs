@@ -1,4 +1,4 @@
-//! Stores the rows that SQLite reads, and those that it would otherwise compute more than once.
+//! Materializes SQLite's input tables, and intermediate results that it would recompute.
 
 use anyhow::bail;
 use ottla_sql_language::ast::ComparisonOperator;
@@ -39,7 +39,7 @@ impl SqliteGenerator<'_> {
         self.table(read.outputs.clone(), fill).map(|((), table)| table)
     }
 
-    /// Returns `None` if SQLite has to group.
+    /// Tries in-memory aggregation. Returns `None` to fall back to SQLite.
     pub(super) fn grouped_in_memory(&mut self, grouping: &Grouping, input: &Plan) -> anyhow::Result<Option<TempTable>> {
         let Op::Read(read) = &input.op else { return Ok(None) };
         if !grouping.calls.iter().all(|(_, call)| read.is_sorted_by_keys(&call.order)) {
@@ -78,7 +78,7 @@ impl SqliteGenerator<'_> {
         if has_constant_result(input) && !has_constant_result(plan) { self.stored(&block).map(SelectBlock::from_table) } else { Ok(block) }
     }
 
-    /// Returns a side of a join. SQLite knows the size of a table, and can index it.
+    /// Prepares a join input. Materializing it lets SQLite know its size and index it.
     pub(super) fn side(&mut self, plan: &Plan, fits: impl Fn(&SelectBlock) -> bool) -> anyhow::Result<SelectBlock> {
         let block = self.block(plan)?;
         match (fits(&block), has_constant_result(plan)) {
@@ -124,12 +124,12 @@ impl SqliteGenerator<'_> {
     }
 }
 
-/// Returns whether the plan gives the same rows whenever the statement needs them.
+/// Returns whether the plan yields the same rows on every evaluation.
 fn has_constant_result(plan: &Plan) -> bool {
     plan.outer().is_empty() && !plan.reads_working_table()
 }
 
-/// Returns the table's column in a comparison with something from elsewhere.
+/// Matches a comparison between a column of `table` and a value from outside that table.
 fn key_of(condition: &Expr, table: &TempTable) -> Option<(ComparisonOperator, ColumnId)> {
     let (Kind::Compare(operator), [left, right]) = (&condition.kind, &condition.arguments[..]) else { return None };
     let is_foreign = |side: &Expr| !side.columns().is_empty() && side.columns().iter().all(|id| !table.columns.contains(id));

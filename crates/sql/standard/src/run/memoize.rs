@@ -14,7 +14,7 @@ use crate::plan::Plan;
 
 /// The maximum number of correlated columns of a memoized subquery.
 const MAX_KEYS: usize = 16;
-/// What the hash table needs for an entry, besides the bytes of its key and value.
+/// The hash table's per-entry overhead.
 const ENTRY_BYTES: usize = 128;
 
 /// A SQLite callback that receives the cache key built from its first arguments.
@@ -27,7 +27,7 @@ struct MemoTable {
 }
 
 impl SqliteGenerator<'_> {
-    /// Returns an expression that runs `subquery` once for each set of values from outside.
+    /// Wraps `subquery` so that it runs once per distinct set of correlated values.
     pub(super) fn memoize_subquery(&mut self, plan: &Plan, subquery: String) -> anyhow::Result<String> {
         let keys: Vec<ColumnId> = plan.outer().into_iter().collect();
         let all = &self.program.subqueries;
@@ -62,7 +62,7 @@ impl MemoTable {
     }
 }
 
-/// Returns bytes that differ whenever one of the first `count` arguments does.
+/// Builds a collision-free cache key from the first `count` arguments.
 fn key_of(context: &Context<'_>, count: usize) -> Vec<u8> {
     let mut key = Vec::new();
     for index in 0..count {

@@ -19,10 +19,10 @@ use crate::plan::{AggregateCall, Grouping, Read, SortKey, Step};
 use crate::tables::{Entry, Host};
 
 pub(super) const CANCELLED: &str = "The query was cancelled.";
-/// About what a hash table and the allocator need for each entry.
+/// The approximate per-entry overhead of the hash table and allocator.
 const ENTRY_BYTES: usize = 64;
 
-/// Takes a row that is to be stored.
+/// A callback that stores one row.
 pub(super) type Store<'a> = &'a mut dyn FnMut(&mut dyn Iterator<Item = &Value>) -> anyhow::Result<()>;
 
 pub(super) struct Reader<'a> {
@@ -125,7 +125,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Gives the host a row of the result, and returns whether it wants another.
+/// Sends a result row to the host. Returns false to stop the query.
 pub(super) fn emit(shown: &[Expr], frame: &mut Frame, host: &mut dyn Host) -> anyhow::Result<bool> {
     host.emit(shown.iter().map(|value| frame.evaluate(value)).collect::<Result<_, _>>().map_err(|fatal| anyhow!(fatal))?)
 }
@@ -160,7 +160,7 @@ struct Groups<'a> {
     grouping: &'a Grouping,
     by_key: IndexMap<Vec<u8>, Group>,
     bytes: usize,
-    /// Buffers for one record.
+    /// Scratch buffers, reused for each record.
     key: Vec<u8>,
     arguments: Row,
 }
@@ -172,7 +172,7 @@ struct Group {
 
 struct State {
     accumulator: Box<dyn Accumulator>,
-    /// The values that a call with DISTINCT has had.
+    /// The values already seen by a DISTINCT aggregate.
     seen: HashSet<Box<[u8]>>,
 }
 

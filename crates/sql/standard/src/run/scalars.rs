@@ -12,8 +12,8 @@ use crate::types::Type;
 
 /// SQLite limits expression depth, and each operand of a chain adds a level.
 const MAX_OPERANDS: usize = 8;
-/// SQLite compiles a subquery again for each mention, and cannot be interrupted then. An alias or
-/// NULLIF repeats its subquery, so the mentions can multiply with each level.
+/// SQLite recompiles a subquery for each reference, and compilation cannot be cancelled. Aliases
+/// and NULLIF duplicate subqueries, so references can grow exponentially.
 const MAX_SUBQUERY_REFERENCES: usize = 1_000;
 
 impl SqliteGenerator<'_> {
@@ -49,7 +49,7 @@ impl SqliteGenerator<'_> {
         })
     }
 
-    /// Returns the call of a new function that computes the expression from its columns and subqueries.
+    /// Registers a callback that evaluates the expression, and returns the SQL that calls it.
     fn callback(&mut self, value: &Expr, encode: fn(Value) -> Stored) -> anyhow::Result<String> {
         let (mut value, mut inputs, mut texts) = (value.clone(), Vec::<(ColumnId, Type)>::new(), Vec::new());
         if matches!(value.kind, Kind::Call(_) | Kind::Lambda(_)) {
@@ -82,7 +82,7 @@ impl SqliteGenerator<'_> {
         let before = self.mentions;
         if !self.subqueries.contains_key(&index) {
             let block = self.block(plan)?;
-            // A SELECT of no column would no longer be an aggregation.
+            // Nest the block, or dropping its output columns would also drop its aggregation.
             let select = if block.is_closed { block.nested(&program.needed) } else { block }.select(outputs);
             self.subqueries.insert(index, (select, self.mentions - before));
         }

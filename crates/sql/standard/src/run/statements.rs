@@ -11,7 +11,7 @@ use crate::aggregates::Aggregate;
 use crate::expression::{ColumnId, Expr};
 use crate::plan::{AggregateCall, Grouping, Op, Plan, QueryPlan, Set, WindowCall, WindowFrame, WindowFunction, columns_of_order};
 
-/// These need nothing but NULL and the order of values, which the encoding keeps.
+/// Aggregates that SQLite can run natively, since the encoding preserves NULL and order.
 const SQLITES_AGGREGATES: [&str; 3] = ["COUNT", "MIN", "MAX"];
 
 pub(super) struct SqliteGenerator<'a> {
@@ -27,7 +27,7 @@ pub(super) struct SqliteGenerator<'a> {
 }
 
 impl SqliteGenerator<'_> {
-    /// Returns a name that no table, index or function has yet.
+    /// Generates a unique name for a table, index or function.
     pub(super) fn new_name(&mut self) -> String {
         self.names += 1;
         format!("n{}", self.names)

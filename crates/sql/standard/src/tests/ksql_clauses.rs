@@ -1,4 +1,4 @@
-//! What ksqlDB adds to SQL keeps its meaning and its column names.
+//! Tests that ksqlDB's SQL extensions keep their semantics and column names.
 
 use ottla_sql_language::ast::SourceKind;
 

@@ -1,4 +1,4 @@
-//! Whole queries over tables in memory. The interop suite compares many more with DuckDB.
+//! End-to-end query tests on in-memory tables. The interop suite compares more with DuckDB.
 
 mod answers;
 mod grouping_sets;
@@ -51,8 +51,8 @@ impl Host for MockHost {
 }
 
 impl MockHost {
-    /// Each record is a second later than the one before. In a table the first column is the key, and a
-    /// record that has nothing else is a tombstone.
+    /// Adds a source with records one second apart. In a table, the first column is the key, and a
+    /// key-only row is a tombstone.
     fn add(&mut self, name: &str, kind: SourceKind, columns: &[(&str, Type)], rows: impl IntoIterator<Item = Row>) {
         let role = |index| if index == 0 && kind == SourceKind::Table { Role::Key } else { Role::Value };
         let own =
@@ -72,7 +72,7 @@ impl MockHost {
         Ok(plan(&parse_query(query, &NoTypes)?, &self.tables, &Settings::default()).map_err(|refusal| refusal.error)?)
     }
 
-    /// Returns the values with blanks between them, and the rows with semicolons.
+    /// Runs a query. The output separates values with spaces, and rows with semicolons.
     fn run_with_memory_limit(&mut self, query: &str, max_bytes: usize) -> anyhow::Result<String> {
         self.plan(query)?.run(self, &Limits { max_bytes, is_cancelled: Default::default() })?;
         Ok(self.rows.drain(..).map(|row| texts(&row, " ")).collect::<Vec<_>>().join("; "))

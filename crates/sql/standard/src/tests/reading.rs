@@ -1,4 +1,4 @@
-//! A query reads only what it needs, and its answer does not depend on its memory.
+//! Tests that queries read only the data they need, and that memory limits keep results intact.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ fn fast_paths_agree_with_sqlite() {
     assert_eq!(memory.scans.len(), 2, "the groups should have outgrown the memory");
 }
 
-/// Each division by zero is reported, so the reports count how often an expression is computed.
+/// Counts division-by-zero warnings, as a measure of how often an expression is evaluated.
 fn divisions_by_zero(query: &str) -> usize {
     let mut memory = sample();
     memory.run_with_memory_limit(query, 1 << 30).unwrap();

@@ -1,4 +1,4 @@
-//! The records that a writer has taken since its last commit, so that it can send them again.
+//! Retains the records written since the last commit, so that they can be resent.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -18,12 +18,12 @@ pub(super) enum SendState {
     Skipped,
 }
 
-/// One output on its way to a partition.
+/// One output record and its delivery state.
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
     /// The index into [`Journal::parts`], and the index within that part.
     pub(super) place: (usize, usize),
-    /// The index of its topic among the writer's.
+    /// The index into the writer's topic list.
     pub(super) target: usize,
     pub(super) partition: i32,
     pub(super) state: SendState,
@@ -44,7 +44,7 @@ impl Entry {
         }
     }
 
-    /// Drops the part of a dead letter that has this flaw. Returns false if that cannot help.
+    /// Strips the offending part of a dead-letter record. Returns false if that cannot help.
     pub(super) fn strip_rejected_part(&mut self, flaw: Violation) -> bool {
         match flaw {
             Violation::Time => std::mem::take(&mut self.has_own_time),
@@ -56,9 +56,8 @@ impl Entry {
 
 #[derive(Default)]
 pub(super) struct Journal {
-    /// The tasks' output buffers.
     pub(super) parts: Vec<(TaskId, Outputs)>,
-    /// In the order of writing. The producer's tag for a record is its index here.
+    /// The entries in write order. An entry's index is used as its producer tag.
     pub(super) entries: Vec<Entry>,
     pub(super) size_bytes: usize,
     /// Reusable buffers, which avoid page faults after each commit.
@@ -72,7 +71,7 @@ impl Journal {
         (*task, outputs.get(entry.place.1))
     }
 
-    /// The buffers stay only if more outputs `are_coming`, so that an idle writer holds none.
+    /// Clears the journal. Keeps the buffers only if `are_coming`, so idle writers hold none.
     pub(super) fn clear(&mut self, are_coming: bool) {
         self.buffer_pool.clear();
         let parts = self.parts.drain(..).map(|(_, outputs)| outputs);
@@ -82,12 +81,12 @@ impl Journal {
         self.size_bytes = 0;
     }
 
-    /// Returns whether a record was sent that is not for a changelog.
+    /// Returns whether any non-changelog record was sent.
     pub(super) fn has_sent_results(&self) -> bool {
         self.entries.iter().any(|entry| entry.state == SendState::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
     }
 
-    /// Notes that an abort has undone all records.
+    /// Marks all records for resending after a transaction abort.
     pub(super) fn mark_all_unsent(&mut self) {
         self.entries.iter_mut().filter(|entry| entry.state == SendState::Sent).for_each(|entry| entry.state = SendState::Unsent);
     }
@@ -106,7 +105,7 @@ impl Journal {
         }
     }
 
-    /// Returns the next range from `from` on whose unsent records have about this size together.
+    /// Returns the next range at or after `from` with about `size_bytes` of unsent records.
     pub(super) fn next_unsent(&self, from: usize, size_bytes: usize) -> Option<Range<usize>> {
         let mut unsent = (from..self.entries.len()).filter(|at| self.entries[*at].state == SendState::Unsent).peekable();
         let (start, mut taken_bytes) = (*unsent.peek()?, 0);

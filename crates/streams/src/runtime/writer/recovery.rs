@@ -1,11 +1,10 @@
 //! Recovers from a rejected record: calls the production handler, and resends the others.
 //!
-//! Tasks are not rolled back: a rerun could yield other results, and not the rejected one.
+//! Tasks are not rolled back, because reprocessing might not reproduce the rejected record.
 //!
 //! Invariant: every round drops a record or part of a dead-letter record, so recovery terminates.
 //!
-//! Differs: Java's handler is also asked about the valid records of a refused batch, and cannot
-//! save a transaction.
+//! In Java, the handler also gets a rejected batch's valid records, and the transaction is lost.
 
 use std::ops::Range;
 
@@ -22,7 +21,7 @@ use crate::runtime::topic_rules::{Violation, Rejection, caused_by_rejection};
 const STEP_BYTES: usize = 64 << 10;
 
 impl Writer {
-    /// Returns when all records are delivered or skipped, in a transaction that is still open.
+    /// Retries until every record is delivered or skipped. Leaves the transaction open.
     pub(super) async fn recover(&mut self, tasks: &mut Tasks, mut attempt: ProducerResult) -> Result<(), StreamsError> {
         let all = 0..self.journal.entries.len();
         let mut is_first = true;
@@ -91,7 +90,7 @@ impl Writer {
         Ok(true)
     }
 
-    /// Marks the failed records as unsent, if their errors pass the test.
+    /// Marks failed records as unsent if their error matches `test`.
     pub(super) fn mark_failed_unsent(&mut self, test: impl Fn(&ClientError) -> bool) {
         let failures = std::mem::take(&mut *self.failures());
         for (at, _) in failures.into_iter().filter(|(_, error)| test(error)) {

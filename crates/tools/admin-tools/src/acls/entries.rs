@@ -16,7 +16,7 @@ use super::options::{to_pascal_case, pattern_type};
 
 pub(super) type AclsByResource = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
-/// The flags that name resources, each with the type of its resources.
+/// Maps each resource flag to its resource type.
 pub(super) const RESOURCE_FLAGS: [(&str, ResourceType); 5] = [
     ("topic", ResourceType::Topic),
     ("group", ResourceType::Group),
@@ -53,8 +53,7 @@ fn cluster_resource() -> ResourcePattern {
     ResourcePattern { resource_type: ResourceType::Cluster, name: Resource::CLUSTER.name.to_owned(), pattern_type: PatternType::Literal }
 }
 
-/// Returns the entries that the arguments describe, by resource. A resource without entries means
-/// all entries that it has.
+/// Builds each resource's ACL entries from the arguments. An empty set selects all entries.
 pub(super) fn entries(options: &Options) -> anyhow::Result<AclsByResource> {
     let (producer, consumer) = (options.has("producer"), options.has("consumer"));
     if !producer && !consumer {
@@ -97,8 +96,8 @@ fn required_resources(options: &Options) -> Result<BTreeSet<ResourcePattern>, Us
     ))
 }
 
-/// Returns the operations that `--operation` names. Reports unknown operations together with those
-/// that do not fit a resource.
+/// Parses `--operation`. The error lists both unknown operations and operations that the resource
+/// type does not support.
 fn parse_operations(options: &Options) -> Result<Vec<AclOperation>, Failure> {
     let names = options.values("operation");
     if names.is_empty() {
@@ -135,9 +134,8 @@ fn build_entries(options: &Options, operations: &[AclOperation]) -> anyhow::Resu
     Ok(entries)
 }
 
-/// Returns the principals that a flag names, such as `User:alice`.
 pub(super) fn parse_principals(options: &Options, flag: &str) -> Result<BTreeSet<String>, Failure> {
-    // `--principal` with an empty value names no principal.
+    // An empty `--principal` value is ignored.
     let texts = options.values(flag).into_iter().map(str::trim).filter(|text| !(text.is_empty() && flag == "principal"));
     let check = |text: &str| match text.split_once(':') {
         Some(_) => Ok(text.to_owned()),

@@ -30,13 +30,12 @@ use super::options::to_pascal_case;
 /// One access to check: a principal's operation on a resource.
 pub(super) struct AccessQuery {
     principal: Principal,
-    /// The client's address. With `*` only the ACLs for all hosts count.
+    /// The client's address. With `*`, only wildcard-host ACLs match.
     host: String,
     operation: AclOperation,
     pattern: ResourcePattern,
 }
 
-/// Returns a query for each combination of the principals, resources and operations.
 pub(super) fn parse_queries(options: &Options) -> anyhow::Result<Vec<AccessQuery>> {
     let host = match options.value("host")? {
         None => WILDCARD.to_owned(),
@@ -74,7 +73,7 @@ impl AccessQuery {
         binding_to_acl(AclBinding { pattern: self.pattern.clone(), entry })
     }
 
-    /// Returns why an ACL does not apply, if its author may have expected that it does.
+    /// Returns why an ACL that nearly matches this query does not apply.
     fn near_miss_reason(&self, authorizer: &Authorizer, acl: &Acl) -> Option<String> {
         match self.match_fields(authorizer, acl) {
             [false, true, true, true] if acl.resource_type == self.pattern.resource_type => name_mismatch(acl, &self.pattern.name),
@@ -119,9 +118,9 @@ struct Explanation<'a> {
     question: &'a AccessQuery,
     decision: Decision<'a>,
     resource_has_acls: bool,
-    /// The ACLs that would change the decision except for one mismatch, each with that mismatch.
+    /// ACLs that would change the decision if one more field matched, and the reason for each.
     near_misses: Vec<(&'a Acl, String)>,
-    /// The commands that together allow the operation.
+    /// The suggested commands for granting access.
     commands: Vec<String>,
 }
 
@@ -205,7 +204,7 @@ fn build_authorizer(bindings: Vec<AclBinding>, has_networks: bool) -> (Vec<Acl>,
     (acls, authorizer)
 }
 
-/// Explains, as JSON, the access that `asked` would allow. Suggested commands start with `program`.
+/// Explains in JSON whether `asked` is allowed. Suggested commands start with `program`.
 pub fn explain_as_json(bindings: Vec<AclBinding>, has_networks: bool, asked: AclBinding, program: &str) -> Result<Value, Usage> {
     let AclBinding { pattern, entry: AccessControlEntry { principal, host, operation, .. } } = asked;
     let principal = Principal::parse(&principal).ok_or_else(|| Usage::new("use the format User:alice"))?;
@@ -238,7 +237,7 @@ fn from(host: &str) -> String {
     if host == WILDCARD { String::new() } else { format!(" from {host}") }
 }
 
-/// Returns the arguments with which `--add` and `--remove` name exactly this ACL.
+/// Formats the `--add` or `--remove` arguments that select exactly this ACL.
 pub fn format_acl_flags(acl: &Acl) -> String {
     let side = acl.permission_type.name().to_lowercase();
     let mut words = vec![format!("--{side}-principal {}", shell_word(&acl.principal))];

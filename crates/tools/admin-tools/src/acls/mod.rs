@@ -53,7 +53,7 @@ fn is_kafka_usage_error(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Usage>().is_some_and(|usage| !found_late(&usage.0))
 }
 
-/// Adds an explanation to an error that is about the brokers' setup and not about this call.
+/// Adds advice to an error caused by the broker configuration rather than by this command.
 fn with_advice(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref::<ClientError>() {
         Some(ClientError::Api(api)) if api.code == ErrorCode::SecurityDisabled => {
@@ -124,8 +124,8 @@ fn warn_principal_case(session: &mut Session, entries: &AclsByResource) {
     }
 }
 
-/// Warns about networks that brokers may accept although they match no client. The `--host` flag of
-/// the `ottla` subcommands rejects them, like every host without effect.
+/// Warns about network ranges that brokers may accept but that match no client. The `ottla`
+/// subcommands reject such `--host` values.
 async fn check_networks(session: &mut Session, options: &Options, admin: &Admin, entries: &AclsByResource) -> anyhow::Result<()> {
     let refuses = options.is_short() && options.typed().iter().any(|word| word.split('=').next() == Some("--host"));
     let mut acls = Vec::new();
@@ -154,7 +154,6 @@ fn entry_text(entry: &AccessControlEntry) -> String {
     format!("(principal={principal}, host={host}, operation={operation}, permissionType={permission_type})")
 }
 
-/// Formats the entries, each on its own line after a tab.
 fn format_entries<'a>(entries: impl IntoIterator<Item = &'a AccessControlEntry>) -> String {
     entries.into_iter().map(|entry| format!("\t{}", entry_text(entry))).collect::<Vec<_>>().join("\n")
 }
@@ -355,7 +354,7 @@ async fn remove(session: &mut Session, admin: &Admin, entries: &AclsByResource, 
         _ if session.format() == Format::Json => {
             print_json(session, &as_json(&removed, &[("change", "removed".into()), ("dryRun", false.into())]))?;
         }
-        // Kafka's tool prints nothing here, so a pipe gets nothing either.
+        // Print nothing when piped, to match Kafka's tool.
         _ if !session.terminals.stdout => {}
         0 => writeln!(session.out, "There was no such ACL.")?,
         1 => writeln!(session.out, "Removed 1 ACL.")?,

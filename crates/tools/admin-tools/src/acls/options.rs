@@ -70,7 +70,6 @@ pub fn operation_names() -> Vec<String> {
     AclOperation::ALL.iter().filter(|it| **it != AclOperation::Any).map(|it| to_pascal_case(it.name())).collect()
 }
 
-/// Returns `ClusterAction` for `CLUSTER_ACTION`.
 pub(super) fn to_pascal_case(name: &str) -> String {
     let word = |word: &str| format!("{}{}", &word[..1], word[1..].to_lowercase());
     name.split('_').map(word).collect()
@@ -128,8 +127,8 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
         }
     }
     for (host, principal) in [("allow-host", "allow-principal"), ("deny-host", "deny-principal")] {
-        // Kafka's tool ignores a host without its principal flag, and changes the entries of the
-        // other permission type for all hosts.
+        // Kafka's tool ignores a host flag without the matching principal flag, and changes the
+        // entries of the other permission type for all hosts.
         if !session.compat() && options.has(host) && !options.has(principal) {
             return Err(Usage(format!("--{host} has no effect without --{principal}; add that option, or remove the host")));
         }

@@ -18,7 +18,7 @@ use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY};
 
 const PAUSED_CONFIG: &str = "balancer.paused";
 
-/// The maximum number of planned and finished moves in the table. JSON has more.
+/// The maximum number of planned and finished moves in the table. JSON output lists more.
 const MAX_MOVES_SHOWN: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> a
     Ok(Exit::SUCCESS)
 }
 
-/// Pauses or resumes the balancer, and returns its status once that reflects the change.
+/// Pauses or resumes the balancer, waits for the change to take effect, and returns the status.
 async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> anyhow::Result<Value> {
     let change = AlterConfigOp { name: PAUSED_CONFIG.to_owned(), type_: AlterConfigOpType::Set, value: Some(is_paused.to_string()) };
     let changes = BTreeMap::from([(ConfigResource::new(ConfigResourceType::Broker, String::new()), vec![change])]);
@@ -83,7 +83,6 @@ fn json_array<'a>(status: &'a Value, name: &str) -> &'a [Value] {
     status[name].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Returns a message with its advice.
 fn format_with_advice(it: &Value) -> String {
     let message = json_text(&it["message"]);
     if it["advice"].is_string() { format!("{}; {}.", message.trim_end_matches('.'), json_text(&it["advice"])) } else { message }

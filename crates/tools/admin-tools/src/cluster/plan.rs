@@ -1,4 +1,4 @@
-//! Plans `add-broker`, `drain` and `decommission`. It only reads, so a dry run ends after it.
+//! Plans `add-broker`, `drain` and `decommission`. Planning is read-only; a dry run stops after it.
 //!
 //! The plan starts from the cluster's current state, including ongoing reassignments, so a command
 //! can resume after an interruption.
@@ -42,7 +42,7 @@ pub(super) struct ResizeRequest {
 pub(super) struct Plan {
     /// The planned moves, ongoing reassignments first.
     pub(super) summary: Summary,
-    /// The brokers to cordon or, if they are added, to uncordon.
+    /// The brokers to cordon, or to uncordon for `add-broker`.
     pub(super) cordons: Vec<i32>,
     pub(super) throttles: Throttles,
 }
@@ -64,7 +64,7 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &ResizeR
         return Err(unknown.into());
     }
     check_preconditions(request, &registered, &disks, &under_way, &placements, &topics)?;
-    // Only a responding broker reveals the topics that the user may not describe.
+    // Replicas of topics that the user cannot describe are only detectable if the broker responds.
     let silent = request.ids.iter().copied().find(|id| request.goal != ResizeKind::Add && !disks.held.contains_key(id));
     if let Some(id) = silent {
         check_permissions(admin, id).await?;
@@ -78,7 +78,6 @@ pub(super) async fn plan(session: &mut Session, admin: &Admin, request: &ResizeR
     Ok(Plan { summary, cordons, throttles })
 }
 
-/// Returns an error if the command cannot begin.
 fn check_preconditions(
     request: &ResizeRequest,
     registered: &RegisteredBrokers,
@@ -186,7 +185,7 @@ fn plan_moves(request: &ResizeRequest, disks: &Disks, under_way: &OngoingMoves, 
     }
     let mut proposed = spread(&chosen, &others, &disks.sizes, &brokers, PlacementGoal { replication_factor: None, is_even: is_adding })?;
     proposed.append(&mut others);
-    // Without this, a reverted move would look like no change.
+    // Include ongoing reassignments explicitly, or a reverted move would look like a no-op.
     for (partition, it) in under_way {
         if let Some(from) = current.get_mut(partition).filter(|from| proposed.get(partition) == Some(&**from)) {
             from.clone_from(&it.replicas);

@@ -4,8 +4,8 @@
 //! The `balance` crate plans the moves. [`collector`] collects the cluster state for it, [`rounds`]
 //! executes its actions, and [`show`] prints its plans.
 //!
-//! Invariant: without `--continuous` it makes only the moves that it has shown. Invariant: the
-//! cluster holds all state, so the same command continues after any interruption.
+//! Invariant: without `--continuous`, only the displayed moves are executed. Invariant: all state
+//! is in the cluster, so rerunning the command resumes an interrupted run.
 
 mod rounds;
 mod show;
@@ -41,7 +41,7 @@ pub(super) struct Request {
     throttle: u64,
     is_leaders_only: bool,
     ignores_racks: bool,
-    /// The expressions of `--exclude-topics`, each with its text.
+    /// The `--exclude-topics` patterns, as source text and compiled.
     excluded: Vec<(String, Pattern)>,
     is_dry_run: bool,
     /// `None` without `--continuous`.

@@ -1,10 +1,10 @@
 //! Runs `add-broker`, `drain` and `decommission`: shows, confirms and executes the plan. They use
 //! only Kafka's requests, so they work on any cluster.
 //!
-//! The order is that of Kafka's manual (KIP-1066): cordon the broker, move its replicas, wait until
-//! it has stopped, and unregister it.
+//! The steps follow Kafka's documentation (KIP-1066): cordon the broker, move its replicas, wait
+//! until it has stopped, and unregister it.
 //!
-//! Invariant: the cluster holds all state, so the same command continues after any interruption.
+//! Invariant: all state is in the cluster, so rerunning the command resumes an interrupted run.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -77,7 +77,6 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &ResizeRe
     Ok(Exit::SUCCESS)
 }
 
-/// Returns what the command will change, in words.
 fn describe_steps(request: &ResizeRequest, plan: &Plan) -> Vec<String> {
     let verb = if request.goal == ResizeKind::Add { "uncordon" } else { "cordon" };
     let mut steps: Vec<String> = plan.cordons.iter().map(|id| format!("{verb} broker {id}")).collect();
@@ -179,7 +178,7 @@ async fn finish_moves(session: &mut Session, admin: &Admin, moves: &[Move]) -> a
     let end = Instant::now() + PROPAGATION_TIMEOUT;
     loop {
         let described = admin.describe_topics(&topics).await;
-        // A topic that was deleted meanwhile needs nothing.
+        // Ignore topics that were deleted during the move.
         let astray = moves.iter().find_map(|it| {
             let partitions = &described.get(&it.partition.topic)?.as_ref().ok()?.partitions;
             let now = &partitions.get(usize::try_from(it.partition.partition).ok()?)?.replicas;
@@ -217,8 +216,8 @@ async fn check_empty(admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
     }
 }
 
-/// Waits until the empty brokers have stopped, and unregisters them. A broker that still ran would
-/// go on serving old metadata.
+/// Waits for the drained brokers to stop, then unregisters them. A broker unregistered while
+/// running would keep serving stale metadata.
 async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> anyhow::Result<()> {
     let mut told = BTreeSet::new();
     loop {
@@ -243,7 +242,7 @@ async fn unregister(session: &mut Session, admin: &Admin, brokers: &[i32]) -> an
         }
         match outcome {
             Err(error) if error.is(ErrorCode::BrokerIdNotRegistered) => {}
-            // With ZooKeeper, a broker's registration ends when it stops.
+            // ZooKeeper-mode brokers unregister automatically when they stop.
             Err(error) if error.is_unsupported_version() => {}
             other => other?,
         }

@@ -64,8 +64,7 @@ async fn fetch_report(admin: &Admin, id: i32) -> anyhow::Result<Option<DamageRep
     Ok(DamageReport::from_fields(&response.unknown_tagged_fields))
 }
 
-/// Waits for the scrub that was requested after the report `before`. The counts in the result are those
-/// since then.
+/// Waits for the requested scrub to finish. The returned counts are relative to `before`.
 async fn wait_for_scrub(admin: &Admin, id: i32, before: &DamageReport) -> anyhow::Result<DamageReport> {
     let mut pauses_left = POLLS_AFTER_FAILED_REPAIR;
     loop {

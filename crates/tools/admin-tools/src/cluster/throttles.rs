@@ -1,5 +1,5 @@
-//! The throttles of `add-broker`, `drain`, `decommission` and `rebalance`, which remove only what
-//! they have set.
+//! Manages replication throttles for `add-broker`, `drain`, `decommission` and `rebalance`. These
+//! commands remove only their own throttles.
 //!
 //! A command may be killed and run again on another machine, so it finds its throttles by their
 //! [`throttle_markers`].
@@ -46,7 +46,7 @@ fn add_change(changes: &mut Changes, resource: ConfigResource, name: &str, type_
     changes.entry(resource).or_default().push(AlterConfigOp { name: name.to_owned(), type_, value });
 }
 
-/// Changes configs. A topic may have been deleted meanwhile.
+/// Alters configs, ignoring topics that no longer exist.
 async fn alter(admin: &Admin, changes: &Changes) -> Result<(), ClientError> {
     let mut errors = admin.incremental_alter_configs(changes, false).await.into_values().filter_map(Result::err);
     errors.find(|error| !error.is(ErrorCode::UnknownTopicOrPartition)).map_or(Ok(()), Err)
@@ -72,21 +72,21 @@ async fn fetch_replica_lists(admin: &Admin, topics: BTreeSet<&str>) -> Result<Re
     Ok(lists)
 }
 
-/// The throttles that this command or an interrupted one has set.
+/// The throttles set by this run or by an earlier, interrupted run.
 #[derive(Debug, Default)]
 pub(super) struct Throttles {
     owner: &'static str,
-    /// The limit of each broker in bytes per second.
+    /// The per-broker throttle rate, in bytes per second.
     rate: Option<u64>,
     own: ReplicaLists,
     /// The rates that this command did not set. They are left unchanged.
     foreign_rates: BTreeSet<(i32, ThrottleSide)>,
     /// The values this command wrote to each rate. Brokers briefly keep returning an old value.
     own_values: BTreeMap<(i32, ThrottleSide), BTreeSet<String>>,
-    /// When each rate was deleted. After a short grace period, the same value counts as an
-    /// operator's.
+    /// When each rate was deleted. A value still seen after a grace period is treated as
+    /// operator-set.
     deleted_at: BTreeMap<(i32, ThrottleSide), Instant>,
-    /// The rates that have this run's value.
+    /// The broker rates already set to this run's throttle value.
     written: BTreeSet<(i32, ThrottleSide)>,
     /// The offline brokers with a leftover rate that the user was already warned about.
     warned_offline: BTreeSet<i32>,
@@ -122,7 +122,7 @@ impl Throttles {
         Ok(throttles)
     }
 
-    /// Reads what an earlier `rebalance` has left on `topics`.
+    /// Loads the throttles that an earlier `rebalance` left on `topics`.
     pub(super) async fn load_for_rebalance(admin: &Admin, topics: BTreeSet<&str>, rate: u64) -> Result<Throttles, ClientError> {
         Ok(Throttles::from_lists(REBALANCE_MARK, fetch_replica_lists(admin, topics).await?, Some(rate)))
     }
@@ -143,7 +143,7 @@ impl Throttles {
                 source == ConfigSource::DynamicBrokerConfig || (side == DIRECTORY && source != ConfigSource::DefaultConfig)
             };
             let value = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default());
-            // The controller's balancer yields to any other rate, and sets its own again afterwards.
+            // The controller's balancer restores its own rate, so it may be overwritten.
             let Some(value) = value.filter(|value| owner_marker(value) != throttle_markers::CONTROLLER_MARK) else {
                 self.foreign_rates.remove(&key);
                 self.written.remove(&key);
@@ -235,14 +235,14 @@ impl Throttles {
         Ok(refusals)
     }
 
-    /// Removes the command's throttles. The marks of a broker that is down stay for the next run,
-    /// unless it is `leaving` the cluster.
+    /// Removes this command's throttles. An offline broker's ownership markers are kept for the
+    /// next run, unless the broker is in `leaving`.
     pub(super) async fn clear(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32]) -> Result<(), ClientError> {
         self.clear_except(session, admin, leaving, ReplicaLists::new()).await
     }
 
-    /// Removes the throttles of all partitions but the `moving` ones. With `keeps_rates` it leaves each
-    /// rate and one mark for it, because the moves of others may rely on them.
+    /// Unthrottles all partitions except `moving`. With `keeps_rates`, keeps each broker rate and
+    /// one ownership marker, because external reassignments may rely on the rate.
     pub(super) async fn release(
         &mut self,
         session: &mut Session,
@@ -313,7 +313,7 @@ impl Throttles {
     }
 }
 
-/// Returns each replica that sends or receives a copy.
+/// Returns the source and destination replicas of the moves.
 fn replicas_to_throttle<'a>(moves: &'a [Move], shifts: &'a [TopicPartitionReplica]) -> Vec<(&'a TopicPartition, i32, ThrottleSide)> {
     let mut all: Vec<_> = shifts.iter().map(|it| (&it.topic_partition, it.broker_id, DIRECTORY)).collect();
     for one in moves {

@@ -28,7 +28,7 @@ const OLD_BROKER_MESSAGE: &str = "The INCREMENTAL_ALTER_CONFIGS API is not suppo
      You may want to use an older version of this tool to interact with your cluster, or upgrade your brokers to version 2.3.0 or newer to \
      avoid this error.";
 
-/// Returns the sentence that reports a change. An empty name means the defaults of all entities.
+/// Returns the message printed after a change. An empty name means the default entity.
 pub(super) fn success_message(type_: EntityType, name: &str) -> String {
     match name {
         "" => format!("Completed updating default config for {} in the cluster.", type_.name()),
@@ -36,7 +36,6 @@ pub(super) fn success_message(type_: EntityType, name: &str) -> String {
     }
 }
 
-/// Returns the sentence that precedes the list of changes in a dry run.
 pub(super) fn dry_run_heading(type_: EntityType, name: &str) -> String {
     match name {
         "" => format!("The default config for {} can be updated:", type_.name()),
@@ -113,7 +112,7 @@ async fn check_names(session: &mut Session, admin: &Admin, type_: EntityType, na
     let mut slips = changes.names().filter_map(|name| known::suggest_name(type_, name).map(|near| (name, near))).peekable();
     let (Some(resource_type), Some(_)) = (type_.resource_type(), slips.peek()) else { return Ok(()) };
     let resource = ConfigResource::new(resource_type, name);
-    // If the cluster cannot describe the resource, the change itself will report the error.
+    // Ignore describe errors: the alter request will report them.
     let described = admin.describe_configs(std::slice::from_ref(&resource), None, false, false).await.remove(&resource);
     let Some(Ok(entries)) = described else { return Ok(()) };
     for (name, near) in slips.filter(|(name, _)| !entries.iter().any(|entry| entry.name == **name)) {

@@ -1,4 +1,4 @@
-//! The changes that `--alter` makes: configs by name, from the command line and from files.
+//! Parses the config changes for `--alter` from the command line and from files.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +22,8 @@ pub(super) struct Changes {
     pub(super) subtracted: BTreeMap<String, String>,
 }
 
-/// Parses the value of a flag. The last value of a config counts, as in Kafka, because scripts
-/// append their own values to a list of defaults.
+/// Parses config pairs. For duplicate keys the last value wins, as in Kafka, because scripts append
+/// overrides to a list of defaults.
 fn parse_last_wins(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap<String, String>> {
     let mut configs = BTreeMap::new();
     for (name, value) in pairs::parse(text)? {
@@ -35,7 +35,7 @@ fn parse_last_wins(session: &mut Session, text: &str) -> anyhow::Result<BTreeMap
 }
 
 impl Changes {
-    /// Reads the flags, and the files that the flags name.
+    /// Reads the changes from the flags and any referenced files.
     pub(super) fn read(session: &mut Session, options: &Options, type_: EntityType) -> anyhow::Result<Changes> {
         let mut changes = Changes::default();
         if session.compat() {
@@ -49,7 +49,7 @@ impl Changes {
             for path in options.values("add-config-file") {
                 let read = connect::properties_file(session, path)?;
                 changes.set.extend(read.into_iter().map(|(name, value)| {
-                    // The file may write a list in brackets, as for `--add-config`.
+                    // List values in the file may be bracketed, as in `--add-config`.
                     let value = if known::is_list(type_, &name) { pairs::without_brackets(&value).to_owned() } else { value };
                     (name, value)
                 }));
@@ -67,7 +67,7 @@ impl Changes {
             }
         }
         let names = changes.set.keys().chain(changes.appended.keys()).chain(changes.subtracted.keys());
-        // Differs: Kafka's tool rejects colons, which the names of ottla's loggers have.
+        // Differs: Kafka's tool rejects colons, but ottla's logger names contain them.
         let signs = if type_ == EntityType::BrokerLoggers { "$._-:" } else { "$._-" };
         if let Some(name) = names.into_iter().find(|name| !name.chars().all(|it| it.is_ascii_alphanumeric() || signs.contains(it))) {
             return Err(Failure::new(format!("Invalid character found for config key: {name}")).into());

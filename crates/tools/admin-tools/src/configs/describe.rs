@@ -1,5 +1,4 @@
-//! Runs `--describe` for topics, brokers, groups and everything else that has configs but no
-//! quotas.
+//! Runs `--describe` for topics, brokers, groups and other non-quota entities.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -22,7 +21,7 @@ use super::known;
 use super::description_table::{DescriptionTable, Row};
 use super::options::Request;
 
-/// Returns the line above an entity's configs. An empty name means the defaults of all entities.
+/// Returns the heading for an entity's configs. An empty name means the default entity.
 pub(super) fn heading(type_: EntityType, name: &str, all: bool) -> String {
     match name {
         "" => format!("Default configs for {} in the cluster are:", type_.name()),
@@ -30,7 +29,7 @@ pub(super) fn heading(type_: EntityType, name: &str, all: bool) -> String {
     }
 }
 
-/// Returns the config source of the entity's own values, or `None` for loggers, which all show.
+/// Returns the config source that marks an override, or `None` for loggers, which are not filtered.
 fn override_source(type_: EntityType, name: &str) -> Option<ConfigSource> {
     match type_ {
         EntityType::Topics => Some(ConfigSource::DynamicTopicConfig),
@@ -54,7 +53,7 @@ async fn list_entity_names(admin: &Admin, type_: EntityType) -> Result<Option<BT
             let mut names: BTreeSet<String> = listed.groups.into_iter().map(|group| group.group_id).collect_set();
             match admin.list_config_resources(ConfigResourceType::Group).await {
                 Ok(resources) => names.extend(resources.into_iter().map(|resource| resource.name)),
-                // Older brokers cannot list them, and not every user is allowed to.
+                // Listing is unsupported on older brokers, and the user may not be authorized.
                 Err(error) if error.is_unsupported_version() || error.is(ErrorCode::ClusterAuthorizationFailed) => return Ok(None),
                 Err(error) => return Err(error),
             }
@@ -117,7 +116,7 @@ async fn selected_entities(session: &mut Session, request: &Request, admin: &Adm
     let Some(known) = known else { return Ok((wanted.into_iter().cloned().collect(), Exit::SUCCESS)) };
     let (mut chosen, mut exit) = (Vec::new(), Exit::SUCCESS);
     for name in &wanted {
-        // For a hidden topic, DescribeConfigs reports the missing permission.
+        // An unlisted topic may just be unauthorized, so let DescribeConfigs report the error.
         let may_be_hidden = type_ == EntityType::Topics && !session.compat();
         if name.is_empty() || known.contains(*name) || may_be_hidden && select::is_hidden(admin, name).await {
             chosen.push((*name).clone());
@@ -194,7 +193,7 @@ fn format_entry(entry: &ConfigEntry) -> String {
     format!("  {}={} sensitive={} synonyms={{{synonyms}}}", entry.name, java_text(entry.value.as_deref()), entry.is_sensitive)
 }
 
-/// Returns the value that applies if nobody sets the config, in the config's own unit.
+/// Returns a config's default value, in the config's own unit.
 fn default_value(type_: EntityType, entry: &ConfigEntry) -> Option<String> {
     if entry.is_default() {
         return entry.value.clone();
@@ -237,7 +236,7 @@ fn configs_json(type_: EntityType, name: &str, entries: &[ConfigEntry]) -> Value
     json!({"entity": type_.document(name), "configs": configs})
 }
 
-/// Returns the description of a config, ours if there is one and otherwise the broker's.
+/// Returns a config's built-in description, falling back to the broker's documentation.
 fn config_description(entry: &ConfigEntry) -> Option<&str> {
     documentation::of(&entry.name).or(entry.documentation.as_deref()).filter(|text| !text.is_empty())
 }

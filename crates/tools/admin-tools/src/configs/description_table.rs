@@ -3,7 +3,6 @@
 use ottla_cli::output::{Column, COLUMN_GAP, Table, TableCell, Tone, printable, text, wrap_words};
 use unicode_width::UnicodeWidthStr;
 
-/// The smallest useful width of a column of descriptions.
 const MIN_WIDTH: usize = 24;
 /// The largest width of the descriptions, because longer lines are hard to read.
 const MAX_WIDTH: usize = 70;
@@ -20,7 +19,6 @@ pub(super) struct DescriptionTable {
 }
 
 impl DescriptionTable {
-    /// Creates an empty table for a terminal of this width.
     pub(super) fn new(columns: impl Into<Vec<Column>>, width: Option<usize>) -> DescriptionTable {
         DescriptionTable { columns: columns.into(), rows: Vec::new(), width }
     }

@@ -1,4 +1,4 @@
-//! The types of entities that have configs, under the names that Kafka's tool uses.
+//! The entity types of `kafka-configs`.
 
 use ottla_client::admin::ConfigResourceType;
 
@@ -39,7 +39,7 @@ pub(super) const NAME_FLAGS: [(&str, EntityType); 8] = [
     ("group", EntityType::Groups),
 ];
 
-/// The flags that mean the defaults of a type, in the order in which Kafka checks them.
+/// The flags that select a default entity, in Kafka's validation order.
 pub(super) const DEFAULTS_FLAGS: [(&str, EntityType); 4] = [
     ("client-defaults", EntityType::Clients),
     ("user-defaults", EntityType::Users),
@@ -53,7 +53,7 @@ impl EntityType {
         name.parse().ok().filter(|_| matches!(self, EntityType::Brokers | EntityType::BrokerLoggers))
     }
 
-    /// Returns an entity as JSON. An empty name means the defaults of all entities.
+    /// Returns an entity as JSON. An empty name means the default entity.
     pub(super) fn document(self, name: &str) -> serde_json::Value {
         let mut entity = serde_json::json!({self.key(): Some(name).filter(|name| !name.is_empty())});
         if let Some(id) = self.node_id(name) {
@@ -62,7 +62,7 @@ impl EntityType {
         entity
     }
 
-    /// Returns the name as `--entity-type` takes it.
+    /// Returns the `--entity-type` value.
     pub(super) const fn name(self) -> &'static str {
         match self {
             EntityType::Topics => "topics",
@@ -76,7 +76,7 @@ impl EntityType {
         }
     }
 
-    /// Returns the name without its last letter, which Kafka's tool uses for a single entity.
+    /// Returns the singular type name by dropping the last letter, as Kafka's tool does.
     pub(super) fn singular(self) -> &'static str {
         let name = self.name();
         &name[..name.len() - 1]
@@ -92,12 +92,11 @@ impl EntityType {
         TYPES.into_iter().find(is_meant)
     }
 
-    /// Returns whether the entities of this type can have common defaults.
     pub(super) fn has_defaults(self) -> bool {
         DEFAULTS_FLAGS.iter().any(|(_, type_)| *type_ == self)
     }
 
-    /// Returns the type for requests, or `None` for quotas and credentials.
+    /// Returns the protocol's config resource type, or `None` for quota and credential entities.
     pub(super) fn resource_type(self) -> Option<ConfigResourceType> {
         match self {
             EntityType::Topics => Some(ConfigResourceType::Topic),

@@ -1,4 +1,4 @@
-//! The names of known configs. They help to find typing mistakes before anything is changed.
+//! Known config names, used to catch typos before any change is made.
 //!
 //! A newer cluster may know more configs, and a broker accepts configs of plugins under any name,
 //! so the cluster makes the final decision.
@@ -7,7 +7,6 @@ use ottla_log::metadata::config::{self, ConfigDef, ConfigType, Definition, synon
 
 use super::entity::EntityType;
 
-/// The quotas of users and client ids, each with its description.
 pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
     ("producer_byte_rate", "Bytes a second that may be sent to each broker."),
     ("consumer_byte_rate", "Bytes a second that may be fetched from each broker."),
@@ -16,7 +15,7 @@ pub(super) const USER_AND_CLIENT_QUOTAS: [(&str, &str); 4] = [
 ];
 pub(super) const IP_QUOTAS: [(&str, &str); 1] = [("connection_creation_rate", "New connections a second that each broker accepts.")];
 
-/// Returns the names of everything that can be set on a user, a client id or an IP address.
+/// Returns the valid config names for a user, client id or IP address.
 fn quota_names(type_: EntityType) -> Vec<&'static str> {
     let mut names: Vec<&str> =
         if type_ == EntityType::Ips { &IP_QUOTAS[..] } else { &USER_AND_CLIENT_QUOTAS }.iter().map(|it| it.0).collect();
@@ -52,7 +51,7 @@ pub(super) fn names(type_: EntityType) -> Vec<&'static str> {
     names
 }
 
-/// Returns the definition of a config. A broker's config may have the prefix of a listener.
+/// Looks up a config definition. Broker config names may have a listener prefix.
 pub(super) fn definition(type_: EntityType, name: &str) -> Option<&'static Definition> {
     let known = definitions(type_)?;
     if type_ != EntityType::Brokers {
@@ -71,7 +70,6 @@ pub(super) fn is_secret(type_: EntityType, name: &str) -> bool {
     definition(type_, name).map_or(type_ == EntityType::Brokers, Definition::is_sensitive)
 }
 
-/// Returns the known name that is most similar to an unknown one.
 pub(super) fn suggest_name(type_: EntityType, name: &str) -> Option<&'static str> {
     let known = definitions(type_)?;
     if definition(type_, name).is_some() { None } else { config::suggestion(name, known) }

@@ -51,8 +51,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         return result;
     }
     result.map_err(|error| {
-        // A mistake in the arguments gets a line of its own. For every other error, Kafka's tool
-        // first prints the command line that led to it.
+        // Except for argument errors, Kafka's tool prints the command line first.
         if error.is::<Usage>() || error.is::<Failure>() || is_broken_pipe(&error) {
             return error;
         }
@@ -92,7 +91,7 @@ fn execute(session: &mut Session, options: &Options, request: &Request) -> anyho
         && request.all
         && let (Action::Describe, false, Some(name)) = (request.action, is_quota, request.targets[0].first())
     {
-        // Kafka's tool prints this heading before it needs a broker.
+        // Kafka's tool prints this heading before it contacts a broker.
         writeln!(session.out, "{}", describe::heading(request.type_(), name, true))?;
     }
     result

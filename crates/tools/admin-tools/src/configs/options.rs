@@ -74,14 +74,14 @@ pub(super) enum Action {
     Alter,
 }
 
-/// What to do, and for which entities.
+/// The parsed action and its target entities.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) action: Action,
-    /// One type, or users and clients in the order in which they were given.
+    /// The entity type, or both users and clients in command-line order.
     pub(super) types: Vec<EntityType>,
-    /// Each target has one name for each type. An empty name means the type's defaults. A target to
-    /// describe may have fewer names, and then means all entities of the type.
+    /// The target entities, each with one name per entity type. An empty name means the default
+    /// entity. With `--describe`, an omitted name selects all entities of that type.
     pub(super) targets: Vec<Vec<String>>,
     pub(super) all: bool,
     pub(super) dry_run: bool,
@@ -101,7 +101,6 @@ fn invalid_argument(session: &Session, text: impl Into<String>) -> anyhow::Error
 }
 
 impl Request {
-    /// Reads the flags and checks their combination.
     pub(super) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Request> {
         let action = match (options.has("describe"), options.has("alter")) {
             (true, false) => Action::Describe,
@@ -163,13 +162,13 @@ impl Request {
         })
     }
 
-    /// Returns the type of entities that have configs, as opposed to quotas and credentials.
+    /// Returns the entity type of a config request (not a quota or credential request).
     pub(super) fn type_(&self) -> EntityType {
         self.types[0]
     }
 }
 
-/// Returns the types as they were typed, and those that flags such as `--topic` imply.
+/// Returns the `--entity-type` values, plus the types implied by flags such as `--topic`.
 fn parse_entity_types(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     let specific = NAME_FLAGS.iter().chain(&DEFAULTS_FLAGS).filter(|(name, _)| options.has(name)).map(|(_, type_)| type_.name().to_owned());
     let mut types: Vec<String> = options.values("entity-type").into_iter().map(str::to_owned).chain(specific).collect();
@@ -195,8 +194,7 @@ fn check_connection(session: &Session, options: &Options) -> anyhow::Result<()> 
     ))
 }
 
-/// Returns the names of the entities in the order of their types. The name is empty for a type's
-/// defaults.
+/// Returns the entity names, in entity type order. An empty name means the default entity.
 fn parse_entity_names(session: &Session, options: &Options) -> anyhow::Result<Vec<String>> {
     let mut names: Vec<String> =
         options.occurrences(&["entity-name", "entity-default"]).into_iter().map(|(_, value)| value.to_owned()).collect();
@@ -216,7 +214,7 @@ fn strip_usage_text(mistake: Usage) -> anyhow::Error {
     Failure::new(mistake.0).into()
 }
 
-/// Returns an error for a name that cannot be the id of a broker or an IP address.
+/// Validates entity names that must be broker ids or IP addresses.
 fn check_names(session: &Session, options: &Options, types: &[EntityType], names: &[String]) -> anyhow::Result<()> {
     if names.iter().all(String::is_empty) {
         return Ok(());
@@ -258,7 +256,7 @@ fn check_names(session: &Session, options: &Options, types: &[EntityType], names
     Ok(())
 }
 
-/// Returns whether the text is an IP address or the name of a host that has one.
+/// Returns whether `text` is an IP address or a resolvable hostname.
 fn is_address(text: &str) -> bool {
     let can_be_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
     text.is_empty()

@@ -1,5 +1,4 @@
-//! Parses the value of `--add-config`: `k1=v1,k2=[v1,v2],k3=`. Brackets keep the commas of a value
-//! together.
+//! Parses `--add-config`: `k1=v1,k2=[v1,v2],k3=`. A bracketed value may contain commas.
 
 use std::collections::BTreeMap;
 
@@ -86,7 +85,6 @@ fn split_at_depth_zero(text: &str) -> Vec<&str> {
     parts
 }
 
-/// Returns the text between the brackets around a value, or the value itself if it has none.
 pub(super) fn without_brackets(value: &str) -> &str {
     let value = value.trim();
     value.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(value).trim()

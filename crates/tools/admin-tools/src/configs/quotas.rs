@@ -74,14 +74,13 @@ fn format_entity(entity: &ClientQuotaEntity) -> String {
     parts.collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the quotas in the order in which Kafka's tool prints them, which is that of a Java map.
+/// Sorts quotas in Java's map iteration order, to match Kafka's output.
 fn sort_like_kafka(quotas: &BTreeMap<String, f64>) -> Vec<(&str, f64)> {
     let quotas: Vec<(&str, f64)> = quotas.iter().map(|(name, value)| (name.as_str(), *value)).collect();
     let order = java_hash::map_order(quotas.iter().map(|(name, _)| *name), quotas.len());
     order.into_iter().map(|at| quotas[at]).collect()
 }
 
-/// The quotas and credentials of one entity.
 #[derive(Default)]
 struct EntityQuotas {
     quotas: BTreeMap<String, f64>,
@@ -92,7 +91,6 @@ fn mechanism_name(info: &ScramCredentialInfo) -> &'static str {
     info.mechanism.map_or("UNKNOWN", Mechanism::name)
 }
 
-/// Runs `--describe` for users, client ids and IP addresses.
 pub(super) async fn describe(session: &mut Session, request: &Request, admin: &Admin) -> anyhow::Result<Exit> {
     let mut all: BTreeMap<ClientQuotaEntity, EntityQuotas> = BTreeMap::new();
     for names in &request.targets {
@@ -183,17 +181,17 @@ fn rows((entity, described): (&ClientQuotaEntity, &EntityQuotas)) -> Vec<Row> {
 
 // ---- Alter
 
-/// Formats names as Scala prints a set of them.
+/// Formats names like Scala's `Set.toString`.
 fn scala_set<'a>(names: impl Iterator<Item = &'a str>) -> String {
     let names: Vec<&str> = names.collect();
-    // Kafka's tool reads the names into Java properties, which are a map of 16 buckets.
+    // Reproduce Kafka's order: it stores the names in `Properties`, a hash map with 16 buckets.
     let mut order: Vec<&str> = java_hash::map_order(names.iter().copied(), 16).into_iter().map(|at| names[at]).collect();
     // Kafka's tool adds the SCRAM mechanisms after the other names.
     order.shared_sort_by_key(|name| is_scram(name));
     format!("{}({})", if names.len() > 4 { "HashSet" } else { "Set" }, order.join(", "))
 }
 
-/// Returns an error for configs that this type of entity does not have.
+/// Rejects config names that are invalid for the entity type.
 fn check_names(session: &Session, types: &[EntityType], changes: &Changes) -> Result<(), Failure> {
     let set = || changes.set.keys().map(String::as_str);
     let deleted = || changes.deleted.iter().map(String::as_str);
@@ -240,7 +238,6 @@ fn unknown_config_error(name: &str, whose: &str, known: &[&str]) -> Failure {
     }
 }
 
-/// Runs `--alter` for users, client ids and IP addresses.
 pub(super) async fn alter(
     session: &mut Session,
     options: &Options,
@@ -295,7 +292,7 @@ pub(super) fn check(session: &Session, request: &Request, changes: &Changes) -> 
     Ok(())
 }
 
-/// What was changed, as text for people and as JSON.
+/// A summary of the changes, as human-readable text and as JSON.
 type ChangeReport = (String, Value);
 
 async fn alter_quotas(
@@ -371,7 +368,7 @@ async fn alter_credentials(
         check_deletions(user, &alterations, admin).await?;
         return Ok(Some((details, configs.into())));
     }
-    // A cluster accepts only one change of a user's credentials in each request.
+    // Brokers accept only one credential change per user per request.
     let at_once = if session.compat() { alterations.len() } else { 1 };
     for alterations in alterations.chunks(at_once.max(1)) {
         let alterations = BTreeMap::from([(user.clone(), alterations.to_vec())]);

@@ -1,5 +1,5 @@
-//! The SCRAM credentials of users: parses `--add-config
-//! SCRAM-SHA-256=[iterations=8192,password=…]`, and reads passwords from other places.
+//! Parses SCRAM credentials from `--add-config SCRAM-SHA-256=[iterations=8192,password=…]`, and
+//! reads passwords that are not given on the command line.
 //!
 //! Invariant: a password is never printed.
 
@@ -32,7 +32,7 @@ fn without_password(value: &str) -> String {
     value.split(',').map(shown).collect::<Vec<_>>().join(",")
 }
 
-/// Parses the value of a mechanism by Kafka's rule: `password=…`, or `iterations=N,password=…`.
+/// Parses a credential in Kafka's syntax: `password=…` or `iterations=N,password=…`.
 fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     let with_iterations = value.strip_prefix("iterations=").and_then(|rest| {
         let (iterations, password) = rest.split_once(",password=")?;
@@ -54,11 +54,11 @@ fn parse_as_kafka(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, F
     Ok(Credential { iterations, password: Some(password) })
 }
 
-/// Parses the value of a mechanism. The password may be missing.
+/// Parses a SCRAM credential. The password is optional.
 fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     let name = mechanism.name();
     let (before, password) = match value.split_once("password=") {
-        // Kafka takes all text after `password=` as the password. Hardly any user means that.
+        // Kafka would treat `,iterations=` as part of the password, which is almost never intended.
         Some((_, password)) if password.contains(",iterations=") => {
             let failure = Failure::new(format!("{name}: everything after password= is part of the password"));
             return Err(failure.advise("write iterations=N before it, or keep the password in a --password-file"));
@@ -80,8 +80,8 @@ fn parse(mechanism: Mechanism, value: &str) -> Result<Credential<'_>, Failure> {
     Ok(Credential { iterations, password })
 }
 
-/// Returns the changes of a user's credentials. Asks for a password if the command line has none,
-/// and returns `None` if the user did not want to type one.
+/// Builds a user's credential alterations, prompting for a password if needed. Returns `None` if
+/// the prompt is cancelled.
 pub(super) fn build_alterations(
     session: &mut Session,
     options: &Options,
@@ -91,7 +91,7 @@ pub(super) fn build_alterations(
     let deleted = changes.deleted.iter().filter_map(|name| Mechanism::from_name(name));
     let mut alterations: Vec<_> = deleted.map(|mechanism| UserScramCredentialAlteration::Deletion { mechanism }).collect();
     let file = options.value("password-file")?;
-    // The password for all mechanisms that have none of their own.
+    // The shared password for mechanisms given without one.
     let mut common: Option<String> = None;
     for (name, value) in &changes.set {
         let Some(mechanism) = Mechanism::from_name(name) else { continue };

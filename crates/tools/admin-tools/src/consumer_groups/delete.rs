@@ -11,7 +11,7 @@ use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_id
 pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Admin, servers: &str) -> anyhow::Result<Exit> {
     let ids = group_ids(session, options, admin, Kind::Consumer).await?;
     if options.is_short() && !options.has("all-groups") {
-        // In `groups delete readers orders` the user may mean only the offsets for a topic.
+        // `groups delete readers orders` may be meant to delete offsets for topic `orders`.
         for (id, description) in admin.describe_consumer_groups(&ids).await {
             if let Err(error) = description
                 && error.is(ErrorCode::GroupIdNotFound)

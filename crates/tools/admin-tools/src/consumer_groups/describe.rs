@@ -75,9 +75,8 @@ pub(super) async fn describe(
     Ok((groups, exit))
 }
 
-/// Describes a group whose assignments cannot be read. This works because its state and offsets do
-/// not depend on them. Returns `None` if the group is not a consumer group, or if this request
-/// fails too.
+/// Fallback that describes a group whose member assignments cannot be decoded. Returns `None` if it
+/// is not a consumer group or the request fails.
 async fn describe_without_assignments(admin: &Admin, id: &str) -> Option<ConsumerGroupDescription> {
     let group = admin.describe_classic_groups(&[id.to_owned()]).await.remove(id)?.ok()?;
     if group.protocol != "consumer" {
@@ -119,7 +118,7 @@ fn state(group: ConsumerGroupDescription) -> rows::GroupState {
     }
 }
 
-/// Prints a comment on a group's state above its rows. Returns whether there are rows to print.
+/// Prints a notice about the group's state. Returns whether there are rows to print.
 fn print_state_notice(session: &mut Session, group: &str, state: &str, rows: usize) -> anyhow::Result<bool> {
     let comment = match GroupState::parse(state) {
         GroupState::Dead => {

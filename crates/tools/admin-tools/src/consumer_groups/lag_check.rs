@@ -1,4 +1,4 @@
-//! Runs `--status`, and checks the lag against `--max` and `--max-age`, with `--wait` repeatedly.
+//! Runs `--status`, and checks lag against `--max` and `--max-age`. `--wait` repeats the check.
 //!
 //! Invariant: the exit code is 0 only if the lag is known to be within the limits.
 
@@ -22,7 +22,6 @@ use crate::group_status::{GroupStatus, duration_text};
 /// The exit code if the lag cannot be determined, as in `ottla health`.
 pub(super) const EXIT_UNKNOWN: Exit = Exit(3);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// The number of groups whose failed checks are printed.
 const MAX_FAILURES_SHOWN: usize = 10;
 
 #[derive(Clone, Copy)]
@@ -43,9 +42,9 @@ impl LagLimits {
         Ok((records.is_some() || age_ms.is_some()).then_some(LagLimits { records, age_ms, wait }))
     }
 
-    /// Returns the exit code and the reason if the group is not known to be within the limits.
+    /// Returns an exit code and reason if the group's lag exceeds a limit or is unknown.
     fn violation(self, group: &GroupStatus) -> Option<(Exit, String)> {
-        // Deleted records count, or retention would turn a failed check into a passed one.
+        // Count deleted records as lag, so that retention cannot make a failing check pass.
         let records = group.unread().unwrap_or(0).saturating_add(group.deleted()).unsigned_abs();
         let is_age_known = group.deleted() == 0 && group.positions().all(|it| it.lag_ms(group.sampled_ms).is_some());
         let (exit, reason) = if let Some(max) = self.records.filter(|max| records > *max) {
@@ -82,7 +81,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let mut selection = GroupSelection::new(session, options, admin);
     let deadline = Instant::now() + limits.map_or(Duration::ZERO, |limits| limits.wait);
     if limits.is_some() {
-        // An exit code must not depend on how much could be looked up quickly.
+        // Raise the lookup limits, so that the exit code does not depend on lookup speed.
         (selection.tracker.lookups.timeout, selection.tracker.lookups.max_bytes) = (admin.cluster().call_timeout(), usize::MAX);
     }
     let violations = |groups: &[GroupStatus]| limits.map(|limits| limits.violations(groups, options.has("group"))).unwrap_or_default();

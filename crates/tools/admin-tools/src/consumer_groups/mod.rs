@@ -107,7 +107,6 @@ fn validate_regex(session: &mut Session, options: &Options) -> anyhow::Result<Ex
     }
 }
 
-/// Returns the filter for `--state` and `--type`.
 fn list_filter(options: &Options) -> Result<ListGroupsFilter, Usage> {
     let mut filter = Kind::Consumer.filter();
     if let Some(text) = options.value("state")?.filter(|text| !text.is_empty()) {

@@ -97,7 +97,7 @@ const ACTIONS: [(&str, Action); 6] = [
     ("validate-regex", Action::ValidateRegex),
 ];
 
-/// The flags that choose the new offsets of a reset.
+/// The flags that select the target offsets of a reset.
 const RESET_TARGETS: [&str; 8] =
     ["to-offset", "shift-by", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "from-file"];
 
@@ -106,7 +106,6 @@ const NO_EXECUTE_WARNING: &str = "WARN: No action will be performed as the --exe
      require either --dry-run or --execute to be specified. You should add the --dry-run option explicitly if you are scripting this \
      command and want to keep the current default behavior without prompting.";
 
-/// Checks the combination of flags and returns the action.
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;
@@ -166,8 +165,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
             return Err(Usage::new("--reset-offsets needs to know which topics: --topic TOPIC, --all-topics or --from-file FILE"));
         }
     }
-    // Kafka's tool ignores `--dry-run` with the other actions and makes the change. That is not
-    // what a user of the flag expects, so it is an error here.
+    // Reject `--dry-run` for other actions. Kafka's tool ignores it and makes the change anyway.
     let takes_dry_run = matches!(action, Action::ResetOffsets | Action::Delete | Action::DeleteOffsets);
     if options.has("dry-run") && !takes_dry_run && !session.compat() {
         return Err(Usage::new("--dry-run works only with --reset-offsets, --delete or --delete-offsets"));

@@ -1,8 +1,7 @@
-//! Checks whether an expression is valid in RE2's syntax, and if it is not, finds the reason.
-//! Brokers use RE2 for the subscriptions of KIP-848 consumers.
+//! Validates regular expressions against RE2 syntax, which brokers use for KIP-848 subscriptions.
 //!
 //! Only the syntax is checked, and nothing is matched. The messages and the order of the checks are
-//! those of RE2/J. Differs: in a class of several parts, only the ends of a range are checked.
+//! those of RE2/J. Differs: in a multi-item character class, only range endpoints are checked.
 //! Source: `com.google.re2j.Parser`, <https://github.com/google/re2/wiki/Syntax>.
 
 const BAD_CLASS_RANGE: &str = "invalid character class range";
@@ -18,10 +17,9 @@ const MISSING_PAREN: &str = "missing closing )";
 const NESTED_REPEAT: &str = "invalid nested repetition operator";
 const TRAILING_BACKSLASH: &str = "trailing backslash at end of expression";
 
-/// The largest number of repetitions that RE2 accepts.
 const MAX_REPEATS: u32 = 1000;
 
-/// What precedes the next character. This decides whether a repetition operator may follow.
+/// The kind of the previous token, which determines whether a repetition operator may follow.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum PrevToken {
     Nothing,
@@ -36,7 +34,6 @@ struct Scanner<'a> {
     before: PrevToken,
 }
 
-/// Returns the reason if the expression is not valid.
 pub(super) fn check(expression: &str) -> Result<(), &'static str> {
     let mut scanner = Scanner { rest: expression, open_groups: 0, names: Vec::new(), before: PrevToken::Nothing };
     while let Some(next) = scanner.rest.chars().next() {
@@ -136,9 +133,8 @@ impl Scanner<'_> {
         Ok(())
     }
 
-    /// Parses `{2}`, `{2,}` or `{2,3}`. A number that does not fit becomes the largest possible
-    /// one, which is above the limit too. Returns `None` and consumes nothing if this is something
-    /// else.
+    /// Parses `{2}`, `{2,}` or `{2,3}`. Counts saturate on overflow, so they still exceed the
+    /// limit. Returns `None` without consuming input if there is no valid count.
     fn parse_counts(&mut self) -> Option<(u32, Option<u32>)> {
         let inner = self.rest.strip_prefix('{')?;
         let end = inner.find('}')?;
@@ -176,7 +172,7 @@ impl Scanner<'_> {
             self.open_groups += 1;
             return Ok(());
         }
-        // After the flags, the group ends or its content begins.
+        // Inline flags end with `)`, or with `:` and the group's body.
         let (mut minus, mut flags_since_minus) = (false, true);
         loop {
             match self.take() {
@@ -192,7 +188,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Parses a class, after `[`.
+    /// Parses a character class, after `[`.
     fn parse_class(&mut self) -> Result<(), &'static str> {
         self.take_prefix("^");
         let mut first = true;
@@ -237,7 +233,7 @@ impl Scanner<'_> {
         match self.take() {
             None => Err(MISSING_BRACKET),
             Some('\\') => match self.rest.chars().next() {
-                // A range cannot end with a whole class.
+                // A character class such as `\d` cannot be the end of a range.
                 Some('d' | 'D' | 's' | 'S' | 'w' | 'W' | 'p' | 'P') => Err(BAD_ESCAPE),
                 _ => self.escape()?.ok_or(BAD_ESCAPE),
             },
@@ -245,7 +241,7 @@ impl Scanner<'_> {
         }
     }
 
-    /// Parses an escape sequence, after `\`. Returns the character that it means, or `None` for a
+    /// Parses an escape sequence, after `\`. Returns the character, or `None` for a character
     /// class.
     fn escape(&mut self) -> Result<Option<char>, &'static str> {
         let character = self.take().ok_or(TRAILING_BACKSLASH)?;
@@ -321,7 +317,7 @@ const POSIX_CLASSES: [&str; 14] =
 mod tests {
     use super::*;
 
-    /// The expected results are what the tool of Kafka 4.3 prints.
+    /// The expected values are the output of Kafka 4.3's tool.
     #[test]
     fn results_match_kafka() {
         let valid = [

@@ -1,4 +1,4 @@
-//! Runs `--reset-offsets`, which sets the position from which a group continues to read.
+//! Runs `--reset-offsets`, which changes a group's committed offsets.
 //!
 //! Invariant: without `--execute` the tool sends no request that changes anything. Source:
 //! `ConsumerGroupService.resetOffsets`, `OffsetsUtils`.
@@ -76,7 +76,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
                 session.warn(format_args!("this reset creates a new group, because {missing}"));
             }
         }
-        // Kafka's tool changes each group before it looks at the next.
+        // Kafka's tool commits each group's offsets before it processes the next group.
         if execute && session.compat() {
             commit(admin, &id, &offsets).await?;
         }
@@ -88,7 +88,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         check_all_or_none(options, exit, new_offsets.len())?;
         for (done, (id, offsets)) in new_offsets.iter().enumerate() {
             if let Err(error) = commit(admin, id, offsets).await {
-                // The groups before this one were already reset.
+                // Report the groups that were already reset before this failure.
                 old_offsets.explain(session, options, &new_offsets.clone().into_iter().take(done).collect_map(), true);
                 return Err(error);
             }
@@ -109,7 +109,6 @@ async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Res
     java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
-/// Calculates the new offsets of one group.
 async fn compute_new_offsets(
     session: &mut Session,
     options: &Options,
@@ -133,7 +132,7 @@ async fn compute_new_offsets(
     new_offsets(session, admin, group, &partitions, target, &committed).await
 }
 
-/// Returns the partitions of `--all-topics` or `--topic`. `--from-file` lists its own.
+/// Returns the partitions selected by `--all-topics` or `--topic`, but not by `--from-file`.
 async fn partitions_to_reset(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("all-topics") {
         return Ok(fetch_committed(admin, group).await?.into_keys().collect());

@@ -83,7 +83,7 @@ impl<'a> GroupSelection<'a> {
             return Err(error).context("cannot list the groups");
         }
         if let Some(&name) = missing {
-            // The list also leaves out the groups that the user may not describe.
+            // An unlisted group may be unauthorized, so describe it to get the real error.
             let error = self.admin.describe_consumer_groups(&[name.to_owned()]).await.into_values().find_map(Result::err);
             return Err(explain_error(self.admin, Kind::Consumer, name, error.unwrap_or_else(|| ErrorCode::GroupIdNotFound.into())).await);
         }

@@ -231,8 +231,8 @@ fn print_plan(session: &mut Session, rows: &[PlannedDeletion]) -> anyhow::Result
     Ok(())
 }
 
-/// Returns the offsets that a deletion would remove, or `None` after it has reported why it is
-/// impossible. The offset -1 stands for a partition's end.
+/// Returns the offsets that would be deleted, or prints the errors and returns `None`. Offset -1
+/// means the end of the partition.
 pub async fn offsets_to_delete(
     session: &mut Session,
     admin: &Admin,

@@ -51,7 +51,7 @@ pub(super) async fn build_plan(session: &mut Session, admin: &Admin, request: &R
             let before = match before {
                 Cutoff::Offset(END_OFFSET) => end,
                 Cutoff::Offset(offset) => *offset,
-                // Without a record since that time, all records are older.
+                // If there is no record at or after the timestamp, delete up to the end offset.
                 Cutoff::Time(_) => Some(taken(&mut since)?.offset).filter(|offset| *offset >= 0).unwrap_or(end),
             };
             Ok((start.offset, end, before))

@@ -1,4 +1,4 @@
-//! The request to `kafka-delete-records`, from a file or from flags.
+//! Parses the `kafka-delete-records` request from a JSON file or from flags.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ pub(super) const END_OFFSET: i64 = -1;
 /// The point before which all records are deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cutoff {
-    /// This offset. [`END_OFFSET`] deletes all records.
+    /// An explicit offset. [`END_OFFSET`] deletes all records.
     Offset(i64),
     /// The first record at or after this time, in milliseconds since 1970.
     Time(i64),

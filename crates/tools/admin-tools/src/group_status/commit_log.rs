@@ -1,5 +1,4 @@
-//! Reads the times of groups' last commits from the end of `__consumer_offsets`, because no request
-//! returns them.
+//! Reads groups' last commit times from the tail of `__consumer_offsets`; no API exposes them.
 
 use std::collections::BTreeMap;
 
@@ -39,7 +38,7 @@ pub(super) async fn read_commit_times(admin: &Admin, scanner: &mut Scanner<'_>, 
     }
     let Some(logs) = logs.remove(CONSUMER_OFFSETS).filter(|logs| !logs.is_empty()) else { return };
     let partition_of = |group: &str| TopicPartition::new(CONSUMER_OFFSETS, hash_code(group).checked_abs().unwrap_or(0) % logs.len() as i32);
-    // By group, and by the rest of the record's key, which is the topic and the partition.
+    // Histories are keyed by group id, then by the encoded topic and partition.
     let (mut histories, mut ranges) = (BTreeMap::<Vec<u8>, BTreeMap<Vec<u8>, CommitHistory>>::new(), BTreeMap::new());
     for group in &groups {
         let partition = partition_of(&group.name);

@@ -10,7 +10,8 @@ pub(super) const MIN_COMMITS_FOR_INTERVAL: usize = 4;
 const MAX_COMMITS_KEPT: usize = 8;
 /// Commits within this window count as one.
 const MERGE_WINDOW_MS: i64 = 1000;
-/// Flink sends its commits only when a poll returns, which takes 10 seconds without new records.
+/// The minimum delay before a commit counts as late. Flink commits only when a poll returns, which
+/// takes 10 seconds when idle.
 const MIN_LATE_MS: i64 = 15_000;
 
 #[derive(Clone, Debug, Default)]
@@ -26,7 +27,7 @@ pub(super) struct CommitTimes {
 }
 
 impl CommitTimes {
-    /// Adds a commit. Callers leave out one that rewinds an offset, because that is a reset.
+    /// Records a commit. Callers skip commits that rewind an offset, because those are resets.
     pub(super) fn add(&mut self, at_ms: i64) {
         if self.last_ms().is_none_or(|last| at_ms - last >= MERGE_WINDOW_MS) {
             self.times.push(at_ms);
@@ -57,7 +58,7 @@ impl CommitTimes {
         self.times.last().copied()
     }
 
-    /// Returns the second longest time between two commits. The longest may be a restart.
+    /// Estimates the commit interval from the second longest gap; the longest may be a restart.
     pub(super) fn interval_ms(&self) -> Option<i64> {
         let mut gaps: Vec<i64> = self.times.windows(2).map(|pair| pair[1] - pair[0]).collect();
         gaps.sort_unstable();
@@ -69,7 +70,7 @@ impl CommitTimes {
         MIN_TIMEOUT_MS.max(3 * self.interval_ms().unwrap_or(0))
     }
 
-    /// Returns whether the group has committed regularly, and no longer does.
+    /// Returns whether the group used to commit regularly but has stopped.
     pub(super) fn have_stopped(&self, now_ms: i64) -> bool {
         self.interval_ms().is_some() && self.last_ms().is_some_and(|last| now_ms - last >= self.timeout_ms())
     }

@@ -34,7 +34,7 @@ fn ms_to_seconds(ms: Option<i64>) -> Option<f64> {
 }
 
 impl GroupStatus {
-    /// Returns Kafka's name of the state, unless that would mislead.
+    /// Returns the state to display: Kafka's state name, except where it would be misleading.
     pub fn label(&self) -> &'static str {
         match self.status() {
             _ if !self.is_inspected => self.state.name(),
@@ -70,7 +70,7 @@ impl GroupStatus {
         format!("{}, {lag}{}{}", self.label(), behind.unwrap_or_default(), deleted.unwrap_or_default())
     }
 
-    /// Returns the time until the group has caught up, or a dash if its lag does not shrink.
+    /// Formats the estimated catch-up time, or a dash if the lag is not shrinking.
     pub fn eta_text(&self) -> String {
         match self.rates().seconds_to_catch_up {
             Some(0.0) if self.lag().total == Some(0) => "caught up".to_owned(),

@@ -30,7 +30,7 @@ pub(super) struct OpenTransaction {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StallPeriod {
     pub(super) since_ms: i64,
-    /// Whether it began at an unknown time before the first sample.
+    /// Whether the stall began before the first sample, at an unknown time.
     pub(super) began_earlier: bool,
     /// The end of the readable offsets at `since_ms`.
     pub(super) first_end: Option<i64>,
@@ -60,7 +60,7 @@ pub struct GroupStatus {
     pub partitions: Vec<(TopicPartition, PartitionStatus)>,
     /// For each topic, the number of partitions that may have records but have no committed offset.
     pub(super) uncommitted: BTreeMap<String, usize>,
-    /// Whether the next records were looked up. Otherwise only the offsets are known.
+    /// Whether the first unread records were fetched. If false, only offsets are known.
     pub(crate) is_inspected: bool,
     pub sampled_ms: i64,
     pub(super) commits: CommitTimes,
@@ -130,14 +130,14 @@ impl GroupStatus {
         !self.partitions.is_empty()
     }
 
-    /// Returns the status in one topic, if the group reads it.
+    /// Returns this status restricted to one topic, or `None` if the group does not consume it.
     pub(crate) fn for_topic(&self, topic: &str) -> Option<GroupStatus> {
         let mut group = self.reads(topic).then(|| self.clone())?;
         group.retain_topics(&[topic].into());
         Some(group)
     }
 
-    /// Returns the sum of the lags that Kafka's tool prints.
+    /// Returns the total lag as Kafka's tool computes it.
     pub(crate) fn offset_lag(&self) -> Lag {
         // A partition that never had a record has no lag, even without a committed offset.
         Lag::sum(self.positions().map(|it| it.offset_lag().or(it.log.end.filter(|end| *end == 0))))

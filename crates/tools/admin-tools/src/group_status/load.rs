@@ -1,5 +1,5 @@
 //! Loads groups of all types with their members, committed offsets and log offsets. Requests are
-//! batched, and a failed one leaves only its own part unknown.
+//! batched, and a failed request affects only the fields it would have filled.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ use crate::streams_groups::offsets::member_partitions;
 /// The log offsets of each topic, indexed by partition.
 pub type LogOffsetsByTopic = BTreeMap<String, Vec<LogOffsets>>;
 
-/// A ListOffsets request, and the field for its result.
+/// ListOffsets parameters, and an accessor for the field that stores the result.
 pub type OffsetQuery = (OffsetSpec, IsolationLevel, fn(&mut LogOffsets) -> &mut Option<i64>);
 
 pub(super) const END_OFFSET_QUERY: &[OffsetQuery] = ALL_OFFSETS.split_at(1).0;
@@ -28,7 +28,7 @@ pub const ALL_OFFSETS: &[OffsetQuery] = &[
     (OffsetSpec::Latest, IsolationLevel::ReadCommitted, |log| &mut log.stable),
 ];
 
-/// Returns the groups in order, without members and offsets. With an error, some may be missing.
+/// Lists groups, sorted, without members or offsets. On error, the list may be partial.
 pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
     let mut listed = match admin.list_groups(&ListGroupsFilter::default()).await {
         Ok(listed) => listed,
@@ -43,7 +43,7 @@ pub async fn list(admin: &Admin) -> (Vec<GroupStatus>, Option<ClientError>) {
 }
 
 impl GroupStatus {
-    /// Returns whether its members read topics, unlike Connect's workers, for example.
+    /// Returns whether the members are consumers rather than, for example, Connect workers.
     pub(crate) fn has_consumer_protocol(&self) -> bool {
         self.kind != GroupType::Classic || matches!(self.protocol.as_str(), "" | "consumer")
     }
@@ -60,7 +60,7 @@ async fn describe(admin: &Admin, groups: &[GroupStatus]) -> Results<String, (Gro
     let consumers = names(groups, |it| it.has_consumer_protocol() && matches!(it.kind, GroupType::Classic | GroupType::Consumer));
     for (name, group) in admin.describe_consumer_groups(&consumers).await {
         match group {
-            // Its assignments cannot be decoded, but its state and offsets do not depend on them.
+            // The assignments cannot be decoded; describe it as a classic group to get its state.
             Err(error) if error.is(ErrorCode::UnknownServerError) => classic.push(name),
             group => _ = all.insert(name, group.map(GroupStatus::from).map(|group| (group.state, group.members.unwrap_or_default()))),
         }
@@ -88,14 +88,14 @@ async fn describe(admin: &Admin, groups: &[GroupStatus]) -> Results<String, (Gro
     all
 }
 
-/// Keeps the first error, unless it says that a group was deleted after it had been listed.
+/// Records the first error, ignoring errors for groups deleted since they were listed.
 fn keep_first_error(result: &mut Result<(), ClientError>, error: ClientError) {
     if result.is_ok() && !error.is(ErrorCode::GroupIdNotFound) {
         *result = Err(error);
     }
 }
 
-/// Fills in as many of the listed groups as possible, and returns the first error.
+/// Loads members and offsets for the groups. Continues after errors and returns the first one.
 pub async fn load_members_and_offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
     let (mut described, mut result) = (describe(admin, groups).await, Ok(()));
     for group in groups.iter_mut() {
@@ -108,7 +108,7 @@ pub async fn load_members_and_offsets(admin: &Admin, groups: &mut [GroupStatus])
     result.and(offsets(admin, groups).await)
 }
 
-/// Fills in the partitions of the groups that have been described, and returns the first error.
+/// Loads committed offsets for already described groups. Returns the first error.
 pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), ClientError> {
     let mut committed = offsets_of_groups(admin, &names(groups, |it| it.members.is_some() && it.kind != GroupType::Share)).await;
     let shares = names(groups, |it| it.members.is_some() && it.kind == GroupType::Share).into_iter().map(|name| (name, None)).collect_map();
@@ -163,7 +163,8 @@ pub(crate) async fn fetch_log_offsets(
                 (Ok(listed), Some(log)) => *field(log) = Some(listed.offset),
                 (Ok(_), None) => {}
                 (Err(error), _) => {
-                    // A leader that does not respond costs only one timeout.
+                    // Skip this partition in later queries, so that an unresponsive leader times
+                    // out only once.
                     specs.remove(&partition);
                     first_error.get_or_insert(error);
                 }

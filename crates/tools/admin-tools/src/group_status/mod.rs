@@ -1,9 +1,9 @@
-//! The status of a group: how far it is behind, whether it makes progress, and why not. `lag`,
-//! `kafka-consumer-groups`, `browse`, `topics describe`, resets, `copy` and the console all use it.
+//! Group status: lag, progress and the cause of any stall. `lag`, `kafka-consumer-groups`,
+//! `browse`, `topics describe`, resets, `copy` and the console all use it.
 //!
-//! `load` reads members and offsets, and `update` adds what needs a fetch or an earlier sample.
-//! `status` classifies the group, and `explain` formats the result. Per-partition lag is computed
-//! in the client crate, which the broker's metrics use too.
+//! `load` reads members and offsets, and `update` adds data from record fetches and earlier
+//! samples. `status` classifies the group, and `explain` formats the result. Per-partition lag is
+//! computed in the client crate, which the broker's metrics use too.
 //!
 //! Invariant: only Kafka's protocol is used, and a value that cannot be determined is `None`.
 
@@ -28,7 +28,7 @@ pub use update::{LookupLimits, update};
 
 use ottla_client::admin::{Admin, ConsumerGroupDescription};
 
-/// Returns the groups of every type that read one of these topics, with their status in them.
+/// Returns the status of every group that consumes these topics, restricted to those topics.
 pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result<Vec<GroupStatus>> {
     let (mut groups, error) = load::list(admin).await;
     error.map_or(Ok(()), Err).context("cannot list the groups")?;
@@ -39,8 +39,8 @@ pub async fn load_for_topics(admin: &Admin, topics: &[String]) -> anyhow::Result
     Ok(groups)
 }
 
-/// Returns a warning for each group whose application does not join it. The brokers accept a reset
-/// of such a group even while the application runs.
+/// Returns a warning for each group whose application commits offsets without joining. Brokers
+/// allow resetting such a group while the application is running.
 pub async fn reset_warnings(admin: &Admin, groups: Vec<ConsumerGroupDescription>) -> Vec<String> {
     let mut groups: Vec<GroupStatus> = groups.into_iter().map(GroupStatus::from).collect();
     GroupSampler::new(DetailLevel::Status).lookups.last_commits(admin, groups.iter_mut().collect()).await;

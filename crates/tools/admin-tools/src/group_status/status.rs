@@ -15,17 +15,17 @@ const ABANDONED_AFTER_MS: i64 = 86_400_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Status {
     CaughtUp,
-    /// It has unread records, and members or regular commits.
+    /// The group has unread records, and has members or commits regularly.
     Active,
-    /// It waits for an open transaction.
+    /// The group is blocked by an open transaction.
     Blocked,
-    /// It is running, but an offset has not moved although there are records to read.
+    /// The group is running, but a committed offset is not advancing despite unread records.
     Stalled,
-    /// It has unread records and no members, and its regular commits have ended.
+    /// The group has unread records and no members, and has stopped committing.
     Stopped,
-    /// It has unread records and no members.
+    /// The group has unread records and no members.
     Inactive,
-    /// Some of its lag is unknown, or whether its application is running.
+    /// Part of the lag is unknown, or it is unclear whether the application is running.
     Unknown,
 }
 
@@ -44,15 +44,15 @@ impl Status {
 }
 
 impl PartitionStatus {
-    /// Returns how long the samples have shown unread records without progress. Offsets that could
-    /// not be fetched may be transaction markers, so they count only once more have followed.
+    /// Returns how long the partition has had unread records without progress. Unfetchable offsets
+    /// may be transaction markers, so they count only after more offsets are appended.
     pub(super) fn stall_duration_ms(&self, now_ms: i64) -> Option<i64> {
         let wait = self.wait?;
         let has_records = self.position.next != NextRecord::Unknown || self.position.readable_end() > wait.first_end;
         has_records.then_some(now_ms - wait.since_ms)
     }
 
-    /// Returns the age of the transaction that blocks the group here.
+    /// Returns the age of the transaction blocking this partition.
     pub(super) fn transaction_age_ms(&self, now_ms: i64) -> Option<i64> {
         let start_ms = self.transaction.as_ref().and_then(|transaction| transaction.start_ms);
         start_ms.map(|start_ms| (now_ms - start_ms).max(0)).or_else(|| self.position.lag_ms(now_ms))
@@ -60,7 +60,7 @@ impl PartitionStatus {
 }
 
 impl GroupStatus {
-    /// Returns whether the group's offsets come from an application that does not join it.
+    /// Returns whether the application commits offsets without joining the group.
     pub fn commits_without_members(&self) -> bool {
         self.members().is_empty() && ((self.kind == GroupType::Classic && self.protocol.is_empty()) || self.commits.are_without_members)
     }
@@ -75,12 +75,12 @@ impl GroupStatus {
         Some((self.sampled_ms - self.commits.last_ms()?).max(0))
     }
 
-    /// Returns the partition that waits for the oldest transaction.
+    /// Returns the partition blocked by the oldest open transaction.
     pub(super) fn blocked_partition(&self) -> Option<&(TopicPartition, PartitionStatus)> {
         self.partitions.iter().filter(|(_, it)| it.position.is_blocked()).max_by_key(|(_, it)| it.transaction_age_ms(self.sampled_ms))
     }
 
-    /// Returns the partition whose records have waited longest, and that time, if it is too long.
+    /// Returns the longest stall and its partition, if it exceeds the stall timeout.
     pub(super) fn stalled_partition(&self) -> Option<(i64, &TopicPartition)> {
         let waits = self.partitions.iter().filter_map(|(partition, it)| Some((it.stall_duration_ms(self.sampled_ms)?, partition)));
         waits.max().filter(|(ms, _)| *ms >= self.commits.timeout_ms())
@@ -107,7 +107,8 @@ impl GroupStatus {
     }
 
     fn has_stopped(&self) -> bool {
-        // Many clients commit only when they have read something, so new records are no evidence.
+        // Many clients commit only after consuming, so recent unread records do not imply a stopped
+        // client.
         let mut readable = self.positions().filter(|it| !it.is_blocked());
         let has_old_records = readable.any(|it| it.lag_ms(self.sampled_ms) >= Some(self.commits.timeout_ms()));
         self.commits.have_stopped(self.sampled_ms) && (self.commits.repeat_offsets || has_old_records || self.stalled_partition().is_some())

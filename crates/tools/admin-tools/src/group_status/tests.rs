@@ -27,7 +27,7 @@ pub(crate) fn finish_sample(mut group: GroupStatus, previous: Option<&GroupStatu
     group
 }
 
-/// Returns a sample for each second. `at` returns the committed offset, the end and the next record.
+/// Simulates one sample per second. `at` supplies the committed offset, end offset and next record.
 fn sample_every_second(has_member: bool, seconds: i64, at: impl Fn(i64) -> (i64, i64, NextRecord)) -> Vec<GroupStatus> {
     let mut samples = Vec::new();
     for second in 0..=seconds {

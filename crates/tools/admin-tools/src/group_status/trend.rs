@@ -1,7 +1,7 @@
-//! Estimates from a group's recent samples how fast it reads, and when it will have caught up.
+//! Estimates a group's consume rate and catch-up time from recent samples.
 //!
-//! The lag of a healthy group rises between commits and falls at each. So a change of the lag counts
-//! only if it is larger than what is written between two commits.
+//! A healthy group's lag rises between commits and drops at each commit, so lag changes smaller
+//! than one commit interval's worth of records are ignored.
 
 use std::collections::VecDeque;
 
@@ -21,7 +21,7 @@ pub struct Rates {
     /// `None` until there are two samples.
     pub consumed_per_second: Option<f64>,
     pub produced_per_second: Option<f64>,
-    /// It is 0 for a group that keeps up, and `None` if the lag does not clearly shrink.
+    /// 0 if the group is keeping up; `None` if the lag is not clearly shrinking.
     pub seconds_to_catch_up: Option<f64>,
 }
 
@@ -34,7 +34,7 @@ pub(super) struct Sample {
     pub(super) lag: Option<i64>,
 }
 
-/// Samples of the same partitions, the oldest first.
+/// Recent samples for a fixed set of partitions, oldest first.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Trend(VecDeque<Sample>);
 
@@ -49,7 +49,7 @@ impl Trend {
         self.0.push_back(sample);
     }
 
-    /// Returns the samples that are at least `age_ms` old, the newest first, or else the oldest one.
+    /// Returns samples at least `age_ms` old, newest first, falling back to the oldest sample.
     fn older_than(&self, age_ms: i64, now_ms: i64) -> impl Iterator<Item = &Sample> {
         let count = self.0.partition_point(|it| now_ms - it.at_ms >= age_ms).max(1);
         self.0.iter().take(count).rev().filter(move |it| it.at_ms < now_ms)
@@ -72,7 +72,7 @@ impl Trend {
             return Some(0.0);
         }
         let recent = self.older_than(2 * commit_interval_ms, now.at_ms).next().filter(|it| it.consumed < now.consumed)?;
-        // The group keeps up if it has read everything that was there two commits ago.
+        // The group is keeping up if its lag is at most two commit intervals of records.
         if lag <= now.produced?.saturating_sub(recent.produced?) {
             return Some(0.0);
         }
@@ -83,7 +83,7 @@ impl Trend {
         })
     }
 
-    /// Draws the last lags as a small graph, with a blank for each unknown lag.
+    /// Draws recent lag as a sparkline, with a space for unknown values.
     pub(super) fn graph(&self) -> String {
         const SPARKLINE_CHARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
         let lags = || self.0.iter().skip(self.0.len().saturating_sub(GRAPH_SAMPLES)).map(|it| it.lag);

@@ -21,7 +21,7 @@ use super::trend::Sample;
 const MAX_SAMPLE_INTERVAL_MS: i64 = 2 * MIN_TIMEOUT_MS;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time and byte limits for each kind of lookup in a sample. Values beyond them stay unknown.
+/// Time and byte limits for each kind of lookup. Values not fetched within them stay unknown.
 pub struct LookupLimits {
     pub timeout: Duration,
     pub max_bytes: usize,
@@ -29,7 +29,7 @@ pub struct LookupLimits {
     pub denied: BTreeSet<String>,
 }
 
-/// Adds lag and status to groups with committed offsets. `fetch_log_offsets` must be newer than those offsets.
+/// Computes the groups' lag and status. `logs` must be fetched after the committed offsets.
 pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &LogOffsetsByTopic, previous: &[&GroupStatus], lookups: Option<&mut LookupLimits>) {
     let (previous, now_ms) = (
         previous.iter().filter(|group| group.members.is_some()).map(|group| (group.name.as_str(), *group)).collect_map(),
@@ -52,7 +52,7 @@ pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &LogOffsets
 }
 
 impl LookupLimits {
-    /// Fetches the next unread records, first for each group's largest lag and possible stalls.
+    /// Fetches the next unread records, prioritizing each group's largest lag and possible stalls.
     pub async fn next_records(&mut self, admin: &Admin, groups: &mut [GroupStatus]) {
         let (mut first, mut rest) = (Vec::new(), Vec::new());
         for group in groups {
@@ -123,7 +123,8 @@ impl GroupStatus {
         }
     }
 
-    /// `non_empty` has the number of each topic's partitions that may have records.
+    /// Counts partitions without commits. `non_empty` counts each topic's possibly non-empty
+    /// partitions.
     fn count_uncommitted(&mut self, non_empty: &BTreeMap<&str, usize>) {
         for same in self.partitions.chunk_by(|(one, _), (other, _)| one.topic == other.topic) {
             let committed = same.iter().filter(|(_, it)| it.position.committed.is_some() && !it.position.log.is_empty()).count();
@@ -134,7 +135,7 @@ impl GroupStatus {
         }
     }
 
-    /// Updates how long records have waited, and adds this sample to the trend.
+    /// Updates stall durations, and adds this sample to the trend.
     pub(super) fn track_progress(&mut self, previous: Option<&GroupStatus>) {
         let (now_ms, has_members) = (self.sampled_ms, !self.members().is_empty());
         let began_earlier = previous.is_none_or(|previous| now_ms - previous.sampled_ms > MAX_SAMPLE_INTERVAL_MS);
@@ -166,9 +167,9 @@ impl GroupStatus {
 /// How much information is loaded for each group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DetailLevel {
-    /// Only the requests of Kafka's tool are sent.
+    /// Loads only end offsets, sending the same requests as Kafka's tool.
     EndOffsets,
-    /// Also the start offsets, which show deleted records.
+    /// Also loads log start offsets, to detect deleted records.
     StartOffsets,
     Status,
 }

@@ -1,11 +1,10 @@
-//! The arguments that the tools for groups have in common.
+//! Argument validation shared by the group tools.
 
 use ottla_cli::args::Options;
 use ottla_cli::connect;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-/// Returns an error if no bootstrap servers are configured.
 pub(crate) fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     if connect::has_servers(session, options) {
         return Ok(());

@@ -7,7 +7,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 use serde::Serialize;
 
-/// Serializes the partitions as an object with the partition numbers of each topic.
+/// Serializes the partitions as a map from topic name to partition numbers.
 pub(crate) fn as_names<S: serde::Serializer>(partitions: &[TopicPartition], serializer: S) -> Result<S::Ok, S::Error> {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for partition in partitions {

@@ -122,7 +122,6 @@ fn outcomes_table(outcomes: &Outcomes) -> Table {
     table
 }
 
-/// Prints the results as Kafka's tool does.
 fn print_outcomes(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<()> {
     let topic_width = max_width(outcomes.keys().map(|partition| partition.topic.as_str()), 15);
     let mut write = |cells: [&str; 3]| write!(session.out, "\n{}", pad(&[(cells[0], topic_width), (cells[1], 10), (cells[2], 15)]));
@@ -139,7 +138,7 @@ fn print_outcomes(session: &mut Session, outcomes: &Outcomes) -> anyhow::Result<
     Ok(())
 }
 
-/// Prints which offsets would be deleted, and sends no request that changes anything.
+/// Dry run: prints the offsets that would be deleted.
 async fn preview(
     session: &mut Session,
     admin: &Admin,

@@ -19,7 +19,6 @@ use serde_json::json;
 
 use super::{Kind, explain_error, stop_members_hint};
 
-/// Formats groups for a sentence: `'a', 'b'`.
 pub(crate) fn quote_names<'a>(groups: impl IntoIterator<Item = &'a String>) -> String {
     groups.into_iter().map(|group| format!("'{group}'")).collect::<Vec<_>>().join(", ")
 }
@@ -36,7 +35,7 @@ pub(crate) struct DeletionResult {
 }
 
 /// Deletes groups after a prompt on a terminal, or with `--dry-run` prints what would be deleted.
-/// `also` tells the prompt what else is deleted with the groups.
+/// `also` describes additional deletions for the prompt.
 pub(crate) async fn run(
     session: &mut Session,
     options: &Options,
@@ -87,7 +86,7 @@ pub(crate) async fn delete(
     Ok(Some(DeletionResult { deleted, failed }))
 }
 
-/// Finds the share and streams groups, which Kafka's tool for consumer groups would delete too.
+/// Rejects share and streams groups. Kafka's `kafka-consumer-groups` would delete them too.
 async fn find_non_consumer_groups(admin: &Admin, ids: &[String]) -> BTreeMap<String, DeleteError> {
     let described = Kind::Consumer.members(admin, ids).await;
     let is_unknown = |id: &&String| matches!(described.get(*id), Some(Err(error)) if error.is(ErrorCode::GroupIdNotFound));
@@ -171,7 +170,7 @@ pub(crate) async fn print(session: &mut Session, admin: &Admin, kind: Kind, dele
     Ok(Exit::FAILURE)
 }
 
-/// Prints what a deletion would do, and sends no request that changes anything.
+/// Dry run: prints the groups that would be deleted.
 pub(crate) async fn preview(session: &mut Session, admin: &Admin, kind: Kind, ids: &[String]) -> anyhow::Result<Exit> {
     let mut exit = Exit::SUCCESS;
     let mut deletable = Vec::new();

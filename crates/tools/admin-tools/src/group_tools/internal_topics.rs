@@ -1,9 +1,8 @@
-//! Recognizes by their names the topics that a Kafka Streams application has created for itself.
+//! Identifies a Kafka Streams application's internal topics by name.
 //!
 //! Source: `StreamsResetter.matchesInternalTopicFormat`,
 //! `StreamsGroupService.isInferredInternalTopic`.
 
-/// Returns whether the topic's name shows that this application has created it.
 pub(crate) fn is_internal_topic(topic: &str, application: &str) -> bool {
     let Some(rest) = topic.strip_prefix(application).filter(|rest| rest.starts_with('-')) else { return false };
     const SUFFIXES: [&str; 4] = ["-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic"];

@@ -1,4 +1,4 @@
-//! Sums up the lag over all partitions of a group, and formats the line above the group's table.
+//! Computes a group's total lag, and formats the heading of its table.
 
 use ottla_cli::output::{Tone, or_dash, paint, split_by_width, printable};
 use unicode_width::UnicodeWidthStr;
@@ -7,8 +7,7 @@ use unicode_width::UnicodeWidthStr;
 pub struct Lag {
     /// `None` if no lag is known.
     pub total: Option<i64>,
-    /// Whether the lag of some partitions is unknown, so that the real total may be higher than
-    /// `total`.
+    /// Whether some partitions have unknown lag, which makes `total` a lower bound.
     pub is_partial: bool,
 }
 
@@ -22,7 +21,7 @@ impl Lag {
         Lag { total: (known > 0 || !is_partial).then_some(known), is_partial }
     }
 
-    /// Formats the sum: `12`, or `12+` if it may be higher, or a dash if it is unknown.
+    /// Formats the total: `12`, `12+` for a lower bound, or a dash if unknown.
     pub(crate) fn text(self) -> String {
         let more = if self.is_partial && self.total.is_some() { "+" } else { "" };
         or_dash(&self.total) + more

@@ -29,7 +29,7 @@ use ottla_wire::common::suggest;
 use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// The time limit of a call if `--timeout` is not given.
+/// The default for `--timeout`.
 pub(crate) const TIMEOUT_MS: u64 = 30_000;
 
 /// A failed group deletion, which Kafka's tool reports in a special format.
@@ -37,7 +37,6 @@ pub(crate) const TIMEOUT_MS: u64 = 30_000;
 #[error("{0}")]
 struct GroupDeletionError(String);
 
-/// The kind of groups that a tool manages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Groups of either consumer protocol, and groups that only have committed offsets.
@@ -47,7 +46,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// Returns the word for a sentence such as "the share group".
+    /// Returns the group kind's name for use in messages.
     pub(crate) fn noun(self) -> &'static str {
         match self {
             Kind::Consumer => "consumer",
@@ -77,7 +76,6 @@ impl Kind {
         }
     }
 
-    /// Parses the states in the value of `--state`.
     pub(crate) fn parse_states(self, text: &str) -> Result<Vec<GroupState>, Usage> {
         let states: Vec<GroupState> = text.split(',').map(|name| GroupState::parse(&name.trim().replace('_', ""))).collect();
         if states.iter().all(|state| self.states().contains(state)) {
@@ -112,7 +110,7 @@ pub(crate) fn to_exit_code(session: &mut Session, kind: Kind, exit: Exit, result
         Err(error) if session.compat() && !is_kafka_usage_error(kind, &error) && !is_broken_pipe(&error) => {
             let words = kafka_message(&error);
             writeln!(session.out, "\nError: Executing {} group command failed due to {words}", kind.noun())?;
-            // This replaces Kafka's stack trace.
+            // Print a readable error where Kafka's tool prints a stack trace.
             session.report(&error);
             Ok(exit)
         }
@@ -137,7 +135,6 @@ fn kafka_message(error: &anyhow::Error) -> String {
     }
 }
 
-/// Returns the ids of the groups that `--group` and `--all-groups` select.
 pub(crate) async fn group_ids(session: &Session, options: &Options, admin: &Admin, kind: Kind) -> anyhow::Result<Vec<String>> {
     session.with_progress("Listing groups", selected_group_ids(options, admin, kind)).await
 }
@@ -168,8 +165,8 @@ pub fn stop_members_hint(members: usize) -> String {
     }
 }
 
-/// Explains an error about a group. For a group that does not exist it suggests the most similar
-/// name, and for a group of another kind the tool for that kind.
+/// Adds advice to a group error: the closest name if the group is missing, or the right tool if it
+/// is of another type.
 pub(crate) async fn explain_error(admin: &Admin, kind: Kind, id: &str, error: ClientError) -> anyhow::Error {
     if error.is(ErrorCode::NonEmptyGroup) {
         let members = kind.members(admin, &[id.to_owned()]).await.remove(id).and_then(Result::ok).unwrap_or(0);
@@ -201,8 +198,8 @@ pub(crate) async fn explain_error(admin: &Admin, kind: Kind, id: &str, error: Cl
     }
 }
 
-/// Separates the results of describing groups. A group that cannot be described is reported and
-/// skipped; if it is the only one, the call fails with its error.
+/// Collects group descriptions, reporting and skipping failures. If only one group was requested,
+/// its error is returned instead.
 pub(crate) async fn collect_descriptions<T>(
     session: &mut Session,
     admin: &Admin,

@@ -21,7 +21,7 @@ pub async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> 
     require_all_offsets(group, admin.list_group_offsets(group, None, false).await)
 }
 
-/// Fails if one of a group's offsets could not be read, because a copy without it would look complete.
+/// Fails if any of the group's offsets could not be read, to avoid a silently incomplete copy.
 pub fn require_all_offsets(group: &str, listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>) -> anyhow::Result<Offsets> {
     let unreadable = || format!("cannot read the offsets of group '{group}'");
     let listed = match listed {
@@ -35,8 +35,8 @@ pub fn require_all_offsets(group: &str, listed: Result<Results<TopicPartition, O
     Ok(offsets)
 }
 
-/// Returns a group's offsets for these topics, or for all if none is named. Fails if it has none, or
-/// none for one of the topics.
+/// Returns a group's offsets for `topics`, or for all topics if empty. Fails if the group or any
+/// requested topic has no committed offsets.
 pub async fn offsets(session: &Session, options: &Options, admin: &Admin, group: &str, topics: &[&str]) -> anyhow::Result<Offsets> {
     let mut offsets = all_offsets(admin, group).await?;
     if offsets.is_empty() {

@@ -1,4 +1,4 @@
-//! Finds the partitions that the arguments name, and checks that they exist.
+//! Resolves partition arguments and checks that the partitions exist.
 //!
 //! Source: `OffsetsUtils.checkAllTopicPartitionsValid`.
 
@@ -80,8 +80,8 @@ fn join_partitions<'a>(partitions: impl IntoIterator<Item = &'a TopicPartition>)
     partitions.into_iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Returns an error if one of the partitions does not exist. Topics that cannot be described pass,
-/// because a user may have permission to change a topic but not to describe it.
+/// Returns an error if one of the partitions does not exist. Topics that cannot be described are
+/// skipped, because a user may have permission to change a topic but not to describe it.
 pub(crate) async fn check_existence(session: &Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<()> {
     let topics: BTreeSet<String> = partitions.iter().map(|partition| partition.topic.clone()).collect_set();
     let described = admin.describe_topics(&topics.into_iter().collect::<Vec<_>>()).await;

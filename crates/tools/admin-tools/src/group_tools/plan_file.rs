@@ -1,6 +1,6 @@
-//! Reads the CSV file of `--reset-offsets --from-file`. The file may be what `--export` has
-//! printed, or a copy that a spreadsheet or an editor has saved, so these are all accepted: any
-//! encoding and line end, commas, semicolons or tabs, quotes, a heading, and empty rows.
+//! Reads the CSV file for `--reset-offsets --from-file`. It may be `--export` output edited in a
+//! spreadsheet, so the parser accepts any encoding and line ending; comma, semicolon or tab
+//! separators; quotes; a header; and empty rows.
 //!
 //! Invariant: if one row cannot be understood, the whole file is rejected, so that a reset is never
 //! incomplete. Kafka's tool reads a missing number as 0, which moves a group back to the start;
@@ -18,8 +18,7 @@ use super::resets::NewOffsets;
 /// The new offsets of each group.
 pub(crate) type Plan = BTreeMap<String, NewOffsets>;
 
-/// Reads the file. `groups` are the groups that `--group` names. If there is exactly one, the rows
-/// may leave out the group.
+/// Reads a reset plan. If `groups` (from `--group`) has one entry, rows may omit the group.
 pub(crate) fn read(path: &str, groups: &[&str], kafkas_way: bool) -> Result<Plan, Failure> {
     if kafkas_way {
         let text = std::fs::read_to_string(path).map_err(|_| Failure::new(format!("java.io.IOException: Unable to read file {path}")))?;
@@ -34,7 +33,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         return Err(Failure::new(format!("{path} is not a text file")).advise("export it from the spreadsheet as CSV"));
     }
     let mut lines = text::lines(text).enumerate().peekable();
-    // PowerShell writes a type into an extra first line, and Excel the separator.
+    // Skip PowerShell's `#TYPE` line and Excel's `sep=` line.
     lines.next_if(|(_, line)| line.starts_with("#TYPE "));
     let noted = lines.next_if(|(_, line)| line.starts_with("sep=")).and_then(|(_, line)| line.chars().nth(4));
     let separator = noted.unwrap_or_else(|| find_separator(text));
@@ -91,7 +90,7 @@ struct Columns {
 }
 
 impl Columns {
-    /// Returns the columns of `--export`, or `None` if it never prints that many.
+    /// Returns the `--export` layout with `count` columns, if there is one.
     fn from_count(count: usize) -> Option<Columns> {
         let topic = count.checked_sub(3).filter(|topic| *topic <= 1)?;
         Some(Columns { group: topic.checked_sub(1), topic, partition: topic + 1, offset: topic + 2, cells: None })
@@ -115,7 +114,7 @@ impl Columns {
                 .filter(|it| names[it.partition].contains("partition") && names[it.offset].contains("offset"));
             return usual.ok_or_else(|| "no column is called TOPIC".to_owned());
         };
-        // The first of four columns is the group, whatever it is called.
+        // With four columns, treat the first as the group regardless of its header.
         let group = group.or((names.len() == 4 && (topic, partition, offset) == (1, 2, 3)).then_some(0));
         let has_others = names.len() > 3 + usize::from(group.is_some());
         Ok(Columns { group, topic, partition, offset, cells: has_others.then_some(cells) })
@@ -137,7 +136,6 @@ impl Columns {
     }
 }
 
-/// Returns what is wrong with a row that has too few or too many columns.
 fn column_count_error(fields: &[String], groups: &[&str]) -> String {
     let expected = if groups.len() == 1 { 3 } else { 4 };
     match fields.len() {
@@ -148,7 +146,6 @@ fn column_count_error(fields: &[String], groups: &[&str]) -> String {
     }
 }
 
-/// Returns whether a row is a heading such as `GROUP,TOPIC,PARTITION,NEW-OFFSET`.
 fn is_header_row(fields: &[String]) -> bool {
     let has = |word: &str| fields.iter().any(|field| field.to_lowercase().contains(word));
     has("partition") && has("offset") && !fields.iter().any(|field| field.parse::<i64>().is_ok())
@@ -166,8 +163,7 @@ fn find_separator(text: &str) -> char {
         .unwrap_or(',')
 }
 
-/// Splits a line into fields and removes the quotes and blanks around them. Returns `None` if a
-/// quote is not closed.
+/// Splits a line into trimmed, unquoted fields. Returns `None` for an unterminated quote.
 fn split_fields(line: &str, separator: char) -> Option<Vec<String>> {
     let mut fields = vec![String::new()];
     let mut is_quoted = false;
@@ -181,7 +177,7 @@ fn split_fields(line: &str, separator: char) -> Option<Vec<String>> {
             _ => field.push(character),
         }
     }
-    // If two files were joined, there may be a byte order mark in the middle.
+    // Concatenated files may have a byte order mark in the middle.
     let blank = |character: char| character.is_whitespace() || character == '\u{feff}';
     (!is_quoted).then(|| fields.iter().map(|field| field.trim_matches(blank).to_owned()).collect())
 }

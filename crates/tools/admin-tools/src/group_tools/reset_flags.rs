@@ -1,4 +1,4 @@
-//! The flags that choose the new offsets of a reset. [`super::target`] reads them.
+//! Defines the flags that select a reset's target offsets. [`super::target`] parses them.
 
 use clap::Arg;
 use ottla_cli::args::{file, flag, value};

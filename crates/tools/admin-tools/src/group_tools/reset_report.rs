@@ -13,17 +13,17 @@ use super::resets::{self, NewOffsets};
 use super::target::CommittedOffsets;
 use crate::counts::{pluralize, pluralize_with_commas};
 
-/// The flags that the undo command repeats.
+/// The connection flags to copy into the suggested undo command.
 const CONNECTION_FLAGS: [&str; 5] = ["bootstrap-server", "command-config", "command-property", "connect-to", "profile"];
 
 type Offsets = BTreeMap<String, NewOffsets>;
 
-/// Returns whether a reset prints its summary and undo hint. Kafka's tools do not in scripts.
+/// Returns whether to print the summary and undo hint. The `kafka-*` tools omit them in scripts.
 pub(crate) fn should_print_summary(session: &Session, options: &Options) -> bool {
     !session.compat() && (options.is_short() || session.terminals.stdout)
 }
 
-/// The offsets before a reset, by group. They are recorded only if the reset [`should_print_summary`].
+/// The offsets before a reset, by group. Recorded only if [`should_print_summary`] is true.
 #[derive(Default)]
 pub(crate) struct OldOffsets(Offsets);
 
@@ -33,7 +33,7 @@ impl OldOffsets {
         self.0.insert(group.to_owned(), old.filter_map(|(partition, it)| Some((partition, it?.offset))).collect_map());
     }
 
-    /// Prints the new offsets. `plain` formats them as the tool of Kafka does.
+    /// Prints the new offsets. `plain` formats them like Kafka's tool.
     pub(crate) fn print(
         &self,
         session: &mut Session,
@@ -74,7 +74,7 @@ impl OldOffsets {
         table
     }
 
-    /// Prints how far the offsets move and, once they are changed, how to undo the reset.
+    /// Prints how far the offsets move and, after an executed reset, how to undo it.
     pub(crate) fn explain(mut self, session: &mut Session, options: &Options, new: &Offsets, can_undo: bool) {
         self.0.retain(|group, old| !old.is_empty() && new.contains_key(group));
         let moves = |(group, old): (&String, &NewOffsets)| -> Vec<i64> {

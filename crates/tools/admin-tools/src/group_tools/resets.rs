@@ -10,10 +10,8 @@ use ottla_wire::common::escape;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 
-/// The new offsets of one group, by partition.
 pub(crate) type NewOffsets = BTreeMap<TopicPartition, i64>;
 
-/// Formats a reset as Kafka's tool does.
 pub(crate) fn reset_plain(groups: &BTreeMap<String, NewOffsets>) -> String {
     let group_width = max_width(groups.keys().map(String::as_str), 15);
     let topic_width = max_width(groups.values().flat_map(|offsets| offsets.keys().map(|it| it.topic.as_str())), 15);
@@ -71,7 +69,6 @@ fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('"', "\"\""))
 }
 
-/// One partition of a reset, as an object in JSON.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ResetRow<'a> {

@@ -39,12 +39,12 @@ pub enum ResetTarget {
     ShiftBy(i64),
     /// The first record at or after this time, in milliseconds since 1970.
     Since(i64),
-    /// The offsets in a file.
+    /// Explicit offsets read from a file.
     Plan(Plan),
 }
 
 impl ResetTarget {
-    /// Returns the target that the flags choose, or `None` if they choose none.
+    /// Parses the reset target from the flags, if one was given.
     pub(crate) fn read(session: &mut Session, options: &Options) -> anyhow::Result<Option<ResetTarget>> {
         let now_ms = SystemClock::new().now_ms();
         if let Some(offset) = options.parsed("to-offset")? {
@@ -93,19 +93,19 @@ impl ResetTarget {
         Ok(ResetTarget::Since(moment))
     }
 
-    /// Reports how many rows of the file are for other groups than `groups`. Rejects the file if a
-    /// row's group looks like a typo of one of them, unless it is in `existing`.
+    /// Reports the number of rows for groups not in `groups`. Rejects the file if such a group is
+    /// not in `existing` and looks like a typo of a selected group.
     pub(crate) fn check_groups(&self, session: &mut Session, groups: &[String], existing: &[String]) -> Result<(), Failure> {
         let (ResetTarget::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
         let (own, others): (Vec<_>, Vec<_>) = plan.iter().partition(|(group, _)| groups.contains(group));
-        // Groups such as `worker-1` and `worker-2` often divide the partitions of a topic.
+        // Ignore digits: `worker-1` and `worker-2` are usually distinct groups, not typos.
         let unnumbered = |name: &str| name.replace(|character: char| character.is_ascii_digit(), "");
         for (other, rows) in others.iter().filter(|(other, _)| !existing.contains(other)) {
             let is_meant = |(group, offsets): &&(&String, &NewOffsets)| {
                 let shares_topic = || rows.keys().any(|row| offsets.keys().any(|partition| partition.topic == row.topic));
                 let is_near =
                     || suggest::closest(other, [group.as_str()]).is_some() && unnumbered(other) != unnumbered(group) && shares_topic();
-                // Two real groups that read one topic have rows for the same partitions.
+                // Overlapping partitions indicate two distinct groups rather than a typo.
                 !rows.keys().any(|row| offsets.contains_key(row)) && (other.to_lowercase() == group.to_lowercase() || is_near())
             };
             if let Some((group, _)) = own.iter().find(is_meant) {
@@ -121,8 +121,7 @@ impl ResetTarget {
         Ok(())
     }
 
-    /// Returns the groups to reset. With a file, `--all-groups` means all groups that it has rows
-    /// for.
+    /// Returns the groups to reset. With a file, `--all-groups` means all groups in the file.
     pub(crate) async fn groups(
         &self,
         session: &mut Session,
@@ -145,8 +144,7 @@ impl ResetTarget {
         Ok(groups)
     }
 
-    /// Returns an error if a file would move a partition that the flags do not name. Kafka's tools
-    /// ignore the flags then.
+    /// Rejects a file with partitions outside the flags' selection. Kafka's tools ignore the flags.
     pub(crate) fn check_file_partitions(&self, session: &Session, group: &str, named: &BTreeSet<TopicPartition>) -> Result<(), Failure> {
         let (ResetTarget::Plan(plan), false) = (self, session.compat()) else { return Ok(()) };
         match plan.get(group).and_then(|offsets| offsets.keys().find(|partition| !named.contains(partition))) {
@@ -162,8 +160,8 @@ impl ResetTarget {
     }
 }
 
-/// Returns an error if the offsets come from a file and one of its groups has failed, because a
-/// file is applied whole or not at all. `prepared` is the number of the other groups.
+/// Aborts a reset from a file if any group failed, because files are applied all-or-nothing.
+/// `prepared` is the number of groups that did not fail.
 pub(crate) fn check_all_or_none(options: &Options, exit: Exit, prepared: usize) -> Result<(), Failure> {
     if options.has("from-file") && exit != Exit::SUCCESS && prepared > 0 {
         return Err(Failure::new("no offsets were changed").advise("to reset only some groups of the file, name them with --group"));
@@ -171,7 +169,7 @@ pub(crate) fn check_all_or_none(options: &Options, exit: Exit, prepared: usize) 
     Ok(())
 }
 
-/// Calculates a group's new offsets. `fetch_committed` is used only if [`ResetTarget::needs_committed`].
+/// Calculates a group's new offsets. `committed` is used only if [`ResetTarget::needs_committed`].
 pub async fn new_offsets(
     session: &mut Session,
     admin: &Admin,
@@ -273,7 +271,7 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
     Ok(offsets)
 }
 
-/// Returns the committed offsets, or the end of a partition that has none.
+/// Returns the committed offsets, falling back to the log end offset.
 async fn committed_or_end(admin: &Admin, committed: &CommittedOffsets, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
     let mut offsets = NewOffsets::new();
     let mut uncommitted = BTreeSet::new();

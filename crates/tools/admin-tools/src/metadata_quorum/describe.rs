@@ -90,8 +90,7 @@ pub(super) async fn replication(session: &mut Session, admin: &Admin, human_read
     Ok(Exit::SUCCESS)
 }
 
-/// Returns how long ago something happened. The leader's clock may be ahead of this one; Kafka's
-/// tool treats that as an error.
+/// Formats a timestamp's age. Kafka's tool fails if clock skew puts it in the future.
 fn format_age(now_ms: i64, ms: i64, what: &str, kafkas_way: bool) -> Result<String, Failure> {
     if kafkas_way && !(1..=now_ms).contains(&ms) {
         return Err(Failure::new(format!(
@@ -162,7 +161,7 @@ struct Node {
 }
 
 impl Node {
-    /// Formats the voter as Kafka's tool does, as JSON with blanks.
+    /// Formats the voter like Kafka's tool: JSON with spaces after separators.
     fn text(&self) -> String {
         let mut text = format!("{{\"id\": {}", self.id);
         if let Some(id) = &self.directory_id {

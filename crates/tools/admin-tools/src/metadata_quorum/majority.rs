@@ -1,5 +1,5 @@
-//! Checks that a majority of the new voter set is running. The new voters must commit the change
-//! themselves, so otherwise the quorum loses its leader and no tool can undo the change.
+//! Checks that a majority of the new voter set is running. The new voter set must commit the
+//! change; without a majority, the quorum loses its leader and no tool can undo the change.
 
 use std::time::Duration;
 
@@ -10,13 +10,13 @@ use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 /// A leader holds a fetch for up to 500 ms and may timestamp it again on responding. Only a fetch
 /// timestamp more than this after the first DescribeQuorum proves that the voter is alive.
 const MAX_FETCH_HOLD_MS: i64 = 600;
-/// How often the quorum is described, and the pause in between. Together they exceed Kafka's default
-/// for `controller.quorum.fetch.timeout.ms`.
+/// The number of DescribeQuorum polls and their interval. The total time exceeds Kafka's default
+/// `controller.quorum.fetch.timeout.ms`.
 const MAX_POLLS: usize = 15;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Waits until a majority of `voters` has fetched from the leader since `quorum` was described. The
-/// error names those that have not. `change` is, for example, "removing controller 2".
+/// error lists the inactive voters. `change` is, for example, "removing controller 2".
 pub(super) async fn require(
     session: &Session,
     admin: &Admin,
@@ -24,7 +24,7 @@ pub(super) async fn require(
     voters: &[&QuorumReplica],
     change: &str,
 ) -> anyhow::Result<()> {
-    // The times are those of the leader's clock, and the leader's own is the newest.
+    // All timestamps use the leader's clock, so the newest one is the time of the response.
     let described_ms = replicas(quorum).filter_map(|replica| replica.last_fetch_timestamp).max().unwrap_or(0);
     let since_ms = described_ms.saturating_add(MAX_FETCH_HOLD_MS);
     let watching = async {

@@ -1,6 +1,6 @@
 //! Runs `add-controller` and `remove-controller`.
 //!
-//! Invariant: with `--dry-run` the tool sends no request that changes anything.
+//! Invariant: `--dry-run` sends only read-only requests.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -20,7 +20,7 @@ use crate::feature_levels::require_controller_unregistration;
 use crate::storage::{Meta, parse_listener};
 use crate::topics::kafkas_uuid_error;
 
-/// A controller, as its `server.properties` and its metadata directory describe it.
+/// A controller's identity and endpoints, from its `server.properties` and metadata directory.
 #[derive(Debug, PartialEq, Eq)]
 struct Controller {
     id: i32,
@@ -65,8 +65,7 @@ fn directory_id(directory: &str) -> Result<Uuid, Failure> {
     meta.directory_id.ok_or_else(|| Failure::new(format!("No directory id found in {directory}")))
 }
 
-/// Returns the addresses of the controller. Its advertised listeners take precedence over those
-/// that it binds to.
+/// Returns the controller's endpoints, preferring `advertised.listeners` over `listeners`.
 fn listeners(properties: &BTreeMap<String, String>) -> Result<Vec<QuorumListener>, Failure> {
     let mut known = BTreeMap::new();
     for setting in ["listeners", "advertised.listeners"] {
@@ -133,7 +132,7 @@ async fn check_addition(session: &mut Session, admin: &Admin, controller: &Contr
             let voters: Vec<&QuorumReplica> = quorum.voters.iter().chain([observer]).collect();
             majority::require(session, admin, &quorum, &voters, &format!("adding controller {id}")).await?;
         }
-        // The leader itself rejects an existing voter, and a controller that has never fetched.
+        // In a real run, the leader rejects existing voters and nodes that never fetched.
         _ if !options.has("dry-run") => {}
         _ if is_voter => return Err(Failure::new(format!("controller {id} is already a voter")).into()),
         None => session.warn(format_args!("controller {id} does not follow the leader yet; start it before you add it")),
@@ -204,7 +203,7 @@ pub(super) fn remove(session: &mut Session, options: &Options, id: i32, director
     })
 }
 
-/// Checks that this voter exists and that a majority runs without it, then prompts the user.
+/// Checks that the voter exists and a majority stays online after its removal, then prompts.
 async fn confirm_removal(session: &mut Session, admin: &Admin, id: i32, directory_id: Uuid, options: &Options) -> anyhow::Result<bool> {
     let quorum = require_dynamic_quorum(admin).await?;
     let voters = &quorum.voters;
@@ -244,7 +243,7 @@ fn print_removed(session: &mut Session, id: i32, directory_id: Uuid, dry_run: bo
         print_json(session, &change)?;
         return Ok(Exit::SUCCESS);
     }
-    // Kafka's tool prints two blanks here too.
+    // The double space matches Kafka's output.
     let begin = if dry_run { "DRY RUN of removing " } else { "Removed " };
     writeln!(session.out, "{begin} KRaft controller {id} with directory id {directory_id}")?;
     if is_unregistered {

@@ -12,7 +12,6 @@ use ottla_wire::common::escape;
 use super::glob::{self, PathMatch};
 use super::tree::{Node, Tree};
 
-/// The definition of a shell command.
 struct CommandDef {
     name: &'static str,
     about: &'static str,
@@ -40,9 +39,9 @@ static COMMANDS: [CommandDef; 10] = [
     define_command("tree", "Show the contents of metadata nodes in a tree structure.", " targets [targets ...]", (1, UNLIMITED_ARGS), false),
 ];
 
-/// Data that only an interactive shell has.
+/// State that is available only in interactive mode.
 pub(super) struct ShellContext<'a> {
-    /// All lines so far, including this one.
+    /// The command history, including the current line.
     pub(super) history: &'a [String],
     pub(super) width: Option<usize>,
 }
@@ -71,7 +70,7 @@ impl Shell {
         let Some((first, operands)) = words.split_first() else { return Ok(()) };
         let known: Vec<&CommandDef> = COMMANDS.iter().filter(|kind| shell.is_some() || !kind.shell_only).collect();
         let Some(kind) = known.iter().find(|kind| kind.name == first) else {
-            // A shortened name is not accepted, but the error suggests the full name.
+            // Abbreviated commands are rejected, but the error suggests the full name.
             return match known.iter().filter(|kind| kind.name.starts_with(first.as_str())).collect::<Vec<_>>()[..] {
                 [near] => writeln!(out, "invalid choice: '{first}': did you mean '{}'?", near.name),
                 _ => {
@@ -227,7 +226,6 @@ impl Shell {
     }
 }
 
-/// Returns the given paths, or the current directory if there are none.
 fn paths_or_cwd(paths: &[String]) -> Vec<&str> {
     let named: Vec<&str> = paths.iter().map(String::as_str).filter(|path| !path.is_empty()).collect();
     if named.is_empty() { vec!["."] } else { named }

@@ -18,7 +18,7 @@ impl PathMatch {
     }
 }
 
-/// Returns the names in a path, relative to a directory, after resolving `.` and `..`.
+/// Resolves `path` against `directory`, including `.` and `..`, and returns its components.
 pub(super) fn components(directory: &str, path: &str) -> Vec<String> {
     let from = if path.starts_with('/') { "" } else { directory };
     let mut names: Vec<String> = Vec::new();
@@ -53,8 +53,7 @@ pub(super) fn find(tree: &Tree, directory: &str, path: &str) -> Vec<PathMatch> {
     found
 }
 
-/// Returns the regular expression for a component with wildcards. Returns `None` if the component
-/// matches only itself, which includes malformed wildcards.
+/// Converts a glob component to a regex. Returns `None` for a literal or a malformed glob.
 fn glob_to_regex(glob: &str) -> Option<String> {
     let mut expression = String::new();
     let (mut is_literal, mut in_group) = (true, false);

@@ -34,7 +34,6 @@ pub(super) fn run_command(tree: &Tree, words: &[String]) -> anyhow::Result<Vec<V
     Ok(nodes)
 }
 
-/// Adds a node and all nodes below it.
 fn add_subtree(tree: &Tree, path: &str, node: &Node, nodes: &mut Vec<Value>) {
     nodes.push(json!({"path": path, "isDirectory": node.is_directory()}));
     for (name, child) in children(tree, node) {

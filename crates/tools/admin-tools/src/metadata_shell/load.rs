@@ -55,8 +55,8 @@ fn load_directory(session: &mut Session, loader: &mut MetadataLoader, dir: &Path
     logs.into_iter().try_for_each(|path| load_file(session, loader, path, from))
 }
 
-/// Loads the batches of a file from an offset on. Snapshots are read like logs, as in Kafka's tool.
-/// Records that cannot be read are reported and skipped.
+/// Loads a file's batches, starting at offset `from`. Snapshots are read like logs, as in Kafka's
+/// tool. Records that cannot be read are reported and skipped.
 fn load_file(session: &mut Session, loader: &mut MetadataLoader, path: &Path, from: i64) -> anyhow::Result<()> {
     let file = LogFile::open(path)?;
     let mut batches = file.batches(0, u64::MAX);

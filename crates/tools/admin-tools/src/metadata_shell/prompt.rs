@@ -17,7 +17,6 @@ use super::commands::{self, Shell, ShellContext};
 
 const PROMPT: &str = ">> ";
 
-/// Runs commands until `exit` or the end of the input.
 pub(super) fn run(session: &mut Session, mut shell: Shell) -> anyhow::Result<Exit> {
     write!(session.out, "Loading...\nStarting...\n[ Kafka Metadata Shell ]\n")?;
     let mut history = Vec::new();
@@ -60,8 +59,7 @@ fn run_line(session: &mut Session, shell: &mut Shell, history: &mut Vec<String>,
     session.out.flush()
 }
 
-/// Splits a line into words. Quotes keep blanks inside a word, and a backslash removes the special
-/// meaning of the next character.
+/// Splits a line into words, with shell-style quoting and backslash escapes.
 fn split_words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let (mut word, mut quote) = (None::<String>, None);
@@ -82,7 +80,6 @@ fn split_words(line: &str) -> Vec<String> {
     words
 }
 
-/// Completes commands and paths.
 struct PathCompleter {
     shell: Shell,
 }

@@ -59,7 +59,6 @@ impl Tree {
         Tree { image }
     }
 
-    /// Returns the sorted names in a directory.
     pub(super) fn names(&self, node: &Node) -> Vec<String> {
         let image = &self.image;
         let fixed = |names: &[&str]| names.iter().map(ToString::to_string).collect();
@@ -180,7 +179,6 @@ fn entity_name(entity: &ClientQuotaEntity) -> String {
     parts.join("_")
 }
 
-/// Formats a value as Java's `Optional[…]`.
 fn format_optional(value: Option<impl Display>) -> String {
     value.map_or_else(|| "Optional.empty".to_owned(), |value| format!("Optional[{value}]"))
 }
@@ -271,7 +269,7 @@ fn format_partition(it: &PartitionRegistration) -> String {
     )
 }
 
-/// Returns the name of a code in an access control entry.
+/// Returns the name of an ACL enum code.
 fn code_name(names: &'static [&'static str], code: i8) -> &'static str {
     usize::try_from(code).ok().and_then(|code| names.get(code)).copied().unwrap_or("UNKNOWN")
 }

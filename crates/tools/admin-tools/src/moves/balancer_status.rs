@@ -26,7 +26,7 @@ pub async fn balancer_status(admin: &Admin) -> Result<Value, ClientError> {
     let request = ListPartitionReassignmentsRequest { topics: Some(Vec::new()), ..request() };
     let mut answer = admin.cluster().send_to_controller(&request).await;
     if !answer.as_ref().is_ok_and(|response| response.error_code == ErrorCode::None.code()) {
-        // The admin client waits for a controller, and explains a denied request.
+        // Use the admin client first: it waits for a controller and explains authorization errors.
         admin.list_partition_reassignments(Some(&[])).await?;
         answer = admin.cluster().send_to_controller(&request).await;
     }

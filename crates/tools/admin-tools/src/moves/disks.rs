@@ -76,11 +76,11 @@ pub fn clamp_size(size: i64) -> u64 {
     size.clamp(0, MAX_PARTITION_BYTES).unsigned_abs()
 }
 
-/// Returns whether a broker with these directories accepts new replicas, and how many bytes.
-/// Brokers before Kafka 3.3 do not report their free space.
+/// Returns a broker's placement state and available bytes. Brokers before Kafka 3.3 do not report
+/// free space.
 fn capacity(directories: &BTreeMap<String, LogDirDescription>) -> (State, Option<u64>) {
     let is_cordoned = !directories.is_empty() && directories.values().all(|it| it.is_cordoned || it.error.is_some());
-    // Directories on one volume report the same numbers, and the volume counts once.
+    // Deduplicate volumes: log dirs on the same volume report the same total and usable bytes.
     let mut volumes: BTreeMap<(i64, i64), (Volume, bool)> = BTreeMap::new();
     for directory in directories.values().filter(|it| it.error.is_none()) {
         let Some((total, usable)) = directory.total_bytes.zip(directory.usable_bytes) else { continue };

@@ -1,5 +1,5 @@
 //! Safety checks: no tool may remove the last replica of a partition, or leave too few brokers for
-//! its replication factor. These are all the actions that could:
+//! its replication factor. The table lists every such action and its check:
 //!
 //! | Action | Check |
 //! |---|---|
@@ -33,8 +33,8 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Returns whether this broker has a replica, and no other one is in sync. With an empty ISR
-    /// the metadata does not say which replica has all records.
+    /// Returns whether the broker has a replica and no other replica is in sync. An empty ISR
+    /// counts, because any replica could then be the only complete one.
     pub(crate) fn is_last_in_sync(&self, id: i32) -> bool {
         self.replicas.contains(&id) && self.isr.iter().all(|member| *member == id)
     }
@@ -56,16 +56,16 @@ pub(crate) async fn placements(admin: &Admin) -> Result<Vec<Placement>, ClientEr
     Ok(placements)
 }
 
-/// Returns whether [`placements`] may lack topics. The list of all topics silently omits what the
-/// user may not describe, while a request by name is denied, even if no topic has the name.
+/// Returns whether ACLs may hide topics from [`placements`]. Listing silently omits unauthorized
+/// topics, but describing one by name is denied even if it does not exist.
 pub(crate) async fn may_have_hidden_topics(admin: &Admin) -> bool {
     let names = ["ottla-cluster-unused-name".to_owned()];
     let described = admin.describe_topics(&names).await;
     described.values().any(|result| result.as_ref().is_err_and(|error| error.is(ErrorCode::TopicAuthorizationFailed)))
 }
 
-/// Returns the error for a partition that only `usable` brokers can hold. `obstacle` says why
-/// another one cannot.
+/// Builds the error for a partition with only `usable` eligible brokers. `obstacle` explains why
+/// another broker is ineligible.
 pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: usize, obstacle: Option<String>) -> Failure {
     Failure {
         message: format!("{partition} cannot have {count} replicas: not enough brokers ({usable} available)"),
@@ -74,8 +74,8 @@ pub(crate) fn too_few_brokers(partition: &TopicPartition, count: usize, usable: 
     }
 }
 
-/// Returns an error if a move needs a broker that is down. Such a broker may keep its replicas, as
-/// long as the partition does not depend on it alone.
+/// Fails if a move needs an offline broker. An offline broker may keep an existing replica, unless
+/// the partition would depend on that replica alone.
 pub fn check_targets(registered: &RegisteredBrokers, now: &[i32], targets: &[i32]) -> Result<(), Failure> {
     let are_all_down = targets != now && targets.iter().all(|id| registered.is_down(*id));
     targets.iter().filter(|id| are_all_down || !now.contains(id)).try_for_each(|id| registered.check(*id))
@@ -95,7 +95,7 @@ pub(crate) fn check_brokers_listed(registered: &RegisteredBrokers, placements: &
     Ok(())
 }
 
-/// Returns an error if a partition has no leader from which it could be copied.
+/// Fails if a partition has no leader to replicate from.
 pub(crate) fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
     if placement.leader.is_some() {
         return Ok(());
@@ -104,8 +104,8 @@ pub(crate) fn check_has_leader(placement: &Placement) -> Result<(), Failure> {
     Err(failure.advise(format!("start a broker that has a replica ({}), or delete the topic", format_ids(&placement.replicas))))
 }
 
-/// Returns an error if only the replicas that a move adds are in sync. With unclean elections the
-/// controller would delete them all the same.
+/// Rejects a cancellation if only the adding replicas are in sync. With unclean leader election
+/// enabled, the controller would delete them anyway.
 pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure> {
     if placement.isr.is_empty() || !placement.isr.iter().all(|id| adding.contains(id)) {
         return Ok(());
@@ -114,7 +114,7 @@ pub fn check_cancel(placement: &Placement, adding: &[i32]) -> Result<(), Failure
     Err(failure.advise("let the move finish, or wait until one of the original replicas is in sync"))
 }
 
-/// Returns an error without advice if a broker holds replicas.
+/// Fails if the broker still hosts replicas. The caller adds advice to the error.
 pub(crate) fn check_empty(placements: &[Placement], id: i32) -> Result<(), Failure> {
     let held: Vec<&Placement> = placements.iter().filter(|it| it.replicas.contains(&id)).collect();
     let Some(first) = held.first() else { return Ok(()) };

@@ -1,5 +1,4 @@
-//! What the tools that move replicas share: `kafka-reassign-partitions`, and the commands of
-//! `kafka-cluster` that add and remove brokers or rebalance them.
+//! Replica reassignment code shared by `kafka-reassign-partitions` and `kafka-cluster`.
 //!
 //! [`disks`] reads sizes and free space, [`spread`] makes a plan from them, [`summary`] estimates
 //! its cost, [`stalls`] warns if it blocks producers, and [`guard`] rejects plans that would lose
@@ -22,18 +21,17 @@ use ottla_wire::common::topic_partition::TopicPartition;
 
 use crate::units;
 
-/// The brokers that have replicas of each partition. The first one is the preferred leader.
+/// The replica list of each partition. The first replica is the preferred leader.
 pub(crate) type Assignment = BTreeMap<TopicPartition, Vec<i32>>;
 
 /// The size of each partition in bytes. A partition that is missing counts as empty.
 pub(crate) type Sizes = BTreeMap<TopicPartition, u64>;
 
-/// Formats broker ids as `1,2,3`.
 pub(crate) fn format_ids(brokers: &[i32]) -> String {
     brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
 }
 
-/// Returns the bytes per second that a flag gives as a number, or with a unit as in `10m`.
+/// Parses a rate flag in bytes per second, with an optional unit as in `10m`.
 pub(crate) fn parse_rate(options: &Options, flag: &str) -> Result<Option<i64>, Usage> {
     let Some(text) = options.value(flag)?.filter(|_| !options.uses_kafka_errors()) else { return options.parsed(flag) };
     let bytes = units::bytes(&format!("--{flag}"), text).map_err(|failure| Usage(failure.to_string()))?;

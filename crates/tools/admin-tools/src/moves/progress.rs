@@ -1,5 +1,4 @@
-//! Shows how much of a plan was copied and how much time is left: as a bar on a terminal, and else
-//! as a line for each change.
+//! Shows reassignment progress and ETA: a progress bar on a terminal, otherwise a line per change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,7 +9,7 @@ use ottla_client::admin::TopicPartitionReplica;
 use ottla_wire::common::topic_partition::TopicPartition;
 use tokio::time::Instant;
 
-/// The size of a new replica in bytes: the part that was copied, and the total.
+/// The copied and total bytes of a new replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CopyProgress {
     pub(crate) done: u64,
@@ -60,14 +59,14 @@ impl Progress {
         }
     }
 
-    /// Takes the bar off the terminal until it is shown again, so that a line can be printed.
+    /// Hides the progress bar so that a line can be printed.
     pub(crate) fn hide(&mut self) {
         if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();
         }
     }
 
-    /// Takes partitions out of the plan, so that they do not count as complete.
+    /// Removes abandoned partitions from the totals, so that they do not count as complete.
     pub(crate) fn give_up(&mut self, partitions: &BTreeSet<TopicPartition>) {
         self.partitions = self.partitions.saturating_sub(partitions.len());
         self.copies.retain(|replica, _| !partitions.contains(&replica.topic_partition));
@@ -77,7 +76,7 @@ impl Progress {
         self.copies.values().fold(CopyProgress::default(), |sum, copy| CopyProgress { done: sum.done + copy.done, total: sum.total + copy.total })
     }
 
-    /// Stores the current state of the copies. A copy that is no longer listed is complete.
+    /// Updates each replica's copy progress. Replicas missing from `now` are treated as complete.
     fn update(&mut self, moving: usize, now: BTreeMap<TopicPartitionReplica, CopyProgress>, elapsed: Duration) {
         let before = self.sum().done;
         for (replica, copy) in &mut self.copies {

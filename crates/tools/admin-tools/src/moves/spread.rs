@@ -6,7 +6,7 @@ use ottla_cli::exit::Failure;
 
 use super::{Assignment, Sizes, guard};
 
-/// Returns the new replicas of `partitions`. The cluster's `others` count as existing load.
+/// Assigns replicas for `partitions`. The remaining partitions, `others`, count as existing load.
 pub(crate) fn spread(
     partitions: &Assignment,
     others: &Assignment,

@@ -1,8 +1,8 @@
 //! Warns about replica moves that would block producers.
 //!
-//! A write with `acks=all` needs `min.insync.replicas` replicas in sync, or all if the partition has
-//! fewer. A replica that a move adds counts before it is in sync, so such a partition then has too
-//! few. Source: `Partition.effectiveMinIsr`.
+//! An `acks=all` write needs min(`min.insync.replicas`, replica count) in-sync replicas. An adding
+//! replica raises the replica count before it joins the ISR, which can put the partition under min
+//! ISR. Source: `Partition.effectiveMinIsr`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -29,9 +29,9 @@ pub(crate) async fn start(admin: &Admin, moves: &[Move]) -> BTreeMap<TopicPartit
         refusals.retain(|_, error| !error.is(ErrorCode::UnknownTopicOrPartition));
         targets.retain(|partition, _| refusals.contains_key(partition));
         match refusals.values().next() {
-            // Clusters before Kafka 4.1 cannot check the factor.
+            // Clusters before Kafka 4.1 do not support the replication factor check.
             Some(error) if error.is_unsupported_version() && !allows_factor_change => allows_factor_change = true,
-            // The controller learns from a heartbeat that a broker is no longer cordoned.
+            // Retry: an uncordon reaches the controller only with the next heartbeat.
             Some(error) if error.is(ErrorCode::InvalidReplicaAssignment) && Instant::now() < end => sleep(RETRY_DELAY).await,
             _ => return refusals,
         }

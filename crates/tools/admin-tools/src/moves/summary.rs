@@ -32,7 +32,6 @@ impl Move {
         Move { partition, from, to, size: 0 }
     }
 
-    /// Returns the brokers that gain a replica.
     pub(crate) fn added(&self) -> Vec<i32> {
         self.to.iter().copied().filter(|id| !self.from.contains(id)).collect()
     }
@@ -51,7 +50,7 @@ pub(crate) struct Cost {
 }
 
 impl Cost {
-    /// Returns the time that the busiest broker needs at this rate.
+    /// Estimates the duration at `rate`, based on the busiest broker.
     fn seconds(&self, rate: u64) -> u64 {
         self.busiest.div_ceil(rate.max(1)).min(1 << 40)
     }
@@ -60,7 +59,7 @@ impl Cost {
         self.throttle.filter(|rate| *rate > 0).map(|rate| self.seconds(rate))
     }
 
-    /// Returns the size and the time in one line.
+    /// Formats the bytes to copy and the estimated duration.
     pub(crate) fn line(&self) -> String {
         let size = format!("{} to change, {} to copy", pluralize(self.partitions, "partition"), HumanBytes(self.bytes));
         let time = |rate| HumanDuration(Duration::from_secs(self.seconds(rate)));
@@ -90,17 +89,17 @@ struct Change {
     new_replicas: usize,
 }
 
-/// The moves of a plan, and what they mean for each broker.
+/// A plan's moves and their effect on each broker's load.
 #[derive(Debug, Default)]
 pub(crate) struct Summary {
     pub(crate) moves: Vec<Move>,
     brokers: BTreeMap<i32, Change>,
-    /// The limit of each broker in bytes per second.
+    /// The per-broker throttle rate, in bytes per second.
     throttle: Option<u64>,
 }
 
 impl Summary {
-    /// Partitions of `current` that `proposed` lacks stay where they are, and count as load.
+    /// Summarizes a plan. Partitions missing from `proposed` do not move but still count as load.
     pub(crate) fn new(current: &Assignment, proposed: &Assignment, disks: &Disks, throttle: Option<u64>) -> Summary {
         let mut summary = Summary { throttle, ..Summary::default() };
         for (partition, from) in current {
@@ -174,7 +173,7 @@ impl Summary {
         table
     }
 
-    /// Prints the load of the brokers, the size and the time on standard error.
+    /// Prints broker load, bytes to copy and estimated duration to standard error.
     pub(crate) fn announce(&self, session: &mut Session) -> io::Result<()> {
         if self.moves.is_empty() || session.quiet() {
             return Ok(());

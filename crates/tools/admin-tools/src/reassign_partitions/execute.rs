@@ -35,12 +35,11 @@ const IN_PROGRESS_MESSAGE: &str = "Cannot execute because there is an existing p
 const RUN_VERIFY_WARNING: &str =
     "Warning: You must run --verify periodically, until the reassignment completes, to ensure the throttle is removed.";
 
-/// The options of `--execute`.
 pub(super) struct ExecuteOptions {
     pub(super) is_additional: bool,
-    /// The limit in bytes per second between brokers. A negative value means no limit.
+    /// The inter-broker throttle in bytes per second. Negative means unthrottled.
     pub(super) throttle: i64,
-    /// The limit in bytes per second between the directories of a broker.
+    /// The throttle for log directory moves, in bytes per second.
     pub(super) log_dirs_throttle: i64,
     pub(super) timeout_ms: u64,
     pub(super) allows_factor_change: bool,
@@ -95,7 +94,7 @@ pub(super) async fn log_dirs(admin: &Admin, assignment: &Assignment) -> anyhow::
 }
 
 /// Starts the moves. Returns the exit code, and whether there are moves to watch. `disks` is the
-/// disk usage behind the plan, unless the plan comes from a file.
+/// disk usage used for planning, unless the plan comes from a file.
 pub(super) async fn run(
     session: &mut Session,
     admin: &Admin,
@@ -191,7 +190,7 @@ pub(super) async fn run(
     Ok((Exit::SUCCESS, true))
 }
 
-/// Reports which part of a plan was started if another part failed, and how to continue.
+/// After a partial failure, reports which moves started and how to continue.
 fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>, execution: &ExecuteOptions) -> Exit {
     let mut exit = Exit::FAILURE;
     let count = failed.len();
@@ -211,7 +210,6 @@ fn report_partial(session: &mut Session, started: &[String], failed: Vec<String>
     exit
 }
 
-/// Returns an error if the plan needs a broker that is down.
 fn check_brokers_online(registered: &RegisteredBrokers, plan: &Plan, proposed: &Assignment, current: &Assignment) -> Result<(), Failure> {
     for (partition, replicas) in proposed {
         guard::check_targets(registered, current.get(partition).map(Vec::as_slice).unwrap_or_default(), replicas)?;
@@ -246,8 +244,8 @@ async fn check(admin: &Admin, plan: &Plan, proposed: &Assignment, current: &Assi
     Ok(())
 }
 
-/// Asks brokers to move replicas to other directories, and repeats this until all moves have
-/// started. A replica that comes from another broker does not exist there at first.
+/// Sends AlterReplicaLogDirs, retrying until all moves have started. Retries are needed because a
+/// reassigned replica may not exist on its new broker yet.
 pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pending: LogDirs, timeout_ms: u64) -> anyhow::Result<()> {
     let started = Instant::now();
     loop {

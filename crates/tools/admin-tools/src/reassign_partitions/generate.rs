@@ -35,7 +35,7 @@ pub(super) struct Request {
     topics: Vec<(String, Partitions)>,
     /// Whether the topics come from a file, which contains only names and no patterns.
     is_by_file: bool,
-    /// The brokers that may get replicas. An empty list means all.
+    /// The destination brokers. Empty means all brokers.
     to: Vec<i32>,
     removed: Vec<i32>,
     replication_factor: Option<usize>,
@@ -137,7 +137,7 @@ impl Request {
             placements.retain(|it| current.contains_key(&it.partition));
             guard::check_brokers_listed(&registered, &placements, &self.removed)?;
         }
-        // To spread the selected partitions evenly, the load of other partitions does not count.
+        // With explicit destinations, spread the selected partitions evenly and ignore other load.
         let is_even = !self.to.is_empty();
         let others = if is_even { Assignment::new() } else { others };
         let wish = PlacementGoal { replication_factor: self.replication_factor, is_even };

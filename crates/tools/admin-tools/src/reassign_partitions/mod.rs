@@ -36,7 +36,7 @@ use plan::Plan;
 
 pub const TOOL: Tool = Tool { name: "kafka-reassign-partitions", parser: Parser::Jopt, command: options::command, run };
 
-/// The time limit for starting moves between directories.
+/// The timeout for starting log directory moves.
 const TIMEOUT_MS: u64 = 10_000;
 
 /// A failure that Kafka's tool prints without `Error:` in front.
@@ -78,7 +78,6 @@ fn print_status(session: &mut Session, line: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The options of `--cancel`.
 struct CancelOptions {
     preserve_throttles: bool,
     timeout_ms: u64,
@@ -93,7 +92,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
                 Some(terse) => writeln!(session.out, "{terse}")?,
                 None => writeln!(session.out, "Error: {}", java_exception::message(&error))?,
             }
-            // This replaces Kafka's stack trace.
+            // Print a readable error where Kafka's tool prints a stack trace.
             session.report(&error);
             Ok(Exit::FAILURE)
         }
@@ -103,7 +102,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 
 fn run_action(session: &mut Session, options: &Options, action: Action) -> anyhow::Result<Exit> {
     let timeout_ms = options.parsed("timeout")?.unwrap_or(TIMEOUT_MS);
-    // Only these two actions have the flag in Kafka.
+    // Except with `--execute` and `--cancel`, `--timeout` is ottla's request timeout.
     if !matches!(action, Action::Execute | Action::Cancel) {
         session.set_wait_limit(options.parsed("timeout")?.map(Duration::from_millis));
     }
@@ -167,12 +166,11 @@ async fn watch_and_verify(session: &mut Session, admin: &Admin, plan: &Plan, eve
     }
 }
 
-/// Shows the progress of these partitions until none of them moves.
+/// Shows progress until these reassignments finish.
 pub(crate) async fn wait_for_moves(session: &mut Session, admin: &Admin, targets: Assignment) -> anyhow::Result<()> {
     watch::wait_until_done(session, admin, &Plan::from_assignment(targets), Duration::from_secs(1)).await
 }
 
-/// Returns the time between two checks, or `None` without `--watch`.
 fn watch_interval(options: &Options) -> Result<Option<Duration>, Usage> {
     match options.value("watch")? {
         None => Ok(None),
@@ -214,7 +212,6 @@ async fn list(session: &mut Session, admin: &Admin) -> anyhow::Result<Exit> {
     Ok(Exit::SUCCESS)
 }
 
-/// Formats the list as Kafka's tool does.
 fn format_reassignments(moving: &BTreeMap<TopicPartition, PartitionReassignment>) -> String {
     if moving.is_empty() {
         return "No partition reassignments found.".to_owned();

@@ -103,7 +103,7 @@ const KAFKA_FLAGS: [&str; 13] = [
     "disallow-replication-factor-change",
 ];
 
-/// The options that describe the moves without a file.
+/// The flags that define a plan without a JSON file.
 pub(super) const PLAN_FLAGS: [&str; 4] = ["topic", "to-brokers", "remove-broker", "replication-factor"];
 
 impl Action {
@@ -127,7 +127,6 @@ impl Action {
         }
     }
 
-    /// Returns the ottla-only options that work with this action.
     fn ottla_only_flags(self) -> &'static [&'static str] {
         match self {
             Action::Generate => &["topic", "to-brokers", "remove-broker", "replication-factor", "timeout"],
@@ -139,7 +138,6 @@ impl Action {
     }
 }
 
-/// Checks the combination of flags and returns the action.
 pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Action, Usage> {
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(name, action)), None) = (actions.next(), actions.next()) else {

@@ -1,4 +1,4 @@
-//! Plans for the replicas of partitions, in the JSON format that Kafka's tool reads and prints.
+//! Reads and writes reassignment plans in Kafka's JSON format.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,18 +11,17 @@ use serde_json::{Value, json};
 use crate::json_file::{self, Node};
 use crate::moves::Assignment;
 
-/// The directories of replicas.
 pub(super) type LogDirs = BTreeMap<TopicPartitionReplica, String>;
 
 /// The `log_dirs` value that lets the broker choose the directory.
 const ANY_LOG_DIR: &str = "any";
 
-/// The brokers and directories that the replicas should have.
+/// The target replica assignment and log directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// In the order of the file. A partition may occur twice until [`Plan::checked`] is called.
+    /// The assignments in file order. [`Plan::checked`] rejects duplicates.
     pub(super) partitions: Vec<(TopicPartition, Vec<i32>)>,
-    /// The replicas for which the plan names a directory.
+    /// The explicitly specified target log directories.
     pub(super) log_dirs: LogDirs,
 }
 
@@ -125,7 +124,6 @@ pub(super) fn plan_json(assignment: &Assignment, log_dirs: &LogDirs) -> Value {
     json!({"version": 1, "partitions": assignment.iter().map(entry).collect::<Vec<Value>>()})
 }
 
-/// Reads the file of `--topics-to-move-json-file`.
 pub(super) fn read_topics(path: &str, is_compat: bool) -> Result<Vec<String>, Failure> {
     let value = json_file::read(path, is_compat)?;
     let root = Node::root(&value, path, is_compat);

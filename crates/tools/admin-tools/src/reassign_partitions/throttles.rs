@@ -1,5 +1,4 @@
-//! Limits the bandwidth of moves. The limits are set when a reassignment starts, and removed when
-//! all moves are complete.
+//! Sets replication throttles when a reassignment starts, and removes them when it completes.
 //!
 //! Source: `ReassignPartitionsCommand.modifyReassignmentThrottle`, `modifyLogDirThrottle`,
 //! `clearAllThrottles`; KIP-73.
@@ -23,14 +22,13 @@ const LOG_DIRS_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const LEADER_REPLICAS: &str = "leader.replication.throttled.replicas";
 const FOLLOWER_REPLICAS: &str = "follower.replication.throttled.replicas";
 
-/// The brokers from which a partition is copied, and those to which it is copied.
+/// The source and destination brokers of a partition move.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Move {
     sources: BTreeSet<i32>,
     destinations: BTreeSet<i32>,
 }
 
-/// The moves of each topic's partitions.
 type Moves = BTreeMap<String, BTreeMap<i32, Move>>;
 
 /// Returns the running moves together with the proposed ones. For a partition with both, this
@@ -79,7 +77,7 @@ async fn alter(admin: &Admin, changes: BTreeMap<ConfigResource, Vec<AlterConfigO
     results.into_values().collect::<Result<(), ClientError>>().map_err(java_exception::wrap_future_error)
 }
 
-/// Limits the traffic between brokers. This also affects moves that are already running.
+/// Sets the inter-broker throttle, which also applies to ongoing reassignments.
 pub(super) async fn set_inter_broker(
     session: &mut Session,
     admin: &Admin,
@@ -110,7 +108,7 @@ pub(super) async fn set_inter_broker(
     print_status(session, &format!("The inter-broker throttle limit was set to {rate} B/s"))
 }
 
-/// Limits the traffic between the directories of these brokers.
+/// Sets the log directory move throttle on these brokers.
 pub(super) async fn set_between_log_dirs(session: &mut Session, admin: &Admin, brokers: &BTreeSet<i32>, rate: i64) -> anyhow::Result<()> {
     alter(admin, brokers.iter().map(|id| (broker(id), vec![set(LOG_DIRS_RATE, rate)])).collect_map()).await?;
     print_status(session, &format!("The replica-alter-dir throttle limit was set to {rate} B/s"))

@@ -1,4 +1,4 @@
-//! Runs `--verify`, which shows how far the moves of a plan are, and `--cancel`.
+//! Runs `--verify`, which reports reassignment status, and `--cancel`.
 //!
 //! Source: `ReassignPartitionsCommand.verifyAssignment`, `findPartitionReassignmentStates`,
 //! `findLogDirMoveStates`.
@@ -31,7 +31,6 @@ pub(super) struct PartitionMoveState {
 }
 
 impl PartitionMoveState {
-    /// Returns the status line that Kafka's tool prints.
     fn text(&self, partition: &TopicPartition) -> String {
         if self.is_moving {
             format!("Reassignment of partition {partition} is still in progress.")
@@ -56,7 +55,7 @@ impl PartitionMoveState {
 /// The current and the planned directory of a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LogDirState {
-    /// The replica is in no online log directory of the broker.
+    /// The replica was not found in any online log directory.
     Missing,
     Active {
         current: String,
@@ -75,7 +74,6 @@ impl LogDirState {
         matches!(self, LogDirState::Cancelled { .. } | LogDirState::Completed)
     }
 
-    /// Returns the status line that Kafka's tool prints.
     fn text(&self, replica: &TopicPartitionReplica) -> String {
         let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = replica;
         match self {
@@ -127,8 +125,7 @@ async fn states(
             None => {
                 let partitions = described.get(&partition.topic).map(Vec::as_slice).unwrap_or_default();
                 let at = usize::try_from(partition.partition).unwrap_or(usize::MAX);
-                // Kafka's tool fails with this exception if the number is one above the last
-                // partition's.
+                // Kafka's tool throws if the partition id equals the partition count.
                 if is_compat && !partitions.is_empty() && at == partitions.len() {
                     return Err(anyhow::anyhow!("Index {at} out of bounds for length {at}"));
                 }
@@ -161,8 +158,7 @@ pub(super) async fn log_dir_states(admin: &Admin, targets: &LogDirs) -> anyhow::
     Ok(states)
 }
 
-/// Returns the plan's directories on live brokers. Reports the brokers that are down; the exit code
-/// says whether there were any.
+/// Returns the plan's log dirs on live brokers. Offline brokers are reported and set the exit code.
 async fn live_broker_log_dirs(session: &mut Session, admin: &Admin, plan: &Plan) -> anyhow::Result<(LogDirs, Exit)> {
     let (mut log_dirs, mut exit) = (plan.log_dirs.clone(), Exit::SUCCESS);
     if !log_dirs.is_empty() && !session.compat() {
@@ -240,8 +236,7 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
     Ok(exit)
 }
 
-/// Runs `--cancel`. Partitions stay on their previous brokers, and replicas in their previous
-/// directories.
+/// Runs `--cancel`, reverting replicas to their original brokers and log directories.
 pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, options: &super::CancelOptions) -> anyhow::Result<Exit> {
     let partitions: Vec<TopicPartition> = plan.partitions.iter().map(|(partition, _)| partition.clone()).collect();
     // In the request, an empty list means all partitions.
@@ -249,7 +244,7 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
         true => BTreeMap::new(),
         false => admin.list_partition_reassignments(Some(&partitions)).await.map_err(java_exception::wrap_future_error)?,
     };
-    // Controllers do not describe topics.
+    // Skip the check when connected to controllers, which cannot describe topics.
     if !under_way.is_empty() && !session.compat() && !admin.cluster().is_of_controllers() {
         for placement in guard::placements(admin).await? {
             if let Some(moving) = under_way.get(&placement.partition) {
@@ -295,7 +290,7 @@ pub(super) async fn cancel(session: &mut Session, admin: &Admin, plan: &Plan, op
     if !moving.is_empty() {
         super::execute::move_log_dirs(session, admin, moving, options.timeout_ms).await?;
     } else if session.format() == Format::Plain {
-        // Kafka's tool prints its next text on the same line.
+        // Kafka's tool prints no newline after this message.
         write!(session.out, "None of the specified partition moves are active.")?;
     }
     if !options.preserve_throttles {

@@ -26,7 +26,6 @@ pub(super) async fn follow(session: &mut Session, admin: &Admin, plan: &Plan, ev
     Ok(exit)
 }
 
-/// Shows the progress until no partition of the plan is moving.
 pub(super) async fn wait_until_done(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration) -> anyhow::Result<()> {
     let mut progress = Progress::new(plan.partitions.len());
     loop {
@@ -52,7 +51,7 @@ async fn poll_progress(admin: &Admin, plan: &Plan) -> anyhow::Result<(usize, BTr
     Ok((moving.len() + others, copies))
 }
 
-/// Returns how much of each partition is on the brokers to which it moves.
+/// Returns the bytes copied so far to each destination broker.
 async fn fetch_copied_sizes(
     admin: &Admin,
     moving: &BTreeMap<TopicPartition, PartitionReassignment>,
@@ -82,7 +81,7 @@ async fn fetch_copied_sizes(
     Ok(copies)
 }
 
-/// Returns how much of each replica is in the directory to which it moves.
+/// Returns the bytes copied so far to each future log directory.
 async fn log_dir_progress(admin: &Admin, replicas: &[&TopicPartitionReplica]) -> BTreeMap<TopicPartitionReplica, CopyProgress> {
     let mut copies: BTreeMap<TopicPartitionReplica, CopyProgress> = BTreeMap::new();
     let mut brokers: Vec<i32> = replicas.iter().map(|replica| replica.broker_id).collect();

@@ -38,8 +38,8 @@ use compare::{Mismatch, compare};
 
 pub const TOOL: Tool = Tool { name: "kafka-replica-verification", parser: Parser::Jopt, command, run };
 
-/// The pause after a round without anything to compare. Without it the tool could run in a tight
-/// loop, because a broker whose replica has more records than another answers immediately.
+/// The backoff after a round with nothing to compare. It prevents a busy loop, because a replica
+/// that is ahead of the others responds to fetches immediately.
 const IDLE_DELAY: Duration = Duration::from_millis(100);
 
 fn command() -> Command {
@@ -150,7 +150,7 @@ fn execute(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     })
 }
 
-/// Prints a line that Kafka's tool logs.
+/// Prints a message in the log format of Kafka's tool.
 fn log(session: &mut Session, level: &str, message: &str) -> std::io::Result<()> {
     if session.compat() {
         return writeln!(session.err, "[main] {level} org.apache.kafka.tools.ReplicaVerificationTool - {message}");
@@ -205,13 +205,12 @@ async fn offsets(
     Ok(offsets)
 }
 
-/// Returns the current time as Kafka's tool writes it.
 fn format_now() -> String {
     let now = Timestamp::from_millisecond(SystemClock::new().now_ms()).unwrap_or_default();
     now.to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S,%3f").to_string()
 }
 
-/// Prints one line of the result: the text after the time, or the event as JSON.
+/// Prints an event as a timestamped text line or as JSON.
 fn print_event(session: &mut Session, text: &str, mut event: Value) -> std::io::Result<()> {
     if session.format() == Format::Json {
         event["timestamp"] = SystemClock::new().now_ms().into();
@@ -222,7 +221,6 @@ fn print_event(session: &mut Session, text: &str, mut event: Value) -> std::io::
     session.out.flush()
 }
 
-/// The brokers whose replicas are left out because they are down.
 #[derive(Default)]
 struct OfflineBrokers {
     brokers: BTreeSet<i32>,
@@ -288,7 +286,7 @@ async fn verify(session: &mut Session, admin: &Admin, request: &Request, all: &B
             }
             let position = positions.entry(partition.clone()).or_default();
             let high_watermark = replies.values().map(|reply| reply.high_watermark).max().unwrap_or(-1);
-            // If a replica is missing, there is nothing to compare it with.
+            // Compare only when every replica has responded.
             if replies.len() == brokers.len() {
                 let (next, findings) = compare(partition, &replies);
                 has_changes |= next.is_some_and(|next| next > *position);
@@ -356,7 +354,7 @@ async fn fetch(
             by_broker.entry(*broker).or_default().insert(partition.clone(), position);
         }
     }
-    // All records up to the ends exist already, so waiting would be useless.
+    // Do not long-poll when verifying up to fixed end offsets: those records already exist.
     let max_wait = if ends.is_empty() { request.max_wait } else { Duration::ZERO };
     let mut fetching = JoinSet::new();
     for (broker, offsets) in by_broker {
@@ -367,8 +365,8 @@ async fn fetch(
     fetching.join_all().await.into_iter().collect_map()
 }
 
-/// Reads at least one batch of each partition that has one. A broker sends a batch above the fetch
-/// size only for the first partition with records, so those that it left out are asked for again.
+/// Fetches at least one batch from each partition with data. Brokers exceed the fetch size only for
+/// the first non-empty partition, so omitted partitions are fetched again.
 async fn fetch_from(admin: &Admin, broker: i32, mut fetch: ReplicaFetch) -> Results<TopicPartition, ReplicaRecords> {
     let mut results = BTreeMap::new();
     loop {

@@ -21,19 +21,17 @@ use crate::java_class;
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Describes how to start one kind of server.
 pub(super) struct Daemon {
     /// The server's name in messages.
     pub(super) noun: &'static str,
-    /// The command of `ottla` that runs it.
+    /// The `ottla` subcommand that runs the server.
     pub(super) command: &'static str,
-    /// The beginning of the line that it prints when it is ready for clients.
+    /// The prefix of the output line that signals readiness.
     pub(super) ready: &'static str,
-    /// The name of the file for its output.
+    /// The name of the server's output file.
     pub(super) output: &'static str,
 }
 
-/// A server that was started in the background.
 pub(super) struct SpawnedServer {
     pub(super) process: u32,
     pub(super) log: PathBuf,
@@ -61,7 +59,6 @@ impl Daemon {
         Err(error).with_context(|| format!("cannot run the {}", self.noun))
     }
 
-    /// Returns the file for the output of a server that has no terminal.
     fn output_file(&self, session: &Session) -> anyhow::Result<PathBuf> {
         let variable = |name: &str| session.variable(name).filter(|value| !value.is_empty()).map(PathBuf::from);
         let dir = variable("LOG_DIR")
@@ -73,7 +70,7 @@ impl Daemon {
         Ok(dir.join(self.output))
     }
 
-    /// Starts the server, and waits until it is ready. Returns `None` if it must not wait.
+    /// Spawns the server and waits until it is ready. Returns `None` if waiting is disabled.
     pub(super) fn spawn_daemon(&self, session: &mut Session, program: &Path, words: &[&str], mark: &ServerMarker) -> anyhow::Result<Option<SpawnedServer>> {
         let (noun, path) = (self.noun, self.output_file(session)?);
         let cannot_write = || format!("cannot write {}", path.display());
@@ -122,7 +119,7 @@ impl Daemon {
     }
 }
 
-/// Emulates `nohup`. On macOS it detaches from the login session, and fails without one.
+/// Emulates `nohup`, because the macOS version fails without a login session to detach from.
 fn emulated_nohup() -> process::Command {
     let mut shell = process::Command::new("/bin/sh");
     shell.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);

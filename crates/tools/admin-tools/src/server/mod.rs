@@ -20,10 +20,10 @@ pub use sql::{KSQL, KSQL_START, KSQL_STOP, KSQL_TEST_RUNNER, RUN_KSQL_TEST};
 pub use start::TOOL as START;
 pub use stop::TOOL as STOP;
 
-/// The variable that marks a broker. Its value is a [`ServerMarker`].
+/// The environment variable that identifies a server process. Its value is a [`ServerMarker`].
 const MARKER_VAR: &str = "OTTLA_SERVER_START";
 
-/// Identifies the node that a marked process runs.
+/// Identifies the node that a server process runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct ServerMarker {
     node_id: String,

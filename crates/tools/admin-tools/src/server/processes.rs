@@ -9,8 +9,8 @@ use rustix::process::Pid;
 
 use super::{MARKER_VAR, ServerMarker};
 
-/// Returns the marked processes of an `ottla` subcommand that this user can see. The subcommand is
-/// checked because a server's child processes inherit the marker variable.
+/// Returns the visible processes that have the marker variable and run this `ottla` subcommand. The
+/// subcommand is checked because a server's child processes inherit the marker variable.
 pub(super) fn find_running(command: &str) -> anyhow::Result<Vec<(Pid, ServerMarker)>> {
     if let Ok(processes) = fs::read_dir("/proc") {
         return Ok(processes.filter_map(|entry| read_marker(&entry.ok()?, command)).collect());
@@ -30,8 +30,8 @@ fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker
     is_server.then(|| (process, ServerMarker::parse(&String::from_utf8_lossy(value))))
 }
 
-/// Returns `None` if `ps` fails. It prints arguments and variables in one line, so only a second
-/// call shows where the arguments end.
+/// Lists servers with `ps`, or returns `None` if it fails. `ps` prints arguments and environment on
+/// one line, so a second call is needed to tell them apart.
 fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
     let all = ps(&["axww", "-o", "pid=", "-o", "command="]).filter(|all| !all.is_empty())?;
     let mut found = Vec::new();
@@ -46,14 +46,14 @@ fn list_with_ps(command: &str) -> Option<Vec<(Pid, ServerMarker)>> {
     Some(found)
 }
 
-/// For a process that has ended, `ps` fails without a message, and the result is empty.
+/// Runs `ps`. Returns empty output if the queried process has already exited.
 fn ps(arguments: &[&str]) -> Option<String> {
     let output = Command::new("ps").args(arguments).output().ok()?;
     let has_answered = output.status.success() || (output.status.code() == Some(1) && output.stderr.is_empty());
     has_answered.then(|| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Returns whether `command` follows the program in a line of `ps`. A path may have spaces.
+/// Returns whether `command` is the first argument in a `ps` line. Paths may have spaces.
 fn is_first_argument(command: &str, words: &str) -> bool {
     words.match_indices(' ').any(|(at, _)| {
         let (program, arguments) = (&words[..at], &words[at + 1..]);

@@ -60,7 +60,7 @@ fn shell(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     for name in ["execute", "file", "define", "query-row-limit", "query-timeout", "config-file", "user"] {
         words.extend(options.values(name).iter().map(|value| format!("--{name}={value}")));
     }
-    // Other users of this machine can read a command line, but not an environment.
+    // Pass secrets in the environment, because other local users can read the command line.
     let secrets = [("KSQL_PASSWORD", options.value("password")?), ("KSQL_TOKEN", options.value("token")?)];
     exec_sql(KSQL.name, options, words, &secrets)
 }
@@ -145,7 +145,6 @@ fn run_test_dir(_: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     )
 }
 
-/// Keeps a path from being read as a flag.
 fn escape_leading_dash(path: &str) -> String {
     if path.starts_with('-') { format!("./{path}") } else { path.to_owned() }
 }

@@ -62,7 +62,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         .extend(overrides.iter().filter_map(|text| text.split_once('=')).map(|(name, value)| (name.trim().to_owned(), value.to_owned())));
     let property = |names: [&str; 2]| names.iter().find_map(|name| properties.get(*name)).map_or("", |value| value.trim());
     let roles = match property(["process.roles", ""]) {
-        // A node without configured roles has both.
+        // Without `process.roles`, the node is both broker and controller.
         "" => "broker,controller",
         roles => roles,
     };
@@ -85,7 +85,6 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     Err(error).context("cannot run the broker")
 }
 
-/// Reports a node that was started in the background.
 fn report_started(session: &mut Session, mark: &ServerMarker, process: u32, log: &Path, is_ready: bool) -> anyhow::Result<Exit> {
     if session.format() == Format::Json {
         let (node_id, log) = (mark.node_id.parse::<i32>().ok(), log.display().to_string());

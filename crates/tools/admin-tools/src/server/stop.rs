@@ -82,7 +82,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     Ok(exit)
 }
 
-/// Returns an error if one of these nodes still runs after the time limit.
+/// Waits for the nodes to exit. Fails if any is still running after `limit`.
 fn wait_for_exit(stopping: &[(Pid, ServerMarker)], limit: Duration) -> anyhow::Result<()> {
     let began = Instant::now();
     while let Some((process, mark)) = find_running("serve")?.into_iter().find(|(process, _)| stopping.iter().any(|(it, _)| it == process)) {

@@ -97,7 +97,6 @@ fn print_offsets(session: &mut Session, groups: &[GroupOffsets], verbose: bool) 
     Ok(())
 }
 
-/// Prints either the members or the states of groups.
 fn print_groups(session: &mut Session, groups: &[Group], members: bool, verbose: bool) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &groups)?,

@@ -1,7 +1,7 @@
 //! Runs `--reset-offsets` and `--delete-offsets`.
 //!
-//! Invariant: with `--dry-run` the tool sends no request that changes anything. Source:
-//! `ShareGroupService.resetOffsets`, `deleteOffsets`.
+//! Invariant: `--dry-run` sends only read-only requests. Source: `ShareGroupService.resetOffsets`,
+//! `deleteOffsets`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -77,8 +77,8 @@ fn target(session: &mut Session, options: &Options, group: &str) -> anyhow::Resu
     })
 }
 
-/// Returns the group's start offsets. One that cannot be read is an error, because the reset would
-/// move its partition to the end.
+/// Returns the group's start offsets. Fails if any cannot be read, because the reset would
+/// otherwise move that partition to the log end.
 async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<CommittedOffsets> {
     let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
     let offsets = listed.into_values().next().transpose().map_err(java_exception::wrap_cause)?.unwrap_or_default();
@@ -90,7 +90,7 @@ async fn start_offsets(admin: &Admin, group: &str, partitions: &BTreeSet<TopicPa
     Ok(current)
 }
 
-/// Returns the partitions of `--topic`, or all that the group reads. `--from-file` lists its own.
+/// Returns the `--topic` partitions, or all the group's partitions. Not used for `--from-file`.
 async fn partitions(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("from-file") {
         return Ok(BTreeSet::new());
@@ -163,7 +163,7 @@ fn table(outcomes: &Results<String, ()>) -> Table {
     table
 }
 
-/// Prints the topics whose offsets would be deleted, and sends no request that changes anything.
+/// Dry run: prints the topics whose offsets would be deleted.
 async fn preview(session: &mut Session, admin: &Admin, group: &str, topics: &BTreeSet<String>) -> anyhow::Result<Exit> {
     let listed = admin.list_share_group_offsets(&[(group.to_owned(), None)].into()).await;
     let offsets = match listed.into_values().next() {

@@ -74,10 +74,8 @@ const ACTIONS: [(&str, Action); 5] = [
     ("delete-offsets", Action::DeleteOffsets),
 ];
 
-/// The flags that choose the new offsets of a reset.
 const RESET_TARGET_FLAGS: [&str; 6] = ["to-offset", "to-datetime", "to-earliest", "to-latest", "to-current", "from-file"];
 
-/// Checks the combination of flags and returns the action.
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     for name in ["members", "verbose", "offsets"] {
         options.require_used_with(name, &["describe"])?;

@@ -10,14 +10,13 @@ use crate::group_tools::assignment::{as_names, assignment_text};
 use crate::group_tools::lag::{Lag, heading, lag_tone};
 use crate::group_tools::list::state_tone;
 
-/// The position of a group in a partition.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PartitionOffset {
     pub(super) topic: String,
     pub(super) partition: i32,
     pub(super) leader_epoch: Option<i32>,
-    /// `None` if the group has not started to read.
+    /// `None` if the group has not consumed from this partition yet.
     pub(super) start_offset: Option<i64>,
     pub(super) lag: Option<i64>,
 }
@@ -126,7 +125,7 @@ pub(super) fn state_plain(group: &Group, verbose: bool) -> String {
             (members, 0, true),
         ])
     };
-    // The heading is as wide as the value below it.
+    // Size the column to fit the coordinator's address.
     let width = max_width([coordinator.as_str()], 25);
     let heading = format!("{:<width$}", "COORDINATOR (ID)");
     let mut lines = columns(["GROUP", &heading, "STATE", "GROUP-EPOCH", "ASSIGNMENT-EPOCH", "#MEMBERS"]);

@@ -13,7 +13,6 @@ use ottla_wire::common::{config_providers, properties};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
-/// The node properties that `kafka-storage` needs.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
     pub node_id: i32,

@@ -1,4 +1,4 @@
-//! Formats the directories of a node.
+//! Runs `kafka-storage format`, which initializes a node's log directories.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -118,7 +118,7 @@ fn parse_feature_levels(arguments: &[&str]) -> Result<BTreeMap<String, i16>, Fai
     arguments.iter().map(parse).try_collect_map()
 }
 
-/// Returns the voters with which the metadata log starts, from the flags.
+/// Returns the initial KRaft voter set from the flags.
 pub fn voters(options: &Options, config: &NodeConfig, random: &mut Random) -> Result<Option<VoterSet>, Failure> {
     let given = options.last("initial-controllers").filter(|_| options.has("initial-controllers"));
     if config.has_static_voters && (given.is_some() || options.has("standalone")) {
@@ -201,8 +201,7 @@ fn effective_release(
             return fail(format!("No MetadataVersion with feature level {level}. Valid feature levels are from 7 to {}.", newest.0));
         }
         (None, Some(version)) => version,
-        // Kafka uses its unstable level, but this build cannot start above the latest supported
-        // one.
+        // Kafka would use its unstable metadata.version; cap it at the latest this build supports.
         (None, None) if unstable => newest.min(LATEST_METADATA_VERSION),
         (None, None) => DEFAULT_RELEASE,
     };
@@ -270,7 +269,7 @@ fn bootstrap_records(
         VersionedRecord::new(FeatureLevelRecord { name: name.to_owned(), feature_level, ..Default::default() }, 0)
     };
     let mut records = vec![feature(METADATA_VERSION, version.0)];
-    // The level of kraft.version is in the control records.
+    // kraft.version is stored in a control record, not in a feature level record.
     let others = levels.iter().filter(|(name, level)| ![METADATA_VERSION, KRAFT_VERSION].contains(&name.as_str()) && **level > 0);
     records.extend(others.map(|(name, &level)| feature(name, level)));
     if !users.is_empty() && !version.has_scram() {
@@ -282,7 +281,7 @@ fn bootstrap_records(
     Ok(records)
 }
 
-/// Formats the records as Java does.
+/// Formats the bootstrap records like Java's `toString`.
 fn bootstrap_text(records: &[VersionedRecord], version: MetadataVersion) -> String {
     let bytes = |bytes: &[u8]| {
         let numbers: Vec<String> = bytes.iter().map(|byte| byte.cast_signed().to_string()).collect();
@@ -310,7 +309,7 @@ fn bootstrap_text(records: &[VersionedRecord], version: MetadataVersion) -> Stri
     format!("BootstrapMetadata(records=[{}], metadataVersionLevel={}, source=format command)", records.join(", "), version.0)
 }
 
-/// The directories, grouped by their contents.
+/// The node's directories, grouped by whether they are formatted.
 #[derive(Default)]
 struct Directories {
     new: Vec<String>,
@@ -360,7 +359,6 @@ impl Directories {
     }
 }
 
-/// Returns sorted keys in the order in which Java's HashMap returns them.
 fn sort_like_java_hashmap(mut directories: Vec<String>) -> Vec<String> {
     sort_as_map(&mut directories, String::as_str);
     directories

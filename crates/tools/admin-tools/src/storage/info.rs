@@ -55,7 +55,6 @@ impl Meta {
         Ok(Meta { version, cluster_id: properties.get("cluster.id").cloned(), node_id, directory_id })
     }
 
-    /// Returns the properties sorted by name.
     fn properties(&self) -> BTreeMap<&'static str, String> {
         let mut properties = BTreeMap::from([("version", self.version.to_string())]);
         properties.extend(self.cluster_id.clone().map(|id| ("cluster.id", id)));

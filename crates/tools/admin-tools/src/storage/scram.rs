@@ -1,6 +1,6 @@
-//! Parses the users with which a cluster starts: `SCRAM-SHA-256=[name=alice,password=secret]`.
-//! Source: Kafka's `ScramParser`. Beyond Kafka: `password-file=FILE`. Differs: errors do not
-//! repeat what may be a part of a password.
+//! Parses initial SCRAM credentials: `SCRAM-SHA-256=[name=alice,password=secret]`.
+//! Source: Kafka's `ScramParser`. Beyond Kafka: `password-file=FILE`. Differs: errors never echo
+//! text that may be part of a password.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ fn fail<T>(text: impl Into<String>) -> Result<T, Failure> {
     Err(Failure::new(text))
 }
 
-/// Returns the record for one `--add-scram`.
+/// Parses one `--add-scram` value into a metadata record.
 pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialRecord, Failure> {
     let argument = argument.trim();
     let Some((name, configs)) = argument.split_once('=') else {
@@ -61,7 +61,7 @@ pub fn parse(argument: &str, random: &mut Random) -> Result<UserScramCredentialR
             Ok(salted) => PasswordSource::Already(salted),
             Err(_) => return fail(format!("Failed to decode given saltedPassword: {HIDDEN}")),
         },
-        // If there is a password, Kafka accepts a salted password too and ignores it.
+        // As in Kafka, a plain password takes precedence over a salted password.
         (Some(password), _) => PasswordSource::From(password),
     };
     if !values.is_empty() {
@@ -96,7 +96,7 @@ enum PasswordSource<'a> {
     From(&'a str),
 }
 
-/// Formats the mechanism as the name in Java's enum.
+/// Displays a SCRAM mechanism as its Java enum name.
 struct JavaName(Mechanism);
 
 impl std::fmt::Debug for JavaName {

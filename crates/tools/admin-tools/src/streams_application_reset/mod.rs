@@ -1,11 +1,11 @@
-//! `kafka-streams-application-reset` makes a Kafka Streams application read its input again, and
-//! deletes the topics that the application has created.
+//! `kafka-streams-application-reset` resets a Kafka Streams application's input offsets and deletes
+//! its internal topics.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: everything is checked before
 //! anything is changed, on a terminal the tool asks before it deletes topics, and it notices
 //! running applications that use the protocol of KIP-1071.
 //!
-//! Invariant: with `--dry-run` the tool sends no request that changes anything. Source:
+//! Invariant: `--dry-run` sends only read-only requests. Source:
 //! `org.apache.kafka.tools.StreamsResetter`.
 
 mod offsets;
@@ -43,7 +43,7 @@ const DEFAULT_SERVER: &str = "localhost:9092";
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let request = Request::read(session, options)?;
     let config = config(session, options)?;
-    // Kafka's tool reads the target only when it needs the offsets.
+    // Kafka's tool parses the reset target lazily, so it reports errors in it late.
     let target = match target(session, options) {
         Err(error) if !session.compat() => return Err(error),
         target => target,
@@ -67,7 +67,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
 fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConfig> {
     let builder = connect::client_builder(session, options, ClientKind::Admin, ["command-config", "config-file"])?;
     let config = match builder.clone().build() {
-        // Kafka's tool uses its default address even if the file contains another one.
+        // Kafka's tool uses its default address even if the config file sets `bootstrap.servers`.
         _ if session.compat() && !options.has("bootstrap-server") => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
         Err(ottla_client::ConfigError::Missing { .. }) => builder.flag("bootstrap.servers", DEFAULT_SERVER).build(),
         built => built,
@@ -251,13 +251,13 @@ fn internal_topics(request: &Request, topics: &BTreeSet<String>) -> Result<Vec<S
     })
 }
 
-/// Returns an error if a topic may also belong to an application whose id begins with this one's:
-/// `shop-v2-counts-changelog` has the form of a topic of `shop` and of `shop-v2`.
+/// Fails if a topic's owner is ambiguous. For example, `shop-v2-counts-changelog` could belong to
+/// application `shop` or `shop-v2`.
 async fn check_topic_ownership(admin: &Admin, application: &str, topics: &[String]) -> Result<(), Failure> {
     if topics.is_empty() {
         return Ok(());
     }
-    // Kafka's tool does not list groups, so the reset must also work where that fails.
+    // Ignore ListGroups errors, because Kafka's tool works without that request.
     let listed = admin.list_groups(&ListGroupsFilter::default()).await.unwrap_or_default();
     for other in listed.groups.iter().map(|group| &group.group_id).filter(|id| id.len() > application.len()) {
         if let Some(topic) = topics.iter().find(|topic| is_internal_topic(topic, other)) {
@@ -337,7 +337,7 @@ async fn plan_offsets(
     Ok(plan)
 }
 
-/// Returns the partitions of those topics that exist.
+/// Returns the partitions of the named topics, skipping missing topics.
 async fn partitions(admin: &Admin, named: &[String], topics: &BTreeSet<String>) -> anyhow::Result<BTreeSet<TopicPartition>> {
     let existing: Vec<String> = named.iter().filter(|topic| topics.contains(*topic)).cloned().collect();
     let mut partitions = BTreeSet::new();
@@ -347,7 +347,7 @@ async fn partitions(admin: &Admin, named: &[String], topics: &BTreeSet<String>) 
     Ok(partitions)
 }
 
-/// Asks the user before topics are deleted.
+/// Prompts for confirmation before deleting topics.
 fn confirm(session: &mut Session, request: &Request, topics: &[String], servers: &str) -> anyhow::Result<bool> {
     if topics.is_empty() {
         return Ok(true);

@@ -1,4 +1,4 @@
-//! Calculates the positions from which the application will continue to read.
+//! Computes the new offsets for a Streams application reset.
 //!
 //! Source: `StreamsResetter.maybeReset`, `checkOffsetRange`.
 
@@ -24,7 +24,6 @@ pub(super) async fn end_offsets(admin: &Admin, partitions: &BTreeSet<TopicPartit
     list(admin, partitions, OffsetSpec::Latest).await
 }
 
-/// Returns the new offsets of the input topics.
 pub(super) async fn new_offsets(
     session: &mut Session,
     admin: &Admin,
@@ -40,7 +39,7 @@ pub(super) async fn new_offsets(
         ResetTarget::Current | ResetTarget::ShiftBy(_) => {
             let by = if let ResetTarget::ShiftBy(by) = target { *by } else { 0 };
             let committed = fetch_committed(admin, application).await?;
-            // A consumer without a committed offset is at the end.
+            // Partitions without a committed offset default to the log end offset.
             let ends = end_offsets(admin, partitions).await?;
             let position = |(partition, end): (TopicPartition, i64)| {
                 let offset = committed.get(&partition).and_then(Option::as_ref).map_or(end, |offset| offset.offset);
@@ -80,7 +79,7 @@ async fn offsets_for_time(session: &mut Session, admin: &Admin, partitions: &BTr
     Ok(offsets)
 }
 
-/// Clamps offsets to the log's range. Kafka's tool reports this even for an offset at the end.
+/// Clamps offsets to the log's range. Kafka's tool also reports an offset equal to the log end.
 async fn clamp_to_log(
     session: &mut Session,
     admin: &Admin,
@@ -106,7 +105,7 @@ async fn clamp_to_log(
     Ok(offsets)
 }
 
-/// Prints a line of Kafka's tool. Unless the output is plain text, it goes to standard error.
+/// Prints a Kafka-compatible status line: to stdout for plain output, otherwise to stderr.
 fn print_line(session: &mut Session, text: &str) -> anyhow::Result<()> {
     if super::is_plain(session) {
         writeln!(session.out, "{text}")?;

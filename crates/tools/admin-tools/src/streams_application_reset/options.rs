@@ -42,15 +42,14 @@ pub(super) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The flags that choose the new offsets of the input topics.
 const RESET_TARGET_FLAGS: [&str; 7] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "from-file", "shift-by"];
 
 pub(super) struct Request {
     pub(super) application: String,
-    /// In the order in which they were given.
+    /// The input topics, in command-line order.
     pub(super) input_topics: Vec<String>,
     pub(super) intermediate_topics: Vec<String>,
-    /// An empty list means all.
+    /// The internal topics to delete. Empty means all.
     pub(super) internal_topics: Vec<String>,
     pub(super) force: bool,
     pub(super) dry_run: bool,

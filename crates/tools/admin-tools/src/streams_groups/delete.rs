@@ -1,5 +1,4 @@
-//! Runs `--delete`, which can also delete the topics that an application has created, and
-//! `--delete-offsets`.
+//! Runs `--delete`, optionally including internal topics, and `--delete-offsets`.
 //!
 //! Source: `StreamsGroupService.deleteGroups`, `retrieveInternalTopics`, `deleteOffsets`.
 
@@ -20,11 +19,11 @@ use super::offsets::{committed_in_inputs, input_topics, subtopologies};
 use crate::group_tools::internal_topics::is_internal_topic;
 use crate::group_tools::{Kind, delete_offsets, deletion, explain_error, group_ids};
 
-/// The topics that each group's application has created.
+/// Internal topic names, by group id.
 pub(super) type InternalTopics = BTreeMap<String, Vec<String>>;
 
-/// Returns the topics that an application has created according to its topology. A topic whose name
-/// does not have the expected form is reported and not deleted.
+/// Returns the internal topics in a group's topology. Topics that do not follow the Streams naming
+/// convention are reported and skipped.
 pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescription) -> anyhow::Result<Vec<String>> {
     let inputs = input_topics(group);
     let made = subtopologies(group).iter().flat_map(|part| part.repartition_source_topics.iter().chain(&part.state_changelog_topics));
@@ -46,7 +45,7 @@ pub(super) fn internal_topics(session: &mut Session, group: &StreamsGroupDescrip
     Ok(internal)
 }
 
-/// Deletes topics. Returns those that still exist, with the reasons.
+/// Deletes topics, and returns the failures.
 pub(super) async fn delete_topics(admin: &Admin, topics: &[String]) -> Vec<(String, ClientError)> {
     let outcomes = admin.delete_topics(topics).await.into_iter();
     outcomes.filter_map(|(topic, outcome)| Some((topic, outcome.err()?))).collect()
@@ -57,7 +56,7 @@ pub(super) async fn groups(session: &mut Session, options: &Options, admin: &Adm
     let mut topics = InternalTopics::new();
     if options.has("delete-all-internal-topics") {
         for (id, described) in admin.describe_streams_groups(&ids).await {
-            // Deleting such a group fails too, and reports the reason.
+            // Skip groups that cannot be described: the deletion will report the error.
             let Ok(group) = described else { continue };
             let of_group = internal_topics(session, &group)?;
             if !of_group.is_empty() {

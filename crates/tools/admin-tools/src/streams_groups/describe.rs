@@ -20,7 +20,7 @@ use crate::group_tools::{Kind, collect_descriptions, group_ids};
 enum View {
     Offsets,
     Members,
-    /// Kafka 4.4 inserted an assignor column. That would break scripts, so it is opt-in.
+    /// The state view. Kafka 4.4's assignor column is opt-in, because it would break scripts.
     State {
         with_assignor: bool,
     },

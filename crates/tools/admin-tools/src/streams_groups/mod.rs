@@ -1,8 +1,8 @@
 //! `kafka-streams-groups` lists, describes and deletes the groups of Kafka Streams applications,
 //! and resets and deletes their offsets.
 //!
-//! These groups use the protocol of KIP-1071. Applications with the classic protocol have consumer
-//! groups, for which there are `kafka-consumer-groups` and `kafka-streams-application-reset`.
+//! These groups use the protocol of KIP-1071. Applications with the classic protocol use consumer
+//! groups; see `kafka-consumer-groups` and `kafka-streams-application-reset`.
 //!
 //! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: failures go to standard error,
 //! groups that exist are shown even if others do not, and tables and JSON also show the offsets of

@@ -1,4 +1,4 @@
-//! Finds the partitions that a streams group reads, and its positions in them.
+//! Looks up a streams group's source partitions and offsets.
 //!
 //! Source: `StreamsGroupService.getOffsets`, `getCommittedOffsets`, `getInputTopicOffsets`.
 
@@ -12,12 +12,11 @@ use ottla_wire::internal::Collect;
 use super::rows::PartitionOffset;
 use crate::group_tools::target::{CommittedOffsets, fetch_committed};
 
-/// Returns a group's subtopologies, or none if it has no topology yet.
 pub(super) fn subtopologies(group: &StreamsGroupDescription) -> &[StreamsSubtopology] {
     group.topology.as_ref().and_then(|topology| topology.subtopologies.as_deref()).unwrap_or_default()
 }
 
-/// Returns the topics that a group reads but has not created itself.
+/// Returns a group's source topics, excluding internal topics.
 pub(super) fn input_topics(group: &StreamsGroupDescription) -> BTreeSet<&str> {
     subtopologies(group).iter().flat_map(|part| &part.source_topics).map(String::as_str).collect_set()
 }
@@ -26,7 +25,7 @@ fn source_topics(part: &StreamsSubtopology) -> impl Iterator<Item = &str> {
     part.source_topics.iter().map(String::as_str).chain(part.repartition_source_topics.iter().map(|topic| topic.name.as_str()))
 }
 
-/// Returns the offsets that a group has committed for the topics that it reads.
+/// Returns a group's committed offsets for all its source topics.
 pub(super) async fn committed_in_sources(admin: &Admin, group: &StreamsGroupDescription) -> anyhow::Result<CommittedOffsets> {
     let sources: BTreeSet<&str> = subtopologies(group).iter().flat_map(source_topics).collect_set();
     let mut committed = fetch_committed(admin, &group.group_id).await?;
@@ -59,8 +58,8 @@ pub(crate) fn member_partitions(group: &StreamsGroupDescription, member: &Stream
     partitions
 }
 
-/// Returns the group's positions in the partitions that its members read. `and_committed` adds
-/// partitions for which the group only has committed offsets.
+/// Returns the group's offsets for its assigned partitions. `and_committed` also includes
+/// unassigned partitions that have a committed offset.
 pub(super) async fn offsets(admin: &Admin, group: &StreamsGroupDescription, and_committed: bool) -> anyhow::Result<Vec<PartitionOffset>> {
     let committed = committed_in_sources(admin, group).await?;
     let mut partitions = assigned_partitions(group);

@@ -75,10 +75,8 @@ const ACTIONS: [(&str, Action); 5] = [
     ("delete-offsets", Action::DeleteOffsets),
 ];
 
-/// The flags that choose the new offsets of a reset.
 const RESET_TARGET_FLAGS: [&str; 8] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
 
-/// Checks the combination of flags and returns the action.
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     options.require_used_with("state", &["list", "describe"])?;
     for name in ["members", "offsets", "topology", "assignor", "verbose"] {
@@ -129,7 +127,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
         Usage::new(text)
     })?;
     if action == Action::ResetOffsets && !session.compat() {
-        // Kafka's tool notices these mistakes only after it has contacted the cluster.
+        // Validate early. Kafka's tool detects these errors only after connecting.
         if !RESET_TARGET_FLAGS.iter().any(|target| options.has(target)) {
             let names: Vec<String> = RESET_TARGET_FLAGS.iter().map(|name| format!("--{name}")).collect();
             return Err(Usage(format!("--reset-offsets needs one of {}", names.join(", "))));

@@ -1,6 +1,6 @@
-//! Runs `--reset-offsets`, which sets the position from which a streams group continues to read.
+//! Runs `--reset-offsets`, which changes a streams group's committed offsets.
 //!
-//! Invariant: without `--execute` the tool sends no request that changes anything. Source:
+//! Invariant: without `--execute` the tool sends only read-only requests. Source:
 //! `StreamsGroupService.resetOffsets`.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
             Ok(group) => Ok(group),
             Err(error) if error.is(ErrorCode::GroupIdNotFound) && session.compat() => Err(error),
             Err(error) if session.compat() => return Err(java_exception::wrap_rethrown(error)),
-            // The cluster knows nothing about this group, so there is nothing to reset.
+            // The group does not exist, so there is nothing to reset.
             Err(error) => {
                 exit = session.report(&explain_error(admin, Kind::Streams, &id, error).await);
                 continue;
@@ -71,7 +71,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
         }
         all_offsets.insert(id, offsets);
     }
-    // Deleted state cannot be restored by resetting the offsets again.
+    // A reset that deletes internal topics cannot be undone.
     let can_undo = execute && internal_topics.values().all(Vec::is_empty);
     if execute {
         check_all_or_none(options, exit, all_offsets.len())?;
@@ -91,7 +91,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     Ok(exit)
 }
 
-/// Asks the user before the offsets of all groups are reset, or before topics are deleted too.
+/// Prompts before resetting all groups or deleting internal topics.
 fn confirm(
     session: &mut Session,
     options: &Options,
@@ -119,8 +119,7 @@ async fn commit(admin: &Admin, group: &str, offsets: &NewOffsets) -> anyhow::Res
     java_exception::check_offsets_altered(admin.alter_group_offsets(group, &offsets).await)
 }
 
-/// Deletes the topics that the application has created. Reports failures, and returns whether there
-/// were none.
+/// Deletes the internal topics and reports failures. Returns true if all were deleted.
 async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &str, topics: &[String]) -> anyhow::Result<bool> {
     let failed = delete_topics(admin, topics).await;
     let Some((topic, error)) = failed.first() else { return Ok(true) };
@@ -138,8 +137,7 @@ async fn delete_topics_of_reset(session: &mut Session, admin: &Admin, group: &st
     Ok(false)
 }
 
-/// Calculates the new offsets of one group. `description` may be the error that the group does not
-/// exist.
+/// Computes a group's new offsets. `description` may be a group-not-found error.
 async fn compute_new_offsets(
     session: &mut Session,
     options: &Options,

@@ -13,7 +13,6 @@ use crate::group_tools::lag::{Lag, heading, lag_tone};
 use crate::group_tools::list::state_tone;
 use crate::group_tools::resets::NewOffsets;
 
-/// The position of a group in a partition.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PartitionOffset {
@@ -36,7 +35,7 @@ pub(super) struct GroupOffsets {
     pub(super) partitions: Vec<PartitionOffset>,
 }
 
-/// The partitions of each subtopology.
+/// A member's tasks, as partition numbers by subtopology.
 #[derive(Clone, Debug, Default, Serialize)]
 pub(super) struct Tasks {
     pub(super) active: BTreeMap<String, Vec<i32>>,
@@ -51,7 +50,7 @@ impl From<StreamsTasks> for Tasks {
 }
 
 impl Tasks {
-    /// Formats the tasks as `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: …`, with `prefix` before each word.
+    /// Formats the tasks as `ACTIVE: 0:[0,1]; 1:[0]; STANDBY: …`, with `prefix` before each label.
     fn text(&self, prefix: &str) -> String {
         let mut text = String::new();
         for (kind, tasks) in [("ACTIVE", &self.active), ("STANDBY", &self.standby), ("WARMUP", &self.warmup)] {
@@ -218,7 +217,7 @@ pub(super) fn members_plain(group: &Group, verbose: bool) -> String {
         if !verbose {
             return format!("{start} {} {end}\n", pad(&[(member, member_width)]));
         }
-        // Kafka's tool prints no blank before the member.
+        // Kafka's tool prints no space before the member column.
         let epochs = pad(&[(target_epoch, 25), (topology_epoch, 15)]);
         format!("{start} {epochs}{} {end}\n", pad(&[(member, member_width), (protocol, 15), (epoch, 15)]))
     };

@@ -1,6 +1,6 @@
 //! Runs `--create`, `--alter` and `--delete`, which change topics.
 //!
-//! Invariant: with `--dry-run` the tool sends no request that changes anything.
+//! Invariant: `--dry-run` never modifies the cluster.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -72,7 +72,7 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
     outcome.finish(session)
 }
 
-/// Records a change to a topic. `details` are the fields of its JSON object after the topic's name.
+/// Records a topic change for output. `details` holds additional JSON fields.
 pub(super) fn record_change(outcome: &mut Outcome, session: &mut Session, topic: &str, text: Option<&str>, details: &Value) -> io::Result<()> {
     let mut change = serde_json::Map::from_iter([("topic".to_owned(), topic.into())]);
     change.extend(details.as_object().cloned().unwrap_or_default());
@@ -128,7 +128,7 @@ async fn add_partitions(
     let mut new_partitions = BTreeMap::new();
     for name in names {
         let assignments = match &request.replica_assignment {
-            // The argument assigns all partitions, so skip the existing ones.
+            // `--replica-assignment` also lists the existing partitions, so skip those entries.
             Some(assignment) => {
                 let existing = admin.cluster().metadata().topic(name).map_or(0, |topic| topic.partitions.len());
                 Some(assignment.iter().skip(existing).cloned().collect())
@@ -145,7 +145,7 @@ async fn add_partitions(
         }
         let text = match request.dry_run {
             true => Some(format!("Topic {name} can have {total_count} partitions.")),
-            // Kafka's tool prints nothing here, so a pipe gets nothing either.
+            // Print nothing when piped, to match Kafka's tool.
             false => session.terminals.stdout.then(|| format!("Topic {name} now has {total_count} partitions.")),
         };
         record_change(

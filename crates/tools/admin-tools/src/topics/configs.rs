@@ -20,7 +20,6 @@ pub(super) fn changes(request: &Request) -> Vec<AlterConfigOp> {
     set.chain(delete).map(|(name, type_, value)| AlterConfigOp { name: name.clone(), type_, value }).collect()
 }
 
-/// Changes the configs of topics, and prints the new value of each.
 pub(super) async fn alter(
     session: &mut Session,
     request: &Request,

@@ -37,7 +37,6 @@ pub(super) struct TopicDescription {
     pub(super) min_insync_replicas: usize,
     #[serde(skip)]
     pub(super) stats: Option<TopicStats>,
-    /// Sorted by number.
     pub(super) partitions: Vec<PartitionDescription>,
 }
 
@@ -51,7 +50,7 @@ pub(super) struct PartitionDescription {
     /// Set while the partition is being reassigned.
     #[serde(flatten)]
     pub(super) reassignment: Option<Reassignment>,
-    /// `None` if the brokers are too old to return it.
+    /// The eligible leader replicas, or `None` if the brokers do not support ELR.
     pub(super) elr: Option<Vec<i32>>,
     pub(super) last_known_elr: Option<Vec<i32>>,
 }
@@ -151,7 +150,7 @@ pub(super) fn format_plain(topics: &[TopicDescription], filters: &Filters) -> St
     lines
 }
 
-/// Returns the state of a partition in a few words.
+/// Returns a short status label for a partition.
 fn state(partition: &PartitionDescription, min_insync_replicas: usize) -> TableCell {
     if partition.leader.is_none() {
         TableCell::with_tone("no leader", Tone::Bad)
@@ -230,7 +229,7 @@ pub(super) fn table(topics: &[TopicDescription], width: Option<usize>, color: bo
     drawn
 }
 
-/// Returns a table of `--list`, with this title above the names.
+/// Returns the `--list` table, with `title` as the name column's header.
 pub(super) fn list_table(title: &'static str, topics: &[TopicListing]) -> Table {
     let mut table = Table::new([text(title).cut(Elide::Middle), number("PARTITIONS").or("PARTS"), number("REPLICAS").or("REPL")]);
     for topic in topics {

@@ -35,7 +35,7 @@ pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admi
     }
 }
 
-/// Returns advice such as `did you mean 'retention.ms'?` for a config that topics do not have.
+/// Suggests a similar name for an unknown topic config.
 pub(super) fn similar_config(name: &str) -> Option<String> {
     if TOPIC_CONFIGS.contains(&name) {
         return None;

@@ -41,7 +41,7 @@ pub(crate) use options::kafkas_uuid_error;
 pub const TOOL: Tool = Tool { name: "kafka-topics", parser: Parser::Jopt, command: options::command, run };
 
 const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
-/// How long `--describe` waits for the reassignments, which only a working controller can list.
+/// The timeout for listing reassignments in `--describe`, in case no controller is available.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
@@ -59,7 +59,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             Err(error) if ottla_cli::exit::is_broken_pipe(&error) => Err(error),
             Err(error) => {
                 writeln!(session.out, "Error while executing topic command : {}", ottla_cli::exit::one_line(&error))?;
-                // This replaces Kafka's stack trace.
+                // Print a readable error where Kafka's tool prints a stack trace.
                 Ok(session.report(&error))
             }
         };
@@ -84,7 +84,6 @@ fn execute(session: &mut Session, action: Action, request: &Request, config: Cli
     })
 }
 
-/// Returns all topics of the cluster, sorted by name.
 async fn candidates(session: &Session, admin: &Admin) -> Result<Vec<Candidate>, ClientError> {
     let listings = session.with_progress("Listing topics", admin.list_topics()).await?;
     Ok(listings.into_iter().map(|listing| Candidate { name: listing.name, internal: listing.is_internal }).collect())
@@ -100,7 +99,7 @@ async fn select_topics(session: &Session, request: &Request, admin: &Admin) -> a
     Ok((all, selection))
 }
 
-/// Returns all results, or the first error in the order of the items' names.
+/// Returns all results, or the first error in key order.
 fn first_error<K, T>(results: Results<K, T>) -> Result<BTreeMap<K, T>, ClientError>
 where
     K: Ord,

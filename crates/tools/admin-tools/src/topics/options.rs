@@ -17,7 +17,6 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::units;
 
-/// The configs that can be set on a topic.
 pub(crate) const TOPIC_CONFIGS: &[&str] = &[
     "cleanup.policy",
     "compression.gzip.level",
@@ -144,7 +143,6 @@ const ACTIONS: [(&str, Action); 5] = [
 
 const FILTERS: [&str; 4] = ["under-replicated-partitions", "under-min-isr-partitions", "at-min-isr-partitions", "unavailable-partitions"];
 
-/// Checks the combination of flags and returns the action.
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     let mut actions = ACTIONS.iter().filter(|(name, _)| options.has(name));
     let (Some(&(_, action)), None) = (actions.next(), actions.next()) else {
@@ -153,7 +151,7 @@ pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<A
     if options.has("delete-config") && !session.compat() && action != Action::Alter {
         session.warn("--delete-config has no effect without --alter");
     } else if options.has("delete-config") && session.compat() {
-        // Kafka's tool prints the notice without its own name.
+        // Kafka's tool prints this notice without a program name prefix.
         let _ = writeln!(
             session.err,
             "delete-config option is no longer supported and deprecated since version 4.0. The config will be fully removed in future releases."
@@ -213,10 +211,8 @@ pub(super) struct Request {
     pub(super) topic_id: Option<Uuid>,
     pub(super) partitions: Option<i32>,
     pub(super) replication_factor: Option<i16>,
-    /// The replicas of each partition.
     pub(super) replica_assignment: Option<Vec<Vec<i32>>>,
     pub(super) configs: BTreeMap<String, String>,
-    /// The configs that `--alter` removes.
     pub(super) deleted_configs: Vec<String>,
     pub(super) exclude_internal: bool,
     pub(super) if_exists: bool,
@@ -228,7 +224,7 @@ pub(super) struct Request {
     pub(super) filters: Filters,
 }
 
-/// The partitions that `--describe` shows. If no filter is set, it shows all.
+/// The partition filters for `--describe`.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Filters {
     pub(super) under_replicated: bool,
@@ -353,9 +349,8 @@ fn parse_replica_assignment(text: &str) -> Result<Vec<Vec<i32>>, Failure> {
     Ok(partitions)
 }
 
-/// Parses `key=value` and removes the blanks around both. If a key is repeated, its last value
-/// wins. Values may have units (`7d`), except with `kafkas_words`: then the configs are checked
-/// here, as in Kafka's tool, before any request is sent.
+/// Parses and trims `key=value` pairs; the last duplicate wins. Values may have units (`7d`). With
+/// `kafkas_words`, units are not allowed and configs are validated locally, as in Kafka's tool.
 fn parse_configs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, String>, Failure> {
     let mut configs = parse_pairs(texts, kafkas_words)?;
     if kafkas_words {
@@ -368,7 +363,7 @@ fn parse_configs(texts: &[&str], kafkas_words: bool) -> Result<BTreeMap<String, 
     Ok(configs)
 }
 
-/// Returns an error for configs that no topic can have. Source: `LogConfig.validate`.
+/// Validates topic configs locally. Source: `LogConfig.validate`.
 fn check_as_kafka(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     if let Some(unknown) = configs.keys().find(|name| config::topic().get(name).is_none()) {
         return Err(ConfigError::InvalidConfiguration(format!("Unknown topic config name: {unknown}")));

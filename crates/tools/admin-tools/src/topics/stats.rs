@@ -1,7 +1,7 @@
 //! The offsets, sizes, last writes and consumer groups that `--describe` adds on a terminal.
 //!
-//! Invariant: they are best effort. Whatever is denied or late is shown as unknown, and a total is
-//! shown only if it covers every partition.
+//! Invariant: statistics are best effort. Values that are unauthorized or time out are shown as
+//! unknown, and a total is shown only if it covers every partition.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +42,7 @@ pub(super) struct PartitionStats {
 
 pub(super) async fn fetch(admin: &Admin, topics: &[TopicDescription]) -> BTreeMap<String, TopicStats> {
     let admin = &Admin::new(admin.cluster().until(Instant::now() + TIMEOUT));
-    // The client would retry a partition without a leader until the deadline.
+    // Skip leaderless partitions, which the client would retry until the deadline.
     let mut online = Vec::new();
     for topic in topics {
         online.extend(topic.partitions.iter().filter_map(|it| Some((TopicPartition::new(&topic.name, it.partition), it.leader?))));
@@ -88,7 +88,7 @@ fn format_age(ms: i64) -> String {
 }
 
 impl PartitionStats {
-    /// Returns an upper bound, because compaction and transaction markers leave gaps in the offsets.
+    /// Returns an upper bound on the record count: compaction and transaction markers leave gaps.
     fn records(&self) -> Option<u64> {
         u64::try_from(self.end_offset?.checked_sub(self.first_offset?)?).ok()
     }

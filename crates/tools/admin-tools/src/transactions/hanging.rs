@@ -16,7 +16,6 @@ use serde_json::json;
 use super::report::{self, Column, number, text, time};
 use super::{to_user_error, kafkas_message, producers, producers_message};
 
-/// The largest number of partitions or topics in one request.
 const MAX_ITEMS_PER_REQUEST: usize = 500;
 
 /// The partitions and minimum age for a search for hanging transactions.
@@ -25,8 +24,7 @@ pub(super) struct Search {
     pub(super) partition: Option<i32>,
     /// Searches only the replicas on this broker.
     pub(super) broker: Option<i32>,
-    /// Younger transactions are ignored, because their producers or coordinators may still end
-    /// them.
+    /// The minimum transaction age. Newer transactions may still complete normally.
     pub(super) older_than_ms: i64,
 }
 
@@ -93,7 +91,7 @@ async fn partitions(session: &Session, admin: &Admin, search: &Search) -> anyhow
     Ok(partitions)
 }
 
-/// Returns the transactions that have been open for so long that they may hang.
+/// Returns the open transactions that are old enough to be possibly hanging.
 async fn candidates(session: &Session, admin: &Admin, search: &Search, partitions: &[TopicPartition]) -> anyhow::Result<Vec<OpenTxn>> {
     let mut candidates = Vec::new();
     for batch in partitions.chunks(MAX_ITEMS_PER_REQUEST) {
@@ -116,7 +114,7 @@ async fn candidates(session: &Session, admin: &Admin, search: &Search, partition
     Ok(candidates)
 }
 
-/// Removes the transactions that a coordinator still knows, because it will end them.
+/// Filters out transactions that a coordinator still tracks and will therefore complete.
 pub async fn retain_hanging(session: &Session, admin: &Admin, candidates: Vec<OpenTxn>) -> anyhow::Result<Vec<OpenTxn>> {
     let producer_ids: BTreeSet<i64> = candidates.iter().map(|(_, state)| state.producer_id).collect_set();
     let filter = ListTransactionsFilter { producer_ids: producer_ids.iter().copied().collect(), ..Default::default() };
@@ -143,8 +141,8 @@ pub async fn retain_hanging(session: &Session, admin: &Admin, candidates: Vec<Op
             }
         }
     }
-    // For an open transaction, the coordinator returns its partitions, and for one that is ending,
-    // those that still wait for the marker.
+    // The coordinator lists all partitions of an ongoing transaction, but for a completing
+    // transaction only the partitions that still need a marker.
     let is_live = |(partition, state): &OpenTxn| {
         let description = ids.get(&state.producer_id).and_then(|id| described.get(id));
         description.is_some_and(|description| description.topic_partitions.contains(partition))

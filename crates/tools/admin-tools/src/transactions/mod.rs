@@ -1,6 +1,6 @@
-//! `kafka-transactions` shows transactions, and ends those that hang.
+//! `kafka-transactions` lists and describes transactions, and aborts hanging transactions.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: options may stand before or after
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: options may appear before or after
 //! the command, ending the transaction of an unknown transactional id does not create that id, and
 //! `find-hanging` can search the whole cluster. Commands that change something ask on a terminal
 //! and have `--dry-run`. Source: `org.apache.kafka.tools.TransactionsCommand`; KIP-664.
@@ -53,7 +53,6 @@ const COMMANDS: Commands = Commands {
 /// An ottla-only alias of `forceTerminateTransaction`, in the style of the other commands.
 const FORCE_TERMINATE: &str = "force-terminate";
 
-/// Returns the options that a command requires.
 fn required_flags(command: &str) -> &'static [&'static str] {
     match command {
         "describe" | "forceTerminateTransaction" | FORCE_TERMINATE => &["transactional-id"],
@@ -139,13 +138,11 @@ fn client_creation_error(error: &anyhow::Error) -> anyhow::Error {
 
 const DEBUG_HINT: &str = "Enable debug logging for additional detail.";
 
-/// Identifies a transaction to abort.
 enum Transaction {
     StartOffset(i64),
     Producer { id: i64, epoch: i16, coordinator_epoch: i32 },
 }
 
-/// The parsed subcommand with its arguments.
 enum Action {
     List(ListTransactionsFilter),
     Describe(String),
@@ -217,14 +214,12 @@ impl Transaction {
         let missing = |name: &str| Failure::new(format!("Missing required argument --{name}"));
         let epoch = parse_number(options, "producer-epoch")?.ok_or_else(|| missing("producer-epoch"))?;
         let coordinator_epoch: i32 = parse_number(options, "coordinator-epoch")?.ok_or_else(|| missing("coordinator-epoch"))?;
-        // If a producer hangs in its first transaction, its coordinator epoch is -1. The request
-        // then contains 0, because no coordinator has a lower epoch.
+        // A producer's first transaction has coordinator epoch -1. Send 0, the lowest valid epoch.
         Ok(Transaction::Producer { id, epoch, coordinator_epoch: coordinator_epoch.max(0) })
     }
 }
 
-/// Returns the error of a failed call: what the tool tried to do, and why it failed. `kafkas` is
-/// the message of Kafka's client.
+/// Builds the error for the failed operation `what`. `kafkas` is the Java client's message.
 fn to_user_error(session: &Session, what: impl Display, error: ClientError, kafkas: impl Into<String>) -> anyhow::Error {
     if !session.compat() {
         return anyhow::Error::new(error).context(what.to_string());
@@ -232,7 +227,7 @@ fn to_user_error(session: &Session, what: impl Display, error: ClientError, kafk
     Failure::new(format!("{what}: {}. {DEBUG_HINT}", kafkas.into())).caused_by(&error).into()
 }
 
-/// Returns the error's message as Kafka's client passes it through.
+/// Returns the error message that Kafka's Java client would report.
 fn kafkas_message(error: &ClientError) -> String {
     match error {
         ClientError::Api(error) => error.message().to_owned(),
@@ -284,7 +279,6 @@ const DESCRIBE_COLUMNS: [Column; 9] = [
     text("TopicPartitions", "partitions", "PARTITIONS"),
 ];
 
-/// Returns the state of a transactional id from its coordinator.
 async fn fetch_transaction(session: &Session, admin: &Admin, id: &str) -> anyhow::Result<TransactionDescription> {
     let ids = [id.to_owned()];
     let mut results = session.with_progress("Asking the coordinator", admin.describe_transactions(&ids)).await;
@@ -449,7 +443,7 @@ async fn abort(
 async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin, id: &str) -> anyhow::Result<Exit> {
     let what = format!("the transaction of '{id}'");
     if !session.compat() {
-        // For an unknown id, the request below would make the broker create it.
+        // Check that the transactional id exists, because the next request would create it.
         let found = fetch_transaction(session, admin, id).await?;
         if options.has("dry-run") {
             return print_dry_run(session, &format!("{what}, which is {},", found.state.name()), "ended");
@@ -474,12 +468,11 @@ async fn force_terminate(session: &mut Session, options: &Options, admin: &Admin
     print_done(session, &what, "ended")
 }
 
-/// Prints what a dry run would have changed.
 fn print_dry_run(session: &mut Session, what: &str, change: &str) -> anyhow::Result<Exit> {
     print_change(session, what, change, true)
 }
 
-/// Prints what was changed. Kafka's tool prints nothing, so a pipe gets nothing either.
+/// Prints a confirmation of the change. Piped output stays empty, as with Kafka's tool.
 fn print_done(session: &mut Session, what: &str, change: &str) -> anyhow::Result<Exit> {
     print_change(session, what, change, false)
 }

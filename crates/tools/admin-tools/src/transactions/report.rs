@@ -7,11 +7,11 @@ use ottla_cli::session::Session;
 use ottla_cli::time;
 use serde_json::{Map, Value};
 
-/// A column of a result in all formats.
+/// A result column's definition for plain, table and JSON output.
 pub(super) struct Column {
-    /// Kafka's heading.
+    /// The column header in Kafka's output.
     kafkas: &'static str,
-    /// Its name in JSON.
+    /// The JSON key.
     key: &'static str,
     /// The column of the table on a terminal.
     drawn: output::Column,
@@ -29,7 +29,7 @@ pub(super) const fn number(kafkas: &'static str, key: &'static str, heading: &'s
     Column { drawn: output::number(heading), ..text(kafkas, key, heading) }
 }
 
-/// Returns a column for a time in milliseconds since 1970.
+/// Creates an epoch-millisecond timestamp column.
 pub(super) const fn time(kafkas: &'static str, key: &'static str, heading: &'static str) -> Column {
     Column { is_time: true, ..text(kafkas, key, heading) }
 }
@@ -56,7 +56,6 @@ fn plain(value: &Value, absent: &str) -> String {
     }
 }
 
-/// Prints rows, each with a value for every column.
 pub(super) fn print(session: &mut Session, columns: &[Column], rows: Vec<Vec<Value>>) -> anyhow::Result<()> {
     match session.format() {
         Format::Plain => {

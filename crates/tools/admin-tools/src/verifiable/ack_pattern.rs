@@ -24,7 +24,7 @@ pub(super) struct AckPattern {
 
 #[derive(Default)]
 struct PendingAck {
-    /// A renewed record is delivered again, and then takes the pattern's next type.
+    /// The renewal count. Each renewal redelivers the record and advances it in the pattern.
     renewals: usize,
     unanswered: VecDeque<&'static str>,
 }
@@ -42,7 +42,7 @@ impl AckPattern {
         Ok(AckPattern { types, open: Mutex::default() })
     }
 
-    /// Returns the type for a record that was just delivered.
+    /// Returns the acknowledge type for a newly delivered record.
     pub(super) fn choose(&self, partition: i32, offset: i64) -> AcknowledgeType {
         let mut open = self.open.lock();
         let record = open.entry((partition, offset)).or_default();

@@ -23,9 +23,8 @@ use super::events::{Events, Emitter};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
 
-/// The default time limit for leaving the group, which is the same as in Kafka's consumer.
+/// The default close timeout, as in Kafka's consumer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one poll waits before the next one begins.
 const POLL_TIMEOUT: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
@@ -77,7 +76,7 @@ impl Request {
             return Err(Usage(format!("--group-protocol takes classic or consumer, not '{protocol}'")).into());
         }
         let strategy = options.value("assignment-strategy")?.unwrap_or("org.apache.kafka.clients.consumer.RangeAssignor");
-        // As in Kafka's tool, these settings override the file even if their flags are missing.
+        // As in Kafka's tool, even the defaults of these flags override the config file.
         let mut settings = vec![
             ("group.id", options.value("group-id")?.unwrap_or_default().to_owned()),
             ("group.protocol", protocol.to_ascii_lowercase()),
@@ -129,7 +128,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let emitter = events.emitter().clone();
     emitter.emit("startup_complete", json!({}));
     let Some(consumer) = consumer else {
-        // Kafka's consumer would continue to try, so the tool waits for a signal.
+        // Kafka's consumer would retry forever, so wait for a signal instead of exiting.
         let exit = signals.next().await;
         emitter.emit("shutdown_requested", json!({}));
         emitter.emit("shutdown_complete", json!({}));
@@ -139,7 +138,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     let listening = emitter.clone();
     consumer.set_rebalance_listener(Box::new(move |event| match event {
         RebalanceEvent::Assigned(partitions) => listening.emit("partitions_assigned", partitions_json(partitions)),
-        // Listeners without a separate method for lost partitions get them as revoked ones.
+        // Report lost partitions as revoked, like Java's default `onPartitionsLost`.
         RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.emit("partitions_revoked", partitions_json(partitions)),
     }));
     let outcome = read(request, &consumer, &events, &mut signals).await;
@@ -179,7 +178,7 @@ fn partitions_json(partitions: &[TopicPartition]) -> Value {
     json!({"partitions": partitions.iter().map(|partition| partition_json(partition, [])).collect::<Vec<_>>()})
 }
 
-/// Returns a partition as JSON, with more fields after it.
+/// Returns a partition as a JSON object, with the extra fields in `more`.
 fn partition_json<const N: usize>(partition: &TopicPartition, more: [(&str, i64); N]) -> Value {
     let mut place = json!({"topic": partition.topic, "partition": partition.partition});
     for (name, number) in more {
@@ -206,10 +205,10 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
         let wanted = left;
         let offsets = emit_records(emitter, &records, request.verbose, &mut left);
         if !request.commits {
-            // Auto-commit uses the positions, so they must not be past what was printed.
+            // Seek back to unprinted records, so that auto-commit covers only printed records.
             let printed = if events.is_broken() { 0 } else { wanted - left };
             for run in records[printed..].chunk_by(same_partition).rev() {
-                // This fails only for a partition that is lost, which is not committed either.
+                // Seek fails only for lost partitions, whose offsets are not committed.
                 let _ = consumer.seek(&TopicPartition::new(&*run[0].topic, run[0].partition), run[0].offset);
             }
         } else if !events.is_broken() {
@@ -233,7 +232,7 @@ fn same_partition(one: &ConsumerRecord, other: &ConsumerRecord) -> bool {
     one.partition == other.partition && one.topic == other.topic
 }
 
-/// Prints events for at most `left` records. Returns the offsets after them.
+/// Prints events for at most `left` records, and returns the offsets to commit.
 fn emit_records(
     emitter: &Emitter,
     records: &[ConsumerRecord],

@@ -1,8 +1,8 @@
 //! `kafka-transactional-message-copier` copies keys and values to the same partition of another
 //! topic, and commits its offsets in the same transactions. Source: `TransactionalMessageCopier`.
 //!
-//! Differs: it copies bytes where Kafka's tool decodes text, never passes `--max-messages`, and
-//! also ends on an input with gaps in its offsets. It gives up if transactions keep failing.
+//! Differs: it copies bytes where Kafka's tool decodes text, never exceeds `--max-messages`, and
+//! also terminates on an input with gaps in its offsets. It gives up if transactions keep failing.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -29,7 +29,7 @@ use serde_json::json;
 pub const TOOL: Tool = Tool { name: "kafka-transactional-message-copier", parser: Parser::Argparse4j, command, run };
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(200);
-/// A broker restart fails a few transactions in a row; a missing permission fails all of them.
+/// High enough to survive a broker restart, while still giving up on permanent errors.
 const MAX_FAILURES_IN_A_ROW: u32 = 20;
 
 fn command() -> Command {
@@ -85,7 +85,7 @@ impl Request {
         let producer = connect::client_builder(session, options, ClientKind::Producer, ["command-config"])?
             .flag("transactional.id", &transactional_id)
             .flag("transaction.timeout.ms", timeout_ms.to_string())
-            // With small batches, a transaction has several requests in flight.
+            // Use small batches so that each transaction has several requests in flight.
             .flag("batch.size", "512");
         let consumer = connect::client_builder(session, options, ClientKind::Consumer, ["command-config"])?
             .flag("group.id", &group)
@@ -146,7 +146,7 @@ struct Copier<'a> {
     request: &'a Request,
     producer: Producer,
     consumer: Consumer,
-    /// The whole assignment after each rebalance.
+    /// Receives the full assignment after each rebalance.
     rebalances: Receiver<Vec<TopicPartition>>,
     /// The end offset of each partition when it was assigned, or `None` before the first rebalance.
     ends: Option<BTreeMap<TopicPartition, i64>>,
@@ -162,11 +162,11 @@ impl<'a> Copier<'a> {
         let producer =
             connect::connect_or_defer::<Producer>(session, &request.producer, Some(connect::call_timeout(&request.producer))).await?;
         if !session.compat() {
-            // The consumer would auto-create a misspelt topic, and an empty copy would succeed.
+            // Check that the topic exists. Otherwise a typo would auto-create it and copy nothing.
             let topic = &request.input.topic;
             producer.cluster().topic(topic, AutoCreate::Never).await.with_context(|| format!("cannot read --input-topic {topic}"))?;
         }
-        // This ends the transaction of an earlier copier, whose offsets are unknown until then.
+        // Complete any previous copier's transaction first, so that its offsets are stable.
         producer.init_transactions().await?;
         let (assigned, rebalances) = mpsc::channel();
         let mut copier = Copier {

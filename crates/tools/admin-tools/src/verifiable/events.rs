@@ -1,7 +1,7 @@
 //! Writes events to standard output, in the order in which they are reported.
 //!
-//! Invariant: an event is written when [`Emitter::emit`] returns. So a slow reader blocks the
-//! client, as in Kafka's tools, and a killed tool has printed all that it has confirmed.
+//! Invariant: [`Emitter::emit`] writes synchronously. A slow reader therefore blocks the client, as
+//! in Kafka's tools, and killing the tool loses no emitted event.
 
 use std::io::{self, Write};
 use std::sync::{Arc, MutexGuard, OnceLock};
@@ -12,10 +12,10 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;
 use serde_json::{Map, Value, json};
 
-/// Holds standard output while a client runs.
+/// Owns standard output while the client is running.
 pub(super) struct Events(Emitter);
 
-/// Reports events from any task.
+/// A handle for emitting events from any task.
 #[derive(Clone)]
 pub(super) struct Emitter(Arc<Output>);
 

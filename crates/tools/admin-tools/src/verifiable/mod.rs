@@ -1,6 +1,6 @@
 //! `kafka-verifiable-producer`, `kafka-verifiable-consumer` and `kafka-verifiable-share-consumer`
 //! print everything that a client does as events, so that a test can check it.
-//! `kafka-transactional-message-copier` serves the same tests.
+//! `kafka-transactional-message-copier` is used by the same system tests.
 //!
 //! Invariant: standard output contains only events. Each is one line of JSON, and is written as
 //! soon as it happens. Source: `VerifiableProducer`, `VerifiableConsumer`,
@@ -27,7 +27,7 @@ pub use copier::TOOL as COPIER;
 pub use producer::TOOL as PRODUCER;
 pub use share_consumer::TOOL as SHARE_CONSUMER;
 
-/// Returns the error of Kafka's tools for the first of these flags that is missing.
+/// Fails with Kafka's error message if a required flag is missing.
 fn require(session: &Session, options: &Options, names: &[&str]) -> Result<(), Usage> {
     match names.iter().find(|name| !options.has(name)) {
         Some(missing) if session.compat() => Err(Usage(format!("argument --{missing} is required"))),
@@ -36,7 +36,7 @@ fn require(session: &Session, options: &Options, names: &[&str]) -> Result<(), U
     }
 }
 
-/// Returns an error if no address is known. Kafka's tools accept it only from the flag.
+/// Fails if no bootstrap server is configured. Kafka's tools require the command-line flag.
 fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     if session.compat() {
         require(session, options, &["bootstrap-server"])
@@ -47,7 +47,7 @@ fn require_servers(session: &Session, options: &Options) -> Result<(), Usage> {
     }
 }
 
-/// Rejects `--command-config` together with its deprecated name, and warns about the latter.
+/// Warns about the deprecated config flag, and rejects combining it with `--command-config`.
 fn check_deprecated_config(session: &mut Session, options: &Options, former: &str) -> anyhow::Result<()> {
     if options.has(former) && options.has("command-config") {
         return Err(Usage(format!("Options --{former} and --command-config are mutually exclusive.")).into());

@@ -26,7 +26,7 @@ use super::events::{Events, Emitter};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-producer", parser: Parser::Argparse4j, command, run };
 
-/// The time limit for delivering the last records, which is the same as in Kafka's tool.
+/// The timeout for flushing on close, as in Kafka's tool.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3600);
 
 fn command() -> Command {
@@ -47,7 +47,6 @@ fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The records to send.
 #[derive(Debug, PartialEq, Eq)]
 struct Request {
     topic: String,
@@ -75,7 +74,7 @@ impl Request {
     fn record(&self, number: u64) -> (Option<String>, String) {
         let key = self.repeating_keys.map(|keys| match u64::try_from(keys) {
             Ok(keys @ 1..) => (number % keys).to_string(),
-            // The keys never repeat in this case.
+            // If `--repeating-keys` is not positive, keys never repeat.
             _ => number.to_string(),
         });
         let value = self.value_prefix.map_or_else(|| number.to_string(), |prefix| format!("{prefix}.{number}"));
@@ -102,7 +101,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
             builder.flag("acks", acks.to_string())
         };
     }
-    // Without retries a test sees each failure. The file may set another value.
+    // Disable retries by default so that tests see every failure. The config file may override it.
     let config = builder.set(Source::Environment, "retries", "0").build().map_err(ConnectError::from)?;
     session.print_config_warnings(config.warnings());
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().context("cannot start the runtime")?;
@@ -158,7 +157,7 @@ async fn produce(session: &mut Session, request: &Request, config: &ClientConfig
 
 struct SendLoop<'a> {
     request: &'a Request,
-    /// `None` if no broker answers. Then each record fails separately, as in Kafka's tool.
+    /// `None` if no broker is reachable. Each send then reports an error, as in Kafka's tool.
     producer: Option<&'a Producer>,
     emitter: Emitter,
     sent: u64,
@@ -176,7 +175,7 @@ impl SendLoop<'_> {
         let last = u64::try_from(self.request.max_messages).unwrap_or(u64::MAX);
         while self.sent < last && !is_broken() {
             self.send_one(create_time).await;
-            // As in Kafka's tool, this adds the time since the start again for each record.
+            // As in Kafka's tool, each record advances the timestamp by the total elapsed time.
             create_time = create_time.map(|time| time + (self.clock.now_ms() - start_ms));
             match u32::try_from(self.request.throughput) {
                 // As in Kafka's tool, a throughput of 0 still sends two records. After that only a

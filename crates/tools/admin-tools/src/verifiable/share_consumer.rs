@@ -30,9 +30,8 @@ use super::events::{Events, Emitter};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
 
-/// The time limit for leaving the group, which is the same as in Kafka's consumer.
+/// The close timeout, as in Kafka's consumer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one poll waits before the next one begins.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn command() -> Command {
@@ -159,19 +158,19 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
             event["ackTypeCounts"] = json!(counts);
         }
         listening.emit("offsets_acknowledged", event);
-        // The count must change after the event is reported, because the last record ends the tool.
+        // Emit the event before counting it, because the tool exits at the limit.
         if outcome.is_ok() {
             counting.count.fetch_add(count, Ordering::Relaxed);
         }
         counting.changed.notify_one();
     })));
     let outcome = read(request, &consumer, &events, &acknowledged, &mut signals).await;
-    // Kafka has this event from 4.4 on.
+    // This event was added in Kafka 4.4.
     if matches!(outcome, Ok(Some(_))) && !session.compat() {
         emitter.emit("shutdown_requested", json!({}));
     }
     if !events.is_broken() && outcome.is_ok() {
-        // No further poll acknowledges the records that were printed last.
+        // Commit the last records explicitly, because no further poll will acknowledge them.
         consumer.commit_async();
     }
     tokio::select! {
@@ -193,7 +192,7 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     }
 }
 
-/// Consumes until enough acknowledgements, a closed stdout or a signal, whose exit code it returns.
+/// Consumes until the record limit, a closed stdout or a signal. Returns the signal's exit code.
 async fn read(
     request: &Request,
     consumer: &ShareConsumer,
@@ -216,7 +215,7 @@ async fn read(
             exit = signals.next() => return Ok(Some(exit)),
             () = std::future::ready(()), if request.limit_reached(acknowledged) || events.is_broken() => return Ok(None),
             records = consumer.poll(POLL_TIMEOUT) => records?,
-            // The acknowledgement that this poll sent may have been the last one needed.
+            // Recheck the record limit when an acknowledgement completes during the poll.
             () = acknowledged.changed.notified() => continue,
         };
         if records.is_empty() {

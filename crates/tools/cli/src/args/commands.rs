@@ -1,6 +1,6 @@
 //! Subcommands (argparse4j's subparsers), such as `describe` in `kafka-features describe`.
 //!
-//! Beyond Kafka: options may stand both before and after the command.
+//! Beyond Kafka: options may appear before or after the subcommand.
 
 use clap::Arg;
 use clap::builder::PossibleValuesParser;
@@ -11,12 +11,12 @@ use crate::exit::Usage;
 
 pub struct ToolCommand {
     pub name: &'static str,
-    /// The options that the command takes besides those of the whole tool.
+    /// The options specific to this subcommand.
     pub options: &'static [&'static str],
 }
 
 pub struct Commands {
-    /// The options of the whole tool. Kafka requires them before the command.
+    /// The global options. Kafka requires them before the subcommand.
     pub shared: &'static [&'static str],
     pub commands: &'static [ToolCommand],
 }
@@ -31,13 +31,12 @@ impl Commands {
         Arg::new("command").value_name("COMMAND").value_parser(PossibleValuesParser::new(self.names())).help("Command to run")
     }
 
-    /// Returns the name of the command that was typed. Returns an error if there is no command or
-    /// more than one, or if an option belongs to another command.
+    /// Returns the subcommand. Fails unless there is exactly one and all options apply to it.
     pub fn chosen(&self, options: &Options) -> Result<&'static str, Usage> {
         self.chosen_with_verb(options, &[])
     }
 
-    /// As [`Commands::chosen`], but one more word may follow each of the commands `with_verb`.
+    /// Like [`Commands::chosen`], but subcommands in `with_verb` accept a positional argument.
     pub fn chosen_with_verb(&self, options: &Options, with_verb: &[&str]) -> Result<&'static str, Usage> {
         let choices = || self.names().collect::<Vec<_>>().join(", ");
         let typed = match options.stray() {
@@ -84,7 +83,7 @@ impl Options {
         })
     }
 
-    /// Returns an error if the arguments name both brokers and controllers.
+    /// Rejects `--bootstrap-server` together with `--bootstrap-controller`.
     pub fn check_bootstrap_flags(&self) -> Result<(), Usage> {
         if !(self.has("bootstrap-server") && self.has("bootstrap-controller")) {
             return Ok(());

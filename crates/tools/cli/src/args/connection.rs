@@ -1,5 +1,5 @@
-//! The connection flags beyond Kafka's: `--connect-to`, and `-b localhost` and `--timeout 5s`, which
-//! are expanded so that tools read only Kafka's forms.
+//! ottla-only connection syntax: `--connect-to`, and shorthands such as `-b localhost` and
+//! `--timeout 5s`, which are expanded to Kafka's syntax before a tool reads them.
 
 use clap::{Arg, Command};
 use ottla_client::internal::{AddressMap, with_default_port};
@@ -17,12 +17,12 @@ pub(super) fn connect_to() -> Arg {
     )
 }
 
-/// Marks the definition of one of Kafka's tools as called through `ottla`, for parsing.
+/// Marks a Kafka tool as invoked through `ottla`, which affects how its arguments are parsed.
 pub fn called_through_ottla(command: Command) -> Command {
     command.bin_name(OTTLA)
 }
 
-/// Expands the values in `words`, which are `--name` and `--name=value`.
+/// Expands shorthand addresses and timeouts in `--name=value` arguments.
 pub(super) fn expand(command: &Command, words: &mut [String]) {
     // When invoked as `kafka-*`, an address without a port stays an error.
     let is_ottla = command.get_bin_name() == Some(OTTLA) || !command.get_name().starts_with("kafka-");
@@ -30,7 +30,7 @@ pub(super) fn expand(command: &Command, words: &mut [String]) {
     for word in words {
         let Some((flag, value)) = word.split_once('=') else { continue };
         *word = match flag {
-            // Here the flag takes broker ids.
+            // In tools that also have `--bootstrap-server`, `--broker-list` takes broker ids.
             "--broker-list" if has("bootstrap-server") => continue,
             "--bootstrap-server" | "--to-bootstrap-server" | "--broker-list" if is_ottla => format!("{flag}={}", with_default_port(value)),
             "--timeout" | "--timeout-ms" => match time::duration_ms(value) {

@@ -1,7 +1,7 @@
 //! Lists the flags added in later releases, so that they do not break existing abbreviations.
 //!
-//! Invariant: an abbreviation keeps its meaning, because it stands for the oldest flags that begin
-//! with it. `tests/released/abbreviations.txt` has those of the last release.
+//! Invariant: an abbreviation never changes meaning, because it resolves to the oldest matching
+//! flags. `tests/released/abbreviations.txt` lists the last release's abbreviations.
 
 use clap::{Arg, Command};
 

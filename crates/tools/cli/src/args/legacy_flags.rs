@@ -5,13 +5,12 @@ use clap::{Arg, Command};
 use super::{Arity, arity};
 use crate::exit::Usage;
 
-/// What a flag of an earlier release means today.
+/// How a flag has changed since an earlier Kafka release.
 #[derive(Clone, Copy)]
 enum FlagChange {
-    /// The flag has another name today, and takes the same values.
+    /// The flag was renamed, and takes the same values.
     Renamed(&'static str),
-    /// The flag no longer has any effect, for this reason. `had_value` says whether it took a
-    /// value.
+    /// The flag is now a no-op; `because` explains why. `had_value` is true if it took a value.
     NoEffect { had_value: bool, because: &'static str },
     /// The flag was removed. The text says what to type instead.
     Gone(&'static str),
@@ -43,7 +42,7 @@ const LEGACY_FLAGS: &[(&str, FlagChange)] = &[
     ("value-serializer", FlagChange::Gone("values are sent as typed; remove --value-serializer")),
 ];
 
-/// How the parser reads a former flag.
+/// How the parser handles a legacy flag.
 pub(super) enum Handling<'a> {
     /// The parser prints the notice and treats the flag as this argument.
     As(&'a Arg, String),
@@ -51,8 +50,8 @@ pub(super) enum Handling<'a> {
     Skipped(bool, String),
 }
 
-/// Looks up a flag that the command does not have. `attached` is the value after its `=`, `next` is
-/// the word that follows.
+/// Looks up an unknown flag among the legacy flags. `attached` is its `=` value, and `next` is the
+/// following argument.
 pub(super) fn read<'a>(command: &'a Command, name: &str, attached: Option<&str>, next: Option<&str>) -> Result<Option<Handling<'a>>, Usage> {
     let find = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
     if name == "zookeeper" && find("bootstrap-server").is_some() {

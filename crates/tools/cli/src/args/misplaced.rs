@@ -8,13 +8,12 @@ use ottla_wire::internal::SharedSort;
 
 use super::OtherTools;
 
-/// A hint names at most this many tools.
 const MAX_TOOLS_IN_HINT: usize = 3;
 
 /// Returns an error suffix, possibly empty, that names the tools with this or a similar option.
 pub(super) fn other_tools_hint(command: &Command, name: &str, other_tools: OtherTools) -> String {
     let mut others = other_tools(command.get_name());
-    // A user most likely confused two tools with similar names.
+    // Prefer tools with similar names, which are the most likely to be confused.
     let common_words = |other: &Command| other.get_name().split('-').filter(|word| command.get_name().contains(word)).count();
     others.shared_sort_by_key(|other| Reverse(common_words(other)));
     let Some(meant) = suggest::closest(name, others.iter().flat_map(shown_options)) else { return String::new() };

@@ -1,15 +1,14 @@
-//! Repairs words that were copied from a web page or a document, which often contains typographic
-//! dashes, blanks and quotes: `—-list`, `–list`, `“test”`. Text that may contain such characters on
-//! purpose, such as a record's key, is not changed.
+//! Normalizes typographic dashes, spaces and quotes in arguments pasted from web pages or
+//! documents: `—-list`, `–list`, `“test”`. Free-form text, such as a record key, is left unchanged.
 
 use clap::{Arg, Command};
 
-/// Returns whether this is a hyphen, or a character that replaces one in typeset text.
+/// Returns whether `letter` is an ASCII hyphen or a typographic dash.
 fn is_dash(letter: char) -> bool {
     matches!(letter, '-' | '\u{ad}' | '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{fe58}' | '\u{fe63}' | '\u{ff0d}')
 }
 
-/// Returns whether this is an invisible character, or a blank at which shells do not split words.
+/// Returns whether `letter` is invisible, or a Unicode space that shells do not split on.
 fn is_hidden_blank(letter: char) -> bool {
     matches!(letter, '\u{a0}' | '\u{2007}' | '\u{202f}' | '\u{200b}' | '\u{2060}' | '\u{feff}')
 }
@@ -22,8 +21,8 @@ pub(super) struct Value {
     pub(super) rest: Option<String>,
 }
 
-/// Returns the word with plain hyphens and blanks if it is a flag with typographic ones: `–topic=t`
-/// becomes `--topic=t`. Text after a hidden blank is returned separately.
+/// Normalizes a flag with typographic dashes or spaces: `–topic=t` becomes `--topic=t`. Text after
+/// an invisible or non-breaking space is returned separately.
 pub(super) fn normalize_flag(word: &str) -> Option<(String, Option<String>)> {
     let word = word.trim_matches(is_hidden_blank);
     let body = word.trim_start_matches(is_dash);
@@ -33,7 +32,7 @@ pub(super) fn normalize_flag(word: &str) -> Option<(String, Option<String>)> {
     let name_end = body.find(|letter: char| letter == '=' || is_hidden_blank(letter)).unwrap_or(body.len());
     let (name, after) = body.split_at(name_end);
     let name: String = name.chars().map(|letter| if is_dash(letter) { '-' } else { letter }).collect();
-    // One dash means the same as two.
+    // A single leading dash is equivalent to `--`.
     match after.chars().next() {
         Some('=') | None => Some((format!("--{name}{after}"), None)),
         Some(_) => Some((format!("--{name}"), Some(after.trim_start_matches(is_hidden_blank).to_owned()))),

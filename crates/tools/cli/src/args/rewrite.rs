@@ -11,7 +11,6 @@ use super::legacy_flags::{self, Handling};
 use super::{OtherTools, Arity, later, short_flags, misplaced, pasted, arity};
 use crate::exit::Usage;
 
-/// A command line rewritten for clap.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct RewrittenArgs {
     /// `--name` and `--name=value`, in the order in which they were given.
@@ -20,13 +19,12 @@ pub(super) struct RewrittenArgs {
     pub(super) stray: Vec<String>,
     /// The non-option arguments that follow a flag, each with that flag's index in `words`.
     pub(super) stray_after: Vec<(usize, String)>,
-    /// The number of `words` that were typed before the first of `stray`.
+    /// The number of flags before the first non-option argument.
     pub(super) before_stray: usize,
     /// Notices about reinterpreted flags, such as renamed ones.
     pub(super) notices: Vec<String>,
 }
 
-/// Returns all names of an argument.
 fn long_names(arg: &Arg) -> impl Iterator<Item = &str> {
     arg.get_long().into_iter().chain(arg.get_all_aliases().unwrap_or_default())
 }
@@ -44,7 +42,7 @@ fn find_by_prefix<'a>(command: &'a Command, name: &str, other_tools: OtherTools)
         return Ok(servers);
     }
     let mut candidates: Vec<&Arg> = command.get_arguments().filter(|arg| long_names(arg).any(|long| long.starts_with(name))).collect();
-    // A short command hides the underlying tool's flags that do not apply to its subcommand.
+    // `ottla` subcommands hide the underlying tool's flags that do not apply to them.
     if command.get_arguments().any(|arg| arg.get_short().is_some()) {
         candidates.retain(|arg| !arg.is_hide_set());
     }
@@ -64,7 +62,7 @@ fn find_by_prefix<'a>(command: &'a Command, name: &str, other_tools: OtherTools)
     }
 }
 
-/// Resolves an argument to its flag and attached value. Of combined short flags, returns the last.
+/// Resolves an argument to its flag and attached value. For combined short flags, returns the last.
 pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Option<String>)> {
     let mut word = word.to_owned();
     for _ in command.get_arguments() {
@@ -76,7 +74,7 @@ pub fn resolve_flag<'a>(command: &'a Command, word: &str) -> Option<(&'a Arg, Op
     Some((find_exact(command, name).or_else(|| find_by_prefix(command, name, |_| Vec::new()).ok())?, value))
 }
 
-/// Takes the word after a flag as its value. With `lenient`, a separate `=` may stand between them.
+/// Consumes the next argument as a flag's value. `lenient` also accepts `--flag = value`.
 fn next_value(args: &mut VecDeque<String>, lenient: bool) -> Option<String> {
     if lenient && args.len() > 1 {
         args.pop_front_if(|word| word == "=");

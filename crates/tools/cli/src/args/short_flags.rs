@@ -1,6 +1,6 @@
 //! Parses short flags, such as `-p 3`, `-p3` and `-fn 5`, in the commands that define some.
 //!
-//! Kafka's tools define none: there `-p` is short for whichever flag begins with that letter.
+//! Kafka's tools have no short flags: they treat `-p` as an abbreviation of a long flag.
 
 use clap::Command;
 
@@ -40,7 +40,7 @@ fn hint(command: &Command, letter: char, word: &str) -> String {
 pub(super) fn expand(command: &Command, word: &str) -> Result<Option<(String, Option<String>)>, Usage> {
     let Some(body) = word.strip_prefix('-').filter(|body| !body.starts_with('-')) else { return Ok(None) };
     let Some(letter) = body.chars().next() else { return Ok(None) };
-    // `-topic` means `--topic` here too.
+    // Single-dash long flags, such as `-topic`, are still accepted.
     let is_long = command.get_arguments().any(|arg| arg.get_long() == body.split('=').next() && arg.get_long().is_some());
     if is_long || command.get_arguments().all(|arg| arg.get_short().is_none()) {
         return Ok(None);

@@ -88,7 +88,7 @@ fn typographic_dashes_and_quotes_are_normalized() {
     assert_eq!(rewrite_line("--bootstrap‑server h:1 ––topic=t"), Ok("--bootstrap-server=h:1 --topic=t".into()));
     assert_eq!(rewrite_line("--topic\u{a0}t\u{a0}--list"), Ok("--topic=t --list".into()));
     assert_eq!(rewrite_line("--topic “t” --include ‘a|b’ --property “a=b”"), Ok("--topic=t --include=a|b --property=a=b".into()));
-    // Values that are the user's own text may contain any character.
+    // Free-form values are not normalized.
     assert_eq!(rewrite_line("--key “–k” --property a=\u{a0}"), Ok("--key=“–k” --property=a=\u{a0}".into()));
     assert_eq!(rewrite_line("--key==k --include==k"), Ok("--key==k --include==k".into()));
     assert!(rewrite(&sample_command(), &split_words("–list"), true).unwrap().words.is_empty());

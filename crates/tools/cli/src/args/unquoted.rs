@@ -1,13 +1,12 @@
 //! Finds a value that the shell has split because its quotes are missing, as in `--before-time -1d
 //! 12h` or `--delete --group night shift`.
 //!
-//! Kafka's tools ignore the second word. Here a command that deletes or moves something is
-//! rejected, because the first word alone would select something else.
+//! Kafka's tools ignore the extra word. ottla rejects commands that delete or move data, because
+//! the truncated value would select the wrong thing.
 
 use super::Options;
 use crate::exit::Usage;
 
-/// The flags that make a call delete or move something.
 const MUTATING_FLAGS: [&str; 11] = [
     "all",
     "alter",
@@ -22,12 +21,11 @@ const MUTATING_FLAGS: [&str; 11] = [
     "reset-offsets",
 ];
 
-/// The flags that say where and how to connect or print, and not what to change.
+/// Connection and output flags, whose values do not select what is changed.
 const NON_MUTATING_FLAGS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color", "command-config", "output", "timeout"];
 
 impl Options {
-    /// Returns an error if a stray word follows the value of a flag in a call that deletes or
-    /// moves.
+    /// In a mutating command, rejects an extra positional argument after a flag's value.
     pub fn reject_split_values(&self) -> Result<(), Usage> {
         let has = |flag: &str| !self.occurrences(&[flag]).is_empty();
         if !MUTATING_FLAGS.into_iter().any(has) || has("describe") {

@@ -1,10 +1,10 @@
 //! Makes every tool's initial connection, and retries while the cluster is starting.
 //!
 //! Scripts start a tool together with a broker and rely on it to wait, as Kafka's tools do. The
-//! client library fails immediately, because a program can decide whether to retry.
+//! client library fails immediately, leaving retries to its caller.
 //!
-//! Invariant: only this file connects a tool's clients. Completions and `ottla health` are the
-//! exceptions, because they must answer at once.
+//! Invariant: tools connect only through this module, except shell completions and `ottla health`,
+//! which must fail fast.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -25,8 +25,8 @@ use crate::session::{NOTICE_DELAY, Session};
 use crate::terminal::printable;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
-/// The first attempt may take this long even if the tool's limit is shorter. A consumer's limit is
-/// about records, and must not keep it from reaching a broker that runs.
+/// The minimum timeout of the first attempt, so that a consumer's short idle timeout cannot prevent
+/// it from connecting to a healthy broker.
 const FIRST_ATTEMPT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Extra time for the first attempt to fail with its own, more specific error.
 const GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -37,10 +37,10 @@ const GRACE_PERIOD: Duration = Duration::from_secs(1);
 pub trait Client: Sized + 'static {
     type Error: From<ClientError>;
 
-    /// Makes one attempt. The future is boxed, so that its code is compiled here and only once.
+    /// Makes one connection attempt. The future is boxed so that it is compiled only once.
     fn open(config: &ClientConfig) -> BoxedFuture<'_, Result<Self, Self::Error>>;
 
-    /// Returns the error of the connection, unless the attempt failed for another reason.
+    /// Returns the underlying connection error, if any.
     fn cause(error: &Self::Error) -> Option<&ClientError>;
 
     fn cluster_handle(&self) -> &Cluster;
@@ -110,12 +110,12 @@ impl Client for ShareConsumer {
     }
 }
 
-/// Returns how long one call of this client may take.
+/// Returns the client's API call timeout.
 pub fn call_timeout(config: &ClientConfig) -> Duration {
     config.millis(if config.kind() == ClientKind::Producer { "max.block.ms" } else { "default.api.timeout.ms" })
 }
 
-/// Connects a client. Waits for the cluster as long as one call may take.
+/// Connects a client, retrying for up to its API call timeout.
 pub async fn connect_with_retry<C: Client>(session: &Session, config: &ClientConfig) -> Result<C, C::Error> {
     connect_within(session, config, Some(call_timeout(config))).await
 }
@@ -124,7 +124,7 @@ pub async fn connect_with_retry<C: Client>(session: &Session, config: &ClientCon
 /// error of the last attempt.
 pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig, limit: Option<Duration>) -> Result<C, C::Error> {
     let config = &with_timeout(session, config);
-    // The upper bound keeps the deadline within the range of the clock.
+    // Cap the timeout so that the deadline cannot overflow.
     let limit = session.wait_limit().or(limit).map(|limit| limit.min(Duration::from_secs(u32::MAX.into())));
     let began = Instant::now();
     let first = async {
@@ -148,7 +148,7 @@ pub async fn connect_within<C: Client>(session: &Session, config: &ClientConfig,
         if !is_told && (session.terminals.stderr || began.elapsed() >= NOTICE_DELAY) {
             is_told = true;
             let how_long = limit.map_or_else(|| "until it answers".to_owned(), |limit| format!("for up to {} s", limit.as_secs_f64()));
-            // Standard error may be closed, which must not stop the work.
+            // Ignore write errors: stderr may be closed.
             let _ = writeln!(io::stderr(), "{}: {}; trying again {how_long}", session.program(), printable(&cause.to_string()));
         }
         let next = async {
@@ -185,7 +185,7 @@ fn run_credential_command(config: &ClientConfig, deadline: Option<Instant>) -> B
     })
 }
 
-/// Returns the configuration with the limit that `--timeout` sets for each call.
+/// Applies `--timeout` as the client's API call timeout.
 fn with_timeout(session: &Session, config: &ClientConfig) -> ClientConfig {
     match session.wait_limit() {
         Some(limit) => config.clone().with_wait_limit(limit),
@@ -193,16 +193,16 @@ fn with_timeout(session: &Session, config: &ClientConfig) -> ClientConfig {
     }
 }
 
-/// Returns whether a cluster that is still starting can be the reason for this error.
+/// Returns whether the error may just mean that the cluster is still starting.
 fn is_transient(session: &Session, error: &ClientError) -> bool {
     match error {
         _ if error.authentication().is_some() => false,
         // The user may have meant another cluster, so wait for localhost only with `--timeout`.
         _ if session.lacks_local_broker(error) && session.wait_limit().is_none() => false,
-        // Kafka's tools cannot even create a client without an address.
+        // Kafka's tools fail immediately if no bootstrap address resolves.
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
-            // A host name can have several addresses. A permanent error at one counts for all.
+            // A permanent error at any of a hostname's IP addresses applies to the whole hostname.
             let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_permanent(&it.error)).map(|it| &*it.server).collect_set();
             failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
         }

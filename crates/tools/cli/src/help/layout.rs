@@ -10,7 +10,7 @@ use crate::output::{Tone, paint, wrap_words};
 use crate::{examples, terminal};
 
 const SUMMARY_LINES: usize = 40;
-/// A longer name gets a line of its own, so that it does not squeeze all descriptions.
+/// The maximum width of the flag name column. Longer names get their own line.
 const NAME_COLUMNS: usize = 32;
 
 type Row = (String, String);
@@ -24,7 +24,6 @@ pub(super) struct Layout<'a> {
 }
 
 impl Layout<'_> {
-    /// Returns the text of `--help`.
     pub(super) fn full(&self) -> String {
         let page = self.page;
         let flags = self.command.clone().help_template("{all-args}").term_width(self.width).render_long_help();
@@ -45,7 +44,6 @@ impl Layout<'_> {
         ])
     }
 
-    /// Returns the text of `-h`.
     pub(super) fn summary(&self) -> String {
         let visible = || self.command.get_arguments().filter(|arg| !arg.is_hide_set() && !arg.is_positional());
         let named = |name: &&str| visible().find(|arg| arg.get_long() == Some(*name));
@@ -65,7 +63,7 @@ impl Layout<'_> {
         let page = self.page;
         let operands = self.command.get_positionals().filter(|arg| !arg.is_hide_set() && page.commands.is_empty());
         let has_letters = flags.iter().any(|arg| arg.get_short().is_some());
-        // A short command follows each of its examples with the equivalent Kafka command.
+        // `ottla` subcommands show the equivalent Kafka command after each example.
         let is_short = self.command.get_name().starts_with("ottla ");
         join_sections(&[
             self.prose(&page.about),
@@ -120,7 +118,7 @@ fn join_sections(sections: &[String]) -> String {
     sections.iter().map(|section| section.trim_end()).filter(|section| !section.is_empty()).collect::<Vec<_>>().join("\n\n")
 }
 
-/// Returns an argument as users type it, and the first sentence of its help.
+/// Returns a flag's usage syntax and the first sentence of its help.
 fn row(arg: &Arg, has_letters: bool) -> Row {
     let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
     let mut help = help.split(". ").next().unwrap_or_default().to_owned();
@@ -129,7 +127,7 @@ fn row(arg: &Arg, has_letters: bool) -> Row {
         help = format!("{help} ({})", choices.join(", "));
     }
     let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
-    // Nearly every command has this flag, whose full form would widen the column.
+    // Shorten this common placeholder to keep the column narrow.
     let value = if value == "HOST:PORT,..." { "HOST:PORT" } else { value };
     let Some(long) = arg.get_long() else { return (value.to_owned(), help) };
     let letter = arg.get_short().map_or_else(|| if has_letters { "    " } else { "" }.to_owned(), |letter| format!("-{letter}, "));

@@ -11,9 +11,9 @@ const PAGES: &str = include_str!("pages.txt");
 #[derive(Default)]
 pub struct Page {
     pub about: String,
-    /// Each way to call the command, starting with its name.
+    /// The usage lines, each starting with the command name.
     pub usages: Vec<String>,
-    /// Paragraphs. A line that is indented is code, and any other line needs wrapping.
+    /// The description paragraphs. Indented lines are code; other lines are wrapped.
     pub description: Vec<String>,
     /// The name and summary of each subcommand.
     pub commands: Vec<(String, String)>,
@@ -25,7 +25,7 @@ pub struct Page {
     pub examples: Vec<String>,
 }
 
-/// Returns the lines of a command's entry. `kafka-topics`, `ottla topics` and `topics` share one.
+/// Looks up a `pages.txt` entry. `kafka-topics`, `ottla topics` and `topics` share an entry.
 fn entry(name: &str) -> Option<&'static str> {
     fn key(name: &str) -> &str {
         name.trim_start_matches("kafka-").trim_start_matches("ottla ")

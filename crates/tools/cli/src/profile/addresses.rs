@@ -1,4 +1,4 @@
-//! Compares the addresses of brokers, which users spell in several ways.
+//! Normalizes and compares broker addresses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -11,7 +11,7 @@ use crate::client_properties::BOOTSTRAP_PROPERTIES;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Addresses(BTreeSet<(String, String)>);
 
-/// Returns the addresses among a client's properties, as they are written.
+/// Returns the raw bootstrap address list from client properties.
 pub(super) fn from_properties(properties: &BTreeMap<String, String>) -> Option<&str> {
     BOOTSTRAP_PROPERTIES.iter().find_map(|key| properties.get(*key)).map(String::as_str)
 }
@@ -45,13 +45,12 @@ impl Addresses {
         !self.0.is_disjoint(&other.0)
     }
 
-    /// Returns whether both name the same machine, other than this one.
+    /// Returns whether the two sets have a non-local host in common.
     pub(super) fn shares_remote_host(&self, other: &Addresses) -> bool {
         self.0.iter().any(|(host, _)| host != "localhost" && other.0.iter().any(|(other, _)| other == host))
     }
 
-    /// Returns whether two of the addresses lead to the same socket. This may wait for a name
-    /// server.
+    /// Returns whether the two sets resolve to a common socket address. May block on DNS.
     pub(super) fn shares_socket_address(&self, other: &Addresses) -> bool {
         let sockets = |addresses: &Addresses, others: &Addresses| -> BTreeSet<SocketAddr> {
             let comparable = addresses.0.iter().filter(|(_, port)| others.0.iter().any(|(_, other)| other == port));

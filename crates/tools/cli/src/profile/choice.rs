@@ -5,11 +5,11 @@
 //! `KAFKA_PROFILE` or `KAFKA_BOOTSTRAP_SERVERS` (which must agree), the profile in use, and for
 //! ottla's own commands the local broker.
 //!
-//! Invariant: a profile's credentials go only to its own addresses and to its cluster's advertised
-//! nodes, unless one command line names both the profile and another address, or maps one of them
-//! with `--connect-to`. Invariant: a guard protects its cluster however the address was given,
-//! unless the user has chosen another profile for that same cluster, or has chosen none and only
-//! creates a topic.
+//! Invariant: a profile's credentials are sent only to its own addresses and its cluster's
+//! advertised nodes, unless the command line gives both the profile and another address, or uses
+//! `--connect-to`. Invariant: a guard applies to its cluster however the address was given, with
+//! two exceptions: another profile for the same cluster is selected, or no profile is selected and
+//! the command only creates a topic.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,7 +29,6 @@ use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
 use crate::session::Session;
 
-/// How the user has chosen a profile.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ChosenBy {
     Flag,
@@ -50,14 +49,14 @@ struct KnownProfile {
     read_only: bool,
     ask_first: bool,
     properties: BTreeMap<String, String>,
-    /// Its own addresses and those of its cluster's nodes.
+    /// The profile's bootstrap addresses and its cluster's advertised addresses.
     addresses: Addresses,
     cluster_id: Option<String>,
 }
 
 impl KnownProfile {
     fn new(name: &str, entry: &Entry, mut properties: BTreeMap<String, String>, clusters: &BTreeMap<String, ClusterInfo>) -> KnownProfile {
-        // A profile describes a cluster, so it does not select a consumer group.
+        // Ignore `group.id`: a profile selects a cluster, not a consumer group.
         properties.remove("group.id");
         let own = addresses::from_properties(&properties).unwrap_or_default();
         let seen = clusters.get(&cluster_cache_key(&properties)).cloned().unwrap_or_default();
@@ -92,7 +91,7 @@ impl KnownProfile {
         own.contains_any(given) || own.shares_socket_address(given)
     }
 
-    /// Returns whether the cluster at `given` is this profile's. `met` is its identity, if known.
+    /// Returns whether `given` is this profile's cluster. `met` is the connected cluster.
     fn matches_cluster(&self, given: &Addresses, met: Option<&ClusterInfo>) -> bool {
         let nodes = Addresses::parse(&met.map(|met| met.nodes.join(",")).unwrap_or_default());
         if met.is_some_and(|met| met.id.is_some() && met.id == self.cluster_id)
@@ -104,8 +103,8 @@ impl KnownProfile {
         own.contains_any(given) || own.contains_any(&nodes) || (met.is_some() && !self.has_unique_id() && own.shares_socket_address(given))
     }
 
-    /// Returns whether a client of this profile may follow its cluster's advertised addresses to the
-    /// cluster of `other` without noticing, because the cluster ids do not tell them apart.
+    /// Returns whether advertised addresses could route this profile's client to `other`'s cluster,
+    /// with no cluster id mismatch to reveal it.
     fn may_be_misrouted_to(&self, other: &KnownProfile, met: &ClusterInfo) -> bool {
         let is_checked = self.properties.get("metadata.cluster.check.enable").is_none_or(|value| !value.eq_ignore_ascii_case("false"));
         let is_undetectable = match (met.id.as_deref(), other.cluster_id.as_deref()) {
@@ -115,7 +114,7 @@ impl KnownProfile {
         };
         let [own, others] = [self, other].map(|profile| Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default()));
         let nodes = Addresses::parse(&met.nodes.join(","));
-        // A profile that names an advertised address is a second profile for the same cluster.
+        // A profile that bootstraps from an advertised address is for the same cluster.
         is_undetectable
             && others.contains_any(&nodes)
             && ![&nodes, &others].into_iter().any(|addresses| own.contains_any(addresses) || own.shares_socket_address(addresses))
@@ -153,7 +152,7 @@ pub(crate) struct ProfileSelection {
     chosen: Option<(KnownProfile, ChosenBy)>,
     /// All profiles that have a guard, the read-only ones first.
     guarded: Vec<KnownProfile>,
-    /// With `KAFKA_CLI_COMPAT` a profile gives its properties only if `--profile` names it.
+    /// With `KAFKA_CLI_COMPAT`, a profile's properties apply only with an explicit `--profile`.
     is_compat: bool,
     clusters: ClusterCache,
     consent: Arc<Consent>,
@@ -169,7 +168,7 @@ impl ProfileSelection {
     pub(crate) fn read(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileSelection> {
         let is_as_kafka = session.compat() && asked.is_none();
         let profiles = match Profiles::load(session) {
-            // Kafka's tools also run for users who cannot read their home directory.
+            // Ignore I/O errors, because Kafka's tools work without a readable home directory.
             Err(error) if is_as_kafka && error.is::<std::io::Error>() => Profiles::default(),
             profiles => profiles?,
         };
@@ -204,7 +203,6 @@ impl ProfileSelection {
         })
     }
 
-    /// Returns whether the chosen profile says where to connect.
     pub(crate) fn has_address(&self) -> bool {
         self.chosen.as_ref().is_some_and(|(profile, _)| addresses::from_properties(&profile.properties).is_some())
     }
@@ -222,7 +220,7 @@ impl ProfileSelection {
         (*by == ChosenBy::Flag || (is_own_cluster && !self.is_compat)).then_some(chosen)
     }
 
-    /// Returns the guard of the schema registry at `urls`, by the same rule as for a cluster.
+    /// Returns the change guard for the registry at `urls`, selected like a cluster's guard.
     pub(crate) fn registry_guard(&self, urls: &[RegistryUrl]) -> serdes::ChangeGuard {
         let given = addresses::from_registry_urls(urls);
         let (chosen, guarded, consent) = (self.chosen.clone(), self.guarded.clone(), Arc::clone(&self.consent));
@@ -285,7 +283,7 @@ impl ProfileSelection {
         }
     }
 
-    /// See [`super::of_second_cluster`].
+    /// See [`super::target_chooser`].
     pub(super) fn into_target_chooser(mut self, connect_to: Option<String>) -> ProfileChooser {
         self.connect_to = connect_to;
         Arc::new(move |named: Option<&str>, _: Option<&str>| {
@@ -298,8 +296,8 @@ impl ProfileSelection {
         })
     }
 
-    /// Returns the profile for a client. `named` are the addresses on the command line, and
-    /// `variable` those of `KAFKA_BOOTSTRAP_SERVERS`.
+    /// Selects a client's profile. `named` holds the command-line addresses, and `variable` the
+    /// value of `KAFKA_BOOTSTRAP_SERVERS`.
     fn choose(&self, named: Option<&str>, variable: Option<&str>) -> Result<Profile, String> {
         let Some((profile, by)) = &self.chosen else { return Ok(self.profile_for_other_address(named.or(variable), None)) };
         let own = addresses::from_properties(&profile.properties);
@@ -322,7 +320,7 @@ impl ProfileSelection {
         };
         let (name, own) = (&profile.name, own.unwrap_or_default());
         match by {
-            // The address may be a controller's, or a tunnel's, which the cluster never advertises.
+            // Apply an explicit `--profile` to any address, which may be a controller or a tunnel.
             ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.profile_for_other_address(given, Some(profile)) }),
             ChosenBy::Variable if named.is_none() && is_named => Err(format!(
                 "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
@@ -334,12 +332,12 @@ impl ProfileSelection {
         }
     }
 
-    /// Returns the guard for a client at the profile's own address. It also remembers the cluster.
+    /// Returns the guard for the profile's own address. The guard also caches cluster info.
     fn own_guard(&self, profile: &KnownProfile, given: Option<&str>) -> ChangeGuard {
         if profile.ask_first && !profile.read_only {
             self.consent.expect_prompt();
         }
-        // A mapping on the command line may lead to any cluster.
+        // A `--connect-to` flag may redirect the client to a different cluster.
         let is_redirected = self.connect_to.is_some() && self.connect_to.as_ref() != profile.properties.get(CONNECT_TO);
         // A previously advertised address may belong to another cluster by now.
         let own = addresses::from_properties(&profile.properties)
@@ -416,8 +414,8 @@ impl ProfileSelection {
     }
 }
 
-/// Returns the key under which a profile's cluster is remembered. Clusters behind different
-/// forwarded ports often have the same address.
+/// Returns the cache key for a profile's cluster. The address alone is not enough, because
+/// port-forwarded clusters often share an address.
 fn cluster_cache_key(properties: &BTreeMap<String, String>) -> String {
     let own = addresses::from_properties(properties).unwrap_or_default();
     properties.get(CONNECT_TO).map_or_else(|| own.to_owned(), |mappings| format!("{own} via {mappings}"))
@@ -439,7 +437,7 @@ mod tests {
         "here": {"properties": {"bootstrap.servers": "127.0.0.1:9092"}, "readOnly": true}
     }}"#;
 
-    /// Returns the address that a client gets, or why it gets none. It connects to nothing.
+    /// Returns the resolved bootstrap address or the error message, without connecting.
     fn address(kind: ClientKind, is_own: bool, variables: &[(&str, &str)], file: &[(&str, &str)]) -> String {
         address_with_profile(None, kind, is_own, variables, file)
     }

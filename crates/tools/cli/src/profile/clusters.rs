@@ -25,7 +25,7 @@ pub(super) const NON_UNIQUE_CLUSTER_IDS: [&str; 6] = [
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterInfo {
     pub(super) id: Option<String>,
-    /// The addresses of its nodes, sorted.
+    /// The cluster's node addresses, sorted.
     pub(super) nodes: Vec<String>,
 }
 
@@ -39,7 +39,7 @@ impl ClusterCache {
         ClusterCache { path: store::path(session).map(|profiles| profiles.with_file_name("clusters.json")) }
     }
 
-    /// Returns the clusters by the addresses of their profiles.
+    /// Loads the cached clusters, keyed by profile address.
     pub(super) fn load(&self) -> BTreeMap<String, ClusterInfo> {
         let bytes = self.path.as_ref().and_then(|path| std::fs::read(path).ok());
         bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
@@ -50,7 +50,7 @@ impl ClusterCache {
         if let Some(path) = &self.path
             && all.insert(addresses.to_owned(), seen.clone()).as_ref() != Some(seen)
         {
-            // The folder may be read-only, which must not stop the tool.
+            // Ignore write errors: the directory may be read-only.
             let _ = store::replace_json_file(path, &all);
         }
     }

@@ -24,9 +24,8 @@ pub fn active(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileC
     Ok(ProfileSelection::read(session, asked)?.into_chooser())
 }
 
-/// Returns the profile chooser for a second cluster. Only the profile `asked` provides properties,
-/// because any other was chosen for the first cluster. All guards apply, and the address does not
-/// default to the local broker.
+/// Returns the profile chooser for a target cluster. Only the explicitly named profile, `asked`,
+/// supplies properties. All guards still apply, and there is no localhost default.
 pub fn target_chooser(session: &Session, asked: Option<&str>) -> anyhow::Result<ProfileChooser> {
     Ok(ProfileSelection::read(session, asked)?.into_target_chooser(session.target_connect_to.clone()))
 }

@@ -1,6 +1,6 @@
-//! The file with the user's profiles.
+//! Loads and saves the user's profiles file.
 //!
-//! Invariant: only its owner may read it, as it may hold secrets. It is always replaced whole.
+//! Invariant: the file is owner-only, because it may hold secrets, and is replaced atomically.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,7 +20,7 @@ use crate::session::Session;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Entry {
-    /// A properties file that is read at each call. `properties` take precedence over it.
+    /// A properties file that is re-read on each run. `properties` override it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -46,7 +46,7 @@ impl Entry {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Profiles {
-    /// The profile that is used if the user names no other.
+    /// The default profile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub current: Option<String>,
     #[serde(default)]
@@ -66,7 +66,7 @@ pub(super) fn path(session: &Session) -> Option<PathBuf> {
     Some(dir.join("profiles.json"))
 }
 
-/// Replaces a file by the JSON of `content`.
+/// Atomically writes `content` to a file as JSON.
 pub(super) fn replace_json_file(path: &Path, content: &impl Serialize) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     fs::create_dir_all(dir)?;

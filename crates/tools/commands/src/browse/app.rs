@@ -16,7 +16,7 @@ use super::prompt::Prompt;
 use super::records::Records;
 use super::topics::{self, Topics};
 
-/// The maximum clipboard size in bytes. Terminals drop or truncate more.
+/// The maximum clipboard size in bytes. Terminals drop or truncate larger payloads.
 const MAX_CLIPBOARD_BYTES: usize = 64 << 10;
 
 /// The terminal action that results from a key press.
@@ -29,7 +29,7 @@ pub(super) enum Effect {
 
 pub(super) struct App {
     context: Context,
-    /// The name of the profile, or else the addresses.
+    /// The cluster label: the profile name, or else the bootstrap addresses.
     cluster: String,
     topics: Topics,
     groups: Groups,
@@ -38,7 +38,7 @@ pub(super) struct App {
     records: Option<Records>,
     prompt: Option<Prompt>,
     shows_help: bool,
-    /// Takes the place of the status until the next key.
+    /// A message that replaces the status line until the next key press.
     message: Option<TableCell>,
 }
 
@@ -116,7 +116,7 @@ impl App {
         Effect::None
     }
 
-    /// Applies a filter while it is typed.
+    /// Applies the filter as the user types.
     fn filter(&mut self) {
         let Some(Prompt { question: PromptKind::Filter, text, .. }) = &self.prompt else { return };
         match self.is_on_groups {

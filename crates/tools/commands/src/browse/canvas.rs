@@ -1,7 +1,7 @@
 //! Draws text and tables into a frame, and diffs two frames into terminal escape sequences.
 //!
-//! Invariant: all text passes [`Canvas::put`], which escapes control characters and stays within
-//! the frame. The only colours are the terminal's own, and none is a background.
+//! Invariant: all text goes through [`Canvas::put`], which escapes control characters and clips to
+//! the frame. Only foreground colors from the terminal's palette are used.
 
 use std::io;
 
@@ -35,12 +35,11 @@ pub(super) fn line(area: Rect, row: usize) -> Rect {
     if row < usize::from(area.height) { Rect { y: area.y + row as u16, height: 1, ..area } } else { Rect::ZERO }
 }
 
-/// Formats a count with commas between the thousands.
+/// Formats a count with thousands separators.
 pub(super) fn count(number: i64) -> String {
     indicatif::HumanCount(number.max(0).unsigned_abs()).to_string()
 }
 
-/// Returns `1 record` or `1,200 records`.
 pub(super) fn pluralize(number: i64, noun: &str) -> String {
     pluralize_with_commas(number.max(0).unsigned_abs(), noun)
 }
@@ -74,7 +73,7 @@ impl Column {
         Column { heading, cut: None, least, is_optional: false }
     }
 
-    /// Lets a narrow table leave the column out. The last such column goes first.
+    /// Allows a narrow table to drop this column. The rightmost optional column is dropped first.
     pub(super) const fn optional(self) -> Column {
         Column { is_optional: true, ..self }
     }
@@ -101,7 +100,6 @@ fn layout(columns: &[Column], rows: &[Vec<TableCell>], room: usize) -> Vec<(usiz
     shown.into_iter().map(|(at, width)| (at, if columns[at].cut.is_some() { width.min(of_text) } else { width })).collect()
 }
 
-/// The cell buffer of one screen frame.
 pub(super) struct Canvas {
     buffer: Buffer,
     has_color: bool,
@@ -109,7 +107,7 @@ pub(super) struct Canvas {
 
 impl Canvas {
     pub(super) fn new((columns, rows): (u16, u16), has_color: bool) -> Canvas {
-        // A terminal may report any size, and each cell takes memory.
+        // Cap the size reported by the terminal, to bound memory use.
         Canvas { buffer: Buffer::empty(Rect::new(0, 0, columns.min(1000), rows.min(300))), has_color }
     }
 
@@ -140,7 +138,7 @@ impl Canvas {
         Rect { width: width.saturating_sub(1), ..line }
     }
 
-    /// Gives a style to the text that a line already begins with, and returns the rest of the line.
+    /// Restyles `text`, already drawn at the start of the line, and returns the rest of the line.
     pub(super) fn restyle_prefix(&mut self, line: Rect, text: &str, style: Style) -> Rect {
         let width = usize::from(line.width).min(text.width()) as u16;
         self.buffer.set_style(Rect { width, ..line }, if self.has_color { style } else { Style { fg: None, ..style } });
@@ -163,7 +161,7 @@ impl Canvas {
                 let place = Rect { width: rest.width.min(width as u16), ..rest };
                 match columns[at].cut {
                     Some(part) => self.put(place, &cut(text, place.width.into(), part), style),
-                    // A truncated number would look like a different one.
+                    // Show an ellipsis rather than a misleading truncated number.
                     None if text.width() > usize::from(place.width) => self.put_right(place, "…", style),
                     None => self.put_right(place, text, style),
                 };
@@ -179,7 +177,6 @@ impl Canvas {
         Rect { x: area.x + before, width: area.width - before, ..area }
     }
 
-    /// Writes a placeholder message in an empty table.
     pub(super) fn draw_placeholder(&mut self, area: Rect, text: &str) {
         self.put_elided(line(area, 2), text, MUTED_STYLE);
     }
@@ -210,8 +207,8 @@ impl Canvas {
     }
 }
 
-/// Terminals disagree about the width of flags, emoji and combined letters. So their line may cover
-/// other cells than the frame says, and only clearing it removes all of it.
+/// Detects flags, emoji and combining characters, whose width varies between terminals. Lines that
+/// contain them must be cleared before redrawing.
 fn has_uncertain_width(cell: &Cell) -> bool {
     let symbol = cell.symbol();
     !symbol.is_ascii() && (symbol.width() != 1 || symbol.chars().count() > 1)

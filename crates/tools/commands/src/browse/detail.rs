@@ -30,7 +30,7 @@ pub(super) fn style_of(kind: TokenKind) -> Style {
     }
 }
 
-/// Text with the places at which its style changes.
+/// Text with the byte positions of its style changes.
 #[derive(Default)]
 struct StyledText {
     text: String,
@@ -54,7 +54,7 @@ impl StyledText {
     }
 }
 
-/// Returns where each row of a wrapped text begins.
+/// Returns the start position of each row when `text` is wrapped to `width`.
 fn row_starts(text: &str, width: usize) -> Vec<usize> {
     let (mut starts, mut start, mut used) = (vec![0], 0, 0);
     for (at, character) in text.char_indices() {
@@ -147,7 +147,7 @@ pub(super) struct RecordDetail {
     pub(super) job: Option<Job<Option<Row>>>,
     is_deleted: bool,
     is_hex: bool,
-    /// The bodies, and the width for which they are wrapped.
+    /// The cached layout: the wrap width and the wrapped content.
     laid_out: Option<(usize, Vec<Body>)>,
     top: usize,
     /// The number of visible rows in the last frame; `rows` is the total.

@@ -200,7 +200,7 @@ impl Group {
         TableCell::with_tone(lag_text(self.0.lag()), self.0.tone())
     }
 
-    /// Returns the cells after the name. The chart has the newest `width` lags.
+    /// Returns a group's statistics cells. The sparkline shows the last `width` lag samples.
     fn stat_cells(&self, width: usize) -> Vec<TableCell> {
         let (rates, lag) = (self.0.rates(), self.lag());
         let graph: Vec<char> = self.0.lag_graph().chars().collect();

@@ -1,4 +1,4 @@
-//! Runs all work that waits for the network or reads records, each job on a thread of its own.
+//! Runs network calls and record scans as background jobs, one thread per job.
 //!
 //! Invariant: the UI only reads what a job has already reported, so key handling never blocks.
 //! Dropping a job cancels it, and discards its undelivered reports.
@@ -27,7 +27,7 @@ pub(super) struct Context {
     pub(super) admin: Admin,
     pub(super) registry: Option<Registry>,
     pub(super) isolation: IsolationLevel,
-    /// The runtime that has the connections. The screen's thread drives it.
+    /// The runtime that owns the connections. The UI thread drives it.
     pub(super) runtime: Handle,
     /// Notified when a job has reported something.
     pub(super) updates: Arc<Notify>,
@@ -61,7 +61,7 @@ impl Context {
 pub(super) struct Job<T> {
     reports: mpsc::Receiver<Result<T, String>>,
     _cancel: oneshot::Sender<()>,
-    /// Why the job is not advancing, until it reports something again.
+    /// The job's current error or slowness warning, cleared by its next result.
     pub(super) trouble: Option<String>,
 }
 
@@ -97,12 +97,12 @@ impl<T> Reporter<T> {
         self.send(Err(format!("{trouble}; trying again")));
     }
 
-    /// Reports an error after which the job ends.
+    /// Reports a fatal error for this job.
     pub(super) fn give_up(&self, why: &str) {
         self.send(Err(why.to_owned()));
     }
 
-    /// Reports an error, and waits until it is time for another attempt.
+    /// Reports an error and sleeps for the retry delay.
     pub(super) async fn report_and_wait(&self, trouble: String) {
         self.report_error(&trouble);
         tokio::time::sleep(REFRESH_INTERVAL).await;
@@ -128,7 +128,7 @@ impl<T> Reporter<T> {
 /// The names whose statistics a list needs, or `None` while the list is hidden.
 pub(super) type NeededNames = Option<Vec<String>>;
 
-/// Tells a list's job what the list needs. The job only wakes up if that has changed.
+/// Sends the job the names to load statistics for. Wakes it only if they changed.
 pub(super) fn set_needed_names(sender: &watch::Sender<NeededNames>, wanted: NeededNames) {
     if *sender.borrow() != wanted {
         sender.send_replace(wanted);

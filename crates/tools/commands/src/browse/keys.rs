@@ -52,7 +52,6 @@ impl Key {
     }
 }
 
-/// What the user is asked to type.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum PromptKind {
     Filter,
@@ -66,7 +65,7 @@ pub(super) enum PromptKind {
 }
 
 impl PromptKind {
-    /// Returns the label before the input, and what the line above it explains.
+    /// Returns the prompt's label and the help line shown above it.
     pub(super) fn texts(self) -> (&'static str, &'static str) {
         match self {
             PromptKind::Filter => ("Filter", "Words in the name. Enter opens the selected row, Esc returns to the list"),
@@ -81,7 +80,7 @@ impl PromptKind {
     }
 }
 
-/// What a view needs from the application after a key.
+/// An action that a view requests from the application after a key press.
 pub(super) enum ViewRequest {
     Nothing,
     Leave,
@@ -89,15 +88,15 @@ pub(super) enum ViewRequest {
     Say(&'static str),
     /// Opens a prompt with this initial input.
     Ask(PromptKind, String),
-    /// Shows the records of a topic, perhaps from an offset of a partition.
+    /// Opens a topic's records, optionally at a (partition, offset).
     Records(String, Option<(i32, i64)>),
     Copy(Bytes),
 }
 
-/// Pairs of keys and what they do.
+/// Key hints, as (key, description) pairs.
 pub(super) type Hints = &'static [(&'static str, &'static str)];
 
-/// The help, as two columns of titles with their keys. It fits on 80x24.
+/// The help screen: two columns of titled key binding sections, sized for 80x24.
 pub(super) const HELP: [&[(&str, Hints)]; 2] = [
     &[
         (

@@ -1,4 +1,4 @@
-//! The selected row of a list, and a list of names that the user filters and sorts.
+//! List widgets: row selection, scrolling, filtering and sorting.
 
 use std::cmp::Reverse;
 use std::ops::Range;
@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::canvas::{count, pluralize};
 use super::keys::ScrollStep;
 
-/// The selected row, and the rows around it that are on the screen.
+/// A list's selected row and scroll position.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Selection {
     pub(super) at: usize,
@@ -38,7 +38,6 @@ impl Selection {
         self.top..len.min(self.top + height)
     }
 
-    /// Returns the index of the selected row among the visible ones.
     pub(super) fn visible_index(&self) -> usize {
         self.at.saturating_sub(self.top)
     }
@@ -46,10 +45,10 @@ impl Selection {
 
 #[derive(Default)]
 pub(super) struct FilteredList {
-    /// `None` until the cluster has answered.
+    /// `None` until the first listing arrives.
     names: Option<Vec<String>>,
     pub(super) filter: String,
-    /// The indexes of the names that pass the filter, in the order on the screen.
+    /// The indexes of the names that match the filter, in display order.
     shown: Vec<usize>,
     pub(super) selection: Selection,
 }
@@ -75,8 +74,8 @@ impl FilteredList {
         self.selection.at = 0;
     }
 
-    /// Filters and sorts again, with new names if there are any. The selection stays on its name,
-    /// unless it is on the first row.
+    /// Reapplies the filter and sort, optionally with new names. The selection follows the selected
+    /// name, unless the first row is selected.
     pub(super) fn arrange(&mut self, names: Option<Vec<String>>, weigh: SortKeyFn<'_>) {
         let selected = self.selected().filter(|_| self.selection.at > 0).map(str::to_owned);
         self.names = names.or(self.names.take());
@@ -112,7 +111,7 @@ impl FilteredList {
         if self.filter.is_empty() { all } else { format!("{} of {all} with '{}'", count(self.shown.len() as i64), self.filter) }
     }
 
-    /// Returns why the list has no rows, once that is known.
+    /// Returns the placeholder message for an empty list, or `None` while loading.
     pub(super) fn empty_message(&self, noun: &str) -> Option<String> {
         match self.names.as_ref().filter(|_| self.shown.is_empty())?.len() {
             0 => Some(format!("The cluster has no {noun}s that you may see.")),

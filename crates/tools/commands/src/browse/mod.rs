@@ -43,7 +43,7 @@ use app::{App, Effect};
 use canvas::Canvas;
 use job::Context;
 
-/// How long a call may take before the screen reports it, unless `--timeout` says otherwise.
+/// The default for `--timeout`, after which the UI reports a call as failed.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The general flags that do not apply to a full-screen UI.
@@ -92,7 +92,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     let runtime = runtime()?;
     let registry = registry.or_else(|| runtime.block_on(ottla_cli::local_registry::find(session, &options)));
     let result = runtime.block_on(browse(session, &config, registry, isolation, topic));
-    // A cancelled job may run until its next await, where it needs the runtime's timers.
+    // Leak the runtime: a cancelled job may still use its timers at its next await.
     std::mem::forget(runtime);
     result
 }
@@ -122,7 +122,7 @@ async fn browse(
     isolation: IsolationLevel,
     topic: Option<String>,
 ) -> anyhow::Result<Exit> {
-    // Report a wrong address, credentials or topic name normally, before the screen opens.
+    // Connect before entering full-screen mode, so that startup errors print normally.
     let admin = connect::connect_with_retry::<Admin>(session, config).await?;
     if let Some(topic) = &topic {
         require_topic(&admin, topic).await?;
@@ -131,7 +131,7 @@ async fn browse(
     let updates = Arc::default();
     let context = Context { admin, registry, isolation, runtime: tokio::runtime::Handle::current(), updates: Arc::clone(&updates) };
     let mut app = App::new(context, config.profile().map_or_else(|| connect::describe_servers(config), str::to_owned), topic);
-    // The canvas decides whether to use color, by the same rules as all tools.
+    // Override crossterm's color detection, because the canvas applies ottla's own rules.
     crossterm::style::force_color_output(true);
     let mut signals = Signals::listen()?;
     let mut screen = Screen::open()?;

@@ -1,4 +1,4 @@
-//! A line that the user types and edits, with the usual keys of a shell.
+//! A single-line text input with readline-style editing keys.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ottla_cli::output::{Elide, cut, printable};
@@ -9,7 +9,7 @@ use unicode_width::UnicodeWidthStr;
 use super::canvas::{Canvas, SELECTED, STRONG_STYLE};
 use super::keys::PromptKind;
 
-/// The maximum input size in bytes. Anything longer is an accidental paste.
+/// The maximum input size in bytes, as a guard against accidental pastes.
 const MAX_INPUT_BYTES: usize = 4096;
 
 pub(super) struct Prompt {

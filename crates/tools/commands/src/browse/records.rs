@@ -28,16 +28,16 @@ const COLUMNS: [Column; 5] = [
     Column::text("VALUE", Elide::End, 0),
 ];
 
-/// From this width on, the selected record is shown beside the list.
+/// The minimum terminal width for showing the selected record next to the list.
 const SPLIT_VIEW_MIN_WIDTH: u16 = 150;
 
 pub(super) struct Records {
     window: Window,
-    /// The selected record, while it is opened or stands beside the list.
+    /// The detail view of the selected record, if it is open or shown in the side pane.
     detail: Option<RecordDetail>,
     is_opened: bool,
     export: Option<Export>,
-    /// The file that the user is being asked to replace.
+    /// The existing export file that the overwrite prompt refers to.
     existing: PathBuf,
 }
 
@@ -209,7 +209,7 @@ impl Records {
         Ok(ViewRequest::Nothing)
     }
 
-    /// Returns the parts of the title after the name of the list.
+    /// Returns this view's breadcrumbs for the title bar.
     pub(super) fn path(&self) -> Vec<String> {
         let Scope { topic, partition, .. } = &self.window.scope;
         let below = match self.opened() {
@@ -304,7 +304,7 @@ impl Records {
         };
         let selected = window.selection.visible_index();
         let values = canvas.table(area, &COLUMNS, rows.iter().map(cells).collect(), selected);
-        // This adds the colours. The table's ellipsis stays in the last column.
+        // Apply syntax highlighting over the drawn rows, keeping the table's trailing ellipsis.
         for (number, row) in rows.iter().enumerate().filter(|(number, _)| *number != selected) {
             let mut rest = line(values, number + 1);
             let bytes = row.value.as_ref().map_or(&[][..], |value| &value.shown()[..]);
@@ -338,7 +338,7 @@ fn time_text(ms: i64, now: &str, is_wide: bool) -> String {
     }
 }
 
-/// Parses a time as the tools do, or a time of today without its date.
+/// Parses a time in any format that the tools accept, or a time of day for today.
 fn parse_jump_time(text: &str, now_ms: i64) -> Result<i64, String> {
     time::parse_time(text, now_ms).or_else(|mistake| {
         let zero = if text.find(':') == Some(1) { "0" } else { "" };

@@ -1,7 +1,7 @@
-//! The part of a topic that is in memory, which moves as the user scrolls or follows.
+//! A sliding in-memory window of a topic's records, which moves as the user scrolls or follows.
 //!
-//! Invariant: the rows are all records that the search finds between the two edges, and there are
-//! at most [`MAX_ROWS`] of them.
+//! Invariant: the window holds every matching record between its two edges, and at most
+//! [`MAX_ROWS`] rows.
 
 use std::collections::VecDeque;
 
@@ -32,19 +32,19 @@ impl WindowEdge {
 
 pub(super) struct Window {
     pub(super) scope: Scope,
-    /// The newest first.
+    /// The loaded rows, newest first.
     pub(super) rows: VecDeque<Row>,
     pub(super) selection: Selection,
     newer: WindowEdge,
     older: WindowEdge,
-    /// `None` until the first page has found its origin.
+    /// `None` until the first page has resolved its start offsets.
     pub(super) extent: Option<Extent>,
     paging: Option<(Direction, Job<Progress>)>,
     /// Whether the user has cancelled a search, which then continues only on request.
     pub(super) is_stopped: bool,
     /// Whether the selected row stays in the middle, as it does after a jump.
     pub(super) is_centred: bool,
-    /// The offset to which the user has jumped.
+    /// The target offset of the last jump.
     sought: Option<i64>,
     pub(super) is_following: bool,
     following: Option<Job<NewRows>>,
@@ -98,7 +98,7 @@ impl Window {
         self.paging.is_some()
     }
 
-    /// Returns whether no record is missing above the rows, apart from those written since.
+    /// Returns whether the window extends to the last known end of the log.
     pub(super) fn reaches_newest(&self) -> bool {
         !self.newer.has_more()
     }
@@ -139,7 +139,7 @@ impl Window {
         }
     }
 
-    /// Takes what the jobs have read, and starts those that are needed now.
+    /// Applies the jobs' results, and starts new jobs as needed.
     pub(super) fn update(&mut self, context: &Context) {
         while let Some((direction, progress)) = self.paging.as_mut().and_then(|(direction, job)| Some((*direction, job.take()?))) {
             if self.is_topic_recreated(progress.extent.topic_id) {
@@ -196,7 +196,7 @@ impl Window {
             return self.drop_newest();
         }
         self.newer = WindowEdge { edge, left: Some(left) };
-        // The selection stays on its record, or takes the first one after a jump.
+        // Keep the same record selected, or select the first record after a jump.
         let added = rows.len().saturating_sub(usize::from(self.rows.is_empty()));
         (self.selection.at, self.selection.top) = (self.selection.at + added, self.selection.top + added);
         rows.into_iter().for_each(|row| self.rows.push_front(row));
@@ -221,7 +221,7 @@ impl Window {
         {
             self.older.edge.insert(row.partition, row.offset + 1);
             self.older.left = None;
-            // An in-flight page would no longer be contiguous with the rows.
+            // Cancel any in-flight page of older rows, which would no longer be contiguous.
             self.paging.take_if(|(direction, _)| *direction == Direction::Older);
         }
     }

@@ -17,8 +17,8 @@ use ottla_log::storage::{fs, partition_metadata};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::BatchView;
 
-/// Checks the directory of the metadata log, and compares its contents with `logs` and with
-/// `missing`, the partitions that have no log. Notes which logs are compacted or tiered.
+/// Checks the metadata log, and cross-checks it against `logs` and `missing` (partitions without a
+/// log). Also records which logs are compacted or tiered.
 pub(super) fn check(
     dir: &Path,
     logs: &mut [CheckedLog],
@@ -74,7 +74,7 @@ struct MetadataChecker<'a> {
     loader: MetadataLoader,
     /// Whether all records were read. Otherwise the image may lack entries that exist.
     is_whole: bool,
-    /// The offset after the newest snapshot.
+    /// The end offset of the newest snapshot.
     loaded_to: i64,
 }
 
@@ -115,7 +115,7 @@ impl MetadataChecker<'_> {
     fn read_segment(&mut self, path: &Path) -> Result<(), StorageError> {
         let log = LogFile::open(path)?;
         let mut batches = log.batches(0, u64::MAX);
-        // The check of this log has already reported a torn or invalid batch.
+        // Stop silently at a torn or invalid batch, which the log check has already reported.
         while let Ok(Some(batch)) = batches.next_batch() {
             if !batches.is_valid(&batch)? {
                 self.is_whole = false;
@@ -148,7 +148,7 @@ impl MetadataChecker<'_> {
         Ok(())
     }
 
-    /// Reports a gap in a log that must not have gaps between its offsets.
+    /// Reports an offset gap in a log whose offsets must be contiguous.
     fn report_gap(&mut self, log: &CheckedLog) {
         let Some((gap, count)) = &log.gap else { return };
         let more = if *count > 1 { format!(" (and {} more such places)", count - 1) } else { String::new() };

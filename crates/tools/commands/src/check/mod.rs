@@ -2,17 +2,16 @@
 //!
 //! [`ottla_log::storage::check`] checks the logs. [`metadata`] checks the metadata log's own files
 //! (snapshots, records, quorum-state), and whether the other logs belong to partitions that exist.
-//! If the directories are those of several nodes, [`replicas`] compares what each has of a
-//! partition. Each finding is one line: the file, the byte, what is wrong, what recovery would do
-//! and what data that would lose. The exit code is 1 if something is wrong. With `--repair` the
-//! tool does what recovery would do, and then checks again. With `--restore` it restores committed
-//! records that a follower truncated. With `--accept-loss` it removes the corrupt data from one
-//! log.
+//! If the directories belong to several nodes, [`replicas`] compares their replicas. Each finding
+//! is one line: the file, the byte, what is wrong, what recovery would do and what data that would
+//! lose. The exit code is 1 if something is wrong. With `--repair` the tool does what recovery
+//! would do, and then checks again. With `--restore` it restores committed records that a follower
+//! truncated. With `--accept-loss` it removes the corrupt data from one log.
 //!
 //! A broker may be using a directory during the check. In that case the tool checks twice and
 //! reports only what it finds both times. Replicas are compared only if all nodes are stopped.
 //!
-//! With `--config`, [`start`] says instead whether a node can change from Apache Kafka to ottla.
+//! With `--config`, [`start`] instead checks whether a node can migrate from Apache Kafka to ottla.
 //! With `--remote`, [`remote`] checks the bucket of tiered storage.
 //!
 //! Invariant: only `--repair`, `--restore` and `--accept-loss` write files or keep a lock.
@@ -186,7 +185,7 @@ fn remove_corruption(session: &mut Session, options: &Options, name: &str, repor
     if log.dir.ends_with(CLUSTER_METADATA_DIR) {
         return Err(Failure::new("records cannot be dropped from the metadata log").advise("replace the node's metadata directory").into());
     }
-    // A segment that has lost its last batches shows as a gap.
+    // An offset gap may mean that a segment lost its last batches.
     uploads::check_not_uploaded(
         options,
         report,
@@ -219,7 +218,7 @@ fn lock(directory: &Path) -> anyhow::Result<Lock> {
     Ok(if fs::try_lock(&file, &path)? { Lock::Held { _file: file } } else { Lock::Taken })
 }
 
-/// Checks each node by itself, and then compares their replicas.
+/// Checks each node separately, then compares their replicas.
 fn check_nodes(session: &Session, nodes: &[Node]) -> anyhow::Result<Report> {
     let mut report = Report::default();
     let mut logs = Vec::new();
@@ -250,7 +249,7 @@ fn check_node(session: &Session, directories: &[PathBuf], report: &mut Report) -
         let mut attempts = 0;
         while let Err(error) = metadata::check(&metadata, &mut logs, &without_log, findings, &mut report.tiered) {
             attempts += 1;
-            // A running broker has just removed a file.
+            // Retry on NotFound, because a running broker may have just deleted the file.
             if error.reason.kind() != ErrorKind::NotFound || attempts > 10 {
                 return Err(error.into());
             }

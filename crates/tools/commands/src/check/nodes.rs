@@ -1,4 +1,4 @@
-//! Finds out which nodes the directories on the command line belong to.
+//! Groups the given data directories by node.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,6 @@ use ottla_log::storage::errors::StorageError;
 use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::{META_PROPERTIES, MetaProperties};
 
-/// The directories of one node.
 pub(super) struct Node {
     /// `None` if no `meta.properties` has a node id.
     pub(super) id: Option<i32>,
@@ -21,7 +20,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
     let (mut nodes, mut unknown) = (BTreeMap::<i32, Vec<PathBuf>>::new(), Vec::new());
     for directory in directories {
         for directory in log_dirs_in(directory)? {
-            // The check of the directory reports a missing or damaged file.
+            // A missing or corrupt `meta.properties` is reported later, by the directory check.
             let Ok(Some(properties)) = MetaProperties::read(&directory) else {
                 unknown.push(directory);
                 continue;
@@ -44,7 +43,7 @@ pub(super) fn group_by_node(directories: &[PathBuf]) -> anyhow::Result<Vec<Node>
     Ok(nodes)
 }
 
-/// Expands a directory of `ottla serve --nodes` to its nodes' directories. Others are unchanged.
+/// Returns the per-node directories of an `ottla serve --nodes` directory, or else `directory`.
 fn log_dirs_in(directory: &Path) -> Result<Vec<PathBuf>, StorageError> {
     let is_formatted = |directory: &PathBuf| fs::exists(&directory.join(META_PROPERTIES));
     let mut found = Vec::new();

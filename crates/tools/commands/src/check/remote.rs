@@ -1,7 +1,7 @@
-//! `ottla check --remote URL` downloads the segments in a bucket and reports what is wrong in them.
+//! `ottla check --remote URL` downloads and verifies the segments in a tiered storage bucket.
 //!
-//! Brokers may be using the bucket. So an unfinished upload is only a note, and a segment that is
-//! deleted during the check does not count.
+//! Brokers may be using the bucket, so unfinished uploads are not errors, and segments deleted
+//! during the check are ignored.
 
 use std::collections::BTreeSet;
 use std::io::Write;

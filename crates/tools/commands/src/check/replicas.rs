@@ -16,10 +16,10 @@ pub(super) struct Comparison {
     pub(super) differences: Vec<Difference>,
 }
 
-/// The replicas of partitions with the same name, and their topic ids as far as they are known.
+/// Replicas that share a topic name and partition number, each with its topic id if known.
 type SameNameReplicas<'a> = Vec<(Option<Uuid>, Replica<'a>)>;
 
-/// Compares the logs of nodes. Those of an unknown node are left out.
+/// Compares replicas across nodes, skipping nodes without a known id.
 pub(super) fn compare(nodes: &[(Option<i32>, Vec<CheckedLog>)]) -> Result<Comparison, StorageError> {
     let mut comparison = Comparison { nodes: Vec::new(), partitions: 0, differences: Vec::new() };
     let mut namesakes: BTreeMap<&TopicPartition, SameNameReplicas<'_>> = BTreeMap::new();
@@ -34,7 +34,7 @@ pub(super) fn compare(nodes: &[(Option<i32>, Vec<CheckedLog>)]) -> Result<Compar
         }
     }
     for replicas in namesakes.into_values() {
-        // A topic may have been deleted and created again while a node was down.
+        // Group by topic id, because a topic may have been recreated while a node was down.
         let mut by_id: BTreeMap<Option<Uuid>, Vec<Replica<'_>>> = BTreeMap::new();
         let known_id = replicas.iter().find_map(|(id, _)| *id);
         for (id, replica) in replicas {

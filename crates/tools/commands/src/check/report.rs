@@ -11,18 +11,16 @@ use serde_json::{Value, json};
 
 use super::replicas::Comparison;
 
-/// The maximum number of notes in text output.
 const MAX_NOTES: usize = 10;
 
-/// The result of one check of the directories.
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
     pub(super) counts: Counts,
     pub(super) logs: Vec<CheckedLog>,
-    /// The directories of the logs that the metadata calls tiered.
+    /// The directories of logs that have tiered storage enabled.
     pub(super) tiered: Vec<PathBuf>,
-    /// None if the directories are those of one node.
+    /// The cross-node replica comparison, or `None` for a single node.
     pub(super) comparison: Option<Comparison>,
 }
 
@@ -58,7 +56,7 @@ fn location(finding: &Finding) -> String {
     }
 }
 
-/// Returns what recovery would do, as the end of a line.
+/// Describes the repair that log recovery would make, as a suffix for the finding.
 fn describe_repair(repair: &Repair) -> String {
     match repair {
         Repair::Lossless(what) => format!("recovery: {what}, nothing is lost"),

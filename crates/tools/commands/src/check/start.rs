@@ -13,7 +13,7 @@ use ottla_log::internal::{StartCheck, StartFinding};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
 
-/// Checks the start of a node, given its properties file and the values of `--override`.
+/// Runs a node's startup checks, given its properties file and `--override` values.
 pub(crate) type CheckStart = fn(&str, &[&str]) -> StartCheck;
 
 pub(super) fn run(session: &mut Session, options: &Options, file: &str, check_start: Option<CheckStart>) -> anyhow::Result<Exit> {

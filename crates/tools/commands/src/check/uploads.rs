@@ -1,5 +1,5 @@
-//! Keeps `--repair` and `--accept-loss` from dropping records that tiered storage has. Readers
-//! would skip them, and a truncated log would reuse their offsets.
+//! Keeps `--repair` and `--accept-loss` from dropping already uploaded records. Readers would skip
+//! them, and a truncated log would reuse their offsets.
 
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Failure, Usage};

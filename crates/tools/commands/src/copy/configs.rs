@@ -1,4 +1,4 @@
-//! Decides which configs the target of a copy gets, and which of its configs would harm the records.
+//! Chooses the target topic's configs, and detects any that would alter or delete records.
 
 use ottla_admin_tools::config_values::{Configs, topic_overrides, values};
 use ottla_cli::time;
@@ -7,8 +7,8 @@ use ottla_record_tools::relay::Description;
 use ottla_wire::internal::validation_configs;
 
 pub(super) const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-/// The configs that decide which records a topic accepts and keeps. The copy gets the source's
-/// values even if they are only the defaults of its cluster.
+/// The configs that control which records a topic accepts and retains. The target gets the source's
+/// effective values, even if they are cluster defaults.
 const INHERITED_CONFIGS: [&str; 7] = [
     "cleanup.policy",
     "delete.retention.ms",
@@ -33,8 +33,8 @@ fn value<'a>(configs: &'a Configs, name: &str) -> Option<&'a str> {
     configs.get(name).map(String::as_str)
 }
 
-/// Returns the configs of a new topic, and those of the source that it does not get, each with the
-/// reason. `defaults` are the values that it would have without any.
+/// Returns the new topic's configs, and the skipped source configs with reasons. `defaults` are the
+/// target cluster's default topic configs.
 pub(super) fn new_topic_configs(source: &Description, given: &Configs, defaults: &Configs, replicas: i16) -> (Configs, Configs) {
     let (mut set, mut left_out) = (given.clone(), Configs::new());
     let inherited = source.inherited_configs.iter().filter(|(name, value)| defaults.get(*name) != Some(value));
@@ -79,13 +79,13 @@ pub(super) fn max_batch_bytes(target: &Configs) -> usize {
     limits.min().unwrap_or(1 << 20)
 }
 
-/// A config of the target that will remove copied records.
+/// A target topic config that would delete copied records.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct CleanupRisk {
     pub(super) what: String,
-    /// The config that prevents it, as `NAME=VALUE`.
+    /// The `NAME=VALUE` setting that would prevent the deletion.
     pub(super) remedy: &'static str,
-    /// Whether the source is a topic that is about to remove these records too.
+    /// Whether the source topic is about to delete the same records.
     pub(super) is_as_source: bool,
 }
 

@@ -1,7 +1,7 @@
-//! Reads the offsets that groups have in the source, and commits their translations in the target.
+//! Reads committed group offsets from the source, translates them, and commits them to the target.
 //!
-//! Invariant: an offset in the target is replaced only if this copy has committed it, or if the
-//! user has asked for that. The broker itself rejects a group that has members.
+//! Invariant: an existing target offset is overwritten only if this copy committed it or the user
+//! requested it. The broker rejects commits for active groups.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use ottla_wire::internal::Collect;
 /// The groups whose offsets are not copied, each with the reason.
 pub(super) type SkippedGroups = BTreeMap<String, String>;
 
-/// Returns by topic the offsets that these groups have, without the groups that have none.
+/// Fetches the groups' committed offsets, by topic. Groups without offsets are omitted.
 async fn read(admin: &Admin, groups: &[String], is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
     let mut found: BTreeMap<String, GroupOffsets> = BTreeMap::new();
     for (group, listed) in offsets_of_groups(admin, groups).await {
@@ -28,7 +28,7 @@ async fn read(admin: &Admin, groups: &[String], is_wanted: &dyn Fn(&str) -> bool
     Ok(found)
 }
 
-/// The offsets of the source's groups, which are read once for all topics of a copy.
+/// The source cluster's group offsets, fetched once for all topics.
 pub(super) struct SourceGroups {
     topics: BTreeSet<String>,
     read: Option<BTreeMap<String, GroupOffsets>>,
@@ -45,7 +45,7 @@ impl SourceGroups {
             self.read = Some(self.read_all(&topic.admin, named).await?);
         }
         let mut found = self.read.as_mut().and_then(|read| read.remove(&topic.name)).unwrap_or_default();
-        // The topic may have gained partitions since it was described.
+        // Ignore partitions that were added after the topic was described.
         found.values_mut().for_each(|offsets| offsets.retain(|partition, _| *partition < topic.partitions));
         Ok(found)
     }
@@ -66,7 +66,7 @@ impl SourceGroups {
 
 /// Returns the groups whose offsets cannot be changed because they have members.
 pub(super) async fn find_active(admin: &Admin, groups: &[String]) -> SkippedGroups {
-    // Any other obstacle makes the commit fail, with the broker's reason.
+    // Ignore describe errors: the commit will fail with the broker's error.
     let described = admin.describe_consumer_groups(groups).await.into_values().flatten();
     let active = described.filter(|group| !group.members.is_empty());
     active.map(|group| (group.group_id, format!("it is active in the target; {}", stop_members_hint(group.members.len())))).collect_map()
@@ -95,11 +95,11 @@ pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, over
     if groups.is_empty() {
         return Ok((SkippedGroups::new(), refused));
     }
-    // A group may have started since the plan was made.
+    // Check again, because a group may have become active since planning.
     let skipped = find_skipped(&topic.admin, &topic.name, groups, sink.journal.notes(), overwrites).await?;
     groups.retain(|group, _| !skipped.contains_key(group));
     sink.journal.translate(groups)?;
-    // After a crash the target may have the old offset or the new one, so the journal has both.
+    // Journal both the old and new offsets, because a crash may leave either in the target.
     let (mut before, mut after) = (sink.journal.notes().clone(), sink.journal.notes().clone());
     for (group, offsets) in &*groups {
         for (partition, new) in offsets {
@@ -128,7 +128,7 @@ pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, over
     Ok((skipped, refused))
 }
 
-/// Commits offsets for a group. An error is the broker's reason.
+/// Commits a group's offsets. Returns the broker's error message on failure.
 pub(super) async fn set_offsets(admin: &Admin, group: &str, offsets: &Offsets) -> Result<(), String> {
     admin.alter_group_offsets(group, offsets).await.into_values().try_for_each(|result| result.map_err(|error| error.to_string()))
 }

@@ -17,7 +17,7 @@ use super::plan::Plan;
 use super::running::{LazySignals, Outcome};
 use super::{to_file, to_topic};
 
-/// The copy of one topic, which is planned and has changed nothing yet.
+/// A planned copy of one topic that has not started yet.
 pub(super) struct Job {
     pub(super) origin: CopySource,
     pub(super) plan: Plan,
@@ -29,7 +29,6 @@ pub(super) enum Destination {
     Topic(Box<to_topic::ValidatedTarget>),
 }
 
-/// Adds the topic's name to an error that lacks it.
 pub(super) fn add_topic_context<T>(topic: &str, result: anyhow::Result<T>) -> anyhow::Result<T> {
     let name = format!("topic '{topic}'");
     match result {

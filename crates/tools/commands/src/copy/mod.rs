@@ -49,16 +49,15 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.log_to_stderr();
     let runtime = runtime()?;
     let result = runtime.block_on(copy(session, &options, route, period));
-    // Do not wait for pending DNS lookups.
+    // Exit without waiting for pending DNS lookups.
     runtime.shutdown_background();
     result
 }
 
-/// Where the topics of a copy go.
 enum CopyTarget {
     File(PathBuf),
     Dir(PathBuf),
-    /// Without a name, each topic keeps its own.
+    /// A target cluster and optional topic name. By default, topics keep their source names.
     Cluster(ClusterConnection, Option<String>),
 }
 
@@ -143,7 +142,7 @@ async fn plan_job(session: &Session, options: &Options, mut origin: CopySource, 
     Ok(Job { origin, plan, destination })
 }
 
-/// Connects to the target of a copy from files.
+/// Connects to the target cluster when restoring from files.
 async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Result<ClusterConnection> {
     match ClusterConnection::connect_target(session, options).await? {
         Some(other) => Ok(other),

@@ -88,12 +88,11 @@ pub(crate) fn command() -> Command {
     args::with_general_args(command)
 }
 
-/// The flags that name another cluster.
 pub(super) const TARGET_CLUSTER_FLAGS: [&str; 3] = ["to-profile", "to-bootstrap-server", "to-command-config"];
-/// The flags that only a copy into a topic takes.
+/// The flags that apply only when the target is a topic.
 const TARGET_TOPIC_FLAGS: [&str; 5] = ["config", "replication-factor", "append", "allow-cleanup", "journal-dir"];
 
-/// What is copied, and where to.
+/// The kind of source and target of a copy.
 pub(super) enum CopyMode {
     Topics { source: String, target: String },
     ToFile { source: String, path: PathBuf },
@@ -117,7 +116,7 @@ fn check_name(name: &str) -> Result<(), Usage> {
     Ok(())
 }
 
-/// A copy from files has one cluster, which either kind of flags may name.
+/// When restoring from files, accepts the standard or the `--to-*` connection flags, but not both.
 fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
     TARGET_CLUSTER_FLAGS.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
 }
@@ -206,12 +205,11 @@ impl CopyMode {
     }
 }
 
-/// Returns the range of `--from` and `--to`.
 pub(super) fn parse_time_range(options: &Options) -> Result<Period, Usage> {
     let now_ms = SystemClock::new().now_ms();
     let moment = |flag: &str| {
         let parsed = options.value(flag)?.map(|text| time::parse_time(text, now_ms)).transpose();
-        // In ListOffsets, negative timestamps have special meanings.
+        // Clamp to 0, because negative ListOffsets timestamps are sentinels.
         parsed.map(|ms| ms.map(|ms| ms.max(0))).map_err(|why| Usage(format!("--{flag}: {why}")))
     };
     match (moment("from")?, moment("to")?) {

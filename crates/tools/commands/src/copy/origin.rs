@@ -27,7 +27,7 @@ pub(super) struct CopySource {
     pub(super) topic: Option<Topic>,
     /// The source's name as text and as JSON.
     name: (String, Value),
-    /// The partitions in which an open transaction ends the copy before the log end.
+    /// The partitions where an open transaction limits the copy to the last stable offset.
     open_transactions: Vec<i32>,
     /// Whether group offsets were omitted because no flag requested them.
     awaits_groups: bool,
@@ -38,7 +38,7 @@ pub(super) struct CopySource {
     late: u64,
 }
 
-/// Returns whether offsets are copied. `by_default` holds unless a flag says otherwise.
+/// Returns whether to copy group offsets: `by_default`, unless a flag overrides it.
 fn wants_groups(options: &Options, by_default: bool) -> bool {
     options.has("group") || options.has("all-groups") || (by_default && !options.has("no-groups"))
 }
@@ -103,7 +103,6 @@ impl CopySource {
         Ok(CopySource { description, source, topic: None, name, open_transactions: Vec::new(), awaits_groups: false, period, whole, late: 0 })
     }
 
-    /// Keeps only the groups that the flags select.
     pub(super) fn choose_groups(&mut self, options: &Options, by_default: bool) {
         let (named, wanted) = (options.values("group"), wants_groups(options, by_default));
         self.description.groups.retain(|group, _| wanted && (named.is_empty() || named.contains(&group.as_str())));
@@ -121,8 +120,8 @@ impl CopySource {
         Ok(())
     }
 
-    /// Begins the plan. `copied` returns, for a partition that an earlier run has begun, the offset at
-    /// which it continues and the offset after everything that was sent.
+    /// Builds the initial plan. For a partition that an earlier run started, `copied` returns the
+    /// resume offset and the offset after the last record sent.
     pub(super) fn plan(&self, options: &Options, copied: &dyn Fn(i32) -> Option<(i64, i64)>) -> Result<Plan, Failure> {
         let mut plan = Plan::new(self.name.0.clone(), self.name.1.clone());
         (plan.awaits_groups, plan.period) = (self.awaits_groups, self.period);
@@ -145,7 +144,7 @@ impl CopySource {
                 }
                 plan.gaps.push((partition, position..whole.start));
             }
-            // A time such as `-2h` is later at each run, and must not leave a hole in the copy.
+            // Detect a gap caused by a relative time (`-2h`) passing the resume offset.
             begins_early |= position.max(whole.start) < extent.start;
             // These gaps were already accepted when the file was written.
             let accepted = self.description.gaps.get(&partition).into_iter().flatten().filter(|lost| position < lost.end);
@@ -204,7 +203,7 @@ async fn add_sizes_and_times(topic: &Topic, description: &mut Description) -> an
     Ok(())
 }
 
-/// Rejects a `--group` that has offsets in none of the topics.
+/// Rejects a `--group` that has no committed offsets for any copied topic.
 pub(super) fn check_named_groups(options: &Options, origins: &[CopySource]) -> Result<(), Failure> {
     let has_offsets = |group: &str| origins.iter().any(|origin| origin.description.groups.contains_key(group));
     let Some(lacking) = options.values("group").into_iter().find(|group| !has_offsets(group)) else { return Ok(()) };

@@ -15,7 +15,6 @@ use serde_json::{Value, json};
 
 use super::groups::SkippedGroups;
 
-/// The maximum number of groups listed in text output.
 const MAX_GROUPS_LISTED: usize = 10;
 const LABEL_COLUMNS: usize = 10;
 
@@ -26,19 +25,19 @@ pub(super) struct Plan {
     pub(super) target: (String, Value),
     pub(super) resumes: bool,
     pub(super) period: Period,
-    /// The number of offsets to read. Gaps, markers and aborted records have offsets too.
+    /// The number of offsets to read, including gaps, transaction markers and aborted records.
     pub(super) offsets: u64,
     pub(super) bytes: Option<u64>,
     pub(super) configs: Configs,
-    /// The source's configs that the target does not get, each with the reason.
+    /// The source configs that are not copied, each with the reason.
     pub(super) left_out: Configs,
-    /// The configs that the target has only during the copy.
+    /// Config overrides applied to the target only during the copy.
     pub(super) temporary: Configs,
     /// The groups' source offsets, replaced by the translated ones after a copy into a topic.
     pub(super) groups: GroupOffsets,
     pub(super) skipped: SkippedGroups,
     pub(super) awaits_groups: bool,
-    /// The offsets that the source has deleted before they were copied, each with its partition.
+    /// The (partition, offset range) pairs deleted from the source before they were copied.
     pub(super) gaps: Vec<(i32, Range<i64>)>,
     pub(super) warns_of_renumbering: bool,
     pub(super) warnings: Vec<String>,
@@ -107,7 +106,7 @@ impl Plan {
         self.warnings.iter().for_each(|warning| session.warn(format_args!("{subject}{warning}")));
     }
 
-    /// Returns what was copied, as the object of a sentence.
+    /// Returns a phrase describing what was copied, for the summary line.
     pub(super) fn result(&self, tally: CopyProgress) -> String {
         let groups = match self.groups.len() {
             0 => String::new(),

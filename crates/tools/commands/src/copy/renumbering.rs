@@ -1,5 +1,5 @@
-//! Warns if records get other offsets in the target. The offsets of groups are translated, but an
-//! application that stores its own would skip records without an error.
+//! Warns if records get different offsets in the target. Group offsets are translated, but an
+//! application that stores offsets externally would silently skip records.
 
 use std::collections::BTreeSet;
 
@@ -18,8 +18,8 @@ pub(super) fn offsets_differ(sink: &TopicSink) -> bool {
     (0..sink.topic.partitions).any(|partition| sink.position(partition).is_some_and(|offset| offset != sink.target_position(partition)))
 }
 
-/// Returns the warning for the plan. `target_ends` are those of an existing topic before the first
-/// run. Gaps in the middle of a partition show only during the copy.
+/// Returns a warning if offsets will change. `target_ends` are an existing target's end offsets
+/// before the first run. Gaps inside a partition are detected only during the copy.
 pub(super) async fn predict_offset_change(origin: &CopySource, sink: Option<&TopicSink>, target_ends: &[i64]) -> Option<String> {
     let mut new =
         (0..).zip(&origin.description.partitions).filter(|(partition, _)| sink.is_none_or(|it| it.position(*partition).is_none()));

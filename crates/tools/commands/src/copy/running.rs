@@ -1,4 +1,4 @@
-//! Moves the records of a plan, with a progress bar and until Ctrl-C.
+//! Copies the planned records, with a progress bar and Ctrl-C handling.
 
 use std::cell::Cell;
 use std::pin::pin;
@@ -12,7 +12,7 @@ use ottla_record_tools::relay::{RetryBackoff, Sink, Source, CopyProgress, run_co
 
 use super::plan::Plan;
 
-/// How long the current round may take after a signal. If it finishes, no write is unconfirmed.
+/// How long to wait after a signal for in-flight writes to be acknowledged.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) enum Outcome {
@@ -35,7 +35,7 @@ impl LazySignals {
     }
 }
 
-/// Returns what was copied, or the exit code of the signal that has ended the copy.
+/// Runs the copy. Returns its totals, or the signal's exit code if interrupted.
 pub(super) async fn run(
     session: &mut Session,
     plan: &mut Plan,
@@ -60,7 +60,7 @@ pub(super) async fn run(
             biased;
             exit = signals.next() => {
                 stops.set(true);
-                // Even after a timeout, the next run detects which records were written.
+                // A timeout is safe to ignore: the next run detects which records were written.
                 let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, pumping).await;
                 Ok(Err(exit))
             }

@@ -1,4 +1,4 @@
-//! Chooses the topics of a copy that has several: by their names, or by regular expressions.
+//! Selects the topics of a multi-topic copy, by name or by regular expression.
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,4 +1,4 @@
-//! Connects to the cluster on each side of a copy, and looks up a topic there.
+//! Connects to the source and target clusters, and looks up their topics.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -20,7 +20,7 @@ use super::options::TARGET_CLUSTER_FLAGS;
 #[derive(Clone)]
 pub(super) struct ClusterConnection {
     pub(super) admin: Admin,
-    /// The name of the profile, or else the addresses.
+    /// The display name: the profile name, or else the bootstrap addresses.
     pub(super) label: String,
     _notices: Rc<NoticeGuard>,
 }
@@ -57,7 +57,8 @@ impl ClusterConnection {
             session.warn(warning);
         }
         let side = ClusterConnection::connect(session, &config, true).await?;
-        // Label it by address: a profile that only guards this cluster may be the source's.
+        // Without `--to-profile`, label the target by address: its guard profile may be the
+        // source's.
         Ok(Some(if name.is_some() { side } else { ClusterConnection { label: connect::describe_servers(&config), ..side } }))
     }
 
@@ -72,7 +73,7 @@ impl ClusterConnection {
         self.admin.cluster().metadata().cluster_id.clone().unwrap_or_default()
     }
 
-    /// Returns a topic and the part of its description that identifies it, if it exists.
+    /// Looks up a topic. Returns it with a partial description that identifies it, or `None`.
     pub(super) async fn find(&self, name: &str) -> Result<Option<(Topic, Description)>, ClientError> {
         let found = match self.admin.describe_topics(&[name.to_owned()]).await.remove(name).transpose() {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => None,
@@ -81,7 +82,7 @@ impl ClusterConnection {
         Ok(found.map(|found| {
             let topic =
                 Topic { admin: self.admin.clone(), name: found.name, id: found.topic_id, partitions: found.partitions.len() as i32 };
-            // A partition has more replicas while it moves.
+            // Use the minimum, because a partition has extra replicas during a reassignment.
             let replicas = found.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(1);
             let description = Description { replication_factor: replicas as i16, ..self.identify(&topic) };
             (topic, description)

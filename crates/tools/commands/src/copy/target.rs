@@ -19,9 +19,9 @@ use super::sides::ClusterConnection;
 /// A target topic that the cluster has validated but not created yet.
 pub(super) struct PlannedTopic {
     pub(super) topic: NewTopic,
-    /// The source's configs that it does not get, each with the reason.
+    /// The source configs that are not copied, each with the reason.
     pub(super) left_out: Configs,
-    /// The values that all its configs will have.
+    /// The effective config values that the topic will have.
     pub(super) values: Configs,
 }
 
@@ -100,8 +100,8 @@ async fn alter(topic: &Topic, values: impl Iterator<Item = (String, Option<Strin
     results.try_for_each(|result| result).with_context(|| format!("cannot change the configs of topic '{}'", topic.name))
 }
 
-/// Sets configs until [`restore_configs`], and waits until every leader has them. `own` are the configs that
-/// are set on the topic itself.
+/// Applies temporary config overrides, and waits until every leader has them. `own` holds the
+/// topic's existing overrides, for [`restore_configs`].
 pub(super) async fn override_configs(sink: &mut TopicSink, temporary: &Configs, own: &Configs) -> anyhow::Result<()> {
     let mut notes = sink.journal.notes().clone();
     for name in temporary.keys() {

@@ -16,7 +16,7 @@ use super::running::{self, LazySignals, Outcome};
 pub(super) fn plan_copy(options: &Options, origin: &CopySource, path: &Path) -> anyhow::Result<(Plan, FileSink)> {
     let sink = FileSink::open(path, &origin.description, options.has("overwrite"))?;
     let mut plan = origin.plan(options, &|partition| sink.position(partition).map(|position| (position, position)))?;
-    // Only `--from` lets a file begin after records that the topic still has.
+    // A file may start after the topic's log start offset only with `--from`.
     let begins_later =
         |(partition, extent): (i32, &PartitionRange)| Some((partition, sink.start(partition).filter(|start| *start > extent.start)?));
     if let Some((partition, start)) = (0..).zip(&origin.description.partitions).find_map(begins_later) {

@@ -25,17 +25,17 @@ use super::target::{self, PlannedTopic};
 
 enum State {
     Missing(PlannedTopic),
-    /// The topic exists, with these end offsets, and no run of this copy has written to it.
+    /// An existing topic, with its end offsets, that this copy has never written to.
     Unused(Topic, Vec<i64>),
     Begun(Box<TopicSink>),
 }
 
 struct Target {
     state: State,
-    /// The values of all its configs, and of those that are set on the topic itself.
+    /// The target's effective configs, followed by its topic-level overrides.
     values: Configs,
     own: Configs,
-    /// Whether it has no records but those of this copy.
+    /// Whether the target contains only records written by this copy.
     is_owned: bool,
 }
 
@@ -56,14 +56,14 @@ fn write_options(options: &Options, values: &Configs) -> WriteOptions {
     WriteOptions { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
 }
 
-/// Returns the warning about records that `--allow-gaps` counts as copied, if there are any.
+/// Returns a warning if `--allow-gaps` assumes that unverified records were copied.
 fn unverified_warning(records: i64) -> Option<String> {
     let records = usize::try_from(records).ok().filter(|records| *records > 0)?;
     Some(format!("--allow-gaps counts {} as copied, which the target has removed or never got", pluralize(records, "record")))
 }
 
-/// Rejects a run after which the target would lack records that the source has, because a copy only
-/// goes forward. Returns warnings for what the user accepts. `values` are the target's configs.
+/// Rejects a run that would leave source records missing from the target, because a copy cannot
+/// backfill. Returns warnings for gaps the user has allowed. `values` are the target's configs.
 async fn check_missing_records(options: &Options, origin: &CopySource, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
     let (name, mut warnings) = (&sink.topic.name, Vec::new());
     let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to continue without those records"));
@@ -77,8 +77,8 @@ async fn check_missing_records(options: &Options, origin: &CopySource, sink: &To
     }
     if let deleted @ 1.. = usize::try_from(sink.deleted(&origin.description).await?)? {
         let text = format!("topic '{name}' has deleted {} of an earlier run, and no record is copied twice", pluralize(deleted, "record"));
-        // Two topics with the same retention delete their records at different moments, and a file
-        // that is extended every night outlasts the retention of its target.
+        // Allow for the target's retention: equal settings still delete at different times, and a
+        // nightly backup file can hold records that the target has already expired.
         let cleanups = configs::find_cleanup_risks(values, &origin.description, false, SystemClock::new().now_ms());
         let is_expected = origin.topic.is_some() || cleanups.iter().any(|cleanup| cleanup.remedy.starts_with("retention."));
         if !is_expected && !options.has("allow-cleanup") {
@@ -209,7 +209,8 @@ impl Target {
         if self.is_owned {
             plan.temporary = needed;
         } else if needed.contains_key(TIMESTAMP_TYPE) {
-            // Changing it would affect other producers too. A timestamp limit only rejects a batch.
+            // Overriding the timestamp type would affect other producers' records, unlike a
+            // timestamp limit.
             let failure = Failure::new(format!("topic '{name}' has LogAppendTime, and would replace the times of the records"));
             return Err(failure.advise(format!("set {TIMESTAMP_TYPE}=CreateTime with kafka-configs for the copy")));
         }
@@ -251,12 +252,11 @@ impl Target {
     }
 }
 
-/// A target that was checked.
 pub(super) struct ValidatedTarget {
     target: Target,
     side: ClusterConnection,
     name: String,
-    /// The folder of the journal.
+    /// The journal directory.
     dir: PathBuf,
 }
 

@@ -1,8 +1,8 @@
-//! Turns the variables and files of `bitnami/kafka` that are not properties into properties: its
-//! users, its certificates, and the commands that compute an id.
+//! Translates the `bitnami/kafka` image's own settings (users, certificates and id commands) into
+//! broker properties.
 //!
-//! Invariant: a setting that denies a client in Bitnami's image does so in ours, or the node does
-//! not start. As there, a variable for the property itself takes precedence.
+//! Invariant: if a setting denies a client in Bitnami's image, it does so here too, or the node
+//! refuses to start. As in that image, an explicit property variable takes precedence.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -22,7 +22,7 @@ const TRUSTSTORE: &str = "KAFKA_TLS_TRUSTSTORE_FILE";
 const STORE_PASSWORD: &str = "KAFKA_CERTIFICATE_PASSWORD";
 const MECHANISMS: &str = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512";
 
-/// Variables with a command whose output is the value of a property.
+/// Variables that hold a shell command whose output becomes a property's value.
 const COMMAND_VARIABLES: [(&str, &str); 4] = [
     ("BROKER_ID_COMMAND", "node.id"),
     ("KAFKA_BROKER_ID_COMMAND", "node.id"),
@@ -30,10 +30,10 @@ const COMMAND_VARIABLES: [(&str, &str); 4] = [
     ("KAFKA_CONTROLLER_QUORUM_VOTERS_COMMAND", "controller.quorum.voters"),
 ];
 
-/// Variables of older releases of that image, each with the one that has replaced it.
+/// Deprecated Bitnami variables and their replacements.
 const RENAMED_VARIABLES: [(&str, &str); 2] = [("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"), ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS")];
 
-/// Returns whether the image reads this variable as something other than a property.
+/// Returns whether this is a Bitnami-specific variable rather than a Kafka property.
 pub(super) fn is_special_variable(variable: &str) -> bool {
     let own = [CONFIG_DIR, CLIENT_AUTH, STORE_TYPE, TRUSTSTORE, STORE_PASSWORD, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV];
     let mut names = own.into_iter().chain(ACCOUNT_ENV_VARS).chain(CLUSTER_ID).chain(COMMAND_VARIABLES.map(|(name, _)| name));
@@ -55,7 +55,7 @@ fn mounted_file(variables: ContainerEnv<'_>, name: &str) -> Option<String> {
     config_dirs(variables).into_iter().map(|dir| dir.join(name)).find(|path| path.exists()).map(|path| path.display().to_string())
 }
 
-/// Returns where a `server.properties` is mounted for Bitnami's image.
+/// Returns the path at which Bitnami's image expects a mounted `server.properties`.
 pub(super) fn properties_file(variables: ContainerEnv<'_>) -> String {
     let [dir, _] = config_dirs(variables);
     dir.join("server.properties").display().to_string()
@@ -77,7 +77,7 @@ pub(super) fn run_value_commands(variables: ContainerEnv<'_>) -> anyhow::Result<
     Ok(all)
 }
 
-/// The properties from variables, to which more are added, and those of the mounted file.
+/// Two property layers: environment variables (mutable), and the mounted file.
 struct PropertyLayers<'a> {
     set: &'a mut Properties,
     mounted: &'a Properties,
@@ -105,7 +105,6 @@ impl PropertyLayers<'_> {
     }
 }
 
-/// Adds the properties for TLS and SASL to `set`.
 pub(super) fn configure_security(
     session: &mut Session,
     variables: ContainerEnv<'_>,
@@ -128,7 +127,7 @@ pub(super) fn configure_security(
             Ok(accounts) if accounts.is_empty() => {}
             Ok(_) => {
                 session.warn("the users in the variables have no effect on this node, because no listener has SASL_PLAINTEXT or SASL_SSL");
-                // A controller creates the users for SCRAM, with which clients log in to the brokers.
+                // Controllers need the mechanisms to create the clients' SCRAM users.
                 layers.add_default("sasl.enabled.mechanisms", MECHANISMS);
             }
             Err(problem) => session.warn(format_args!("this node creates no users: {problem}")),
@@ -140,7 +139,7 @@ pub(super) fn configure_security(
         return Ok(());
     }
     layers.add_default("sasl.enabled.mechanisms", MECHANISMS);
-    // A JAAS file replaces the variables.
+    // A mounted JAAS file takes precedence over the credential variables.
     if mounted_file(variables, "kafka_jaas.conf").is_none() {
         for listener in listeners.iter().filter(|listener| listener.protocol.starts_with("SASL")) {
             add_jaas_entries(listener, &accounts, &mut layers);
@@ -227,7 +226,7 @@ fn configure_tls(variables: ContainerEnv<'_>, listeners: &[Listener], layers: &m
     Ok(())
 }
 
-/// Adds the JAAS entries of a listener. `ottla container` creates the users for SCRAM.
+/// Adds a listener's JAAS entries. SCRAM users are created by `ottla container`.
 fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut PropertyLayers<'_>) {
     let prefix = format!("listener.name.{}.", listener.name);
     let enabled = format!("{prefix}sasl.enabled.mechanisms");
@@ -253,7 +252,6 @@ fn add_jaas_entries(listener: &Listener, accounts: &Accounts, layers: &mut Prope
     }
 }
 
-/// Quotes a string for a JAAS config.
 fn quote_jaas(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r"))
 }

@@ -7,7 +7,7 @@ use ottla_log::metadata::config::container::{INITIAL_CONTROLLERS_ENV, ContainerE
 
 use super::Properties;
 
-/// Returns whether this config is a number of replicas, which needs as many brokers.
+/// Returns whether this config is a replica count, and so implies a minimum number of brokers.
 fn is_replica_count_config(name: &str) -> bool {
     config::broker().get(name).is_some() && [".replication.factor", ".min.isr", "min.insync.replicas"].iter().any(|end| name.ends_with(end))
 }
@@ -17,8 +17,8 @@ pub(super) fn is_for_sole_node(name: &str) -> bool {
     is_replica_count_config(name) || name == "group.initial.rebalance.delay.ms"
 }
 
-/// Returns whether the settings may name other nodes. A bootstrap server may be the node itself,
-/// which only `ottla container` can tell.
+/// Returns whether the settings may refer to other nodes. Only `ottla container` can determine
+/// whether a bootstrap server is this node itself.
 pub(super) fn has_other_nodes(given: &Properties, variables: ContainerEnv<'_>) -> Result<bool, String> {
     let count = |list: Option<&String>| list.map_or(0, |list| list.split(',').filter(|item| !item.trim().is_empty()).count());
     let voters = count(given.get("controller.quorum.voters"));
@@ -49,7 +49,8 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
     let has_zookeeper = !text("zookeeper.connect").is_empty();
     if text("process.roles").is_empty() {
         let number = |name: &str| text(name).parse::<i64>().unwrap_or(0);
-        // Without ZooKeeper, the only evidence is a replica count with which no group could work.
+        // Without a ZooKeeper setting, only a replica count that would break groups implies other
+        // brokers.
         let counts =
             |name: &str| if has_zookeeper { is_replica_count_config(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
         // Single-broker configs often lower the internal replication factors but not the minimum

@@ -1,10 +1,9 @@
-//! `ottla environment` prints the `server.properties` that the variables of a container describe.
-//! Our container image uses it, so that it can replace Kafka's.
+//! `ottla environment` generates `server.properties` from a container's environment variables. It
+//! makes ottla's image a drop-in replacement for Kafka's.
 //!
-//! The variables take precedence over a file that the user has mounted, and both take precedence
-//! over the image's defaults. The defaults that say where the node listens are used only all
-//! together, because a mixture with the user's own settings would make a node that nobody can
-//! reach. Those for a single node are not used in a cluster. `ottla container` starts the node.
+//! Precedence: environment variables, then a mounted file, then the image's defaults. Listener
+//! defaults are all-or-nothing, because mixing them with user settings would make the node
+//! unreachable. Single-node defaults do not apply in a cluster. `ottla container` starts the node.
 //!
 //! Source: Kafka's `KafkaDockerWrapper` and `docker/resources/common-scripts/configure`.
 
@@ -30,7 +29,7 @@ use ottla_wire::internal::Collect;
 
 type Properties = BTreeMap<String, String>;
 
-/// The directory for the keys and passwords whose file names the variables contain.
+/// The directory of the key and password files that environment variables refer to.
 const SECRETS_DIR: &str = "/etc/kafka/secrets";
 
 /// The listener settings, whose defaults apply all together or not at all.
@@ -84,14 +83,14 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     Ok(Exit::SUCCESS)
 }
 
-/// Resolves config provider references. The node reports those that fail.
+/// Resolves config provider references. Failures are left for the node to report.
 fn resolve_providers(properties: &Properties) -> Properties {
     let mut resolved = properties.clone();
     config_providers::resolve(&mut resolved).map_or_else(|_| properties.clone(), |_| resolved)
 }
 
-/// Returns the variables without those that only look like properties: those of Bitnami's scripts,
-/// and those that exist for a reference such as `${env:KAFKA_APP_PASSWORD}`.
+/// Returns the variables that set properties. Excludes Bitnami's script variables and the targets
+/// of references such as `${env:KAFKA_APP_PASSWORD}`.
 fn property_variables(environment: &Properties, mounted: &Properties) -> Properties {
     let is_referred_to = |variable: &str| {
         let end = format!(":{variable}}}");
@@ -138,15 +137,15 @@ fn properties_from_env(variables: &BTreeMap<String, String>, read: impl Fn(&str)
     Ok(all)
 }
 
-/// Returns the value that Kafka reads after its image has written it to a properties file: single
-/// backslashes are gone, and a line break, which is easily made in YAML, has become a blank.
+/// Emulates Kafka's image, which round-trips values through a properties file: single backslashes
+/// are dropped, and line breaks (common in YAML) become spaces.
 fn written_to_a_file(value: &str) -> String {
     let line: Vec<&str> = value.lines().map(|line| line.trim().trim_end_matches('\\')).collect();
     let read = properties::parse(&format!("value={}", line.join(" "))).ok().and_then(|mut all| all.remove("value"));
     read.unwrap_or_else(|| value.to_owned())
 }
 
-/// Replaces Kafka's older names of two settings. `kafka-storage` does not read `broker.id`.
+/// Renames two legacy settings. For example, `kafka-storage` does not read `broker.id`.
 fn with_newer_names(mut all: BTreeMap<String, String>) -> BTreeMap<String, String> {
     for (old, new) in [("broker.id", "node.id"), ("log.dir", "log.dirs")] {
         if let Some(value) = all.remove(old) {
@@ -183,8 +182,7 @@ fn merge_properties(defaults: BTreeMap<String, String>, file: BTreeMap<String, S
     all
 }
 
-/// Returns listeners such as `A://kafka:9092,B://localhost:9093` with 0.0.0.0 in place of each
-/// host.
+/// Replaces each host in a listener list with 0.0.0.0.
 fn bind_all_interfaces(advertised: &str) -> String {
     let listener = |text: &str| match (text.split_once("://"), text.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{}://0.0.0.0:{port}", name.trim()),
@@ -193,7 +191,6 @@ fn bind_all_interfaces(advertised: &str) -> String {
     advertised.split(',').map(listener).collect::<Vec<_>>().join(",")
 }
 
-/// Escapes a value for a properties file.
 fn escape_value(value: &str) -> String {
     value.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r")
 }

@@ -1,6 +1,6 @@
-//! Finds the listeners of a container, and repairs the names of their properties. A variable has an
-//! underscore where the property has a dot, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` reads
-//! as if it were for a listener called `sasl`.
+//! Restores listener names in properties derived from environment variables. Underscores become
+//! dots, so `KAFKA_LISTENER_NAME_SASL_SSL_SSL_CLIENT_AUTH` would otherwise configure a listener
+//! named `sasl`.
 
 use anyhow::Context;
 use ottla_log::metadata::config::variables;
@@ -8,7 +8,7 @@ use ottla_wire::internal::SharedSort;
 
 use super::Properties;
 
-/// A listener of this node, or one of the controllers to which it connects.
+/// A listener of this node, or a controller listener that it connects to.
 pub(super) struct Listener {
     /// The listener name in lower case, as in property names.
     pub(super) name: String,

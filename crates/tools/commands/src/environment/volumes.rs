@@ -1,4 +1,4 @@
-//! Puts a container's data into a volume that is mounted where another image keeps its data.
+//! Detects a data volume mounted at another Kafka image's data path, and uses it for `log.dirs`.
 
 use std::path::Path;
 
@@ -17,8 +17,8 @@ const VOLUMES: [(&str, &str); 5] = [
     ("/bitnami/kafka/data", "/bitnami/kafka/data"),
 ];
 
-/// Makes such a volume the default of `log.dirs`. Former releases preferred it to the directory in a
-/// mounted file, and did not read Bitnami's file at all, so a volume that has data already stays in use.
+/// Defaults `log.dirs` to a detected volume. A volume that already has data overrides a mounted
+/// config file, because earlier releases preferred the volume and ignored Bitnami's file.
 pub(super) fn choose(session: &mut Session, defaults: &mut Properties, mounted: &Properties, is_bitnamis: bool, set: &mut Properties) {
     let mounts = std::fs::read_to_string("/proc/mounts").unwrap_or_default();
     let is_mounted = |place: &str| mounts.lines().any(|line| line.split(' ').nth(1) == Some(place));
@@ -37,7 +37,7 @@ pub(super) fn choose(session: &mut Session, defaults: &mut Properties, mounted: 
     }
 }
 
-/// Returns whether a node has run on the directories in these properties.
+/// Returns whether the configured log directories are already formatted.
 pub(super) fn is_formatted(properties: &Properties) -> bool {
     directory_names::named(properties).into_iter().any(|(_, dir)| Path::new(dir).join(META_PROPERTIES).exists())
 }

@@ -43,13 +43,13 @@ pub(crate) fn run(session: &mut Session, words: &[OsString], own: &[OwnCommand])
     Ok(Exit::SUCCESS)
 }
 
-/// `man` searches `../share/man` of every directory on the `PATH`, so this needs no configuration.
+/// Returns `../share/man` relative to the executable, which `man` finds through `PATH`.
 fn default_root() -> anyhow::Result<PathBuf> {
     let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
     Ok(program.ancestors().nth(2).unwrap_or(Path::new("/")).join("share/man"))
 }
 
-/// Returns whether `man` searches this directory, or `None` if the system has no `manpath` to ask.
+/// Returns whether `man` searches this directory, or `None` if `manpath` is unavailable.
 fn is_on_manpath(root: &Path) -> Option<bool> {
     let output = std::process::Command::new("manpath").output().ok().filter(|output| output.status.success())?;
     Some(String::from_utf8(output.stdout).ok()?.trim_end().split(':').any(|dir| fs::canonicalize(dir).is_ok_and(|dir| dir == root)))

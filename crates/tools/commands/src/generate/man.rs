@@ -17,16 +17,15 @@ const ENVIRONMENT: &[(&str, &[&str], &str)] = &[
     ("NO_COLOR, CLICOLOR, CLICOLOR_FORCE", &["color"], "Disable or force color. --color takes precedence."),
 ];
 
-/// The variables of the tools that have Kafka's names.
+/// The environment variables specific to the `kafka-*` tools.
 const TOOL_ENVIRONMENT: [(&str, &str); 2] = [
     ("KAFKA_LOG", "Level of the log messages on standard error, such as debug."),
     ("KAFKA_CLI_COMPAT", "Set to 4.3 to make the Kafka tools match the standard output and exit codes of Apache Kafka."),
 ];
 
-/// `man` indents the text, and would wrap a longer example without a backslash.
+/// The maximum example width. `man` would wrap longer lines without a continuation backslash.
 const EXAMPLE_COLUMNS: usize = 70;
 
-/// Returns the file name and the text of every page.
 pub(super) fn pages(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>> {
     let mut commands: Vec<(String, Command)> = SHORT_COMMANDS.iter().map(|it| (format!("ottla {}", it.name()), it.command())).collect();
     commands.extend(own.iter().map(|own| (own.command)()).map(|command| (format!("ottla {}", command.get_name()), command)));
@@ -65,7 +64,7 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
         ("EXAMPLES", introduction.into_iter().chain(examples).collect()),
         ("SEE ALSO", see_also(program)),
     ];
-    // Hyphenation is off, because users could neither search for a hyphenated flag nor copy it.
+    // Disable hyphenation, which would break searching for and copying flags.
     let mut roff = format!(".TH {} 1 \"\" \"Kafka {KAFKA_VERSION}\" \"Kafka tools\"\n.nh\n.ad l\n", name.to_uppercase());
     for (heading, text) in sections.iter().filter(|(_, text)| !text.is_empty()) {
         roff.extend([".SH \"", heading, "\"\n", text.trim_start_matches(".PP\n")]);
@@ -76,12 +75,12 @@ fn render(program: &str, page: &Page, command: Command) -> anyhow::Result<String
 /// Returns the flags and operands, with a subsection for each heading of the help.
 fn options(command: Command) -> anyhow::Result<String> {
     let mut roff = Vec::new();
-    // The ENVIRONMENT section has the variables.
+    // Hide environment variables here, because the ENVIRONMENT section lists them.
     Man::new(command.mut_args(|arg| arg.hide_env(true))).render_options_section(&mut roff)?;
     Ok(String::from_utf8(roff)?.replace("\n.SH OPTIONS\n", "\n").replace("\n.SH ", "\n.SS ").replace(".br\n\n.br\n", ".sp\n"))
 }
 
-/// Links a tool and its short commands to each other.
+/// Builds the SEE ALSO section, linking a Kafka tool and its `ottla` subcommands.
 fn see_also(program: &str) -> String {
     let shorts = || SHORT_COMMANDS.iter().map(|short| (format!("ottla {}", short.name()), short.tool.name));
     let tool = shorts().find(|(short, _)| short == program).map_or(program, |(_, tool)| tool);
@@ -99,7 +98,7 @@ fn code(text: &str) -> String {
     format!(".nf\n{}\n.fi\n", escape_roff(text))
 }
 
-/// Escapes what roff would interpret, or print as a typographic character that a shell rejects.
+/// Escapes roff syntax, and characters that roff would render as non-ASCII punctuation.
 fn escape_roff(text: &str) -> String {
     let escapes = [('\\', r"\e"), ('-', r"\-"), ('\'', r"\(aq"), ('`', r"\(ga"), ('~', r"\(ti"), ('^', r"\(ha")];
     let text = escapes.iter().fold(text.to_owned(), |text, (character, escape)| text.replace(*character, escape));

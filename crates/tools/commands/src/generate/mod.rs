@@ -20,13 +20,12 @@ use ottla_cli::session::Session;
 use super::OwnCommand;
 use scripts::SHELLS;
 
-/// Returns the path and the contents of every file.
 fn files(own: &[OwnCommand]) -> anyhow::Result<Vec<(String, String)>> {
     let scripts = SHELLS.map(|(_, file, pattern)| (format!("completions/{file}"), scripts::script(pattern)));
     Ok(man::pages(own)?.into_iter().map(|(file, text)| (format!("man/{file}"), text)).chain(scripts).collect())
 }
 
-/// Defines the arguments of `ottla generate`. Only developers of this program need it.
+/// Defines the arguments of `ottla generate`, a developer-only command.
 pub(super) fn command() -> Command {
     Command::new("generate").about("Write the completions and man pages that packages ship").hide(true).arg(
         Arg::new("dir").required(true).value_name("DIR").value_hint(ValueHint::DirPath).help("Parent directory of completions/ and man/"),

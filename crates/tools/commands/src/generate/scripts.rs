@@ -1,14 +1,14 @@
-//! The scripts that connect each shell to `ottla complete` ([`crate::names`]). They know no command
-//! and no flag, so a saved script stays right after an upgrade.
+//! Shell completion scripts that delegate to `ottla complete` ([`crate::names`]). They hardcode no
+//! commands or flags, so an installed script keeps working after an upgrade.
 //!
-//! Each script passes the line and the variables that it mentions in the environment, where other
-//! users cannot see a password. Invariant: a script never expands the line or the completions.
+//! The command line and the variables it references are passed in the environment, to hide
+//! passwords from other users. Invariant: scripts never expand the line or the completions.
 
 use crate::TOOLS;
 
 const SCRIPT_HEADER: &str = "Completions for ottla and for Kafka's tools. Made by `ottla completion`.";
 
-/// This works with bash 3.2 and later, with or without the bash-completion package.
+/// The script for bash 3.2 and later. It does not need the bash-completion package.
 const BASH: &str = r#"# @HEAD@
 
 _ottla_ask() (
@@ -51,7 +51,7 @@ _ottla_paths() {
 complete -F _ottla @PROGRAMS@
 "#;
 
-/// This works as a file `_ottla` in a directory of `$fpath`, and as text that the user evaluates.
+/// The zsh script. It works both as `_ottla` on `$fpath` and with `eval`.
 const ZSH: &str = r#"#compdef @PROGRAMS@
 # @HEAD@
 

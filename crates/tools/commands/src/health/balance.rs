@@ -1,4 +1,4 @@
-//! The balance check. It uses the rebalance planner, so it warns only of what a move would fix.
+//! The balance check. It uses the rebalance planner, so it reports only skew that moves can fix.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Option<Check> {
     if check.gaps.is_empty() {
         let known = check.findings.len();
         add_findings(&mut check, &ottla_balance::plan(&planner_input(facts), &PlanScope::skew_detection_only()));
-        // The command would also move the topics that the balancer excludes.
+        // Do not suggest `rebalance`, which would move topics that the balancer excludes.
         if facts.balancer["mode"] == "balance" {
             check.findings[known..].iter_mut().for_each(|it| BALANCER_HINT.clone_into(&mut it.advice));
         }
@@ -123,7 +123,7 @@ fn add_findings(check: &mut Check, plan: &Plan) {
     check.list(Status::Warning, "rackSkew", racks, "unevenly spread over the racks", REBALANCE_HINT);
     let copies_nothing = plan.moves.iter().all(|it| it.copies.is_empty());
     for (measure, kind) in [(LoadMetric::Leaders, "leaderSkew"), (LoadMetric::Bytes, "byteSkew"), (LoadMetric::Replicas, "replicaSkew")] {
-        // Uneven bytes mostly come with uneven replicas, and the next step is the same.
+        // Omit replica skew if byte skew was reported: they usually coincide and have the same fix.
         if measure == LoadMetric::Replicas && check.findings.iter().any(|it| it.kind == "byteSkew") {
             continue;
         }

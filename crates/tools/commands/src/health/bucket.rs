@@ -44,7 +44,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     check
 }
 
-/// Lists the replicas with a `cause`. The message shows only the first, as most are the same.
+/// Adds a finding for replicas with a `cause`. Only the first cause is shown; most are alike.
 fn with_cause(
     check: &mut Check,
     facts: &Snapshot,

@@ -1,6 +1,6 @@
 //! Checks whether the partitions and the quorum stay available if one node stops.
 //!
-//! Problems that the stop would not worsen do not count, so that a faulty node can be restarted.
+//! Problems that stopping the node would not worsen are ignored, so a faulty node can be restarted.
 
 use ottla_admin_tools::counts::pluralize;
 
@@ -62,7 +62,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         total += 1;
         let left = facts.in_sync(partition).filter(|id| *id != node).count();
         for id in facts.in_sync(partition).filter(|id| *id != node) {
-            // A broker may accept a connection and then answer nothing, as when its disk hangs.
+            // A broker may accept connections but never respond, for example if its disk hangs.
             if let Some(Broker::Running { disks: Err(gap), .. }) = facts.brokers.get(&id) {
                 check.skip(gap.may_pass.then_some(gap));
             }
@@ -71,7 +71,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
         if left > 0 && !facts.is_damaged(node, &name) && facts.in_sync(partition).all(|id| id == node || facts.is_damaged(id, &name)) {
             damaged.add(format_args!("{name}"));
         }
-        // If all other replicas are in sync, there is none to wait for.
+        // If all other replicas are already in sync, waiting will not help.
         let is_whole = left + 1 == partition.replica_nodes.len();
         let items = match topic.effective_min_isr(partition) {
             _ if left == 0 && is_whole => &mut offline_anyway,
@@ -98,7 +98,7 @@ fn check_partitions(facts: &Snapshot, node: i32) -> Check {
     let advice = "wait until the other brokers have repaired them from this one; 'ottla health' says how that goes";
     check.list(Status::Problem, "wouldLeaveDamagedReplicas", damaged, "would have only damaged replicas", advice);
     check.summary = format!("{} would keep enough replicas in sync", pluralize(total, "partition"));
-    // A move drops a replica only for one that is in sync, so it cannot make the stop unsafe.
+    // A reassignment removes a replica only after its replacement is in sync, so it is safe.
     let is_moving =
         |topic: &str, index: &i32| facts.adding.as_ref().is_ok_and(|all| all.get(topic).is_some_and(|it| it.contains_key(index)));
     let moves =

@@ -13,9 +13,9 @@ use ottla_wire::internal::service_report::{ServiceReport, State};
 use super::facts::{Broker, Snapshot, DataGap, Quorum, Unreachable};
 use super::report::{Check, AffectedItems, Report, Status};
 
-/// A disk that is this full gets a warning.
+/// The disk usage threshold for a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;
-/// A nearly full disk is a problem once it has no room for a segment of the default size.
+/// The free space (one default-size segment) below which a nearly full disk is a problem.
 const FULL_BELOW_BYTES: i64 = 1 << 30;
 const EXPIRES_SOON_DAYS: i64 = 30;
 const DAY_MS: i64 = 86_400_000;
@@ -38,12 +38,12 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
         checks.push(super::bucket::evaluate(facts));
     }
     checks.extend((!facts.services.is_empty()).then(|| check_services(facts)));
-    // It comes last, so that the others keep their places in the JSON.
+    // Append the balance check last, to keep the other checks' JSON positions stable.
     checks.extend(super::balance::evaluate(facts));
     Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
 }
 
-/// Returns the report about a cluster of which no broker answers.
+/// Builds the report for a cluster with no reachable broker.
 pub(super) fn unreachable(cause: &Unreachable, node: Option<i32>) -> Report {
     let mut nodes = Check::new("nodes");
     let advice = if cause.has_expired { RENEW_HINT } else { "check the address and advertised.listeners, and start the brokers" };
@@ -102,7 +102,7 @@ fn check_services(facts: &Snapshot) -> Check {
     check
 }
 
-/// Adds the reason to the quorum check if no leader has described the quorum.
+/// Records a problem or a not-checked reason if no quorum leader responded.
 pub(super) fn require_leader(check: &mut Check, quorum: &Quorum) {
     match quorum {
         Quorum::Led(_) => {}
@@ -142,7 +142,7 @@ fn check_partitions(facts: &Snapshot) -> Check {
     let mut check = Check::new("partitions");
     check.skip(facts.unlisted_topics.as_ref());
     let [mut offline, mut below, mut under] = ["partition"; 3].map(AffectedItems::new);
-    // The brokers whose replicas are missing, for each of the three lists.
+    // The brokers with out-of-sync replicas, for each of the three problem categories.
     let mut missing: [BTreeSet<i32>; 3] = Default::default();
     let (mut total, mut moving) = (0, 0);
     for (topic, partition) in facts.partitions() {

@@ -12,29 +12,29 @@ use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, Re
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 use serde_json::Value;
 
-/// A voter that has not fetched for this long counts as dead. It is the default of
-/// `controller.quorum.fetch.timeout.ms`; a voter that runs fetches at least every 500 ms.
+/// How long a voter may go without fetching before it counts as dead: the default
+/// `controller.quorum.fetch.timeout.ms`. A live voter fetches at least every 500 ms.
 pub(super) const VOTER_TIMEOUT_MS: i64 = 2_000;
-/// A voter lags if it lacks committed records, and has not had the whole log for this long.
+/// A voter is lagging if it is missing committed records and has not caught up for this long.
 const MAX_VOTER_LAG_MS: i64 = 5_000;
 
 pub(super) struct Snapshot {
     pub(super) now_ms: i64,
     pub(super) cluster_id: Option<String>,
-    /// The registered brokers, and all others that have a replica.
+    /// The registered brokers, plus unregistered brokers that have replicas assigned.
     pub(super) brokers: BTreeMap<i32, Broker>,
     pub(super) racks: BTreeMap<i32, String>,
-    /// Why `brokers` may lack fenced brokers that have no replica.
+    /// Set if fenced brokers could not be listed, so `brokers` may omit any without replicas.
     pub(super) unlisted_brokers: Option<DataGap>,
     /// The corruption that each broker has detected. Apache Kafka does not track it.
     pub(super) damage: BTreeMap<i32, DamageReport>,
-    /// The services of `ottla serve --with`. The nodes of `--nodes` all report the same ones.
+    /// The services started by `ottla serve --with`, deduplicated across `--nodes`.
     pub(super) services: BTreeSet<ServiceReport>,
     pub(super) quorum: Quorum,
     pub(super) topics: Vec<Topic>,
     /// Why `topics` may be incomplete.
     pub(super) unlisted_topics: Option<DataGap>,
-    /// The replicas that moves are adding, by topic and partition.
+    /// The adding replicas of ongoing reassignments, by topic and partition.
     pub(super) adding: Fetched<AddingReplicas>,
     /// The status of the controller's balancer, or null.
     pub(super) balancer: Value,
@@ -55,7 +55,7 @@ pub(super) struct Upload {
     pub(super) leader: i32,
     pub(super) segment_bytes: i64,
     pub(super) local_bytes: i64,
-    /// The number of offsets on the disk, and how many of them the bucket lacks.
+    /// The number of offsets on local disk, followed by the number not yet uploaded.
     pub(super) local: i64,
     pub(super) pending: i64,
 }
@@ -75,8 +75,8 @@ impl Snapshot {
         self.damage.get(&broker).is_some_and(|damage| damage.damaged.iter().any(|it| it.partition == partition))
     }
 
-    /// Returns the replicas that are in the ISR and answer. The ISR alone is not enough: a dead
-    /// broker stays in it for some seconds, and for ever if the quorum has no leader.
+    /// Returns the ISR members that are reachable. A dead broker stays in the ISR for several
+    /// seconds, or indefinitely if the quorum has no leader.
     pub(super) fn in_sync<'a>(&'a self, partition: &'a MetadataResponsePartition) -> impl Iterator<Item = i32> {
         partition.isr_nodes.iter().copied().filter(move |id| self.is_responding(*id) && !partition.offline_replicas.contains(id))
     }
@@ -85,9 +85,9 @@ impl Snapshot {
 /// Why something could not be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct DataGap {
-    /// A clause that follows "because".
+    /// The explanation, printed after the word "because".
     pub(super) reason: String,
-    /// Whether a retry may succeed, unlike with a missing permission or an old version.
+    /// Whether a retry may succeed. False for a missing permission or an unsupported version.
     pub(super) may_pass: bool,
 }
 
@@ -109,9 +109,9 @@ pub(super) enum Broker {
         /// `None` on a listener without TLS.
         certificates: Option<Fetched<Vec<CertificateInfo>>>,
     },
-    /// It is not fenced, but does not respond or has no address on this listener.
+    /// The broker is unfenced, but does not respond or has no address on this listener.
     Unreachable(Unreachable),
-    /// It is fenced, or has replicas without being registered.
+    /// The broker is fenced, or is unregistered but still has replicas.
     Fenced,
 }
 
@@ -120,19 +120,18 @@ pub(super) struct Unreachable {
     pub(super) reason: String,
     /// Whether the TLS handshake has failed because a certificate has expired.
     pub(super) has_expired: bool,
-    /// The next step, if the cause is known.
+    /// The suggested fix, if the cause is known.
     pub(super) advice: Option<String>,
 }
 
-/// A log directory.
 pub(super) struct Disk {
     pub(super) path: String,
     pub(super) is_offline: bool,
-    /// Negative if the broker does not report it, as is `usable_bytes`.
+    /// The volume size. Like `usable_bytes`, negative if the broker does not report it.
     pub(super) total_bytes: i64,
     pub(super) usable_bytes: i64,
     pub(super) is_cordoned: bool,
-    /// The replicas that it holds.
+    /// The replicas in this log directory, by topic.
     pub(super) topics: Vec<DescribeLogDirsTopic>,
 }
 
@@ -151,22 +150,21 @@ impl Topic {
 
 pub(super) enum Quorum {
     Led(LeaderView),
-    /// No leader has answered, for this reason.
+    /// No quorum leader responded. Holds the reason.
     Leaderless(String),
     Unknown(DataGap),
 }
 
 /// The quorum as its leader sees it.
 pub(super) struct LeaderView {
-    /// The leader's clock, which also gave the times of the voters.
+    /// The current time on the leader's clock, which the voters' timestamps also use.
     pub(super) now_ms: i64,
     pub(super) log: PartitionData,
 }
 
 impl Quorum {
-    /// Converts a successful DescribeQuorum response.
     pub(super) fn from_response(log: PartitionData) -> Quorum {
-        // A node that is not the leader may name one, but does not know where its log ends.
+        // A non-leader's response may name the leader, but lacks its log end offset.
         let leader = log.current_voters.iter().find(|voter| voter.replica_id == log.leader_id && voter.log_end_offset >= 0);
         match leader.map(|leader| leader.last_fetch_timestamp) {
             None => Quorum::Leaderless("none is elected".to_owned()),
@@ -189,7 +187,7 @@ impl LeaderView {
         voter.log_end_offset < self.log.high_watermark && self.now_ms.saturating_sub(voter.last_caught_up_timestamp) > MAX_VOTER_LAG_MS
     }
 
-    /// Returns where the node's copy of the metadata log ends, if the node fetches that log.
+    /// Returns a node's metadata log end offset, if it is a voter or observer.
     pub(super) fn log_end_offset(&self, node: i32) -> Option<i64> {
         let replicas = self.log.current_voters.iter().chain(&self.log.observers);
         replicas.filter(|replica| replica.replica_id == node).map(|replica| replica.log_end_offset).max()

@@ -1,7 +1,7 @@
 //! Collects the [`Snapshot`] for the health checks.
 //!
 //! Invariant: all brokers are queried concurrently, so unresponsive nodes and a leaderless quorum
-//! cost one timeout. Invariant: only one broker is queried for all partitions.
+//! cost one timeout. Invariant: the full topic metadata is fetched from only one broker.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -73,7 +73,7 @@ pub(super) async fn collect_snapshot(config: &ClientConfig, limit: Duration, is_
             return Ok(Err(Unreachable { advice: problem.map(|it| advertised::explain(&it, advertised::FLAG)), ..unreachable }));
         }
     };
-    // The bootstrap server may have had older metadata.
+    // Recompute the live brokers, because the bootstrap server's metadata may have been stale.
     let running: BTreeSet<i32> = metadata.brokers.iter().map(|it| it.node_id).collect_set();
     visits.brokers.retain(|id, _| running.contains(id));
     visits.connections.retain(|id, _| running.contains(id));
@@ -84,8 +84,8 @@ pub(super) async fn collect_snapshot(config: &ClientConfig, limit: Duration, is_
     let BrokerProbes { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
-    // A broker without this listener is not in the broker list, but may be live. An ISR member can
-    // be fenced only if it is the last one, and then it is in the list of fenced brokers.
+    // Find live brokers that are unlisted because they lack this listener. An ISR member is live,
+    // unless it is the last member and is listed as fenced.
     for partition in metadata.topics.iter().flat_map(|topic| &topic.partitions) {
         if fenced.is_ok() || partition.isr_nodes.len() > 1 {
             for id in &partition.isr_nodes {
@@ -140,12 +140,12 @@ pub(super) async fn collect_snapshot(config: &ClientConfig, limit: Duration, is_
             (facts.uploads, facts.unlisted_uploads) = uploads::find(&source, &connections, &facts, &sizes).await;
         }
     }
-    // This comes last, because a request that times out at the controller closes the connection.
+    // List reassignments last, because a timeout at the controller closes the connection.
     if facts.partitions().any(|(_, partition)| partition.isr_nodes.len() < partition.replica_nodes.len()) {
         facts.adding = match facts.quorum {
             Quorum::Leaderless(_) => Err(DataGap::transient("only the quorum's leader knows which replicas are being moved")),
             Quorum::Led(_) => adding_replicas(&source).await,
-            // With ZooKeeper, only the broker that is the controller answers.
+            // In ZooKeeper mode, only the controller broker can list reassignments.
             Quorum::Unknown(_) => adding_replicas(connections.get(&metadata.controller_id).unwrap_or(&source)).await,
         };
     }
@@ -164,7 +164,6 @@ fn broker_without_address() -> Broker {
     Broker::Unreachable(Unreachable { reason: "it has no address on this listener".to_owned(), ..Default::default() })
 }
 
-/// All that a task needs to connect to one broker.
 #[derive(Clone)]
 struct BrokerConnector {
     cluster: Cluster,
@@ -183,7 +182,7 @@ impl BrokerConnector {
         connected.map_err(|failures| unreachable(&ClientError::Connect(failures)))
     }
 
-    /// Does one more handshake, because a connection does not keep the certificates.
+    /// Reads the broker's certificates with an extra TLS handshake; connections do not retain them.
     async fn certificates(&self, connection: &Connection, tls: &ClientTls) -> Fetched<Vec<CertificateInfo>> {
         let handshake = async { TlsStream::connect(TcpStream::connect(connection.peer()).await?, &self.host, tls).await };
         match tokio::time::timeout(self.options.setup_timeout, handshake).await {
@@ -206,7 +205,6 @@ impl BrokerConnector {
     }
 }
 
-/// What one broker's disks hold.
 #[derive(Default)]
 struct DiskContents {
     topics: Vec<String>,
@@ -216,12 +214,11 @@ struct DiskContents {
     sizes: BTreeMap<TopicPartition, i64>,
 }
 
-/// The collected responses of all brokers.
 #[derive(Default)]
 struct BrokerProbes {
     brokers: BTreeMap<i32, Broker>,
     connections: BTreeMap<i32, Connection>,
-    /// The topics in the log directories. A broker names them even if the user may not see them.
+    /// The topics found in log directories, including topics that the user may not describe.
     stored_topics: BTreeSet<String>,
     damage: BTreeMap<i32, DamageReport>,
     services: BTreeSet<ServiceReport>,
@@ -253,8 +250,8 @@ impl BrokerProbes {
         }
     }
 
-    /// Fetches all topics from the broker that has read most of the metadata log, because one that
-    /// is cut off from the controller would return stale metadata. Also returns that connection.
+    /// Fetches all topics from the broker with the highest metadata offset, because a broker
+    /// partitioned from the controller would return stale metadata. Also returns its connection.
     async fn newest_metadata(&mut self, quorum: &Quorum) -> Result<(Connection, MetadataResponse), Unreachable> {
         let progress = |id: i32| if let Quorum::Led(leader) = quorum { leader.log_end_offset(id) } else { None };
         let open = self.connections.iter().filter(|(_, connection)| !connection.is_closed());
@@ -278,7 +275,7 @@ impl BrokerProbes {
     }
 }
 
-/// Returns a broker's log directories, and adds what they hold to `stored`.
+/// Describes a broker's log directories, and adds their contents to `stored`.
 async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Vec<Disk>> {
     let has_tagged_fields = connection.version_of::<DescribeLogDirsRequest>().is_ok_and(|version| version >= 2);
     let mut unknown_tagged_fields = Default::default();
@@ -312,8 +309,8 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     Ok(disks)
 }
 
-/// Asks every broker, because some may be cut off from the leader, and returns the best answer.
-/// This needs connections of its own: without a leader a broker holds the request back.
+/// Sends DescribeQuorum to every broker, since some may not reach the leader, and returns the best
+/// response. Uses separate connections, because the request blocks while there is no leader.
 async fn quorum(routes: &[(i32, BrokerConnector)]) -> Quorum {
     let mut tasks = JoinSet::new();
     for (_, route) in routes {
@@ -380,7 +377,7 @@ async fn check_topics_visible(source: &Connection, names: BTreeSet<String>) -> F
 #[derive(Clone, Copy)]
 struct MinIsr {
     replicas: usize,
-    /// Whether the topic has no value of its own, and so takes the broker's.
+    /// Whether the value is the broker default rather than a topic override.
     is_inherited: bool,
 }
 
@@ -389,7 +386,7 @@ struct MinIsr {
 async fn largest_min_isrs(source: &Connection, connections: &BTreeMap<i32, Connection>, names: &[&str]) -> Vec<Fetched<usize>> {
     let told = min_isrs(source, names).await;
     let mut of_brokers: Fetched<usize> = Ok(0);
-    // One topic that inherits shows a broker's value for all of them.
+    // Querying one topic without an override is enough to learn each broker's default.
     let heir = told.iter().position(|it| matches!(it, Ok(MinIsr { is_inherited: true, .. })));
     if let Some(heir) = heir {
         for connection in connections.values() {

@@ -1,7 +1,6 @@
-//! Finds the transactions that are open in a partition although no coordinator will end them. The
-//! rule is that of `kafka-transactions find-hanging` (KIP-664), but all leaders are asked at once,
-//! and one that fails does not end the search. Only partitions with an open transaction are asked for
-//! their producers, because a partition remembers every producer of the last day.
+//! Finds hanging transactions, like `kafka-transactions find-hanging` (KIP-664), but queries all
+//! leaders concurrently and tolerates failures. DescribeProducers is sent only for partitions with
+//! an open transaction, because it returns every producer from the last day.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +18,7 @@ use tokio::task::JoinSet;
 use super::facts::{Broker, Snapshot, DataGap, Fetched};
 use super::request::{MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once};
 
-/// The default of `transaction.max.timeout.ms`. A producer may still end a younger transaction.
+/// The default `transaction.max.timeout.ms`. Newer transactions may still complete normally.
 pub(crate) const MIN_HANGING_AGE_MS: i64 = 15 * 60_000;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -41,13 +40,13 @@ pub(super) async fn find(connections: &BTreeMap<i32, Connection>, facts: &Snapsh
         Ok(live) => suspects.retain(|open| !live.contains(&(open.producer_id, open.partition.clone()))),
         Err(gap) => return (Vec::new(), Some(gap)),
     }
-    // Check again: with old timestamps, a normal transaction may have ended in the meantime.
+    // Check again: a normal transaction with old record timestamps may have just completed.
     let again = by_topic(suspects.iter().map(|open| (open.leader, (open.partition.topic.as_str(), open.partition.partition))));
     let (still_open, later_gap) = old_transactions(connections, again, facts.now_ms).await;
     (suspects.intersection(&still_open).map(|open| open.partition.clone()).collect(), gap.or(later_gap))
 }
 
-/// Asks each leader for the old transactions in these partitions.
+/// Queries each leader for long-running transactions in these partitions.
 async fn old_transactions(
     connections: &BTreeMap<i32, Connection>,
     by_leader: BTreeMap<i32, Vec<(&str, i32)>>,
@@ -106,9 +105,9 @@ async fn query_leader(connection: Connection, leader: i32, requests: Vec<Describ
     (found, gap)
 }
 
-/// Removes the partitions whose last stable offset has reached their end. Those with an error stay.
+/// Keeps only partitions whose last stable offset is below the end offset or could not be read.
 async fn retain_unstable(connection: &Connection, topics: &mut Vec<TopicRequest>) -> Fetched<()> {
-    // In this order, records that arrive between the requests do not look like a transaction.
+    // Read end offsets first, so that concurrent writes do not look like an open transaction.
     let ends = latest_offsets(connection, topics, IsolationLevel::ReadUncommitted).await?;
     let stable = latest_offsets(connection, topics, IsolationLevel::ReadCommitted).await?;
     topics.retain_mut(|topic| {
@@ -142,8 +141,8 @@ async fn latest_offsets(
     Ok(offsets)
 }
 
-/// Returns the (producer, partition) pairs whose transaction a coordinator will end. Fails unless
-/// every coordinator responds in full, because the user may abort the ones that are missing.
+/// Returns the (producer, partition) pairs that a coordinator still tracks. Fails on any partial
+/// response, which could lead the user to abort a live transaction.
 async fn find_coordinated(
     connections: &BTreeMap<i32, Connection>,
     facts: &Snapshot,

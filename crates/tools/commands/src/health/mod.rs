@@ -1,7 +1,7 @@
 //! `ottla health` shows on one screen a cluster's problems and their fixes, or whether a node can
 //! be stopped. It uses only Kafka's protocol, so it also works with Apache Kafka.
 //!
-//! `gather`, `hanging` and `uploads` collect a snapshot ([`collect_snapshot`]). `checks`, `bucket`, `balance`
+//! `gather`, `hanging` and `uploads` collect a snapshot (`facts`). `checks`, `bucket`, `balance`
 //! and `can_stop` turn it into a [`report`] without any I/O, and `screen` prints it.
 //!
 //! Invariant: anything the cluster does not report is shown as not checked, never as healthy.
@@ -38,10 +38,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 /// The default request timeout per node. `--timeout` overrides it.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// The limit of `--wait` without a value.
+/// The timeout when `--wait` is given without a value.
 const DEFAULT_WAIT: Duration = Duration::from_secs(600);
-/// A voter that was stopped just before this command looks alive until it has been silent for
-/// [`collect_snapshot::VOTER_TIMEOUT_MS`]. So `--can-stop` trusts only a snapshot taken after this delay.
+/// `--can-stop` waits this long before it trusts a snapshot, because a voter that has just stopped
+/// still looks alive for `VOTER_TIMEOUT_MS`.
 const VOTER_SETTLE_TIME: Duration = Duration::from_secs(3);
 /// The exit code if no problem was found, but something could not be checked.
 const EXIT_NOT_CHECKED: Exit = Exit(3);

@@ -8,11 +8,10 @@ use serde_json::{Value, json};
 
 use super::facts::DataGap;
 
-/// The maximum number of items per finding in JSON.
 const MAX_ITEMS: usize = 100;
 
-/// The check whose warnings never count as problems. Leaders are uneven after every restart, and a
-/// script that waits between two restarts must not stop for that.
+/// The name of the balance check, whose warnings never count as problems: leaders are skewed after
+/// every restart, which must not block a rolling restart script.
 pub(super) const BALANCE_CHECK: &str = "balance";
 
 /// The status of a check, ordered from best to worst.
@@ -21,7 +20,7 @@ pub(super) enum Status {
     /// There is nothing to check, such as certificates without TLS.
     NotApplicable,
     Ok,
-    /// The cluster works, but somebody should act.
+    /// The cluster works, but needs attention.
     Warning,
     /// Something could not be checked.
     Unknown,
@@ -42,7 +41,7 @@ impl Status {
 
 pub(super) struct Report {
     pub(super) cluster_id: Option<String>,
-    /// The node of `--can-stop`.
+    /// The node id given to `--can-stop`.
     pub(super) node: Option<i32>,
     pub(super) checks: Vec<Check>,
 }
@@ -81,13 +80,13 @@ impl Report {
     }
 }
 
-/// The result of one health check, such as that of the disks.
+/// The result of one health check, such as the disk check.
 pub(super) struct Check {
     pub(super) name: &'static str,
     /// The summary to show if everything was checked and nothing was found.
     pub(super) summary: String,
     pub(super) applies: bool,
-    /// The worst come first.
+    /// The findings, most severe first.
     pub(super) findings: Vec<Finding>,
     pub(super) gaps: Vec<DataGap>,
 }
@@ -100,7 +99,7 @@ pub(super) struct Finding {
     pub(super) message: String,
     pub(super) advice: String,
     pub(super) items: AffectedItems,
-    /// Whether it would persist even if all nodes ran and all replicas were in sync.
+    /// Whether the problem would persist with all nodes up and all replicas in sync.
     is_lasting: bool,
 }
 
@@ -115,7 +114,7 @@ impl Check {
         worst.unwrap_or(if self.applies { Status::Ok } else { Status::NotApplicable })
     }
 
-    /// Adds a problem that is not a list of items.
+    /// Adds a problem that has no list of affected items.
     pub(super) fn fail(&mut self, kind: &'static str, message: String, advice: &str) {
         self.add(Status::Problem, kind, message, advice);
     }
@@ -136,7 +135,7 @@ impl Check {
         }
     }
 
-    /// Marks the findings so far as ones that waiting cannot fix.
+    /// Marks all current findings as permanent, meaning that waiting cannot fix them.
     pub(super) fn mark_permanent(&mut self) {
         for finding in &mut self.findings {
             finding.is_lasting = true;

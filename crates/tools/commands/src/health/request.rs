@@ -1,5 +1,5 @@
-//! Sends one request without retries, and turns its failure into the reason why something is not
-//! checked. The admin client would retry until its time is over, and so hide what is wrong.
+//! Sends single requests without retries, and converts failures to not-checked reasons. The admin
+//! client would retry until its timeout and hide the cause.
 
 use ottla_client::conn::Connection;
 use ottla_wire::internal::Collect;
@@ -14,11 +14,11 @@ use super::facts::{DataGap, Fetched};
 /// The maximum number of topics or partitions per request, so that any node responds in time.
 pub(super) const MAX_ITEMS_PER_REQUEST: usize = 5_000;
 
-/// A name that no topic and no transaction is expected to have. Only a user who may describe all
-/// names learns that it does not exist.
+/// A topic name and transactional id used to probe permissions. Only a user with wildcard Describe
+/// permission gets a not-found error for it.
 pub(super) const UNUSED_NAME: &str = "ottla-health-unused-name";
 
-/// The prefix of every reason that is a missing permission.
+/// The prefix of not-checked reasons caused by a missing permission.
 pub(crate) const DENIED_PREFIX: &str = "this user lacks";
 
 pub(super) async fn send_once<R: Request>(connection: &Connection, request: &R) -> Fetched<R::Response> {

@@ -1,19 +1,18 @@
-//! Lays a report out as text that fits on one screen, however much is wrong.
+//! Renders a health report as text, reducing detail until it fits on one screen.
 
 use ottla_cli::output::{Elide, Tone, cut, paint, printable, wrap_words};
 
 use super::report::{Check, Report, Status};
 
-/// A screen has 24 lines, and the last one is for the prompt.
+/// A 24-line terminal, minus one line for the shell prompt.
 const MAX_LINES: usize = 23;
 const NAME_COLUMNS: usize = 17;
 const STATUS_COLUMNS: usize = 9;
 
-/// How much of each check is shown.
 struct DetailLevel {
     /// The maximum number of findings and not-checked reasons.
     entries: usize,
-    /// The number of findings that get their advice.
+    /// The maximum number of findings shown with advice.
     advised: usize,
     /// The maximum number of lines per message.
     lines: usize,
@@ -72,7 +71,7 @@ fn tone(status: Status) -> Tone {
 }
 
 fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room: usize, color: bool) {
-    // Advice has no status.
+    // The status is `None` for advice lines.
     let mut texts: Vec<(Option<Status>, String)> = Vec::new();
     for (number, finding) in check.findings.iter().enumerate().take(detail.entries) {
         texts.push((Some(finding.severity), finding.message.clone()));

@@ -58,7 +58,7 @@ fn topic(name: &str, partitions: &[(&[i32], &[i32])]) -> Topic {
 
 const ALL_NODES: &[i32] = &[1, 2, 3];
 
-/// Returns three nodes that are brokers and voters, and have nothing wrong.
+/// Returns a healthy cluster of three combined broker and controller nodes.
 fn healthy_snapshot() -> Snapshot {
     Snapshot {
         now_ms: NOW_MS,
@@ -304,7 +304,7 @@ fn offset_only_uploads_are_late_above_three_pending_segments() {
     assert_eq!(messages(&checks::check_cluster(&facts)), ["1 partition behind with uploads: t-1 (about 4.00 GiB)"]);
 }
 
-/// Returns a volume of 10 GiB, and `extra` bytes, with these partitions of `t`, each of 1 GiB.
+/// Returns a volume of 10 GiB plus `extra` bytes, holding these 1 GiB partitions of topic `t`.
 fn disk_with_partitions(extra: i64, partitions: std::ops::Range<i32>) -> Disk {
     let stored = |partition_index| DescribeLogDirsPartition { partition_index, partition_size: GIB, ..Default::default() };
     let topic = DescribeLogDirsTopic { name: "t".to_owned(), partitions: partitions.clone().map(stored).collect(), ..Default::default() };

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use super::facts::{Snapshot, DataGap, Fetched, Upload};
 use super::request::{MAX_ITEMS_PER_REQUEST, check_error_code, send_once, topic_configs};
 
-/// ListOffsets' timestamps for the local start, the highest remote offset, and the end.
+/// The ListOffsets sentinels for earliest local, latest tiered and latest offset.
 const TIMESTAMPS: [i64; 3] = [-4, -5, -1];
 
 /// Returns the upload state of tiered partitions, and why the list may be incomplete. `sizes` has

@@ -79,7 +79,7 @@ impl Completion<'_> {
             _ => "names",
         };
         writeln!(out, "{kind}{place}")?;
-        // Bash and PowerShell have their own idea of the word that they replace.
+        // Bash and PowerShell use their own word boundaries for the text to replace.
         let word = variables.get("OTTLA_COMPLETE_WORD").map_or("", String::as_str);
         let before_word = line.last.strip_suffix(&Line::parse(word, shell, variables).last).unwrap_or_default();
         let only_lists = variables.get("OTTLA_COMPLETE_TYPE").is_some_and(|kind| kind == BASH_COMP_TYPE_LIST);
@@ -103,8 +103,7 @@ impl Completion<'_> {
     }
 }
 
-/// Returns what replaces bash's `word`: the word as the user typed it, and then `rest` in the
-/// quoting that holds at the cursor.
+/// Returns bash's replacement text: `word` as typed, plus `rest` escaped for the open quote.
 fn bash_replacement(word: &str, line: &Line, rest: &str) -> String {
     let mut text = word.strip_suffix('\\').filter(|_| line.end == LastToken::Escape).unwrap_or(word).to_owned();
     if line.quote == Some('"') {

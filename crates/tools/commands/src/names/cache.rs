@@ -18,16 +18,15 @@ pub(super) const UNCACHED_TIMEOUT: Duration = Duration::from_secs(2);
 /// Names younger than this are not fetched again, so a double Tab sends only one request.
 const CACHE_TTL_MS: i64 = 10_000;
 const RECENT_MS: i64 = 300_000;
-/// A name of more bytes is not offered, because a shell would need seconds to quote it.
+/// The maximum length of a completion. Shells take seconds to quote very long names.
 const MAX_NAME_BYTES: usize = 1000;
 
-/// Returns whether a name is safe to print as a completion and insert into a command line.
 pub(super) fn is_safe_completion(name: &str) -> bool {
     !name.is_empty() && name.len() <= MAX_NAME_BYTES && !name.contains(escape::is_terminal_control)
 }
 
-/// Returns the result of `work`, or `None` after `limit`. The work has a thread of its own, because
-/// nothing interrupts the lookup of a host or the reading of a file. It ends with the process.
+/// Runs `work` on a detached thread, because DNS lookups and file reads cannot be cancelled.
+/// Returns `None` after `limit`.
 pub(super) fn run_with_timeout<T: Send + 'static>(limit: Duration, work: Box<dyn FnOnce() -> Option<T> + Send>) -> Option<T> {
     let (sender, receiver) = mpsc::channel();
     std::thread::Builder::new().spawn(move || sender.send(work()).is_ok()).ok()?;
@@ -46,12 +45,12 @@ pub(super) fn names(session: &Session, question: &str, ask: Box<dyn FnOnce() -> 
         return cache.as_ref().and_then(Cache::load).unwrap_or_default();
     };
     names.retain(|name| is_safe_completion(name));
-    // Without the cache, completions only take longer.
+    // Ignore write errors: the cache is only an optimization.
     let _ = cache.map(|cache| cache.store(&names));
     names
 }
 
-/// A file with the names of one kind in one cluster.
+/// A cache file for one kind of name (such as topics) in one cluster.
 struct Cache {
     path: PathBuf,
 }
@@ -76,7 +75,7 @@ impl Cache {
         Some(fs::read_to_string(&self.path).ok()?.lines().map(str::to_owned).collect())
     }
 
-    /// Replaces the file. Only its owner may read it, because the names are private.
+    /// Replaces the cache file. It is owner-only, because names may be sensitive.
     fn store(&self, names: &[String]) -> std::io::Result<()> {
         let Some(dir) = self.path.parent() else { return Ok(()) };
         fs::create_dir_all(dir)?;

@@ -1,4 +1,4 @@
-//! Finds out which command a line calls, and which flags and operands it has so far.
+//! Parses a partial command line into its command, flags and operands.
 //!
 //! Unlike the real argument parser, this one accepts a partial line and skips unknown arguments.
 
@@ -16,21 +16,21 @@ use super::short_operands;
 use crate::short::{self, ShortCommand};
 use crate::{OwnCommand, TOOLS, schemas};
 
-/// The commands besides the short ones that use the local broker if nothing names a cluster.
+/// Commands that default to the local broker, in addition to the short commands.
 const LOCAL_BROKER_COMMANDS: [&str; 4] = ["browse", "connect", "copy", "health"];
 
 pub(super) struct Invocation {
-    /// The word after `ottla` for the tool or command that does the work.
+    /// The `ottla` subcommand name of the underlying tool or command.
     pub(super) program: String,
     pub(super) command: Command,
-    /// Flag ids and values. An operand that names a topic or an entity counts as its flag.
+    /// Flag ids and values. Topic and entity operands are stored as their equivalent flags.
     flags: Vec<(String, String)>,
     pub(super) operands: Vec<String>,
     /// The flag that awaits a value, and whether the value is required.
     pub(super) pending: Option<(Arg, bool)>,
     /// Whether `--` has ended the flags.
     pub(super) has_only_operands: bool,
-    /// The short commands of which the next operand may choose one.
+    /// The candidate subcommands, if the next operand may be a verb.
     pub(super) verbs: Vec<&'static ShortCommand>,
     /// The kind of the next operand, and whether it is a list.
     pub(super) next_operand: Option<(Kind, bool)>,
@@ -39,7 +39,7 @@ pub(super) struct Invocation {
 }
 
 impl Invocation {
-    /// Reads the words after `ottla`. Returns `None` if they do not begin with a command.
+    /// Parses the arguments after `ottla`. Returns `None` for an unknown command.
     pub(super) fn read(session: &Session, own: &[OwnCommand], words: &[String]) -> Option<Invocation> {
         let (noun, words) = words.split_first()?;
         let shorts = short::find_by_noun(noun);
@@ -56,7 +56,7 @@ impl Invocation {
         })
     }
 
-    /// Reads the words after the name of one of Kafka's tools.
+    /// Parses the arguments of a Kafka tool.
     pub(super) fn from_tool(session: &Session, tool: &Tool, words: &[String]) -> Invocation {
         let tool_of = |word: &String| run_class::CLASSES.iter().find(|(_, class, former)| class == word || former.contains(&word.as_str()));
         let class =
@@ -66,7 +66,7 @@ impl Invocation {
         Invocation::parse_words(session, tool.noun(), (tool.command)(), words).with_operands()
     }
 
-    /// Reads the words after a noun such as `topics`, which is a tool and has short commands too.
+    /// Parses the arguments of a command like `topics`, which has Kafka-style and short forms.
     fn from_noun(session: &Session, tool: &Tool, shorts: Vec<&'static ShortCommand>, words: &[String]) -> Invocation {
         let kafkas = Invocation::from_tool(session, tool, words);
         let is_action = |arg: &Arg| arg.get_help_heading() == Some("Actions") && kafkas.has(arg.get_id().as_str());
@@ -80,7 +80,7 @@ impl Invocation {
                 return call.with_short_command(short);
             }
         }
-        // The line can still become a short or a Kafka-style command, unless it has a short flag.
+        // Both forms are still possible, unless a one-letter flag implies the short form.
         let has_letter = words.iter().any(|word| word.len() == 2 && word.starts_with('-'));
         let call = if has_letter { Invocation::parse_words(session, tool.noun(), shorts[0].command(), words) } else { kafkas };
         Invocation { verbs: if call.operands.is_empty() { shorts } else { Vec::new() }, has_local_broker: true, ..call }
@@ -98,7 +98,7 @@ impl Invocation {
                     let Some(meant) = args::resolve_flag(&command, word) else { continue };
                     meant
                 }
-                // An empty word is most likely a variable that is not set.
+                // An empty argument is most likely an unset shell variable.
                 _ => {
                     operands.extend(Some(word.clone()).filter(|word| !word.is_empty()));
                     continue;
@@ -134,7 +134,7 @@ impl Invocation {
         Invocation { next_operand, has_local_broker: true, ..self }
     }
 
-    /// Reads the operands of a command that is not a short one.
+    /// Parses the positional arguments of a command other than a short command.
     fn with_operands(mut self) -> Invocation {
         let (count, action) = (self.operands.len(), self.operands.first().map(String::as_str));
         let next = match (self.program.as_str(), action) {
@@ -166,7 +166,7 @@ impl Invocation {
         self.flags.iter().rev().find(|(given, _)| given == id).map(|(_, value)| value.as_str())
     }
 
-    /// Returns the type of the last entity in a line for `kafka-configs`, as `--entity-type` takes it.
+    /// Returns the `--entity-type` value of the last entity on a `kafka-configs` line.
     pub(super) fn entity_type(&self) -> Option<&'static str> {
         let type_of = |(id, value): &(String, String)| {
             configs::TYPE_FLAGS.into_iter().find(|(flag, type_)| id == flag || (id == "entity-type" && value == type_))
@@ -174,7 +174,7 @@ impl Invocation {
         self.flags.iter().rev().filter(|_| self.program == "configs").find_map(type_of).map(|(_, type_)| type_)
     }
 
-    /// Returns the subject that a flag such as `value-subject` names, or else the topic's.
+    /// Returns the subject given by `flag` (such as `value-subject`), or the topic's default.
     pub(super) fn subject(&self, flag: &str) -> Option<String> {
         let of_topic = || Some(format!("{}-{}", self.value("topic")?, flag.strip_suffix("-subject")?));
         self.value(flag).map(str::to_owned).or_else(of_topic)
@@ -182,7 +182,7 @@ impl Invocation {
 
     /// Returns the connection settings of the cluster to query for the word at the cursor.
     pub(super) fn address(&self) -> ConnectionArgs {
-        // What `ottla copy` writes may be in another cluster.
+        // The target of `ottla copy` may be in a different cluster.
         let is_written = self.program == "copy" && (self.has("from-file") || (self.pending.is_none() && !self.operands.is_empty()));
         let of_target = |(id, value): &(String, String)| {
             let id = id.strip_prefix("to-").filter(|id| ["profile", "bootstrap-server", "command-config", "connect-to"].contains(id))?;

@@ -45,7 +45,7 @@ pub(super) enum NameKind {
 
 /// The connection and authentication settings on the command line.
 pub(super) struct ConnectionArgs {
-    /// The flags by the names that most tools have for them, with their values.
+    /// The connection flags, under their canonical names, with their values.
     flags: Vec<(&'static str, String)>,
     variables: BTreeMap<String, String>,
     has_local_broker: bool,
@@ -75,7 +75,7 @@ impl ConnectionArgs {
         let mut words = Vec::new();
         for (name, value) in &self.flags {
             let arg = command.get_arguments().find(|arg| arg.get_id() == *name)?;
-            // Reading a pipe would consume the input that the command needs.
+            // Read only regular files: reading a pipe would consume the real command's input.
             let is_unreadable = arg.get_value_hint() == ValueHint::FilePath && !Path::new(value).is_file();
             if value.is_empty() || value.contains(UNRESOLVED_CHAR) || is_unreadable {
                 return None;
@@ -102,10 +102,10 @@ impl ConnectionArgs {
     }
 }
 
-/// Returns names in the cluster, or `None` if the line addresses none. `owner` is the topic of
-/// partitions, or the broker of loggers.
+/// Fetches names from the cluster, or returns `None` if no cluster is selected. `owner` is the
+/// topic (for partitions) or the broker (for loggers).
 pub(super) fn names(session: &Session, address: ConnectionArgs, names: NameKind, owner: &str) -> Option<Vec<String>> {
-    // Clusters behind different forwarded ports may have the same address.
+    // Add the mappings to the cache key: port-forwarded clusters may share an address.
     let mappings: String = address.flags.iter().filter(|(name, _)| *name == "connect-to").map(|(_, value)| value.as_str()).collect();
     let config = run_with_timeout(UNCACHED_TIMEOUT, Box::new(move || address.config()))?;
     let question = format!("{}{mappings}{} {names:?} {owner}", connect::describe_servers(&config), config.profile().unwrap_or_default());
@@ -119,7 +119,7 @@ pub(super) fn names(session: &Session, address: ConnectionArgs, names: NameKind,
     Some(cache::names(session, &question, Box::new(ask)))
 }
 
-/// Returns the subjects of the registry, or the versions of one.
+/// Returns the registry's subjects, or the versions of `subject`.
 pub(super) fn registry_names(session: &Session, address: ConnectionArgs, has_local_registry: bool, subject: Option<&str>) -> Vec<String> {
     let find = move || {
         let (mut session, options) = address.read()?;

@@ -1,7 +1,8 @@
 //! Maps each flag and operand to the kind of value to complete.
 //!
-//! Invariant: every argument has a kind, if only [`Kind::Free`]; a test checks this for [`kind_of_arg`].
-//! Most kinds follow from the value name, so a new flag that takes a `TOPIC` needs no entry.
+//! Invariant: every argument has a kind, even if only [`Kind::Free`]; a test checks this for
+//! [`kind_of_arg`]. Most kinds follow from the value name, so a new flag that takes a `TOPIC` needs
+//! no entry.
 
 use clap::{Arg, ValueHint};
 use ottla_admin_tools::group_tools;
@@ -16,31 +17,31 @@ pub(super) enum Kind {
     Free,
     Files,
     Folders,
-    /// The values that the argument's definition lists.
+    /// The possible values from the clap definition.
     Choices,
     Words(&'static [&'static str]),
     Cluster(NameKind),
-    /// The partitions of the line's topic.
+    /// The partitions of the topic given on the command line.
     Partitions,
     /// `TOPIC` or `TOPIC:0,1`.
     TopicsWithPartitions,
     Profiles,
-    /// The values of this property in the profiles.
+    /// The addresses that saved profiles have for this property.
     Addresses(&'static str),
     Subjects,
-    /// The versions of the subject that this flag names, or else of the operand's.
+    /// The versions of the subject given by this flag or by a positional argument.
     Versions(&'static str),
     VersionsOrFiles,
     /// `NAME=SUBJECT`.
     References,
-    /// The users of the directory that `ottla certificates` has made.
+    /// The users in a directory created by `ottla certificates`.
     CertifiedUsers,
     EntityTypes,
-    /// The types of entities as the short commands take them.
+    /// Entity types, as spelled in `ottla configs`.
     EntityFlags,
-    /// The entities of the line's type.
+    /// The entities of the type given on the command line.
     Entities,
-    /// The names of the configs of the line's entity, which is a topic if the line names none.
+    /// Config names for the entity type on the command line (by default, topic).
     ConfigNames,
     /// `NAME=VALUE`.
     Pairs(PropertyScope),
@@ -56,12 +57,12 @@ pub(super) enum Kind {
     Deserializers,
     OffsetSpecs,
     SchemaActions,
-    /// The actions of `ottla connect`, or the file of a worker.
+    /// An `ottla connect` action, or a worker properties file.
     ConnectActions,
     Classes,
 }
 
-/// Whose properties a `NAME=VALUE` sets.
+/// The set of properties to which a `NAME=VALUE` argument belongs.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum PropertyScope {
     Entity,
@@ -84,7 +85,7 @@ const FREE_FORM_ARGUMENTS: &str = "accept-loss add-topic before-offset cluster-i
     replication-factor schema-registry-user shift-by start-offset tail threads to-offset value-message value-prefix value-schema-id \
     uploads-end warmup-records words";
 
-/// Returns whether the argument takes several values with commas between them.
+/// Returns whether the argument takes a comma-separated list.
 pub(super) fn is_list(program: &str, arg: &Arg) -> bool {
     let takes_more_than_in_kafka = match arg.get_id().as_str() {
         "id" => program == "cluster",
@@ -213,7 +214,7 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
     })
 }
 
-/// Returns the kind for the name of a value in a usage line, such as `TOPIC`.
+/// Returns the completion kind for a value placeholder such as `TOPIC`.
 pub(super) fn kind_by_value_name(program: &str, value: &str) -> Option<Kind> {
     Some(match value {
         "TOPIC" | "NEW_TOPIC" => Kind::Cluster(NameKind::Topics),
@@ -232,7 +233,7 @@ pub(super) fn kind_by_value_name(program: &str, value: &str) -> Option<Kind> {
     })
 }
 
-/// Returns the kind of groups that a program works with, or `None` if it works with all.
+/// Returns the group type that a tool manages, or `None` for all types.
 pub(super) fn groups(program: &str) -> Option<group_tools::Kind> {
     match program {
         "acls" | "configs" => None,
@@ -250,7 +251,7 @@ fn client(program: &str) -> ClientKind {
     }
 }
 
-/// Returns the names that the entities of a type have. The type is as `--entity-type` takes it.
+/// Returns the kind of name to complete for an `--entity-type` value.
 pub(super) fn entity_name_kind(type_: &str) -> Option<NameKind> {
     Some(match type_ {
         "topics" => NameKind::Topics,

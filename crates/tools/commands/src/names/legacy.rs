@@ -1,5 +1,5 @@
-//! Answers `ottla complete KIND LINE`, which the scripts of earlier releases call. They know the
-//! flags themselves, and expect whole values, one on each line.
+//! Implements `ottla complete KIND LINE` for completion scripts from earlier releases. Those
+//! scripts complete flags themselves, and expect one full value per line.
 
 use std::io::Write;
 
@@ -56,8 +56,8 @@ pub(super) fn run(session: &mut Session, own: &[OwnCommand], kind: &str, line: &
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the folders and schema files that begin with `typed`. A folder comes with its contents,
-/// because these scripts would end the word after a single match.
+/// Lists directories and schema files matching the prefix `typed`. Includes directory contents,
+/// because legacy scripts append a space after a unique match.
 fn schema_files(typed: &str) -> Vec<String> {
     let entries = |typed: &str| offers::paths(typed, SCHEMA_FILES).into_iter().map(|offer| offer.text);
     let mut paths: Vec<String> = entries(typed).filter(|path| path.starts_with(typed)).collect();

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Stands for a part of a word that only the shell could resolve. No argument can contain it.
+/// A placeholder for text that only the shell can expand. Arguments cannot contain NUL.
 pub(super) const UNRESOLVED_CHAR: char = '\0';
 /// The prefix under which the scripts export the line's variables, which may be shell-local.
 const EXPORT_PREFIX: &str = "OTTLA_COMPLETE_VARIABLE_";
-/// The scripts put this between the items of a variable that is a list.
+/// The separator between the items of an exported array variable.
 const ITEM_SEPARATOR: char = '\x1f';
 /// The maximum bytes that variable expansion may add to a line. Further variables are unknown.
 const MAX_EXPANDED_BYTES: usize = 1 << 20;
@@ -29,7 +29,7 @@ impl Shell {
     pub(super) const ALL: [(&str, Shell); 4] =
         [("bash", Shell::Bash), ("zsh", Shell::Zsh), ("fish", Shell::Fish), ("powershell", Shell::PowerShell)];
 
-    /// Returns whether the escape character has its meaning before `next`.
+    /// Returns whether the shell's escape character escapes `next` in this quoting context.
     fn escapes(self, quote: Option<char>, next: char) -> bool {
         match (quote, self) {
             (None, _) | (Some('"'), Shell::PowerShell) => true,
@@ -42,7 +42,7 @@ impl Shell {
 
 #[derive(Default)]
 pub(super) struct Line {
-    /// The words before the one at the cursor, without redirections.
+    /// The completed words before the cursor, excluding redirections.
     pub(super) words: Vec<String>,
     /// The word at the cursor, which may be empty.
     pub(super) last: String,
@@ -56,9 +56,9 @@ pub(super) struct Line {
 pub(super) enum LastToken {
     #[default]
     Text,
-    /// An escape character that still lacks the character after it.
+    /// A trailing escape character.
     Escape,
-    /// A variable name, which further characters would extend.
+    /// A possibly incomplete variable name.
     Variable,
     /// The file after `<` or `>`.
     Redirection,
@@ -82,9 +82,9 @@ struct WordSplitter<'a> {
     variables: &'a BTreeMap<String, String>,
     letters: Peekable<Chars<'a>>,
     line: Line,
-    /// `None` between two words.
+    /// The word being parsed, or `None` between words.
     word: Option<String>,
-    /// Whether the current or next word is the file of a redirection.
+    /// Whether the current or next word is a redirection target.
     is_redirected: bool,
     expanded: usize,
 }
@@ -118,7 +118,7 @@ impl<'a> WordSplitter<'a> {
             '(' => self.skip_to('(', ')'),
             '<' | '>' if self.letters.peek() == Some(&'(') => {}
             '<' | '>' => {
-                // A number before the sign names a stream, as in `2>`.
+                // Drop the file descriptor before the operator, as in `2>`.
                 self.word.take_if(|word| word == "&" || word.bytes().all(|byte| byte.is_ascii_digit()));
                 self.end_word();
                 self.is_redirected = true;
@@ -141,7 +141,7 @@ impl<'a> WordSplitter<'a> {
         }
     }
 
-    /// Skips the rest of a part in brackets, whose value is unknown.
+    /// Skips to the end of a bracketed expression that cannot be evaluated.
     fn skip_to(&mut self, opening: char, closing: char) {
         let mut depth = 1_usize;
         while depth > 0
@@ -187,8 +187,8 @@ impl<'a> WordSplitter<'a> {
         self.line.end = LastToken::Variable;
     }
 
-    /// Adds the value of a variable, which may hold several words. An empty one still begins a word,
-    /// so that the flag before it does not take the next flag as its value.
+    /// Inserts a variable's value, which may split into several words. An empty value still yields
+    /// a word, so that the preceding flag does not consume the next flag.
     fn insert(&mut self, value: &str, splits_at_blanks: bool) {
         self.expanded = self.expanded.saturating_add(value.len());
         if self.expanded > MAX_EXPANDED_BYTES {

@@ -1,12 +1,12 @@
 //! `ottla complete SHELL` implements tab completion. The shell's script ([`crate::generate`])
 //! passes the line up to the cursor in `OTTLA_COMPLETE_LINE`.
 //!
-//! `line` splits it into words, and `call` finds the command and the argument at the cursor. `kinds`
-//! says what that argument takes, `offers` finds the values, and `complete_line` prints them for the shell.
-//! `ottla complete kinds` lists every argument with its kind.
+//! `line` splits it into words, and `call` finds the command and the argument at the cursor.
+//! `kinds` says what that argument takes, `offers` finds the values, and `answer` prints them for
+//! the shell. `ottla complete kinds` lists every argument with its kind.
 //!
-//! Invariant: this prints no errors, never prompts, runs nothing that is on the line, and changes
-//! nothing but caches. Invariant: every wait for a cluster has a limit (`cache`).
+//! Invariant: completion never prints errors, prompts, executes command-line text, or changes
+//! anything but caches. Invariant: every cluster request has a timeout (`cache`).
 
 mod answer;
 mod cache;
@@ -44,7 +44,7 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
             let line = Line::parse(text, shell, &variables);
             let nothing = Completion { typed: &line.last, offers: Candidates::Names(Vec::new()) };
             let mut answer = complete_line(session, own, &line).unwrap_or(nothing);
-            // PowerShell finds no paths after `--flag=`.
+            // PowerShell does not complete paths after `--flag=`.
             if shell == Shell::PowerShell && answer.typed != line.last && !matches!(answer.offers, Candidates::Names(_)) {
                 answer.offers = Candidates::Names(offers::paths(answer.typed, &[""]));
             }
@@ -57,7 +57,7 @@ pub(super) fn run(session: &mut Session, args: &[OsString], own: &[OwnCommand]) 
     }
 }
 
-/// Returns the words of a line as each shell reads them, with the one at the cursor last.
+/// Splits a line by each shell's rules. The word at the cursor comes last.
 pub(super) fn words_in_each_shell(text: &str, variables: &BTreeMap<String, String>) -> Vec<Vec<String>> {
     let words = |line: Line| line.words.into_iter().chain([line.last]).collect();
     Shell::ALL.iter().map(|(_, shell)| words(Line::parse(text, *shell, variables))).collect()
@@ -106,7 +106,7 @@ fn complete_at_cursor<'a>(session: &Session, mut call: Invocation, mut typed: &'
         call.pending = Some((args::resolve_flag(&call.command, flag)?.0.clone(), true));
         typed = value;
     }
-    // A number after `--watch` cannot be completed, but an operand may follow in its place.
+    // For an optional free-form value, as after `--watch`, complete an operand instead.
     let is_skipped = |(arg, is_required): &(Arg, bool)| !is_required && matches!(kinds::kind_of_arg(&call.program, arg), Some(Kind::Free));
     if let Some((arg, _)) = call.pending.as_ref().filter(|pending| !is_skipped(pending)) {
         let find = if kinds::is_list(&call.program, arg) { offers::complete_list_item } else { offers::complete_value };
@@ -121,7 +121,7 @@ fn complete_at_cursor<'a>(session: &Session, mut call: Invocation, mut typed: &'
     if let Candidates::Names(offers) = &mut answer.offers
         && answer.typed == typed
     {
-        // The command would parse a group named `--all-groups` as that flag.
+        // Omit names that start with `-`, which would be parsed as flags.
         offers.retain(|offer| call.has_only_operands || !offer.text.starts_with('-'));
     }
     Some(answer)
@@ -138,7 +138,7 @@ fn print_kinds(session: &mut Session, own: &[OwnCommand]) -> anyhow::Result<Exit
     let tools = TOOLS.iter().map(|tool| (tool.name.to_owned(), tool.noun().to_owned(), (tool.command)()));
     let own = own.iter().map(|own| (own.command)()).map(|it| (format!("ottla {}", it.get_name()), it.get_name().to_owned(), it));
     let shorts = SHORT_COMMANDS.iter().map(|short| (format!("ottla {}", short.name()), short.tool.noun().to_owned(), short.command()));
-    // The compiler checks that `short_operands` knows the operands of the short commands.
+    // Skip short commands' operands, which `short_operands` matches exhaustively.
     let commands = tools.chain(own).map(|command| (command, true)).chain(shorts.map(|command| (command, false)));
     for ((typed, program, command), has_own_operands) in commands {
         for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values() && (has_own_operands || !arg.is_positional())) {

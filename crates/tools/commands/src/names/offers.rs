@@ -1,4 +1,4 @@
-//! Finds the values of each [`Kind`] for a command line.
+//! Produces the completion candidates for each [`Kind`].
 
 use std::fs;
 use std::path::Path;
@@ -20,11 +20,11 @@ use crate::{schemas, short};
 
 /// Completes the last item of a comma-separated list.
 pub(super) fn complete_list_item<'a>(session: &Session, call: &Invocation, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Completion<'a>> {
-    // A value in brackets has commas of its own, as in `cleanup.policy=[compact,delete]`.
+    // Ignore commas inside brackets, as in `cleanup.policy=[compact,delete]`.
     let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
     let mut answer = match kind {
-        // A shell would treat the whole list as one path.
+        // Complete paths here, because the shell would treat the whole list as one path.
         Kind::Files if !earlier.is_empty() => Completion { typed: item, offers: Candidates::Names(paths(item, &[""])) },
         _ => complete_value(session, call, kind, arg, item)?,
     };
@@ -114,7 +114,7 @@ pub(super) fn complete_value<'a>(session: &Session, call: &Invocation, kind: Kin
         Kind::OffsetSpecs => to_strings(get_offsets::TIME_KEYWORDS.iter().map(|(word, ..)| *word)),
         Kind::SchemaActions => to_strings(schemas::ACTIONS.iter().map(|action| action.name)),
         Kind::ConnectActions => {
-            // The executable defines this command, and its usage has a line for each action.
+            // The command is defined in another crate, so read its actions from its usage text.
             let usage = call.command.clone().render_usage().to_string();
             let words = usage.lines().filter_map(|line| line.trim().strip_prefix("ottla connect ")?.split(' ').next());
             let actions = words.filter(|word| word.starts_with(typed)).map(Candidate::new);
@@ -150,7 +150,7 @@ fn addresses(session: &Session, property: &str) -> Vec<String> {
 
 pub(super) const SCHEMA_FILES: &[&str] = &[".avsc", ".proto", ".json"];
 
-/// Returns the folders, and the files with one of these endings, in the folder that `typed` names.
+/// Completes the path `typed` with directories, and files that have one of `endings`.
 pub(super) fn paths(typed: &str, endings: &[&str]) -> Vec<Candidate> {
     let folder = &typed[..typed.rfind('/').map_or(0, |slash| slash + 1)];
     let entries = fs::read_dir(Path::new(".").join(folder)).into_iter().flatten().flatten();

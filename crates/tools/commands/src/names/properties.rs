@@ -30,7 +30,7 @@ pub(super) fn names(pairs: PropertyScope, entity_type: &str) -> Vec<Candidate> {
     names.into_iter().map(|name| Candidate::new(name).described(help(name))).collect()
 }
 
-/// Returns the values of a property, or none if it has too many.
+/// Returns a property's possible values, if they can be enumerated.
 pub(super) fn values(pairs: PropertyScope, entity_type: &str, name: &str) -> Vec<String> {
     let values = match pairs {
         PropertyScope::Entity if entity_type == "broker-loggers" => LOG_LEVELS,
@@ -62,7 +62,6 @@ fn config_choices(definition: Option<&Definition>) -> &'static [&'static str] {
     }
 }
 
-/// Returns the names in a list that was made for a help text.
 pub(super) fn parse_help_list(names: &str) -> Vec<String> {
     names.split(", ").map(str::to_owned).collect()
 }

@@ -1,4 +1,4 @@
-//! Says which operand comes next in a short command, such as `ottla configs set topic orders`.
+//! Determines the next operand of a short command, such as `ottla configs set topic orders`.
 
 use ottla_admin_tools::configs::TYPE_FLAGS;
 use ottla_admin_tools::group_tools;
@@ -7,11 +7,11 @@ use super::cluster::NameKind;
 use super::kinds::{Kind, PropertyScope};
 use crate::short::{self, RESOURCE_TYPES, ShortCommand, resource_type};
 
-/// Returns the kind of the operand after `words`, and whether it is a list. Adds the flags for which
-/// the words stand, as far as other completions depend on them.
+/// Returns the kind of the next operand, and whether it is a list. Also adds the flags implied by
+/// earlier operands to `flags`, where later completions need them.
 pub(super) fn read(short: &ShortCommand, words: &[String], flags: &mut Vec<(String, String)>) -> Option<(Kind, bool)> {
     let mut words = words.iter().map(String::as_str).peekable();
-    // The flag for the name of the entity. It is `None` if no name follows.
+    // The flag that takes the entity's name, or `None` if no name is expected.
     let mut entity = None;
     for operand in short.operands {
         let has = |is_meant: &dyn Fn(&str) -> bool| flags.iter().any(|(id, _)| is_meant(id));

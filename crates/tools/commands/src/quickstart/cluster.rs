@@ -91,14 +91,13 @@ fn explain(session: &mut Session, about: &str, typed: &str) -> anyhow::Result<()
     Ok(show(session, typed)?)
 }
 
-/// Kills the process whose ID is in a file.
+/// Kills the process named in a PID file.
 fn kill(id_file: &Path) -> anyhow::Result<()> {
     let id = std::fs::read_to_string(id_file).with_context(|| format!("cannot read {}", id_file.display()))?;
     let id = id.trim().parse().ok().and_then(rustix::process::Pid::from_raw).context("invalid process ID")?;
     Ok(rustix::process::kill_process(id, rustix::process::Signal::KILL)?)
 }
 
-/// Waits until no partition is under-replicated.
 fn wait_for_full_isr(servers: &str) -> anyhow::Result<()> {
     loop {
         let output = tool(&["topics", "describe", "--under-replicated-partitions"], servers)?.output()?;

@@ -1,10 +1,8 @@
-//! `ottla quickstart` shows in a few seconds what a beginner learns in the first half hour with
-//! Kafka. It starts a broker on a free port, with a directory that it removes at the end, and runs
-//! the commands of a tutorial against it. Each command is printed in the form in which users can
-//! type it, and runs as a separate process that writes to the same terminal or pipe. On a terminal
-//! the tour ends with the web console, and waits until the user has seen it.
+//! `ottla quickstart` runs a short Kafka tutorial. It starts a broker on a free port with a
+//! temporary directory, then prints each tutorial command and runs it as a child process. On a
+//! terminal, it finishes with the web console and waits for the user.
 //!
-//! Invariant: it needs no program but this one, because `cargo run` builds no other.
+//! Invariant: it runs only the `ottla` executable, because `cargo run` builds no other.
 //!
 //! The records are flights out of New York on 1 January 2013, from the U.S. Bureau of
 //! Transportation Statistics, keyed by airline.
@@ -24,10 +22,10 @@ use ottla_cli::output::{Tone, paint};
 use ottla_cli::session::Session;
 use ottla_wire::common::escape::shell_word;
 
-/// A command of the tour.
+/// One command of the tutorial.
 struct Step {
     about: &'static str,
-    /// The words after `ottla`.
+    /// The arguments after `ottla`.
     words: &'static [&'static str],
     /// Lines for standard input.
     input: &'static str,
@@ -132,7 +130,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     }
     broker.stop()?;
     writeln!(session.out, "\n{END_MESSAGE}")?;
-    // `cargo run` sets this, and its user may not have the program on the PATH yet.
+    // Under `cargo run`, `ottla` may not be on the PATH yet.
     if session.variable("CARGO_MANIFEST_DIR").is_some() {
         writeln!(session.out, "{INSTALL}")?;
     }
@@ -140,8 +138,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     Ok(Exit::SUCCESS)
 }
 
-/// Returns whether somebody reads the output and can press a key. A job in the background would be
-/// stopped when it reads from its terminal.
+/// Returns whether this is a foreground terminal job. A background job cannot read keys.
 fn is_interactive(session: &Session) -> bool {
     let is_in_background = || rustix::termios::tcgetpgrp(std::io::stdin()).is_ok_and(|group| group != rustix::process::getpgrp());
     session.terminals.stdin && session.terminals.stdout && !is_in_background()
@@ -150,11 +147,11 @@ fn is_interactive(session: &Session) -> bool {
 fn show(session: &mut Session, typed: &str) -> std::io::Result<()> {
     let color = session.color();
     typed.lines().try_for_each(|line| writeln!(session.out, "{}", paint(line, Tone::Strong, color)))?;
-    // The command will write to the same terminal or pipe, so this text must be written first.
+    // Flush before the child process writes to the same stdout.
     session.out.flush()
 }
 
-/// The largest width of a line, which fits every terminal.
+/// The maximum line width, for 80-column terminals.
 const COLUMNS: usize = 79;
 
 fn wrap_text(text: &str) -> String {
@@ -178,12 +175,12 @@ fn format_command(step: &Step) -> String {
     format!("{}\n{}END", join_wrapped(parts, " \\\n    "), step.input)
 }
 
-/// Returns a word as people quote it. `shell_word` would also escape the backslashes of a format.
+/// Shell-quotes a word for display. Unlike `shell_word`, it does not escape backslashes.
 fn quoted(word: &str) -> String {
     if shell_word(word) == word { word.to_owned() } else { format!("'{word}'") }
 }
 
-/// Joins parts with blanks, or with `newline` where a line would become too long.
+/// Joins parts with spaces, or with `newline` where a line would become too long.
 fn join_wrapped(parts: impl IntoIterator<Item = String>, newline: &str) -> String {
     let mut text = String::new();
     for part in parts {
@@ -221,7 +218,6 @@ fn start(step: &Step, servers: &str) -> anyhow::Result<Child> {
     Ok(child)
 }
 
-/// Runs a command to its end.
 fn run_step(step: &Step, servers: &str) -> anyhow::Result<()> {
     let status = start(step, servers)?.wait()?;
     if !status.success() {
@@ -230,18 +226,17 @@ fn run_step(step: &Step, servers: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A broker in a separate process. It ends with the tour, however the tour ends.
+/// A broker child process, which exits whenever the quickstart does.
 struct Broker {
     process: Child,
-    /// Its standard output, which has a line for the broker and then one for each service.
+    /// The broker's stdout: one ready line for the broker, then one per service.
     output_lines: BufReader<ChildStdout>,
     address: String,
     data: PathBuf,
 }
 
 impl Broker {
-    /// Starts `ottla serve` with these words, on free ports and in a temporary directory unless they
-    /// name a properties file.
+    /// Starts `ottla serve`. Without a properties file, uses free ports and a temp directory.
     fn start(words: &[&str]) -> anyhow::Result<Broker> {
         const TEMPORARY: &[&str] = &["--ephemeral", "--listen", "127.0.0.1:0", "--override", "group.initial.rebalance.delay.ms=0"];
         let mut process = Process::new(std::env::current_exe().context("cannot find this executable")?)
@@ -250,10 +245,10 @@ impl Broker {
             .args(words)
             // Log only warnings by default, so that the tools' output stays visible.
             .env("KAFKA_LOG", std::env::var_os("KAFKA_LOG").unwrap_or_else(|| "warn".into()))
-            // The pipe closes even if the tour is killed while it waits for Enter.
+            // The broker exits when stdin closes, which happens even if this process is killed.
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            // If Ctrl-C reached the broker too, it would be a second request to stop.
+            // Shield the broker from Ctrl-C, which would count as a second stop request.
             .process_group(0)
             .spawn()
             .context("cannot start ottla serve")?;
@@ -270,7 +265,7 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Returns the link to the console of `--with ui`.
+    /// Returns the URL of the web console started by `--with ui`.
     fn console(&mut self) -> anyhow::Result<String> {
         let mut line = String::new();
         self.output_lines.read_line(&mut line)?;
@@ -288,7 +283,7 @@ impl Broker {
 
 impl Drop for Broker {
     fn drop(&mut self) {
-        // After `stop` the process is gone, and both calls return an error.
+        // Ignore errors: the process has already exited if `stop` was called.
         let _ = self.process.kill();
         let _ = self.process.wait();
     }

@@ -120,7 +120,7 @@ fn cluster_id(options: &Options, target: &Target, found: &RestoreState) -> Resul
     }
 }
 
-/// Checks that the plan, which another run may have made, is what this run asks for.
+/// Checks that the plan, possibly created by another run, matches this run's options.
 async fn check(store: &Store, plan: &RestorePlan, request: &RestoreRequest, target: &Target) -> anyhow::Result<()> {
     for node in &target.nodes {
         plan.check_is_current(store, node.id).await?;

@@ -1,4 +1,4 @@
-//! `ottla restore` brings back a cluster, or one deleted topic, from its bucket.
+//! `ottla restore` restores a cluster, or one deleted topic, from object storage.
 //!
 //! Invariant: validation precedes all changes; only an interrupted restore's files are overwritten.
 
@@ -20,7 +20,7 @@ use ottla_record_tools::remote_options::RemoteOptions;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::partition::ScanDepth;
 
-/// The options that only the restore of a whole cluster has.
+/// The flags that apply only to a full cluster restore.
 const CLUSTER_FLAGS: [&str; 11] = [
     "data",
     "nodes",
@@ -108,8 +108,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     })
 }
 
-/// Chooses how much to read: everything in a dry run, while a restore must not take longer for a
-/// larger tiered topic.
+/// Dry runs scan everything. Real restores do not, so that tiered data size does not slow them.
 fn scan_depth(options: &Options) -> ScanDepth {
     if options.has("dry-run") { ScanDepth::All } else { ScanDepth::Least }
 }

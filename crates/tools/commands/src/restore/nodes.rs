@@ -1,4 +1,4 @@
-//! Reads from the options which nodes to restore, and into which directories.
+//! Determines from the options which nodes to restore, and into which directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ pub(super) struct Target {
     pub(super) nodes: Vec<Node>,
     /// The new broker ids, or `None` to keep those of the old cluster.
     pub(super) brokers: Option<BTreeSet<i32>>,
-    /// Whether the cluster may have nodes that other runs restore.
+    /// Whether this run may be restoring only some of the cluster's nodes.
     pub(super) is_part: bool,
     /// The properties of `--config`.
     pub(super) properties: BTreeMap<String, String>,
@@ -89,7 +89,7 @@ fn node_from_config(options: &Options, config: NodeConfig) -> Result<Node, Failu
     Ok(Node { id: config.node_id, is_broker: config.is_broker, log_dirs, metadata_log_dir: config.metadata_log_dir.into(), quorum })
 }
 
-/// Returns the quorum that `ottla serve` gives a new node without roles.
+/// Returns the single-voter quorum that `ottla serve` uses when no roles are configured.
 fn sole_voter(id: i32) -> QuorumRole {
     QuorumRole::Dynamic(VoterSet::new([Voter {
         key: ReplicaKey { id, directory_id: Uuid::random(&mut Random::from_entropy()) },

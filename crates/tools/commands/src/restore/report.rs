@@ -25,11 +25,11 @@ const UNKNOWN_TOPICS_NOTICE: &str = "the unknown topics are left out, and stay i
 pub(super) struct Report<'a> {
     is_dry: bool,
     old_cluster_id: &'a str,
-    /// `None` in the dry run for a cluster, whose id is not yet fixed.
+    /// `None` in a cluster dry run, because the new id is not chosen yet.
     cluster_id: Option<&'a str>,
     time_ms: i64,
     has_stopped: bool,
-    /// Without the coordinators' topics.
+    /// The restored partitions, excluding the coordinators' internal topics.
     partitions: Vec<&'a RestoredPartition>,
     groups: Vec<(String, Vec<String>)>,
     torn: &'a [PartialTxn],

@@ -64,7 +64,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     new.configs.insert(CommitRestoreRequest::CONFIG.to_owned(), commit.to_text());
     create(admin, &new, false).await?;
     let ids: Vec<i32> = cluster.brokers.iter().map(|broker| broker.id).collect();
-    // After a timeout, the offset commits fail and report it.
+    // Ignore a timeout here: the offset commits will report the failure.
     let _ = tokio::time::timeout(METADATA_TIMEOUT, wait_for_metadata(admin, &ids, name)).await;
     let failures = commit_offsets(admin, &plan).await;
     let exit = if failures.is_empty() { Exit::SUCCESS } else { Exit::FAILURE };
@@ -99,7 +99,7 @@ async fn create(admin: &Admin, topic: &NewTopic, validate_only: bool) -> anyhow:
     Ok(())
 }
 
-/// Makes the future leaders build their logs, and waits while they are working.
+/// Asks the future leaders to rebuild their logs, and waits for them.
 async fn build_leader_logs(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan, new: &NewTopic) -> anyhow::Result<CommitRestoreRequest> {
     let (topic_id, leader_epoch) = (topic.id, plan.partitions.iter().map(|partition| partition.leader_epoch).max().unwrap_or_default());
     let mut waiting: BTreeMap<i32, PrepareLogsRequest> = BTreeMap::new();
@@ -128,7 +128,7 @@ async fn build_leader_logs(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan
     }
 }
 
-/// Waits until the responding brokers know the topic, because coordinators reject commits before.
+/// Waits for the topic to reach all responsive brokers, so that offset commits succeed.
 async fn wait_for_metadata(admin: &Admin, brokers: &[i32], name: &str) {
     let topic = MetadataRequestTopic { name: Some(name.to_owned()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), allow_auto_topic_creation: false, ..Default::default() };

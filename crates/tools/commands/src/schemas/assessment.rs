@@ -15,7 +15,7 @@ const INVALID_SCHEMA: i32 = 42201;
 
 pub(super) enum CheckResult {
     Compatible,
-    /// The subject has the schema as this version.
+    /// The schema is already registered as this version.
     Registered(i32),
     Incompatible,
     /// Compatible, but the subject's mode does not allow new versions.
@@ -31,14 +31,14 @@ pub(super) struct Assessment {
     pub(super) breaks: Vec<BreakingChange>,
     /// The registry's own reasons for a rejection.
     pub(super) messages: Vec<String>,
-    /// The subjects that would get a version for an import.
+    /// The subjects under which imported schemas would be newly registered.
     pub(super) new_imports: Vec<String>,
     /// Set only for a compatible new version.
     pub(super) warnings: Warnings,
 }
 
 impl Assessment {
-    /// Returns the assessment of a file with which nothing is wrong.
+    /// Creates an assessment with no problems.
     pub(super) fn new(level: Level) -> Assessment {
         let (breaks, messages, new_imports, warnings) = Default::default();
         Assessment { verdict: CheckResult::Compatible, level, breaks, messages, new_imports, warnings }
@@ -55,7 +55,7 @@ pub(super) struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    /// Checks the file against the subject's `versions`, under its level and also `demanded`.
+    /// Checks the file against `versions`, at the subject's compatibility level and `demanded`.
     pub(super) async fn assess(&self, versions: &[i32], demanded: Option<Level>) -> anyhow::Result<Assessment> {
         let Candidate { registry, subject, path, schema, normalize } = *self;
         let (own_level, policy) = fetch_level_and_policy(registry, subject).await?;
@@ -107,7 +107,7 @@ impl Candidate<'_> {
         Ok(result)
     }
 
-    /// Collects warnings from the versions that the levels cover, and from the latest one's rules.
+    /// Collects warnings against the versions that `levels` cover, and the latest version's rules.
     async fn warn(&self, warnings: &mut Warnings, versions: &[i32], levels: [Option<Level>; 2], policy: Policy) -> Result<(), SerdesError> {
         let new = NamedSchema { name: self.path, schema: &*self.schema.parsed };
         for (age, &number) in versions.iter().rev().enumerate() {
@@ -145,11 +145,10 @@ impl Candidate<'_> {
     }
 }
 
-/// Returns the level and the policy that apply to a subject.
 pub(super) async fn fetch_level_and_policy(registry: &Registry, subject: &str) -> anyhow::Result<(Level, Policy)> {
     let mut config = registry.config(Some(subject), true).await?.unwrap_or_default();
     let policy = if config["compatibilityPolicy"] == "LENIENT" { Policy::Lenient } else { Policy::Strict };
-    // Older registries do not fill in the level of a subject that has only other settings.
+    // Older registries omit the inherited level if the subject overrides other settings.
     if config["compatibilityLevel"].is_null() {
         config = registry.config(None, true).await?.unwrap_or_default();
     }

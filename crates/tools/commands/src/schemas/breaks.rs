@@ -1,4 +1,4 @@
-//! Explains incompatibilities: which field keeps which reader schema from reading which writer.
+//! Explains schema incompatibilities by field, reader schema and writer schema.
 
 use std::io::{self, Write};
 
@@ -8,14 +8,14 @@ use ottla_schema::compatibility::{Level, Policy};
 use ottla_schema::{Incompatibility, Schema, SchemaError};
 use serde_json::{Value, json};
 
-/// A schema and its name in a sentence, such as `version 2` or `order.avsc`.
+/// A schema and its display name, such as `version 2` or `order.avsc`.
 #[derive(Clone, Copy)]
 pub(super) struct NamedSchema<'a> {
     pub(super) name: &'a str,
     pub(super) schema: &'a dyn Schema,
 }
 
-/// Why the consumers that use one schema cannot read the records of another.
+/// A reason why a reader schema cannot read a writer schema's records.
 pub(super) struct BreakingChange {
     reader: String,
     writer: String,
@@ -57,12 +57,11 @@ impl BreakingChange {
     }
 }
 
-/// Puts the names of two schemas in the place of "the reader" and "the writer".
+/// Replaces "the reader" and "the writer" in `reason` with the schemas' names.
 pub(super) fn insert_schema_names(reason: &str, reader: &str, writer: &str) -> String {
     reason.split("the reader").map(|part| part.replace("the writer", writer)).collect::<Vec<_>>().join(reader)
 }
 
-/// Returns a sentence for each cause.
 pub(super) fn describe_breaks(breaks: &[BreakingChange]) -> Vec<String> {
     let mut sentences = Vec::new();
     for broken @ BreakingChange { reader, writer, .. } in breaks {

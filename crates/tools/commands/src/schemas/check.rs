@@ -1,5 +1,4 @@
-//! `ottla schemas check FILE` tells a build pipeline whether a file may become the next version. It
-//! changes nothing, and each outcome has its own exit code.
+//! `ottla schemas check FILE`: a read-only compatibility check for CI, with distinct exit codes.
 
 use std::io::{self, Write};
 
@@ -47,7 +46,6 @@ pub(super) fn report_error(session: &mut Session, error: &anyhow::Error) -> Exit
     }
 }
 
-/// Returns whether `--strict` rejects a file.
 pub(super) fn fails_strict_mode(options: &Options, assessment: &Assessment) -> bool {
     options.has("strict") && !assessment.warnings.is_empty()
 }

@@ -5,11 +5,11 @@ use ottla_serdes::internal::{LocalSchema, Registry, Version};
 use super::assessment::{self, Candidate, CheckResult};
 use super::{breaks, delete, diff, registry};
 
-/// What a registry would do with a new schema.
+/// The predicted result of registering a schema.
 pub enum SchemaVerdict {
     /// The schema would be accepted, with these warnings.
     Accepted(Vec<String>),
-    /// The subject has the schema as this version.
+    /// The schema is already registered as this version.
     Registered(i32),
     Refused(Vec<String>),
 }
@@ -29,17 +29,17 @@ pub async fn assess_schema(registry: &Registry, subject: &str, schema: &LocalSch
     })
 }
 
-/// Returns the name of the level of compatibility that applies to a subject.
+/// Returns a subject's effective compatibility level.
 pub async fn level_of_subject(registry: &Registry, subject: &str) -> anyhow::Result<&'static str> {
     Ok(assessment::fetch_level_and_policy(registry, subject).await?.0.name())
 }
 
-/// Returns all lines of two versions, each after `-`, `+` or a blank.
+/// Returns a full line diff of two versions. Each line is marked `-`, `+` or space.
 pub async fn schema_diff(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
     diff::lines(registry, subject, old, new).await
 }
 
-/// Returns what a soft deletion means for each version, or why it is rejected.
+/// Describes the effect of a soft delete on each version, or fails if it is not allowed.
 pub async fn preview_schema_deletion(registry: &Registry, subject: &str, version: Option<i32>) -> anyhow::Result<Vec<String>> {
     delete::preview_deletion(registry, subject, version.map(Version::Number)).await
 }

@@ -1,6 +1,6 @@
 //! `ottla schemas delete` soft-deletes a subject or a version; `--permanent` then hard-deletes it.
 //!
-//! Invariant: one call never does both, because the registry separates the two steps on purpose.
+//! Invariant: one invocation never does both deletes; the registry separates them on purpose.
 
 use std::io::Write;
 
@@ -15,11 +15,11 @@ use super::options;
 use super::registry::{require_versions, fetch, format_versions, version_numbers, ignore_unsupported};
 
 struct VersionToDelete {
-    /// The name under which the registry keeps the subject. The user may have typed an alias.
+    /// The subject's real name, with any alias resolved.
     subject: String,
     number: i32,
     id: Option<i32>,
-    /// Another subject that keeps the id readable after a permanent deletion.
+    /// Another subject that uses the same schema id, so the id survives a hard delete.
     kept_by: Option<String>,
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn run(
         }
         match version {
             Some(_) => registry.delete_version(subject, chosen[0], permanent).await?,
-            // The user confirmed these versions, not one registered during the prompt.
+            // Abort if the versions changed while the user was being prompted.
             None if version_numbers(registry, subject, permanent).await? != chosen => {
                 return Err(Failure::new(format!("'{subject}' has changed in the meantime, so nothing was deleted"))
                     .advise("try again")
@@ -78,7 +78,7 @@ pub(super) async fn run(
     Ok(Exit::SUCCESS)
 }
 
-/// Returns what a soft deletion means for each version, or why it is rejected.
+/// Describes the effect of a soft delete on each version, or fails if it is not allowed.
 pub(super) async fn preview_deletion(registry: &Registry, subject: &str, version: Option<Version>) -> anyhow::Result<Vec<String>> {
     let mut lines = Vec::new();
     for number in select_versions(registry, subject, version, false).await? {

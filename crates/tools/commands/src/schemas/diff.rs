@@ -18,13 +18,13 @@ use similar::{ChangeTag, TextDiff};
 use super::breaks::{self, NamedSchema};
 use super::{assessment, file, options, registry};
 
-/// After this time the diff is still correct, but may be longer than necessary.
+/// The time limit for minimizing the diff. After it, the diff is correct but may be longer.
 const DIFF_TIMEOUT: Duration = Duration::from_secs(2);
 
 struct DiffInput {
     name: String,
     schema: Arc<dyn Schema>,
-    /// The references, metadata and rules, which a file does not have.
+    /// A registered version's references, metadata and rules. `None` for a file.
     extras: Option<String>,
 }
 
@@ -108,7 +108,7 @@ async fn load_from_registry(registry: &Registry, subject: &str, word: &str, dele
     Ok(DiffInput { name, schema: registry.resolve(version).await?.parse()?, extras: Some(extras) })
 }
 
-/// Returns all lines of two versions, each after `-`, `+` or a blank.
+/// Returns a full line diff of two versions. Each line is marked `-`, `+` or space.
 pub(super) async fn lines(registry: &Registry, subject: &str, old: i32, new: i32) -> anyhow::Result<Vec<(char, String)>> {
     let old = load_from_registry(registry, subject, &old.to_string(), false).await?;
     let (before, after) = texts(&old, &load_from_registry(registry, subject, &new.to_string(), false).await?);

@@ -1,4 +1,4 @@
-//! Loads a schema's file as `--format`, `--include` and `--reference` say.
+//! Loads a schema file according to `--format`, `--include` and `--reference`.
 
 use std::path::{Path, PathBuf};
 
@@ -30,7 +30,7 @@ pub(super) fn folders(options: &Options, flag: &str) -> Vec<PathBuf> {
     options.values(flag).into_iter().map(PathBuf::from).collect()
 }
 
-/// Loads a file that is meant for a subject.
+/// Loads a schema file to check or register under a subject.
 pub(super) async fn load(
     session: &mut Session,
     options: &Options,
@@ -41,7 +41,7 @@ pub(super) async fn load(
     if is_context(subject) {
         return Err(Usage(format!("'{subject}' is a context; add the name of the subject, as in :.staging:orders-value")).into());
     }
-    // A registry rejects these names when it registers, but not when it checks.
+    // Registries reject reserved subjects on registration, but not in compatibility checks.
     if is_reserved(subject) {
         return Err(Usage(format!("'{}' is not a valid subject name", subject.escape_debug())).into());
     }
@@ -72,12 +72,12 @@ fn reference(text: &str) -> Result<(String, String, Version), Usage> {
     Ok((name.to_owned(), target.to_owned(), version))
 }
 
-/// Protobuf allows a file with nothing but comments, which no registry can store.
+/// Rejects a comment-only Protobuf file, which is valid but cannot be registered.
 pub(super) fn check_not_empty(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile> {
     if schema.parsed.canonical().trim().is_empty() { Err(InvalidFile(format!("{path} contains no schema"))) } else { Ok(()) }
 }
 
-/// Applies the rules for a new schema, which are stricter than those for a stored one.
+/// Validates a schema by the stricter rules for new registrations.
 pub(super) fn check_as_new(schema: &LocalSchema, path: &str) -> Result<(), InvalidFile> {
     let parsed = ottla_schema::parse(schema.parsed.schema_type(), &schema.text, &schema.dependencies(), Strictness::New);
     parsed.map(drop).map_err(|error| InvalidFile(format!("{path}: {error}")))

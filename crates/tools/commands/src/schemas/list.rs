@@ -1,4 +1,4 @@
-//! `ottla schemas list` prints the subjects, or the versions of one.
+//! `ottla schemas list` prints all subjects, or one subject's versions.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::io::Write;
@@ -16,7 +16,7 @@ use super::registry::{require_versions, ignore_not_found, version_numbers, ignor
 
 const MAX_IN_FLIGHT: usize = 8;
 
-/// A subject, one of its versions, and whether that is soft deleted.
+/// A subject, a version, and whether the version is soft-deleted.
 type Row = (String, Version, bool);
 
 pub(super) async fn run(session: &mut Session, options: &Options, registry: &Registry, subject: Option<&str>) -> anyhow::Result<Exit> {
@@ -52,7 +52,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     Ok(Exit::SUCCESS)
 }
 
-/// Returns the summary of each row. It leaves out what is deleted in the meantime.
+/// Fetches each row's summary, skipping versions that were deleted concurrently.
 async fn describe(registry: &Registry, rows: Vec<Row>) -> anyhow::Result<Vec<Value>> {
     let (mut rows, mut asked, mut entries) = (rows.into_iter(), VecDeque::new(), Vec::new());
     loop {

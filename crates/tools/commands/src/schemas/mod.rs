@@ -4,7 +4,7 @@
 //! `register` test compatibility with `assessment`, which `breaks` explains field by field;
 //! `against` compares local files. `warnings` finds compatible but harmful changes.
 //!
-//! Invariant: a file is called compatible with a subject only if the registry has said so.
+//! Invariant: a file is reported as compatible with a subject only if the registry confirms it.
 
 mod against;
 mod assessment;
@@ -43,7 +43,7 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         return ottla_cli::help::help(session, command(), options.typed());
     }
     if options.has("version") {
-        // Users may mistake this flag for the version of a subject.
+        // Users may mistake `--version` for a schema version selector.
         if !options.stray().is_empty() {
             return Err(Usage::new("pass the version after the subject, without --version: 'ottla schemas show orders-value 2'").into());
         }

@@ -11,7 +11,7 @@ use ottla_wire::common::suggest;
 pub(crate) struct Action {
     pub(crate) name: &'static str,
     about: &'static str,
-    /// Those in brackets are optional.
+    /// The positional argument names. Bracketed names are optional.
     pub(crate) operands: &'static [&'static str],
     flags: &'static [&'static str],
 }

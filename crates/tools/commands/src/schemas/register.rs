@@ -26,7 +26,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     }
     let new = NamedSchema { name: path, schema: &*schema.parsed };
     let candidate = Candidate { registry, subject, path, schema: &schema, normalize: options.has("normalize") };
-    // The assessment comes first, so that a file that breaks consumers leaves no imports behind.
+    // Check compatibility first, so that no imports are registered for a rejected file.
     let assessed = match registry::version_numbers(registry, subject, false).await {
         Ok(versions) => candidate.assess(&versions, None).await.map(|assessment| (versions.is_empty(), assessment)),
         Err(error) => Err(error.into()),
@@ -34,7 +34,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, registry: &Reg
     let (mut is_new_subject, mut exists, mut imports) = (false, false, Vec::new());
     let (mut warnings, may_go_unchecked) = (Warnings::from_schema(new), !is_dry && !options.has("strict"));
     match assessed {
-        // Some users may register but not read.
+        // The user may have permission to register schemas but not to read them.
         Err(error) if may_go_unchecked && matches!(error.downcast_ref(), Some(SerdesError::Registry { status: 403, .. })) => {}
         Err(error) => return Err(error),
         Ok((is_new, assessment)) => {

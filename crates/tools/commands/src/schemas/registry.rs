@@ -11,12 +11,12 @@ use ottla_serdes::internal::{RegisteredSchema, Registry, URL, Version};
 use ottla_wire::common::suggest;
 use serde_json::{Value, json};
 
-/// Returns the registry, and whether it is the local one because nothing names another.
+/// Returns the registry, and whether it is the localhost fallback.
 pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(Registry, bool)> {
     if let Some(registry) = schema_registry::find(session, options, &BTreeMap::new())? {
         return Ok((registry, false));
     }
-    // A user who names a cluster does not mean the local registry.
+    // Do not fall back to the local registry if a cluster was selected.
     let has_profile = options.profile().or(session.variable("KAFKA_PROFILE")).is_some_and(|name| !name.trim().is_empty());
     let mut own = BTreeMap::new();
     if !has_profile && !options.has("command-config") {
@@ -25,7 +25,6 @@ pub(crate) fn find(session: &mut Session, options: &Options) -> anyhow::Result<(
     Ok((schema_registry::require(session, options, &own)?, true))
 }
 
-/// Maps a not-found error to `None`.
 pub(super) fn ignore_not_found<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, SerdesError> {
     match answer {
         Err(error) if error.is_not_found() => Ok(None),
@@ -48,7 +47,7 @@ pub(super) async fn version_numbers(registry: &Registry, subject: &str, deleted:
     Ok(numbers)
 }
 
-/// Does the same as [`version_numbers`] for a subject that must exist.
+/// Like [`version_numbers`], but fails if the subject does not exist.
 pub(super) async fn require_versions(registry: &Registry, subject: &str, deleted: bool) -> anyhow::Result<Vec<i32>> {
     let numbers = version_numbers(registry, subject, deleted).await?;
     if numbers.is_empty() { Err(unknown_subject(registry, subject).await.into()) } else { Ok(numbers) }
@@ -81,7 +80,7 @@ pub(super) async fn similar_subject(registry: &Registry, subject: &str) -> Optio
     of_topic.or_else(|| suggest::closest(subject, others())).map(str::to_owned)
 }
 
-/// Names ascending versions, as in `versions 1 to 3, 7`.
+/// Formats sorted version numbers, as in `versions 1 to 3, 7`.
 pub(super) fn format_versions(numbers: &[i32]) -> String {
     let runs = numbers.chunk_by(|a, b| a.checked_add(1) == Some(*b)).map(|run| match run {
         [first, _, .., last] => format!("{first} to {last}"),

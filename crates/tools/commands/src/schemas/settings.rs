@@ -1,7 +1,7 @@
-//! `ottla schemas config` and `mode` show and set the level of compatibility and the mode.
+//! `ottla schemas config` and `mode` show and set the compatibility level and the mode.
 //!
-//! Invariant: a change of the whole registry needs `--global`, so that an empty variable in a script
-//! cannot cause one. No change of the mode destroys a schema.
+//! Invariant: registry-wide changes require `--global`, so that an empty shell variable cannot
+//! trigger them. Mode changes never delete schemas.
 
 use std::io::Write;
 
@@ -31,7 +31,7 @@ pub(super) async fn config(session: &mut Session, options: &Options, registry: &
     } else if options.has("reset")
         && let Some(Value::Object(settings)) = own.take()
     {
-        // Rules and metadata are deleted with the level, and users may have no other copy.
+        // List the settings first: deleting the config also deletes its rules and metadata.
         session.announce("This removes", settings.iter().map(|(name, value)| format!("{name}={}", plain(value))))?;
         let question = "Remove these settings?";
         let is_only_level = settings.keys().all(|name| name == LEVEL);
@@ -68,7 +68,7 @@ pub(super) async fn mode(session: &mut Session, options: &Options, registry: &Re
     print(session, subject, &json!({"mode": effective}), &json!({"mode": own}), "mode")
 }
 
-/// `setter` is the flag with the new value.
+/// Validates the flag combination. `setter` is the flag that supplies the new value.
 fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result<(), Usage> {
     options.conflict(setter, &["reset"])?;
     match subject {
@@ -76,7 +76,7 @@ fn check_flags(options: &Options, subject: Option<&str>, setter: &str) -> Result
         Some(name) if normalize(name).is_empty() => {
             Err(Usage(format!("'{name}' is not a subject or a context; use --global for the whole registry")))
         }
-        // A registry drops the first context when it changes a setting, but not when it lists.
+        // Registries strip the first context prefix on updates, but not on listings.
         Some(name) if context_of(name) == DEFAULT_CONTEXT && has_context(without_context(name)) => {
             Err(Usage(format!("'{name}' contains two contexts; remove the first")))
         }
@@ -111,7 +111,7 @@ async fn check_empty(registry: &Registry, scope: Option<&str>) -> anyhow::Result
         Some(context) if is_context(context) => Some(prefix_of_context(context_of(context))),
         Some(subject) => Some(subject.to_owned()),
     };
-    // The answer is from the right context, which the user may have named in the URL.
+    // Ignore context prefixes: the response is already scoped, possibly by the URL.
     let is_meant = |subject: &str| scope.is_none_or(|scope| is_context(scope) || without_context(scope) == without_context(subject));
     let subjects = registry.subjects(prefix.as_deref(), true).await?;
     let Some(subject) = subjects.iter().find(|subject| is_meant(subject)) else { return Ok(()) };
@@ -123,7 +123,7 @@ fn plain(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-/// Prints the settings that apply. A pipe gets only the value of `main`.
+/// Prints the effective settings. Piped output has only the setting named `main`.
 fn print(session: &mut Session, subject: Option<&str>, effective: &Value, own: &Value, main: &str) -> anyhow::Result<Exit> {
     let settings = || effective.as_object().into_iter().flatten();
     let is_inherited = |name: &str| subject.is_some() && own[name] != effective[name];

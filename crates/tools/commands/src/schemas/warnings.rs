@@ -1,5 +1,5 @@
-//! Collects what is wrong with a new version although it is compatible: values that change their
-//! meaning, and fields that lose the tag by which a rule finds them.
+//! Warns about compatible but risky schema changes: values whose meaning changes, and fields that
+//! lose a tag that a data contract rule depends on.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fmt::Display;
@@ -14,7 +14,7 @@ use super::breaks::{NamedSchema, insert_schema_names};
 
 struct Warning {
     hazard: Hazard,
-    /// The direction, the reader and the writer, if it comes from comparing records.
+    /// The direction, reader and writer, if the warning comes from comparing two schemas.
     comparison: Option<(Direction, String, String)>,
 }
 
@@ -22,7 +22,7 @@ struct Warning {
 pub(super) struct Warnings(Vec<Warning>);
 
 impl Warnings {
-    /// Starts with what is wrong with the new version on its own.
+    /// Collects the warnings that depend only on the new schema.
     pub(super) fn from_schema(new: NamedSchema<'_>) -> Warnings {
         let mut warnings = Warnings::default();
         warnings.add(hazards::find_in_schema(new.schema), None);
@@ -33,7 +33,7 @@ impl Warnings {
         self.0.is_empty()
     }
 
-    /// Adds the hazards in the directions that the level protects.
+    /// Adds hazards for the directions that the compatibility level requires.
     pub(super) fn compare(&mut self, old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) {
         let directions = [(level.is_backward(), Direction::Backward, new, old), (level.is_forward(), Direction::Forward, old, new)];
         for (_, direction, reader, writer) in directions.into_iter().filter(|(is_protected, ..)| *is_protected) {
@@ -58,7 +58,7 @@ impl Warnings {
         self.add_gap(format!("it was not searched for harmful changes: {cause}"));
     }
 
-    /// Adds a sentence that says what was not checked.
+    /// Records that part of the analysis was skipped.
     pub(super) fn add_gap(&mut self, reason: String) {
         let hazard = Hazard { kind: "NOT_CHECKED", field: String::new(), reason };
         self.0.push(Warning { hazard, comparison: None });
@@ -80,7 +80,6 @@ impl Warnings {
         }
     }
 
-    /// Returns a line for each warning.
     pub(super) fn lines(&self) -> impl Iterator<Item = String> {
         self.0.iter().map(|Warning { hazard, .. }| {
             format!("{}: {}", if hazard.field.is_empty() { "the schema" } else { &hazard.field }, hazard.reason)
@@ -103,7 +102,7 @@ impl Warnings {
     }
 }
 
-/// Adds the tags that the metadata gives to paths such as `**.card`. A path's last name decides.
+/// Adds tags from the schema metadata. Paths like `**.card` match by their last component.
 fn with_metadata(mut tags: Tags, others: &Map<String, Value>) -> Tags {
     let paths = others.get("metadata").and_then(|metadata| metadata["tags"].as_object());
     for (path, given) in paths.into_iter().flatten() {

@@ -1,4 +1,4 @@
-//! `ottla acls`, the short form of `kafka-acls`: who, what, and with which resources.
+//! `ottla acls`, the short form of `kafka-acls`.
 
 use clap::Arg;
 use ottla_cli::args::{flag, join_names, value};
@@ -10,7 +10,7 @@ use ottla_wire::common::{suggest, topic_name};
 use super::definition::{Flags, OperandKind, Operand, ShortCommand};
 use super::short_args::ShortArgs;
 
-/// The types of resources, which are also the tool's flags for them.
+/// The ACL resource types, which match the `kafka-acls` flag names.
 pub(crate) const RESOURCE_TYPES: [&str; 6] = ["topic", "group", "cluster", "transactional-id", "delegation-token", "user-principal"];
 /// The shorthands for all producer or consumer permissions, each with its `kafka-acls` flag.
 pub(crate) const ROLES: [(&str, &str); 2] = [("produce", "producer"), ("consume", "consumer")];
@@ -159,7 +159,7 @@ fn check_effect(sentence: &ShortArgs) -> Result<(), Usage> {
 
 fn principal(sentence: &mut ShortArgs, flag: &str) -> Result<(), Usage> {
     let user = sentence.operand("USER")?;
-    // The name in a certificate has commas too, as in `CN=alice,O=shop`.
+    // A certificate's distinguished name may contain commas, as in `CN=alice,O=shop`.
     let name = user.strip_prefix("User:").unwrap_or(&user);
     if name != "*" && name.contains([',', '*']) && !name.contains('=') {
         return Err(Usage(format!("'{user}' would be treated as one username; run the command once per user, or use '*' for all")));
@@ -187,7 +187,7 @@ fn resources(sentence: &mut ShortArgs) -> Result<(), Usage> {
             continue;
         }
         let name = sentence.operand(&format!("the name after '{word}'"))?;
-        // An ACL for such a name would apply to nothing, and a denial would deny nothing.
+        // A trailing `*` is not a wildcard in ACLs, so such a rule would match nothing.
         if let Some(beginning) = name.strip_suffix('*').filter(|beginning| !beginning.is_empty()) {
             return Err(Usage(format!("'{name}' is not a pattern here; to match a prefix, use '{beginning}' with --prefixed")));
         }

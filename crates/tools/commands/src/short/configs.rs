@@ -57,7 +57,7 @@ pub(super) const SET: ShortCommand = ShortCommand {
     translate: |sentence| {
         take_entity(sentence)?;
         let pairs = sentence.operands("CONFIG=VALUE")?;
-        // The tool would print the word, which may be the end of a password.
+        // Fail here: `kafka-configs` would echo the argument, which may be part of a password.
         if pairs.iter().any(|pair| !pair.contains('=')) && pairs.iter().any(|pair| secret_text::secrets(pair).next().is_some()) {
             return Err(Usage::new("expected CONFIG=VALUE; quote values that contain spaces"));
         }
@@ -86,8 +86,8 @@ pub(super) const UNSET: ShortCommand = ShortCommand {
     ..SET
 };
 
-/// Takes the type of the entity, and returns the flag for its name and the type as `--entity-type`
-/// takes it. Returns `None` if no name follows, because the type or a flag says it all.
+/// Consumes the entity type, and returns its name flag and `--entity-type` value. Returns `None` if
+/// no entity name is expected.
 fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'static str)>, Usage> {
     let word = sentence.peek().unwrap_or_default();
     // Flags that take a name come first, so `brokers` does not match `broker-defaults`.
@@ -112,7 +112,7 @@ fn entity_type(sentence: &mut ShortArgs) -> Result<Option<(&'static str, &'stati
 fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let Some((flag, type_)) = entity_type(sentence)? else { return Ok(()) };
     let name = sentence.operand("NAME")?;
-    // Any user or client name is valid, so the first config would be parsed as the name.
+    // Detect a missing user or client name, or the first config would be taken as the name.
     if let Some(config) = name.split('=').next().filter(|config| config_names(type_).contains(config)) {
         return Err(Usage(format!("the name of the {flag} is missing before {config}")));
     }
@@ -120,14 +120,14 @@ fn take_entity(sentence: &mut ShortArgs) -> Result<(), Usage> {
     Ok(())
 }
 
-/// Returns a config that follows a comma in the value, as Kafka's `--add-config` would take it.
+/// Finds a second config after a comma in the value, as in Kafka's `--add-config` syntax.
 fn config_in_value(pair: &str) -> Option<&str> {
     let (_, value) = pair.split_once('=').filter(|(_, value)| !value.starts_with('['))?;
     let mut names = value.split(',').skip(1).filter_map(|part| part.split_once('=')).map(|(name, _)| name);
     names.find(|name| TYPE_FLAGS.into_iter().any(|(_, type_)| config_names(type_).contains(name)))
 }
 
-/// Puts a value with commas in brackets, without which the tool reads it as several configs.
+/// Brackets a value that contains commas, so that it is not parsed as several configs.
 fn bracket_list_value(pair: String) -> String {
     match pair.split_once('=') {
         Some((name, value)) if value.contains(',') && !value.starts_with('[') => format!("{name}=[{value}]"),

@@ -12,37 +12,35 @@ use super::short_args::ShortArgs;
 pub(crate) struct ShortCommand {
     /// The word after `ottla`, followed by its aliases.
     pub(crate) nouns: &'static [&'static str],
-    /// The word after the noun, and then its other spellings. It is empty if the noun has no verbs.
-    /// The first verb of a noun in the table is meant if the user types none.
+    /// The verb and its aliases, or empty if there is none. A noun's first verb is its default.
     pub(crate) verbs: &'static [&'static str],
     pub(crate) about: &'static str,
     /// The positional arguments, in order.
     pub(crate) operands: &'static [Operand],
-    /// The tool that does the work.
+    /// The underlying Kafka tool.
     pub(crate) tool: &'static Tool,
-    /// The flag of the tool that the verb stands for.
+    /// The tool's action flag that corresponds to the verb.
     pub(super) action: Option<&'static str>,
-    /// The flags of the tool that go with the verb.
+    /// The tool's flags that apply to this verb.
     pub(super) flags: Flags,
     /// Flags that the tool does not have, or that are defined differently here.
     pub(super) own_flags: fn() -> Vec<Arg>,
-    /// Flags of one letter, besides [`SHORT_FLAGS`].
+    /// One-letter flags, in addition to [`SHORT_FLAGS`].
     pub(super) letters: &'static [(char, &'static str)],
     /// Example arguments, each with the equivalent arguments of Kafka's tool, if any.
     pub(super) examples: &'static [(&'static str, &'static str)],
-    /// Turns the operands and the own flags into flags of the tool.
+    /// Translates the operands and `own_flags` into the underlying tool's flags.
     pub(super) translate: fn(&mut ShortArgs) -> Result<(), Usage>,
 }
 
 /// A positional argument.
 pub(crate) struct Operand {
     pub(crate) names: OperandKind,
-    /// How the usage shows it: in brackets if it is optional, and with dots if it may be repeated.
+    /// The usage text: bracketed if optional, with `...` if repeatable.
     pub(crate) usage: &'static str,
     pub(crate) help: &'static str,
 }
 
-/// What an operand names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OperandKind {
     Topic,
@@ -53,21 +51,21 @@ pub(crate) enum OperandKind {
     /// A flag of [`ottla_admin_tools::configs::TYPE_FLAGS`] without its dashes. No entity follows a type that
     /// ends in `-defaults`.
     EntityType,
-    /// An entity of the type before it.
+    /// An entity name, of the type given by the previous operand.
     Entity,
-    /// A config of that entity.
+    /// A config name for the selected entity.
     Config,
-    /// `NAME=VALUE` for a config of that entity.
+    /// A `NAME=VALUE` config for the selected entity.
     NewConfig,
     /// A user, or a principal such as `User:alice`.
     Principal,
-    /// Operations of ACLs with commas between them, or `produce` or `consume`.
+    /// Comma-separated ACL operations, or `produce` or `consume`.
     Operations,
     /// A type of resource and then its name, as in `topic orders`. `cluster` has no name.
     Resource,
 }
 
-/// Flags of a tool, by their ids or by their headings in its help.
+/// Selects a tool's flags by id or by help heading.
 pub(super) enum Flags {
     /// Only these flags, plus the connection and output flags.
     Only(&'static [&'static str]),
@@ -97,15 +95,14 @@ impl ShortCommand {
         self.operands.iter().fold(format!("ottla {}", self.name()), |usage, operand| format!("{usage} {}", operand.usage))
     }
 
-    /// Returns whether a flag of the tool goes with this command.
+    /// Returns whether one of the tool's flags applies to this command.
     pub(super) fn takes(&self, arg: &Arg) -> bool {
         let Flags::Only(names) = self.flags else { return true };
         let is_named = |name: &&str| arg.get_id() == *name || arg.get_help_heading() == Some(*name);
         names.iter().chain(&["Connection", "General"]).any(is_named)
     }
 
-    /// Defines the arguments. The tool's flags that do not go with the verb are hidden, so that the
-    /// error for them can say so.
+    /// Builds the clap command. Inapplicable flags are hidden, not removed, for better errors.
     pub(crate) fn command(&self) -> Command {
         let (tool, own) = ((self.tool.command)(), (self.own_flags)());
         let operands = self.operands.iter().map(|operand| {
@@ -147,7 +144,7 @@ impl ShortCommand {
     }
 }
 
-/// Defines what `ottla topics -h` shows: the verbs of the noun. `shorts` are its commands.
+/// Builds the help page that lists a noun's verbs, as in `ottla topics -h`.
 pub(super) fn verbs_overview(shorts: &[&ShortCommand]) -> Command {
     let noun = shorts[0].nouns[0];
     let verbs: String = shorts.iter().map(|short| format!("\n  {}  {}", short.verbs[0], short.about)).collect();

@@ -30,7 +30,7 @@ pub(super) fn classify(shorts: &[&'static ShortCommand], words: &[String], compa
     // The other actions need a flag that selects their target.
     let works_alone = has("list") || (has("describe") && tool.noun() == "topics");
     let has_subject = given().any(|heading| !matches!(heading, Some("Actions" | "Connection" | "General")));
-    // The tool reads `-v` as `--version`, but a verb may have that letter for another flag.
+    // The Kafka tool parses `-v` as `--version`, but a short command may redefine it.
     let is_typed = |short: &ShortCommand| words.iter().any(|word| short.verbs.contains(&word.as_str()));
     let defines_v = |short: &ShortCommand| short.letters.iter().any(|(letter, _)| *letter == 'v');
     let is_verbose = words.iter().any(|word| word == "-v") && shorts.iter().any(|&short| is_typed(short) && defines_v(short));
@@ -44,7 +44,7 @@ pub(super) fn classify(shorts: &[&'static ShortCommand], words: &[String], compa
         match Options::parse(short.command(), words, false).map(|options| options.stray().first().cloned()) {
             Ok(Some(verb)) if short.verbs.contains(&verb.as_str()) => return Ok(CommandStyle::Short(short, true)),
             Ok(_) => {}
-            // The command reports the mistake when it parses the words itself.
+            // Defer the error to the short command's own parser.
             Err(_) if first_operand.as_ref().is_none_or(|verb| short.verbs.contains(&verb.as_str())) => mistaken = mistaken.or(Some(short)),
             Err(_) => {}
         }

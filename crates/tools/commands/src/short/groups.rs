@@ -30,7 +30,7 @@ pub(super) const DESCRIBE: ShortCommand = ShortCommand {
     tool: &ottla_admin_tools::consumer_groups::TOOL,
     action: Some("describe"),
     flags: Flags::Only(&["group", "all-groups", "offsets", "members", "verbose", "watch", "status"]),
-    // The tool's flag would take a group after it as its value.
+    // Redefine `--state` without a value, so that it does not consume a group name.
     own_flags: || vec![flag("state", "Show the state of each group").help_heading("List and describe")],
     letters: &[('g', "group"), ('w', "watch"), ('v', "verbose")],
     examples: &[("readers", "--describe --group readers"), ("readers --state", "--describe --group readers --state")],
@@ -115,7 +115,7 @@ pub(super) const LAG: ShortCommand = ShortCommand {
     ..DESCRIBE
 };
 
-/// Takes the groups to describe. A word after `--watch` is one of them unless it is a number.
+/// Consumes the group operands. A non-numeric value of `--watch` is also a group.
 fn take_groups(sentence: &mut ShortArgs) -> Result<(), Usage> {
     for value in sentence.take("watch") {
         if value.is_empty() || value.trim_end_matches('s').parse::<f64>().is_ok() {
@@ -128,8 +128,7 @@ fn take_groups(sentence: &mut ShortArgs) -> Result<(), Usage> {
     sentence.move_operands_to_flag("group", "GROUP")
 }
 
-/// Takes a single group, because a second word is more likely the rest of a value, as in
-/// `--to-datetime -1d 12h`.
+/// Consumes one group. A second operand is likely an unquoted value: `--to-datetime -1d 12h`.
 fn take_one_group(sentence: &mut ShortArgs) -> Result<(), Usage> {
     if !sentence.has_any(&["group", "all-groups"]) {
         let group = sentence.operand("GROUP")?;

@@ -1,11 +1,10 @@
 //! The short commands: `ottla topics create orders -p 3`, `ottla consume orders`, `ottla lag`.
 //!
-//! Each one is a row of [`SHORT_COMMANDS`]. It takes the flags of the tool behind it, turns its
-//! operands into more of these flags, and runs that tool.
+//! Each entry of [`SHORT_COMMANDS`] translates its operands into flags and runs a Kafka tool.
 //!
-//! Invariant: nothing here talks to a cluster. The tools differ for a short command only where they
-//! ask `Options::is_short`. Invariant: an operand is a name and never a pattern. Invariant:
-//! `KAFKA_CLI_COMPAT` does not apply, because Kafka has no such commands.
+//! Invariant: nothing here talks to a cluster. Tools behave differently for short commands only
+//! where they check `Options::is_short`. Invariant: an operand is a name and never a pattern.
+//! Invariant: `KAFKA_CLI_COMPAT` does not apply, because Kafka has no such commands.
 
 mod acls;
 mod configs;
@@ -38,7 +37,7 @@ pub(crate) use acls::{RESOURCE_TYPES, ROLES, resource_type};
 pub(crate) use definition::{OperandKind, ShortCommand};
 pub(crate) use table::{SHORT_COMMANDS, find_by_noun};
 
-/// Runs the words after `ottla NOUN`. Returns `None` if no short command begins with this noun.
+/// Runs `ottla NOUN ...`. Returns `None` if no short command has this noun.
 pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
     let shorts = find_by_noun(noun);
     let first = *shorts.first()?;
@@ -55,7 +54,7 @@ pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
     Some(session.conclude(result))
 }
 
-/// Returns whether these words after `ottla` are the noun and the verb of a short command.
+/// Returns whether `ottla NOUN VERB` is a short command.
 pub(crate) fn is_verb(noun: &OsString, verb: &OsString) -> bool {
     find_by_noun(&noun.to_string_lossy()).iter().flat_map(|short| short.verbs).any(|known| verb == *known)
 }
@@ -76,7 +75,6 @@ fn run_short(session: &mut Session, short: &ShortCommand, has_verb: bool, words:
     tool::run(short.tool, session, &options)
 }
 
-/// Translates a short command's options into those of the underlying tool.
 fn translate(short: &ShortCommand, typed: &Options, has_verb: bool) -> Result<Options, Usage> {
     let (command, own) = ((short.tool.command)(), (short.own_flags)());
     let is_own = |arg: &clap::Arg| own.iter().any(|own| own.get_id() == arg.get_id());
@@ -92,12 +90,11 @@ fn translate(short: &ShortCommand, typed: &Options, has_verb: bool) -> Result<Op
     if let Some(action) = short.action {
         sentence.set(action);
     }
-    // The tool itself reads the short command's extra flags that were not translated.
+    // Pass the short command's untranslated flags through to the tool.
     let unknown: Vec<clap::Arg> = own.into_iter().filter(|own| command.get_arguments().all(|arg| arg.get_id() != own.get_id())).collect();
     typed.to_tool_options(command.args(unknown), sentence.into_words()?)
 }
 
-/// Prints the short commands that belong to a tool, after its help.
 pub(crate) fn print_short_commands(session: &mut Session, tool: &Tool) -> io::Result<()> {
     let shorts = SHORT_COMMANDS.iter().filter(|short| short.tool.name == tool.name || short.nouns[0] == tool.noun());
     let rows: String = shorts.map(|short| format!("\n  {}", short.usage())).collect();

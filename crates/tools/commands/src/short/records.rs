@@ -39,7 +39,7 @@ fn produce(sentence: &mut ShortArgs) -> Result<(), Usage> {
     if sentence.peek().is_some() {
         return Err(Usage::new("expected one topic; send a file with --file FILE, or a value with: echo VALUE | ottla produce TOPIC"));
     }
-    // Users of kcat and rpk write NAME=VALUE.
+    // Also accept NAME=VALUE headers, as kcat and rpk do.
     for header in sentence.take("header") {
         let has_equals = header.matches([':', '=']).next() == Some("=");
         sentence.add("header", if has_equals { header.replacen('=', ":", 1) } else { header });
@@ -89,12 +89,12 @@ pub(super) const CONSUME: ShortCommand = ShortCommand {
 fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
     sentence.move_operands_to_flag("topic", "TOPIC")?;
     sentence.require(&["topic", "include"], "TOPIC")?;
-    // Users of kcat and rpk write a template after `-f`.
+    // Detect `-f TEMPLATE`, which is the format flag in kcat and rpk.
     if sentence.has("follow") && sentence.values("topic").iter().any(|topic| topic.contains('%')) {
         return Err(Usage::new("-f means --follow here; write a template after --format"));
     }
     sentence.check_topics(Some("ottla consume --include"))?;
-    // With a negative count the tool would read without a limit, and a group would commit it all.
+    // Reject negative counts: the tool would consume, and a group commit, without limit.
     if sentence.values("max-messages").iter().any(|count| count.starts_with('-')) {
         return Err(Usage::new("-n cannot be negative; for the last records use --tail N"));
     }
@@ -108,7 +108,7 @@ fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
     if follows && sentence.has("remote") {
         return Err(Usage::new("--follow needs a broker; --remote reads what the bucket has now"));
     }
-    // `--to` is an end already, which may be in the future.
+    // `--to` already sets an end, which may be in the future.
     if !follows && !sentence.has("to") {
         sentence.set("exit-at-end");
     }
@@ -118,7 +118,7 @@ fn consume(sentence: &mut ShortArgs) -> Result<(), Usage> {
 /// Translates the start position. It defaults to the first record unless a flag or property sets
 /// it.
 fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
-    // The tool rejects a mix of the flag's two names.
+    // Reuse the alias that the user typed, because the tool rejects mixing the two.
     let properties = if sentence.has("consumer-property") { "consumer-property" } else { "command-property" };
     let has_reset = sentence.values(properties).iter().any(|property| property.starts_with("auto.offset.reset="));
     let other = ["from-beginning", "from", "tail"].into_iter().find(|other| sentence.has(other));
@@ -137,7 +137,7 @@ fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
         (None, _) if has_reset => return Ok(()),
         (None, _) => "start".to_owned(),
     };
-    // The property overrides the one in a file, which was written for an application.
+    // Override any setting in the config file, which may be meant for an application.
     match offset.to_ascii_lowercase().as_str() {
         "start" | "beginning" | "earliest" | "oldest" => {
             sentence.set("from-beginning");
@@ -148,7 +148,7 @@ fn translate_start_offset(sentence: &mut ShortArgs) -> Result<(), Usage> {
         _ if offset.contains("..") => sentence.add("offset", offset),
         _ => match offset.parse::<i64>() {
             Ok(back @ ..0) => sentence.add("tail", back.unsigned_abs().to_string()),
-            // Only a range applies to every partition.
+            // Without `--partition`, use a range, which applies to all partitions.
             Ok(first) if !sentence.has("partition") => sentence.add("offset", format!("{first}..")),
             Ok(first) => sentence.add("offset", first.to_string()),
             Err(_) => return Err(Usage(format!("--offset takes start, end, a number, -N or a range such as 100..200, not '{offset}'"))),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use ottla_cli::exit::Usage;
 use ottla_wire::common::topic_name;
 
-/// The operands that are not translated yet, and the flags so far.
+/// The remaining operands, and the flags translated so far.
 pub(super) struct ShortArgs {
     operands: VecDeque<String>,
     /// Each flag by its long name, with its value.
@@ -32,7 +32,7 @@ impl ShortArgs {
     /// Returns an error with this advice if an operand is left.
     pub(super) fn end(&self, advice: &str) -> Result<(), Usage> {
         let Some(word) = self.operands.front() else { return Ok(()) };
-        // The word may be the end of a password.
+        // Redact the argument, which may contain part of a password.
         let word = ottla_cli::secret_text::redact(word);
         Err(Usage(format!("unexpected argument '{word}'; {advice}")))
     }
@@ -41,7 +41,7 @@ impl ShortArgs {
         self.operands.front().map(String::as_str)
     }
 
-    /// Takes the next operand. `what` is its name in the usage.
+    /// Consumes the next operand. `what` is its placeholder name for errors.
     pub(super) fn operand(&mut self, what: &str) -> Result<String, Usage> {
         match self.operands.pop_front() {
             Some(word) if word.trim().is_empty() => Err(Usage(format!("{what} is empty; is a variable unset?"))),
@@ -54,13 +54,12 @@ impl ShortArgs {
         (0..self.operands.len()).map(|_| self.operand(what)).collect()
     }
 
-    /// Turns all operands that are left into values of a flag.
     pub(super) fn move_operands_to_flag(&mut self, flag: &str, what: &str) -> Result<(), Usage> {
         self.operands(what)?.into_iter().for_each(|value| self.add(flag, value));
         Ok(())
     }
 
-    /// Returns an error about the operand `what` unless one of these flags stands for it.
+    /// Reports the operand `what` as missing, unless one of `flags` was given.
     pub(super) fn require(&self, flags: &[&str], what: &str) -> Result<(), Usage> {
         if self.has_any(flags) { Ok(()) } else { Err(Usage(format!("{what} is missing"))) }
     }
@@ -77,7 +76,7 @@ impl ShortArgs {
         self.flags.iter().filter(|(name, _)| name == flag).filter_map(|(_, value)| value.as_deref()).collect()
     }
 
-    /// Removes a flag, and returns its values. A flag without a value has an empty one.
+    /// Removes a flag and returns its values. A valueless flag yields an empty string.
     pub(super) fn take(&mut self, flag: &str) -> Vec<String> {
         self.flags.extract_if(.., |(name, _)| name == flag).map(|(_, value)| value.unwrap_or_default()).collect()
     }
@@ -91,8 +90,7 @@ impl ShortArgs {
         self.flags.push((flag.to_owned(), None));
     }
 
-    /// Returns an error if a value of `--topic` cannot be the name of a topic. `for_patterns` is the
-    /// command line that takes a pattern, if there is one.
+    /// Rejects invalid topic names. `for_patterns` is the command to suggest for patterns.
     pub(super) fn check_topics(&self, for_patterns: Option<&str>) -> Result<(), Usage> {
         let Some(topic) = self.values("topic").into_iter().find(|topic| topic_name::validate(topic).is_err()) else { return Ok(()) };
         let advice = match for_patterns {

@@ -30,7 +30,6 @@ pub(crate) const SHORT_COMMANDS: &[ShortCommand] = &[
     acls::REMOVE,
 ];
 
-/// Returns the commands that begin with this word after `ottla`.
 pub(crate) fn find_by_noun(noun: &str) -> Vec<&'static ShortCommand> {
     SHORT_COMMANDS.iter().filter(|short| short.nouns.contains(&noun)).collect()
 }

@@ -1,4 +1,4 @@
-//! Tests of the translation, without a cluster.
+//! Tests for translating short commands into Kafka-style flags.
 
 use ottla_wire::common::random::Random;
 
@@ -86,7 +86,7 @@ fn misleading_short_commands_are_rejected() {
     }
 }
 
-/// Returns up to five words that users might type anywhere.
+/// Returns up to five random arguments from `from`.
 fn random_words(random: &mut Random, from: &[&str]) -> Vec<String> {
     (0..random.below(6)).map(|_| from[random.below(from.len() as u64) as usize].to_owned()).collect()
 }

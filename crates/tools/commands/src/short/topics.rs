@@ -125,7 +125,7 @@ fn topic_flag() -> Vec<clap::Arg> {
     vec![ottla_cli::args::value("topic", "TOPIC", "Topic name, instead of the TOPIC argument")]
 }
 
-/// Takes the new topics. A number beside a name is more likely meant as the number of partitions.
+/// Consumes the topic names. A numeric operand is probably a misplaced partition count.
 fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let topics = sentence.operands("TOPIC")?;
     let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());
@@ -137,7 +137,7 @@ fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
     take_topics(sentence, None)
 }
 
-/// Takes at least one topic.
+/// Consumes one or more topic operands.
 fn take_topics(sentence: &mut ShortArgs, for_patterns: Option<&str>) -> Result<(), Usage> {
     sentence.move_operands_to_flag("topic", "TOPIC")?;
     sentence.require(&["topic"], "TOPIC")?;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::formatter::FormatError;
 use crate::coordinator_records::{Coordinator, RecordType, split_i16_prefix};
 
-/// The records that a formatter prints.
+/// The coordinator record type that a formatter prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Offsets,

@@ -1,7 +1,7 @@
-//! Turns keys and values that have a schema into JSON, before filters and formatters see them.
+//! Decodes schema-encoded keys and values to JSON before filtering and formatting.
 //!
-//! Invariant: a record is shown as bytes only for a reason that lies in that record or its schema.
-//! If the registry cannot be asked, reading ends before the record, so a group does not lose it.
+//! Invariant: a record falls back to raw bytes only if the record or its schema is at fault. If the
+//! registry is unavailable, consumption stops before the record, so the group does not skip it.
 
 use ottla_cli::session::Session;
 use ottla_serdes::SerdesError;
@@ -19,11 +19,11 @@ const MAX_REPORTED_ERRORS: u64 = 20;
 /// How to handle records that have no schema id or cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ErrorPolicy {
-    /// Print such records as bytes, and warn only about undecodable ones.
+    /// Print raw bytes. Warn about undecodable records, but not those without a schema id.
     Mixed,
-    /// Print such records as bytes, and warn about each.
+    /// Print raw bytes, and warn about every record that is not decoded.
     Named,
-    /// Treat such records as errors, for a tool that skips them.
+    /// Treat undecoded records as errors, so that the tool can skip them.
     Refused,
 }
 
@@ -59,7 +59,7 @@ impl RecordDecoder {
         }
     }
 
-    /// Lets a tool that skips errors skip what Confluent's formatters cannot print.
+    /// Skips undecodable records, as Confluent's formatters do when errors are skipped.
     pub(crate) fn skip_errors(&mut self) {
         if self.tolerance == ErrorPolicy::Named {
             self.tolerance = ErrorPolicy::Refused;
@@ -94,8 +94,8 @@ impl RecordDecoder {
         true
     }
 
-    /// Asks the registry for the schemas of a record. Returns an error if the registry is down,
-    /// refuses the login, or is not a registry. The future may be dropped.
+    /// Fetches a record's schemas. Fails if the registry is down, rejects the credentials or is not
+    /// a schema registry. Cancel safe.
     pub async fn fetch(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
         for (decoder, bytes) in self.decoders.iter_mut().zip([record.key, record.value]) {
             let (Some(decoder), Some(bytes)) = (decoder, bytes) else { continue };
@@ -136,12 +136,10 @@ impl RecordDecoder {
         }
     }
 
-    /// Drains the decoders' pending warnings.
     pub(crate) fn notices(&self) -> impl Iterator<Item = Notice> {
         self.decoders.iter().flatten().flat_map(|decoder| decoder.notices().take())
     }
 
-    /// Decodes a record, fetching its schemas if necessary.
     pub async fn fetch_and_decode(&mut self, record: &PrintableRecord<'_>) -> anyhow::Result<()> {
         while !self.decode(record) {
             self.fetch(record).await?;
@@ -149,8 +147,7 @@ impl RecordDecoder {
         Ok(())
     }
 
-    /// Returns whether a record passes the filter. One that the filter cannot read passes, so that
-    /// printing it reports the error.
+    /// Applies the filter. Unreadable records pass, so that printing them reports the error.
     pub(super) async fn matches_filter(decoding: Option<&mut RecordDecoder>, filter: &Filter, record: &PrintableRecord<'_>) -> anyhow::Result<bool> {
         let Some(decoding) = decoding.filter(|_| filter.reads_key_or_value()) else { return Ok(filter.passes(record).unwrap_or(true)) };
         decoding.fetch_and_decode(record).await?;
@@ -175,7 +172,7 @@ impl RecordDecoder {
         Ok(self.view(record))
     }
 
-    /// Returns how many fields the current record has that its schemas lack.
+    /// Returns the number of fields in the current record that its schemas do not define.
     pub(super) fn unknown_fields(&self) -> usize {
         self.unknown_fields
     }

@@ -1,5 +1,5 @@
-//! Kafka's deserializers, as far as printing needs them: each turns bytes into the text that Java's
-//! `toString` returns for the deserialized object. `hex` and `base64` are ours.
+//! Equivalents of Kafka's deserializers that produce the same text as Java's `toString`. `hex` and
+//! `base64` are ottla extensions.
 //!
 //! Source: `org.apache.kafka.common.serialization`.
 
@@ -77,7 +77,7 @@ impl Deserializer {
         matches!(self, Deserializer::Hex | Deserializer::Base64)
     }
 
-    /// Returns whether its text is a number or a boolean.
+    /// Returns whether the output is a JSON number or boolean.
     pub fn prints_json(self) -> bool {
         self.size() > 1 || self == Deserializer::Boolean
     }
@@ -117,7 +117,7 @@ impl Deserializer {
         ALL.iter().find(|(_, deserializer)| *deserializer == self).map_or("", |(name, _)| name)
     }
 
-    /// Appends the text for `bytes`.
+    /// Deserializes `bytes` and appends the result as text.
     pub(crate) fn write(self, bytes: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
         let wrong_size = |_| FormatError::new(format!("Size of data received by {} is not {}", self.name(), self.size()));
         let invalid = |text: String| Err(FormatError::new(text));
@@ -188,7 +188,7 @@ fn uuid(bytes: &[u8]) -> Option<String> {
     if parts.len() != widths.len() {
         return None;
     }
-    // Java adds the missing zeros to parts that are too short.
+    // Like Java, zero-pad UUID groups that are too short.
     let filled: Option<Vec<String>> = parts
         .iter()
         .zip(widths)

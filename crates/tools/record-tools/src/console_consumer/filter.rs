@@ -1,7 +1,6 @@
 //! `--filter-key`, `--filter-value` and `--filter-header` select the records to print.
 //!
-//! Invariant: an expression is matched against the text that a formatter would print, so it can
-//! match a key that is a number by its digits.
+//! Invariant: regexes match the deserialized text, so a numeric key is matched by its digits.
 
 use ottla_cli::args::{Options, value};
 use ottla_cli::exit::Usage;
@@ -24,7 +23,6 @@ pub(crate) fn args() -> [clap::Arg; 3] {
     ]
 }
 
-/// Returns the first record-filtering flag that was given.
 pub(crate) fn first_filter_flag(options: &Options) -> Option<&'static str> {
     ["filter-key", "filter-value", "filter-header", "where", "select", "raw-output"].into_iter().find(|flag| options.has(flag))
 }
@@ -36,7 +34,6 @@ struct Condition {
     is_negated: bool,
 }
 
-/// Removes a leading `!` from a condition, and returns whether there was one.
 fn strip_negation(text: &str) -> (bool, &str) {
     text.strip_prefix('!').map_or((false, text), |rest| (true, rest))
 }
@@ -51,7 +48,7 @@ impl Condition {
         Ok(Condition { pattern: pattern(option, expression)?, is_negated })
     }
 
-    /// Returns whether the condition holds. No expression matches null.
+    /// Evaluates the condition. A regex never matches null.
     fn is_satisfied_by(&self, text: Option<&[u8]>) -> Result<bool, FormatError> {
         let is_match = text.map_or(Ok(false), |text| self.pattern.is_match_in(text));
         Ok(is_match.map_err(|error| FormatError::new(error.to_string()))? != self.is_negated)
@@ -83,7 +80,7 @@ impl HeaderCondition {
     }
 }
 
-/// All conditions. A record is printed only if every one of them holds.
+/// A set of filter conditions, all of which must match for a record to be printed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Filter {
     keys: Vec<Condition>,
@@ -110,7 +107,6 @@ impl Filter {
         })
     }
 
-    /// Returns whether a condition is about keys or values.
     pub(crate) fn reads_key_or_value(&self) -> bool {
         !self.keys.is_empty() || !self.values.is_empty()
     }
@@ -142,7 +138,6 @@ impl Filter {
     }
 }
 
-/// Returns the bytes in the form in which they are printed.
 fn deserialize_text(deserializer: Option<Deserializer>, bytes: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, FormatError> {
     let Some(deserializer) = deserializer else { return Ok(bytes.into()) };
     let mut text = Vec::new();

@@ -44,9 +44,9 @@ pub(crate) enum Formatter {
     Verbose(Columns),
     NoOp,
     Coordinator(Kind, &'static [u8]),
-    /// Prints each record as one line of JSON, without losing anything.
+    /// Prints each record as one line of lossless JSON.
     Json,
-    /// Prints as a template says. The columns define how its fields are formatted.
+    /// Prints records using a template, whose fields are formatted by `Columns`.
     Template(Vec<Part>, Columns),
 }
 
@@ -83,9 +83,8 @@ pub fn names() -> String {
 }
 
 impl Formatter {
-    /// Returns the formatter with this class name. The package may be missing, because it has
-    /// changed over the years (`kafka.tools.…`). With `compat` the formatter also copies the
-    /// oddities of Kafka's.
+    /// Creates a formatter by class name. The package is optional, since it varies between Kafka
+    /// versions. `compat` also reproduces Kafka's quirks.
     pub(crate) fn new(
         class: &str,
         properties: &BTreeMap<String, String>,
@@ -118,8 +117,7 @@ impl Formatter {
         })
     }
 
-    /// Returns a formatter for a template as `kcat -f` takes it. As in kcat, a null key or value
-    /// prints nothing unless a literal for it was set.
+    /// Creates a formatter from a `kcat -f` template. As in kcat, nulls print nothing by default.
     pub(super) fn from_template(
         template: &str,
         mut properties: BTreeMap<String, String>,
@@ -170,8 +168,8 @@ impl Formatter {
         [Field::KeyLength, Field::ValueLength, Field::ValueLengthBytes].iter().any(|field| parts.contains(&Part::Field(*field)))
     }
 
-    /// Lets the columns print the ids of schemas after this separator. With `hides_header_values`
-    /// a header's value needs a deserializer, as in Confluent's formatters.
+    /// Enables printing schema ids after `id_separator`. With `hides_header_values`, header values
+    /// are printed only if they have a deserializer, as in Confluent's formatters.
     pub(super) fn show_schemas(&mut self, id_separator: Option<&str>, hides_header_values: bool) {
         if let Formatter::Default(columns) | Formatter::Logging(columns) | Formatter::Verbose(columns) = self {
             columns.id_separator = id_separator.map(|separator| mark_trusted_bytes(separator.as_bytes()));

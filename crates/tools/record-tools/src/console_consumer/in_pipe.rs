@@ -1,14 +1,14 @@
-//! Remembers which records may still be in the pipe, so that a group gets them again if the reader
-//! closes it, as `head` does.
+//! Tracks records that may still be unread in the stdout pipe, so that their offsets are not
+//! committed if the reader (such as `head`) closes it.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use ottla_wire::common::topic_partition::TopicPartition;
 
-/// The most output that the reader may not have consumed: a 64 KiB pipe plus its own buffer.
+/// An upper bound on unread output: a 64 KiB pipe plus the reader's own buffer.
 const MAX_UNREAD_BYTES: usize = 128 << 10;
 
-/// The first offset of each partition in some records.
+/// The first offset per partition in a set of records.
 pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// The offsets and sizes of the most recent writes to the pipe.

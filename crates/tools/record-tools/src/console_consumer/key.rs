@@ -21,7 +21,7 @@ pub(super) fn as_deserializer_name(options: &Options, compat: bool) -> Option<&s
 /// The key that `--key` searches for, and the state of the search.
 pub(crate) struct KeySearch {
     text: String,
-    /// The key as a producer without a schema has sent it.
+    /// The key's serialized bytes, assuming no schema.
     pub(super) bytes: Vec<u8>,
     /// The JSON values that a decoded key may equal: the argument as a string, or parsed as JSON.
     decoded: Vec<Value>,

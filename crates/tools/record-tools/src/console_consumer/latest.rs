@@ -1,6 +1,6 @@
 //! `--latest` keeps the last record of each key, as compaction would.
 //!
-//! Invariant: filters see only the result. Applied earlier, they would show an old value of a key
+//! Invariant: filters run after deduplication. Otherwise they could show a stale value for a key
 //! whose current value does not match.
 
 use std::cmp::Reverse;
@@ -34,7 +34,7 @@ pub(super) fn memory_limit(options: &Options, by_group: bool) -> Result<Option<u
 
 #[derive(Default)]
 pub(super) struct LatestPerKey {
-    /// Tombstones stay until the end, because they may delete a value in another partition.
+    /// The latest record per key. Keeps tombstones, which may delete another partition's value.
     partitions: BTreeMap<TopicPartition, HashMap<Bytes, Box<ConsumerRecord>>>,
     only_key: Option<Vec<u8>>,
     size_bytes: usize,
@@ -57,7 +57,7 @@ impl LatestPerKey {
             return Ok(());
         };
         let keys = self.partitions.entry(partition.clone()).or_default();
-        // An insert alone would keep the old copy of the key.
+        // Remove first, because `insert` would keep the old key's allocation alive.
         self.size_bytes = self.size_bytes + size(&record) - keys.remove(&key).map_or(0, |old| size(&old));
         keys.insert(key, record);
         if self.size_bytes > self.limit_bytes {

@@ -105,14 +105,14 @@ async fn consume(session: &mut Session, request: &ConsumerArgs, decoding: Option
     };
     let finder = match PartitionFinder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics")) {
         Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, &request.config)),
-        // Kafka's tool learns of an illegal name only when it reads.
+        // Kafka's tool detects an invalid topic name only once it starts consuming.
         Err(error) if session.compat() && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) => {
             return report_outcome(session, request.systest_events, 0, EndReason::Failed(error));
         }
         Err(error) => return Err(error),
     };
     let (mut consumer, mut start) = (consumer, request.start);
-    // Kafka's tool joins a group before the topic exists.
+    // Do not wait for the topic in compatibility mode: Kafka's tool joins the group first.
     if !(request.by_group && session.compat()) {
         let created = tokio::select! {
             created = waiting::wait_for_topic(session, request, &consumer, &finder) => created,
@@ -135,12 +135,12 @@ async fn consume(session: &mut Session, request: &ConsumerArgs, decoding: Option
         // The terminal has printed ^C at the cursor. The next message should start on a new line.
         let _ = writeln!(session.err);
     }
-    // This prints everything that was formatted, unless the reader of standard output is gone.
+    // Flush the remaining output, unless stdout was closed.
     let printed = tokio::select! {
         printed = reading.printer.print(&mut writer) => printed,
         () = stop.wait_for_second_signal() => false,
     };
-    // If the output was closed, it is not known which records its reader has seen.
+    // If stdout was closed, there is no way to know which records were read.
     if printed && !matches!(end, EndReason::Stopped(StopReason::HangUp)) {
         reading.report_at_end(session, &end).await;
     }
@@ -186,8 +186,8 @@ async fn consumer_from_earliest(session: &Session, request: &ConsumerArgs) -> an
     connect::connect_with_retry::<Consumer>(session, &config).await.map_err(connect::unwrap_client_error)
 }
 
-/// Returns whether reading may create a missing topic, as it does in Kafka. A cluster that has a
-/// profile is exempt, because the profile may forbid changes.
+/// Returns whether consuming may auto-create a topic, as in Kafka. Never true when a profile is in
+/// use, because the profile may forbid changes.
 pub(crate) fn may_auto_create_topic(session: &Session, config: &ClientConfig) -> bool {
     session.compat() && config.profile().is_none() && config.boolean("allow.auto.create.topics")
 }
@@ -221,7 +221,7 @@ pub(crate) fn report_outcome(session: &mut Session, systest_events: bool, count:
         EndReason::Done | EndReason::Idle | EndReason::Stopped(StopReason::HangUp | StopReason::No) => Ok(Exit::SUCCESS),
         EndReason::Stopped(StopReason::Signal(code)) if compat => Ok(Exit(code)),
         EndReason::Stopped(_) => Ok(Exit::INTERRUPTED),
-        // Kafka's tool treats every error that stops it from reading as the end of its work.
+        // Kafka's tool treats any consumer error as a normal end of input.
         EndReason::Failed(error) if compat && !error.is::<formatter::FormatError>() => {
             session.report(&error);
             Ok(Exit::SUCCESS)

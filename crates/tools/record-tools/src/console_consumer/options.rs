@@ -121,7 +121,7 @@ pub(super) fn command() -> Command {
 /// Where to start in each partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum StartPosition {
-    /// At the group's committed offset, or where `auto.offset.reset` says if there is none.
+    /// At the group's committed offset, falling back to `auto.offset.reset`.
     Configured,
     Earliest,
     Latest,
@@ -130,7 +130,7 @@ pub(super) enum StartPosition {
     AtLeast(i64),
     /// This number of records before the end.
     Tail(i64),
-    /// Milliseconds since 1970.
+    /// At this timestamp, in Unix milliseconds.
     Time(i64),
 }
 
@@ -142,7 +142,7 @@ pub(super) struct ConsumerArgs {
     pub(super) partitions: PartitionChoice,
     pub(super) by_group: bool,
     pub(super) start: StartPosition,
-    /// Milliseconds since 1970. Only records before this time are printed.
+    /// Only records before this timestamp (Unix milliseconds) are printed.
     pub(super) to: Option<i64>,
     /// Only records before this offset are printed.
     pub(super) end_offset: Option<i64>,
@@ -151,7 +151,7 @@ pub(super) struct ConsumerArgs {
     pub(super) latest_limit: Option<usize>,
     /// `--latest` reads past `--to` and skips newer records, because timestamps can be out of order.
     pub(super) latest_before: Option<i64>,
-    /// Whether to explain the output on standard error. Scripts for Kafka's tool do not expect that.
+    /// Whether to print hints on stderr, which scripts written for Kafka's tool do not expect.
     pub(super) wants_notices: bool,
     /// Whether records are filtered by their content.
     pub(super) is_search: bool,
@@ -168,7 +168,7 @@ pub(super) struct ConsumerArgs {
 }
 
 impl ConsumerArgs {
-    /// Returns whether the end of what to read is already fixed when reading begins.
+    /// Returns whether this is a bounded read, whose end is known at the start.
     pub(super) fn has_fixed_end(&self) -> bool {
         self.exit_at_end || self.end_offset.is_some() || self.to.is_some_and(|to| to <= SystemClock::new().now_ms())
     }
@@ -239,8 +239,7 @@ impl ConsumerArgs {
                         move it with kafka-consumer-groups --reset-offsets";
             return Err(Usage::new(text).into());
         }
-        // A group continues where it stopped. For a whole topic, reading from the end is the
-        // client's default, which the user may change in the configuration.
+        // Groups resume from committed offsets. For whole topics, defer to `auto.offset.reset`.
         let start = if by_group || (listed.is_none() && start == StartPosition::Latest) { StartPosition::Configured } else { start };
         let to = match options.value("to")? {
             Some(text) => Some(parse_timestamp(text)?),
@@ -264,7 +263,7 @@ impl ConsumerArgs {
         if search.has_selection() {
             formatter.show_selections();
         }
-        // The bytes of a key with a schema begin with an id, which differs from version to version.
+        // Schema-encoded keys start with a schema id, so their bytes vary by schema version.
         let has_schema = options.has("key-schema") || (confluents.is_some() && formatter.deserializers()[0].is_none());
         let partitions = match (listed, &search.key) {
             (Some(listed), _) => PartitionChoice::Listed(listed),
@@ -316,8 +315,8 @@ fn parse_topic_source(options: &Options, compat: bool) -> Result<Source, Usage> 
     }
 }
 
-/// Returns the group that `--group`, a file or a property names. They must agree. `file_option` is
-/// the name of the file's flag in Kafka's message.
+/// Resolves the group id from `--group`, the config file and properties, which must agree.
+/// `file_option` is the config file flag to mention in the error.
 pub(crate) fn resolve_group_id(
     options: &Options,
     from_file: &BTreeMap<String, String>,
@@ -355,7 +354,7 @@ fn config(
         None => BTreeMap::new(),
     };
     if options.is_short() {
-        // The file often belongs to an application, whose committed offsets must not change.
+        // Ignore the file's group: it is often an application's, whose offsets must not change.
         from_file.remove("group.id");
     }
     let mut properties = parse_properties(&options.values(property_option));
@@ -384,7 +383,7 @@ fn config(
     let servers = session.variable("KAFKA_BOOTSTRAP_SERVERS").map(str::to_owned);
     let mut builder = ClientConfig::builder(ClientKind::Consumer);
     if options.has("remote") {
-        // A configuration needs an address, but this one only says what to read and never connects.
+        // The config requires an address, but `--remote` never connects to a broker.
         builder = builder.flag("bootstrap.servers", "unused.invalid:1");
         from_file.retain(|name, _| name == "isolation.level");
         from_file.insert("auto.offset.reset".to_owned(), "earliest".to_owned());
@@ -420,7 +419,7 @@ fn config(
     Ok((config, group.is_some()))
 }
 
-/// Returns the start for `--remote`, by default the earliest offset: it awaits no new records.
+/// Returns the start position for `--remote`. Defaults to earliest, since it cannot tail.
 fn remote_start_position(options: &Options, config: &ClientConfig, by_group: bool, start: StartPosition) -> Result<StartPosition, Usage> {
     match start {
         _ if by_group => Err(Usage::new("a group needs a broker; with --remote, remove group.id")),
@@ -433,7 +432,7 @@ fn remote_start_position(options: &Options, config: &ClientConfig, by_group: boo
 }
 
 fn parse_timestamp(text: &str) -> Result<i64, Usage> {
-    // In a request, negative times are codes: -1 means the end of a partition.
+    // Clamp to 0, because negative timestamps are ListOffsets sentinels (-1 is latest).
     time::parse_time(text, SystemClock::new().now_ms()).map(|ms| ms.max(0)).map_err(Usage)
 }
 
@@ -462,7 +461,7 @@ fn parse_start_position(session: &Session, options: &Options, range: Option<Offs
     if let Some(count) = options.parsed::<u32>("tail")? {
         return Ok(StartPosition::Tail(i64::from(count)));
     }
-    // Kafka's tool reads a single partition from its end, whatever `auto.offset.reset` says.
+    // Kafka's tool starts a single partition at its end, regardless of `auto.offset.reset`.
     Ok(match (options.has("from-beginning") || options.has("latest") || range.is_some(), session.compat() || options.has("partition")) {
         (true, _) => StartPosition::Earliest,
         (false, true) => StartPosition::Latest,

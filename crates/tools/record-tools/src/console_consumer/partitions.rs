@@ -16,7 +16,7 @@ use ottla_wire::common::{suggest, topic_name};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// How long requests to the other leaders wait for one leader that does not answer.
+/// How long an unresponsive leader may delay requests to the other leaders.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The partitions to read, as found in the metadata.
@@ -25,7 +25,7 @@ pub(super) struct FoundPartitions {
     pub(super) all: BTreeSet<TopicPartition>,
     /// The partitions that have no leader at the moment.
     pub(super) leaderless: BTreeSet<TopicPartition>,
-    /// A partition that the user has named and its topic does not have.
+    /// A requested partition that does not exist.
     pub(super) absent: Option<TopicPartition>,
     /// Whether the topics have partitions that were not chosen.
     pub(super) has_others: bool,
@@ -34,7 +34,7 @@ pub(super) struct FoundPartitions {
 /// The topics to read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// At least one name.
+    /// A non-empty list of topic names.
     Topics(Vec<String>),
     /// A regular expression for the names of topics.
     Include(String),
@@ -64,7 +64,7 @@ impl PartitionChoice {
     }
 }
 
-/// Finds the partitions of a source. It can be asked repeatedly.
+/// Resolves the requested topics to partitions. Can be polled to discover new ones.
 pub(super) struct PartitionFinder {
     topics: Vec<String>,
     pattern: Option<Pattern>,
@@ -99,7 +99,6 @@ impl PartitionFinder {
         Ok(PartitionFinder { topics, pattern, choice, exclude_internal, auto_create: AutoCreate::Never })
     }
 
-    /// Sets whether metadata requests may auto-create a missing topic.
     pub(super) fn with_auto_create(self, creates: bool) -> PartitionFinder {
         PartitionFinder { auto_create: if creates { AutoCreate::Allowed } else { AutoCreate::Never }, ..self }
     }
@@ -156,7 +155,6 @@ impl PartitionFinder {
         (topic, suggest::closest(topic, known.iter().map(String::as_str)).map(str::to_owned))
     }
 
-    /// Returns the error for a topic that does not exist.
     pub(super) async fn missing_topic_error(&self, consumer: &Consumer) -> anyhow::Error {
         let (topic, near) = self.missing(consumer).await;
         let failure = Failure::new(format!("topic '{topic}' does not exist")).with_code(ErrorCode::UnknownTopicOrPartition);
@@ -167,7 +165,7 @@ impl PartitionFinder {
     }
 }
 
-/// Offsets by partition, and the partitions whose offset could not be found out at the moment.
+/// The offsets by partition, plus the partitions whose lookup failed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Offsets {
     pub(super) known: BTreeMap<TopicPartition, i64>,
@@ -194,7 +192,7 @@ pub(super) async fn list_offsets<'a>(
     Ok(offsets)
 }
 
-/// Returns the end offsets. None is greater than `limit`.
+/// Fetches the end offsets, capped at `limit`.
 pub(super) async fn fetch_end_offsets(consumer: &Consumer, partitions: &BTreeSet<TopicPartition>, limit: Option<i64>) -> Result<Offsets, ClientError> {
     let mut ends = list_offsets(consumer, partitions, OffsetSpec::Latest).await?;
     ends.known.values_mut().for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
@@ -211,12 +209,12 @@ pub(super) async fn offsets_known_before_time(
 ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
     let Some(to) = to else { return Ok(ends.clone()) };
     let found = list_offsets(consumer, ends.keys(), OffsetSpec::Timestamp(to)).await?.known;
-    // If there is no such record, the offset is -1.
+    // ListOffsets returns -1 if no record is at or after the timestamp.
     let bound = |partition, end: i64| found.get(partition).filter(|offset| **offset >= 0).map_or(end, |offset| end.min(*offset));
     Ok(ends.iter().map(|(partition, end)| (partition.clone(), bound(partition, *end))).collect_map())
 }
 
-/// Lists partitions for a sentence: `t-0, t-1 and 14 others`.
+/// Formats a partition list, such as `t-0, t-1 and 14 others`.
 pub(super) fn format_partitions(partitions: &BTreeSet<TopicPartition>) -> String {
     const MAX_NAMES_SHOWN: usize = 5;
     let names: Vec<String> = partitions.iter().take(MAX_NAMES_SHOWN).map(ToString::to_string).collect();

@@ -1,4 +1,4 @@
-//! Filters, decodes and formats records and passes them to the writer, wherever they were read.
+//! Filters, decodes and formats records from any source, and passes them to the writer.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -33,14 +33,14 @@ pub(super) struct Printer<'a> {
     pub(super) progress: Progress,
     pub(super) count: u64,
     pub(super) transactions: TransactionTracker,
-    /// The timestamps and the lowest offset to print.
+    /// The timestamp range and the minimum offset of the records to print.
     times: Range<i64>,
     first_offset: i64,
-    /// Formatted records that the writer does not have yet.
+    /// Formatted output that has not been sent to the writer yet.
     pub(super) buffer: Vec<u8>,
     /// Whether the user was warned that the template prints tombstones like empty values.
     warned_of_tombstones: bool,
-    /// Whether to say how to decode the next value that seems to have a schema.
+    /// Whether to print a decoding hint for the next value that looks schema-encoded.
     hints_at_schemas: bool,
     handed_over: Instant,
 }
@@ -72,12 +72,12 @@ impl<'a> Printer<'a> {
         }
     }
 
-    /// Returns whether the writer should get the formatted records now, although more are coming.
+    /// Returns whether to flush the buffer now, even though more records are available.
     pub(super) fn is_due(&self) -> bool {
         self.buffer.len() >= FLUSH_BYTES || (self.request.is_search && self.handed_over.elapsed() >= FLUSH_INTERVAL)
     }
 
-    /// Formats records that were read without a group, and waits for their schemas.
+    /// Formats records consumed without a group, fetching their schemas as needed.
     pub(super) async fn print_all(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
         for record in records {
             if self.has_reached_limit() {
@@ -169,7 +169,6 @@ impl<'a> Printer<'a> {
         Ok(true)
     }
 
-    /// Passes the formatted records to the writer.
     pub(super) async fn flush_to_writer(&mut self, writer: &mut Writer) -> Result<(), EndReason> {
         let stop = self.stop;
         self.handed_over = Instant::now();

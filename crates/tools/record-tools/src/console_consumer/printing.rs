@@ -1,4 +1,4 @@
-//! Reads the flags and properties that say how both console consumers print records.
+//! Parses the output options shared by the console consumer and the console share consumer.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -18,8 +18,7 @@ use super::schemas::Settings;
 use super::search::Search;
 use crate::schema_options;
 
-/// Returns which of an option's two names to read, and prints a notice if the old one was used.
-/// Returns an error if both were given.
+/// Picks a renamed option's old or new name. Warns about the old one, and fails if both are set.
 pub(crate) fn resolve_renamed_option<'a>(session: &mut Session, options: &Options, old: &'a str, new: &'a str) -> anyhow::Result<&'a str> {
     if options.has(old) && options.has(new) {
         return Err(Usage::new(format!("Options --{old} and --{new} cannot be specified together.")).into());
@@ -69,7 +68,7 @@ pub(crate) fn parse_output_options(
     let class = options.value("formatter")?;
     let confluents = class.map_or(confluents, |class| schema_options::format_of_class(class, "Formatter"));
     let settings = Settings::extract(&mut properties, confluents, session.compat())?;
-    // Confluent's formatters have the columns of Kafka's default one, without its oddities.
+    // Confluent's formatters use the default formatter's columns, without Kafka's quirks.
     let class = class.map(|class| if confluents.is_some() { "DefaultMessageFormatter" } else { class });
     let compat = session.compat() && confluents.is_none();
     let searched = match search.flag() {

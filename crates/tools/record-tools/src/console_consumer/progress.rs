@@ -1,4 +1,4 @@
-//! Shows on standard error how much was read, for users who redirect, search or import records.
+//! A progress line on stderr, shown when redirecting, searching or importing records.
 //!
 //! Invariant: if the records go to the terminal too, the line is removed before they are written,
 //! and is drawn only while the cursor is at the start of a line.
@@ -10,12 +10,10 @@ use ottla_cli::session::Session;
 use ottla_cli::terminal;
 use tokio::time::Instant;
 
-/// The minimum interval between redraws of the progress line.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
-/// The progress line appears only after this time. Before that, the program that reads the records
-/// may print something, which would scroll an old copy of the line up.
+/// The delay before showing progress, so early output from a piped program does not garble it.
 const DISPLAY_DELAY: Duration = Duration::from_millis(1500);
-/// Less input than this gets no progress line, because someone may be typing it into a pipe.
+/// The minimum input size for showing progress. Smaller input may be typed interactively.
 const LARGE_INPUT_BYTES: u64 = 64 << 10;
 
 /// Returns "1 record" or "1,200 records".
@@ -29,7 +27,7 @@ pub(crate) struct Progress {
     shares_terminal: bool,
     /// Whether the last record printed to the terminal did not end with a newline.
     is_within_line: bool,
-    /// The line, while it is visible.
+    /// The progress bar, or `None` while hidden.
     bar: Option<ProgressBar>,
     started: Instant,
     shown: Instant,
@@ -41,8 +39,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Creates a progress line, which is shown if standard error is a terminal, and either standard
-    /// output is not or the tool searches.
+    /// Shows progress only if stderr is a terminal and stdout is redirected or this is a search.
     pub(crate) fn new(session: &Session, is_search: bool) -> Progress {
         let is_visible = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
         Progress { is_search, shares_terminal: is_visible && session.terminals.stdout, ..Progress::from_input_size(is_visible, 0) }
@@ -66,12 +63,10 @@ impl Progress {
         }
     }
 
-    /// Returns whether a user can see the progress.
     pub(crate) fn is_visible(&self) -> bool {
         self.is_visible
     }
 
-    /// Increases the number of offsets to read.
     pub(crate) fn add_to_total(&mut self, offsets: u64) {
         self.expected += offsets;
     }
@@ -81,7 +76,7 @@ impl Progress {
         self.scanned += 1;
     }
 
-    /// Sets how much the producer has read, and updates the line.
+    /// Updates the progress line with the amount of input that the producer has read.
     pub(crate) fn set_input(&mut self, records: u64, bytes: u64) {
         if bytes >= LARGE_INPUT_BYTES {
             self.scanned = bytes;
@@ -114,8 +109,8 @@ impl Progress {
         bar.tick();
     }
 
-    /// Removes the line if these records will be written where it is. Returns whether they will; the
-    /// caller must then wait until they are written.
+    /// Clears the progress line if `records` go to the same terminal. If this returns true, the
+    /// caller must wait until they are written.
     pub(crate) fn clear_for_output(&mut self, records: &[u8]) -> bool {
         let is_needed = self.shares_terminal && !records.is_empty();
         if is_needed {
@@ -125,7 +120,7 @@ impl Progress {
         is_needed
     }
 
-    /// Removes the line until the next update.
+    /// Hides the progress line until the next update.
     pub(crate) fn hide(&mut self) {
         if let Some(bar) = self.bar.take() {
             bar.finish_and_clear();

@@ -1,4 +1,4 @@
-//! Reads the lists of `--partition` and the ranges of `--offset`.
+//! Parses `--partition` lists and `--offset` ranges.
 
 use std::ops::RangeInclusive;
 
@@ -28,11 +28,11 @@ fn partition_range(text: &str) -> Result<RangeInclusive<i32>, Usage> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OffsetRange {
     pub(super) start: Option<i64>,
-    /// The first offset that is not read.
+    /// The exclusive end offset.
     pub(super) end: Option<i64>,
 }
 
-/// Returns the range that `--offset` names, as in `100..200`, or `None` if it names no range.
+/// Parses an `--offset` range such as `100..200`. Returns `None` if it is not a range.
 pub(super) fn parse_offset_range(options: &Options, compat: bool) -> Result<Option<OffsetRange>, Usage> {
     let Some((start, end)) = options.value("offset")?.and_then(|text| text.split_once("..")).filter(|_| !compat) else { return Ok(None) };
     let wrong = || Usage(format!("--offset takes a range as in 100..200, 100..=199, 100.. or ..200, not '{start}..{end}'"));

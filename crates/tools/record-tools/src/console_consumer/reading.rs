@@ -1,8 +1,6 @@
-//! The main loop of the console consumer: it polls, formats the records and passes them to the
-//! writer until reading ends.
+//! The console consumer's main loop: poll, format and write.
 //!
-//! Invariant: in a group, everything before a position is written before the next poll, because
-//! that poll may commit the position.
+//! Invariant: in a group, output is flushed before the next poll, which may commit offsets.
 
 mod checks;
 mod group;
@@ -69,12 +67,11 @@ impl From<ConsumerError> for EndReason {
 struct PollOutcome {
     /// Partitions that were read up to their end.
     reached: Vec<TopicPartition>,
-    /// The first record whose schema is not known yet, and all after it.
+    /// The records deferred until a schema is fetched, starting with the first that needs it.
     waiting: Vec<ConsumerRecord>,
     end: Option<EndReason>,
 }
 
-/// The state of reading, from the first poll to the end.
 pub(super) struct ReadLoop<'a> {
     request: &'a ConsumerArgs,
     /// The requested start position, unless the topic was created after the tool started.
@@ -91,17 +88,17 @@ pub(super) struct ReadLoop<'a> {
     /// In a group, the offset of the first record of each partition that may not have been written.
     unwritten: BTreeMap<TopicPartition, i64>,
     in_pipe: UnreadOutput,
-    /// If reading stops at the ends of the partitions, their end offsets as far as they are known.
+    /// For a bounded read, the end offsets resolved so far.
     ends: Option<BTreeMap<TopicPartition, i64>>,
     /// Partitions whose end is not known yet.
     unknown_ends: BTreeSet<TopicPartition>,
     /// Partitions that were read up to their end.
     reached: BTreeSet<TopicPartition>,
-    /// How many checks in a row found that this member of the group has no partition.
+    /// The number of consecutive checks in which this member had no assigned partitions.
     unassigned_checks: u32,
     idle_member: Option<IdleMember>,
     began: Instant,
-    /// When the leaders were last asked for the ends of partitions.
+    /// When end offsets were last requested.
     asked: Instant,
     idle_since: Instant,
     discovered: Instant,
@@ -146,8 +143,7 @@ impl<'a> ReadLoop<'a> {
         }
     }
 
-    /// Reads until there is a reason to end, and returns that reason. Afterwards the buffer may
-    /// still contain formatted records.
+    /// Consumes until done, and returns why it stopped. May leave output in the buffer.
     pub(super) async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> EndReason {
         let Err(end) = self.try_run(session, writer).await;
         // After an incomplete read, any value that `--latest` has collected may be outdated.
@@ -231,8 +227,8 @@ impl<'a> ReadLoop<'a> {
         }
     }
 
-    /// Waits for records and formats them. Returns whether there were any. The future must not be
-    /// dropped, because it may hold records while it waits for their schema.
+    /// Polls and formats records, and returns whether there were any. Not cancel safe: records may
+    /// be held while their schemas are fetched.
     async fn poll(&mut self, session: &mut Session, wait: Duration) -> Result<bool, EndReason> {
         let (consumer, stop) = (self.consumer, self.stop);
         if self.request.by_group {
@@ -262,7 +258,7 @@ impl<'a> ReadLoop<'a> {
             lent.end = Some(end);
         }
         self.printer.progress.add(self.printer.count - count_before, (self.printer.buffer.len().saturating_sub(bytes_before)) as u64);
-        // Nothing after the end is needed, so the consumer can stop fetching these partitions.
+        // Pause the partitions that have reached their end offset.
         if !lent.reached.is_empty() {
             let _ = consumer.pause(&lent.reached);
             self.reached.extend(lent.reached);
@@ -327,7 +323,7 @@ impl<'a> ReadLoop<'a> {
         }
     }
 
-    /// Waits until the writer has written everything that it was given.
+    /// Waits until the writer has drained its queue.
     async fn written(&mut self, writer: &mut Writer, bytes: usize) -> Result<(), EndReason> {
         let stop = self.stop;
         tokio::select! {
@@ -344,7 +340,7 @@ impl<'a> ReadLoop<'a> {
             decoding.conclude(session);
         }
         self.print_search_hints(session, !matches!(end, EndReason::Failed(_)));
-        // Ctrl-C also ends the reader of a pipe, but then the user has seen the records.
+        // Ctrl-C also kills a pipe's reader, but in that case treat the records as read.
         let is_signalled = matches!(self.stop.now(), StopReason::Signal(_) | StopReason::SecondSignal);
         let is_closed = (!printed || matches!(end, EndReason::Stopped(StopReason::HangUp))) && !is_signalled;
         let is_unused = is_closed && !session.terminals.stdout && !self.compat;
@@ -366,13 +362,11 @@ fn now_ms() -> i64 {
     SystemClock::new().now_ms()
 }
 
-/// Returns the error for partitions that were not read because they have no leader.
 fn leaderless_error(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
     let (was, it) = if partitions.len() == 1 { ("was", "it has") } else { ("were", "they have") };
     Failure::new(format!("{} {was} not read: {it} no leader", partitions::format_partitions(partitions))).advise("is a broker down?").into()
 }
 
-/// Adds the record's position to a formatting error.
 pub(crate) fn with_record_position(record: &PrintableRecord<'_>, error: FormatError) -> anyhow::Error {
     let place = format!("the record at offset {} of {}-{} cannot be printed", record.offset, record.topic, record.partition);
     let cause = Failure::new(format!("{place}: {error}")).with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());

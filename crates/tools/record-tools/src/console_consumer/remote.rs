@@ -1,4 +1,4 @@
-//! `--remote` reads the records in the bucket of tiered storage, without a broker.
+//! `--remote` reads records directly from the tiered storage bucket, without a broker.
 //!
 //! Invariant: every skipped offset range is reported on standard error. Missing segments also make
 //! the tool fail, after it has printed the other records.
@@ -58,7 +58,7 @@ pub(super) async fn consume(
         session.warn(notice);
     }
     match close_output(session, writer, stop, end).await {
-        // Kafka's tool has no such flag, so the compatible mode must not turn this into a success.
+        // Fail even in compatibility mode, since Kafka's tool has no `--remote` to mimic.
         EndReason::Failed(error) if session.compat() => Err(error),
         end => report_outcome(session, request.systest_events, printer.count, end),
     }
@@ -87,7 +87,7 @@ async fn read(
         printer.progress.hide();
         holes += partition.report(session, &history, &covered);
     }
-    // Printing tests the last records again, which must not count them twice.
+    // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);
     let newest: Vec<ConsumerRecord> = newest.into_iter().map(|(_, record)| record).collect();
     let printed = printer.print_all(session, &newest).await;
@@ -99,7 +99,7 @@ async fn read(
     printed
 }
 
-/// A record with the largest timestamp of its partition so far, by which `--tail` sorts.
+/// A record with its `--tail` sort key: the maximum timestamp so far in its partition.
 type TimestampedRecord = (i64, ConsumerRecord);
 
 struct Partition<'a> {
@@ -125,7 +125,7 @@ impl<'a> Partition<'a> {
         Cursor::new(self.storage, &self.runs, offsets, self.only_committed)
     }
 
-    /// Returns the offsets that the options ask for. The bucket need not have them.
+    /// Returns the requested offset range, which may not all be in the bucket.
     async fn wanted(&self, history: &History) -> Result<Range<i64>, EndReason> {
         let start = match self.request.start {
             StartPosition::Offset(offset) | StartPosition::AtLeast(offset) => offset,
@@ -134,7 +134,7 @@ impl<'a> Partition<'a> {
         };
         let end = self.request.end_offset.unwrap_or(i64::MAX);
         let Some(to) = self.request.to else { return Ok(start..end) };
-        // As with a broker, the first record that is too new ends the partition. A marker does not.
+        // As when reading from a broker, stop at the first data record past `--to`.
         let mut cursor = self.cursor(self.offset_for_time(history, to).await?.max(start)..end);
         while let Some(batch) = cursor.next().await? {
             for record in batch.records() {
@@ -147,8 +147,8 @@ impl<'a> Partition<'a> {
         Ok(start..end)
     }
 
-    /// Returns the offset after the leading records that are older than `time`. If a hole follows
-    /// them, it may have had newer ones, so the offset is before it.
+    /// Returns the offset after the leading records older than `time`. Does not skip over a gap,
+    /// since the missing records may be newer.
     async fn offset_for_time(&self, history: &History, time: i64) -> Result<i64, EndReason> {
         let mut end = history.start_offset();
         for segment in &history.segments {
@@ -164,7 +164,7 @@ impl<'a> Partition<'a> {
         Ok(end)
     }
 
-    /// Prints records. Returns the offsets that it has covered.
+    /// Prints a partition's records and returns the offset range covered.
     async fn print(
         &self,
         session: &mut Session,
@@ -233,7 +233,7 @@ impl<'a> Partition<'a> {
         Ok(start..wanted.end)
     }
 
-    /// Says which of the `covered` offsets were not read, and returns the number of holes in them.
+    /// Reports the offsets in `covered` that were not read, and returns the number of gaps.
     fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>) -> usize {
         let name = format!("{}-{}", history.topic, history.partition);
         let matters = |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);

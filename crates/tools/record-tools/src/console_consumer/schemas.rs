@@ -1,4 +1,4 @@
-//! Decides from flags and properties whether the console consumers decode, and with what.
+//! Configures schema decoding for the console consumers from flags and properties.
 //!
 //! A properties file or profile may configure a registry for other programs. That never affects
 //! byte-exact exports, and is ignored in compatibility mode.
@@ -38,12 +38,12 @@ pub(super) struct RecordDecoders {
     pub(super) searched: Option<Box<RecordDecoder>>,
 }
 
-/// The formatter's properties that are about schemas.
+/// The schema-related formatter properties.
 #[derive(Default)]
 pub(super) struct Settings {
-    /// Whether the output is that of one of Confluent's formatters.
+    /// Whether a Confluent formatter is in use.
     is_confluents: bool,
-    /// Whether one of Confluent's deserializers was named.
+    /// Whether a Confluent deserializer is configured.
     has_deserializer: bool,
     registry: Properties,
     codec: CodecOptions,
@@ -82,7 +82,7 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Returns the decodings for the parts that are printed and searched, keys first.
+    /// Builds the key and value decoders needed for printing and for searching.
     pub(super) fn decodings(
         self,
         session: &mut Session,
@@ -156,7 +156,7 @@ impl Settings {
         Ok(RecordDecoders { printed, searched: decoding(searched, ErrorPolicy::Mixed) })
     }
 
-    /// Returns the registry, and whether the command line asks for decoding by it.
+    /// Returns the schema registry, and whether the command line explicitly requested decoding.
     fn find_registry(&self, session: &mut Session, options: &Options) -> anyhow::Result<Option<(Registry, bool)>> {
         let has_file = options.has("key-schema") || options.has("value-schema");
         if self.has_deserializer || (options.last("decode") == Some("always") && !has_file && !self.is_confluents) {
@@ -176,7 +176,7 @@ impl Settings {
                 Ok(runtime()?.block_on(local_registry::find(session, options)).map(|registry| (registry, false)))
             }
             Ok(found) => Ok(found.map(|registry| (registry, false))),
-            // Topics without schemas must stay readable with these properties.
+            // Only warn, so that bad registry settings do not block reading schemaless topics.
             Err(error) => {
                 session.warn(format_args!("the schema registry cannot be used, so records are not decoded with it: {}", one_line(&error)));
                 Ok(None)

@@ -1,7 +1,7 @@
 //! `--key`, `--where` and `--select` find records by their key and their fields.
 //!
-//! A search decodes records for itself, into JSON that is made for comparing. So it gives the same
-//! answer however the records are printed, and changes nothing in how they are printed.
+//! A search decodes records separately, into JSON suited to comparisons. Search results and the
+//! output format are therefore independent of each other.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,7 +51,7 @@ pub(crate) struct Search {
 }
 
 impl Search {
-    /// Compiles the filters. [`Search::set_deserializers`] must follow.
+    /// Compiles the filters. The caller must then call [`Search::set_deserializers`].
     pub(super) fn read(options: &Options, compat: bool) -> Result<Search, Usage> {
         let condition = |text| Query::compile_condition(text).map_err(|reason| Usage(format!("--where: {reason}")));
         let selection = |text| Query::compile_selection(text).map_err(|reason| Usage(format!("--select: {reason}")));
@@ -81,7 +81,7 @@ impl Search {
         Ok(needs)
     }
 
-    /// Returns the first flag of the search that was given.
+    /// Returns the first search flag that was specified.
     pub(super) fn flag(&self) -> Option<&'static str> {
         let flags = [("key", self.key_text.is_some()), ("where", !self.conditions.is_empty()), ("select", self.has_selection())];
         flags.into_iter().find_map(|(flag, is_given)| is_given.then_some(flag))
@@ -95,7 +95,7 @@ impl Search {
         self.conditions.iter_mut().chain(&mut self.selection)
     }
 
-    /// Lets a signal end a filter that is running. Callers must be within the runtime.
+    /// Lets a signal interrupt a running filter. Must be called inside a tokio runtime.
     pub(super) fn set_interrupt(&mut self, stop: &StopSignal) {
         let (flag, stop) = (Arc::new(AtomicBool::new(false)), stop.clone());
         self.queries().for_each(|query| query.set_interrupt(Arc::clone(&flag)));

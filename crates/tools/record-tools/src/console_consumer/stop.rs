@@ -16,22 +16,21 @@ const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
 pub(crate) enum StopReason {
     #[default]
     No,
-    /// The reader of standard output is gone.
+    /// Standard output was closed by its reader.
     HangUp,
-    /// A signal arrived. The number is the exit code that Kafka's tool has for it.
+    /// A signal was received. Carries the exit code that Kafka's tool would use.
     Signal(u8),
     /// A second signal arrived, so the tool must exit without cleaning up.
     SecondSignal,
 }
 
-/// Tells the tool when it must stop.
 #[derive(Clone, Debug)]
 pub(crate) struct StopSignal {
     ending: watch::Receiver<StopReason>,
 }
 
 impl StopSignal {
-    /// Starts to listen. Callers must be within the runtime.
+    /// Starts listening for stop conditions. Must be called inside a tokio runtime.
     pub(crate) fn listen() -> anyhow::Result<StopSignal> {
         let (sender, ending) = watch::channel(StopReason::No);
         listen_for_signals(sender.clone())?;
@@ -57,7 +56,7 @@ impl StopSignal {
         let reason = ending.wait_for(reached).await.map(|ending| *ending);
         match reason {
             Ok(ending) => ending,
-            // The senders are gone, so there will never be a reason to stop.
+            // All senders were dropped, so wait forever.
             Err(_) => std::future::pending().await,
         }
     }

@@ -20,9 +20,9 @@ use super::reading::{EndReason, with_record_position};
 use super::search::Search;
 use crate::to_print::PrintableRecord;
 
-/// The factor by which the next pass reads more offsets.
+/// The factor by which the scanned offset range grows on each pass.
 pub(super) const GROWTH_FACTOR: i64 = 8;
-/// How often positions are checked, because the last offset may not be a record.
+/// How often to check for the end, since the last offset may not be a data record.
 const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The first offset of a partition, and the offset after its last record.
@@ -57,8 +57,8 @@ impl TailFilter<'_> {
     }
 }
 
-/// Returns the last `count` records of these partitions that pass the sieve.
-/// Afterwards the consumer is still assigned to the partitions, at unspecified positions.
+/// Returns the last `count` records of these partitions that pass the filter. Afterwards the
+/// consumer is still assigned to the partitions, at unspecified positions.
 pub(super) async fn last_records(
     consumer: &Consumer,
     partitions: &BTreeMap<TopicPartition, OffsetBounds>,
@@ -84,7 +84,7 @@ pub(super) async fn last_records(
     }
 }
 
-/// Lowers each end to the partition's first record of this time or a later one.
+/// Caps each end offset at the first record whose timestamp is at least `to`.
 pub(super) async fn clamp_ends_to_time(consumer: &Consumer, ends: &mut BTreeMap<TopicPartition, i64>, to: i64) -> Result<(), EndReason> {
     let mut unsure = offsets_known_before_time(consumer, ends, Some(to)).await?;
     unsure.retain(|partition, offset| *offset < ends[partition]);
@@ -109,8 +109,7 @@ struct ScanRange {
     start: i64,
     end: i64,
     records: usize,
-    /// The largest timestamp so far. It is used for sorting, so that a record never comes before an
-    /// earlier one of its partition.
+    /// The maximum timestamp so far, used as the sort key to preserve partition order.
     time: i64,
     is_read: bool,
 }
@@ -121,9 +120,9 @@ impl ScanRange {
     }
 }
 
-/// A record that is one of the newest so far.
+/// A candidate record for the `--tail` output.
 struct TailRecord {
-    /// Time, partition and offset. Records are sorted by them.
+    /// The sort key: (timestamp, partition, offset).
     place: (i64, i32, i64),
     record: ConsumerRecord,
 }
@@ -151,7 +150,7 @@ impl Ord for TailRecord {
 /// Reads each range once and keeps the newest records.
 struct ScanPass {
     stretches: BTreeMap<TopicPartition, ScanRange>,
-    /// The oldest record is on top, because it is the next to be removed.
+    /// A min-heap of the newest records, so that the oldest is evicted first.
     newest: BinaryHeap<Reverse<TailRecord>>,
     count: usize,
 }
@@ -218,8 +217,7 @@ mod tests {
     fn tail_keeps_the_newest_records_in_partition_order() {
         let stretches = [0, 1].map(|partition| (TopicPartition::new("t", partition), ScanRange::new(0, 10)));
         let mut pass = ScanPass { stretches: BTreeMap::from(stretches), newest: BinaryHeap::new(), count: 4 };
-        // The third record of partition 0 has an old timestamp, but it counts as at least as new as
-        // the records before it in its partition.
+        // Partition 0's third record has an old timestamp, but must still sort in offset order.
         for (partition, offset, timestamp) in
             [(0, 0, 100), (0, 1, 500), (0, 2, 3), (1, 0, 200), (1, 1, 400), (1, 2, 600), (1, 3, 700), (1, 10, 900)]
         {

@@ -1,4 +1,4 @@
-//! How keys, values and headers look on a terminal.
+//! Terminal styling for keys, values and headers.
 
 use ottla_cli::output::{Tone, paint};
 use ottla_cli::terminal::mark_trusted_bytes;

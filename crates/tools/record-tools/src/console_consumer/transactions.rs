@@ -57,7 +57,7 @@ impl FetchedBatches {
         let mut partitions = self.partitions();
         let state = partitions.entry(partition.clone()).or_default();
         if fetch_offset > state.next_offset {
-            // The markers may be among the skipped offsets.
+            // Stop tracking open transactions, since their markers may have been skipped.
             state.unfinished.clear();
         }
         state.last_stable_offset = data.last_stable_offset;
@@ -91,7 +91,7 @@ impl Partition {
 
     fn end_transaction(&mut self, producer_id: i64, marker_offset: i64, is_abort: bool) {
         let Some(mut bases) = self.unfinished.remove(&producer_id) else { return };
-        // After a seek backwards, later transactions of this producer are known already.
+        // Exclude batches after the marker, which may already be known after a backward seek.
         let later = bases.split_off(&marker_offset);
         self.unfinished.extend((!later.is_empty()).then_some((producer_id, later)));
         for base in bases {
@@ -155,8 +155,8 @@ impl TransactionTracker {
         self.fetched.partitions().values().map(|state| state.printed_aborted).sum()
     }
 
-    /// Sets the final counts. If reading stopped before the marker of a finished transaction, one
-    /// `read_committed` fetch shows its outcome. If the future is dropped, `counts` lacks only those.
+    /// Computes the final counts, using a `read_committed` fetch to resolve transactions whose
+    /// marker was not reached. If cancelled, only those transactions are missing from `counts`.
     pub(super) async fn count(&mut self, cluster: &Cluster, counts: &mut Counts) {
         self.end_run();
         let partitions = std::mem::take(&mut *self.fetched.partitions());

@@ -1,5 +1,5 @@
-//! Counts the fields that records have and their schema lacks. Protobuf skips them, so with the
-//! wrong schema a record can decode to nothing but defaults.
+//! Counts record fields that are not in the schema. Protobuf skips them, so with the wrong schema a
+//! record can decode to nothing but defaults.
 
 use crate::to_print::PrintableRecord;
 
@@ -24,7 +24,7 @@ impl UnknownFields {
         self.records += 1;
     }
 
-    /// Returns the line for the user, in which `effect` says what has become of the fields.
+    /// Builds the warning message. `effect` describes what happened to the unknown fields.
     pub(super) fn notice(&self, effect: &str) -> Option<String> {
         let counted = |count: u64, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         (self.records > 0).then(|| {

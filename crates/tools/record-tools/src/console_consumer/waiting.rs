@@ -12,12 +12,10 @@ use super::partitions::{PartitionFinder, Source};
 use super::reading::EndReason;
 
 const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// The time after which a user gets a notice. A shorter wait needs none, and by then a group has
-/// distributed its partitions.
+/// The delay before printing a waiting notice, long enough for a group to assign partitions.
 const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
-/// Waits until the topic exists. Returns whether it was created during the wait, which means that
-/// all its records are new. Several topics must all exist.
+/// Waits until all topics exist. Returns true if it had to wait, meaning all records are new.
 pub(super) async fn wait_for_topic(session: &mut Session, request: &ConsumerArgs, consumer: &Consumer, finder: &PartitionFinder) -> Result<bool, EndReason> {
     let Source::Topics(topics) = &request.source else { return Ok(false) };
     let (began, mut was_missing, mut has_warned) = (Instant::now(), false, false);
@@ -47,7 +45,7 @@ pub(super) async fn wait_for_topic(session: &mut Session, request: &ConsumerArgs
     }
 }
 
-/// Tells the user why no records arrive if this member of the group has no partition.
+/// Warns the user when this group member has no assigned partitions.
 #[derive(Debug, Default)]
 pub(super) struct IdleMember {
     since: Option<Instant>,

@@ -14,7 +14,7 @@ pub(crate) struct Writer {
     /// How many buffers were written completely.
     written: watch::Receiver<u64>,
     sent: u64,
-    /// Written buffers that can be filled again.
+    /// Buffers returned by the writer thread for reuse.
     empty: std_mpsc::Receiver<Vec<u8>>,
     done: oneshot::Receiver<(Box<dyn Write + Send>, io::Result<()>)>,
 }
@@ -38,7 +38,7 @@ impl Writer {
                 }
                 progress.send_modify(|written| *written += 1);
                 buffer.clear();
-                // This fails when the tool is about to end and needs no more buffers.
+                // Ignore errors: the receiver is only dropped on shutdown.
                 let _ = back.send(buffer);
             }
             drop(filled);
@@ -48,8 +48,7 @@ impl Writer {
         Writer { buffers, written, sent: 0, empty, done }
     }
 
-    /// Queues the contents of `buffer` and leaves an empty buffer. If the future is dropped early,
-    /// the buffer is unchanged.
+    /// Queues `buffer` for writing and replaces it with an empty one. Cancel safe.
     pub(crate) async fn send(&mut self, buffer: &mut Vec<u8>) -> Result<(), WriterFailed> {
         if buffer.is_empty() {
             return Ok(());
@@ -67,7 +66,7 @@ impl Writer {
         self.written.wait_for(|written| *written == sent).await.map(|_| ()).map_err(|_| WriterFailed)
     }
 
-    /// Waits for the end of the thread. Returns the output, and the error if writing failed.
+    /// Joins the writer thread. Returns the output handle and any write error.
     pub(crate) async fn finish(self) -> (Box<dyn Write + Send>, io::Result<()>) {
         drop(self.buffers);
         match self.done.await {

@@ -1,7 +1,6 @@
 //! Checks that the records' target topics and partitions exist.
 //!
-//! Invariant: if the tool can know in advance that it cannot send all records, it refuses them
-//! before it sends the first one. Otherwise users would have to clean up an incomplete copy.
+//! Invariant: predictable failures are reported before sending anything, to avoid partial copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,15 +17,14 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::topic_configs;
 
-/// The tool asks for a topic's retention only when a record is older than this, in milliseconds.
+/// The minimum record age that triggers a check of the topic's retention.
 const RETENTION_CHECK_AGE_MS: i64 = 60_000;
 
-/// A record that is about to be sent.
 #[derive(Clone, Copy)]
 pub(super) struct PendingRecord<'a> {
     pub(super) record: ProducerRecord<'a>,
     pub(super) line: u64,
-    /// The topic from which a JSON record was exported, if the record chooses its own partition.
+    /// The topic that a JSON record was exported from, if the record specifies a partition.
     pub(super) source: Option<&'a str>,
     /// The topic that the record was exported from, even if it names no partition.
     pub(super) original: Option<&'a str>,
@@ -45,7 +43,7 @@ pub(super) struct Destination<'a> {
     oldest: i64,
     /// The retention cutoff timestamp of each topic whose retention is known.
     kept_since: BTreeMap<String, i64>,
-    /// Topics that were created for these records, so partitions may be added to them.
+    /// The topics auto-created by this run, to which partitions may be added.
     created: BTreeSet<String>,
     /// How many partitions the records need, if that is known in advance.
     needed: Option<i32>,
@@ -68,19 +66,18 @@ impl<'a> Destination<'a> {
         }
     }
 
-    /// Sets how many partitions the following records need.
+    /// Sets the partition count that the upcoming records require.
     pub(super) fn expect(&mut self, needed: Option<i32>) {
         self.needed = needed;
     }
 
-    /// Returns whether the record's topic and partition were already found, and it is not too old.
+    /// Returns whether the record can skip the topic, partition and retention checks.
     pub(super) fn is_known(&self, record: &ProducerRecord<'_>) -> bool {
         self.known.as_ref().is_some_and(|(name, count)| name == record.topic && record.partition.is_none_or(|it| it < *count))
             && record.timestamp.is_none_or(|it| it >= self.oldest)
     }
 
-    /// Checks that the record's topic and partition exist. The tool asks the cluster once for each
-    /// topic, before its first record.
+    /// Checks that the record's topic and partition exist, fetching metadata once per topic.
     pub(super) async fn check(&mut self, session: &mut Session, asked: &PendingRecord<'_>) -> anyhow::Result<()> {
         let topic = asked.record.topic;
         let mut count = match &self.known {
@@ -102,8 +99,8 @@ impl<'a> Destination<'a> {
         Ok(())
     }
 
-    /// Warns once for each topic if it will delete a record at once. Returns the timestamp below
-    /// which the next record needs this check.
+    /// Warns once per topic if a record is already past retention. Returns the timestamp below
+    /// which later records must be checked.
     async fn check_age(&mut self, session: &mut Session, record: &ProducerRecord<'_>) -> i64 {
         let (topic, now) = (record.topic, SystemClock::new().now_ms());
         let timestamp = record.timestamp.unwrap_or(now);
@@ -142,7 +139,7 @@ impl<'a> Destination<'a> {
                     .into())
             }
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(false),
-            // The next request would create the topic if it is missing.
+            // Fail now, because the next request would auto-create a missing topic.
             Err(error) if self.needs_topic => Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
             // The next request reports other errors.
             Ok(_) | Err(_) => Ok(true),
@@ -167,7 +164,7 @@ impl<'a> Destination<'a> {
             }
             Err(error) => return Err(anyhow::Error::from(error).context(format!("topic '{topic}'"))),
         };
-        // Records with explicit partitions need as many as their source topic has.
+        // Records with explicit partitions need the source topic's partition count.
         let original = match asked.source.filter(|source| asked.record.partition.is_some() && *source != topic) {
             Some(source) => self.partition_count(source).await,
             None => None,
@@ -238,7 +235,6 @@ impl<'a> Destination<'a> {
     }
 }
 
-/// Returns the error for a topic with too few partitions, with advice.
 fn too_few_partitions(asked: &PendingRecord<'_>, count: i32, needed: i32, source: Option<&str>) -> Failure {
     let PendingRecord { record, line, sent, .. } = asked;
     let (topic, s) = (record.topic, if count == 1 { "" } else { "s" });

@@ -1,7 +1,7 @@
-//! Finds the schemas of keys and values, and turns their JSON into records.
+//! Resolves key and value schemas, and serializes JSON input with them.
 //!
-//! Invariant: a schema is registered only when a record that fits it is about to be sent, so a call
-//! with the wrong file leaves nothing in the registry.
+//! Invariant: a schema is registered only when a valid record is about to be sent, so running with
+//! the wrong file leaves the registry unchanged.
 
 use std::sync::Arc;
 
@@ -22,15 +22,14 @@ use crate::schema_options::{self, PARTS};
 
 const IGNORE_RULES: &str = "add --ignore-rules";
 
-/// The encoders of keys and values.
 pub(super) struct RecordEncoder<'a> {
     schemas: &'a Schemas,
     encoders: [Option<Encoder>; 2],
     /// The schemas of the key and value encoders.
     loaded: [Option<LocalSchema>; 2],
-    /// The schemas that do not have their id yet.
+    /// The key and value schemas that have no registry id yet.
     unpublished: [Option<UnregisteredSchema>; 2],
-    /// Whether the current record's key was exported as bytes, which a restore must not change.
+    /// Whether the current key was exported as raw bytes, and so must be imported unchanged.
     pub(super) has_stored_key: bool,
     has_warned_of_stored_key: bool,
 }
@@ -44,7 +43,7 @@ struct UnregisteredSchema {
 
 /// The parts of a record that encoding replaces.
 pub(super) struct EncodedParts {
-    /// `None` leaves the key or value as it is.
+    /// The encoded key and value. `None` leaves the original unchanged.
     parts: [Option<Vec<u8>>; 2],
     headers: Vec<RecordHeader>,
 }
@@ -85,7 +84,7 @@ impl<'a> RecordEncoder<'a> {
         Ok(Some(encoding).filter(|encoding| encoding.parts() != [false; 2] || schemas.key_size.is_some()))
     }
 
-    /// Returns whether keys and values are JSON.
+    /// Returns whether the key and the value are JSON to be encoded with a schema.
     pub(super) fn parts(&self) -> [bool; 2] {
         self.encoders.each_ref().map(Option::is_some)
     }
@@ -94,12 +93,12 @@ impl<'a> RecordEncoder<'a> {
         self.loaded.each_ref().map(Option::as_ref)
     }
 
-    /// Returns whether the keys have a schema that the user has not named.
+    /// Returns whether the key schema was auto-detected rather than specified by the user.
     pub(super) fn has_found_key_schema(&self) -> bool {
         self.encoders[0].is_some() && self.schemas.choices[0].as_ref().is_some_and(|choice| choice.is_optional)
     }
 
-    /// Warns once of a key that stays without a schema id although the topic's keys have a subject.
+    /// Warns once if a key is sent without a schema id although the topic has a key subject.
     pub(super) fn warn_if_key_unencoded(&mut self, session: &mut Session, record: &ProducerRecord<'_>, line: u64) {
         let lacks_id = |key: &[u8]| Framed::read(Part::Key, record.headers, key).is_none();
         if self.has_stored_key && !self.has_warned_of_stored_key && record.key.is_some_and(lacks_id) {
@@ -110,7 +109,7 @@ impl<'a> RecordEncoder<'a> {
         }
     }
 
-    /// Encodes the record of a line. The inner error is about the line.
+    /// Encodes one input record. The inner error means that the input line is invalid.
     pub(super) async fn encode(
         &mut self,
         record: &ProducerRecord<'_>,
@@ -183,7 +182,7 @@ struct SchemaResolver<'a> {
 }
 
 impl SchemaResolver<'_> {
-    /// Returns whether a subject that the user has not named exists, and is to be used.
+    /// Returns whether the topic's default subject exists and should be used implicitly.
     async fn should_use_default_subject(&self, session: &mut Session) -> anyhow::Result<bool> {
         let (registry, subject, part) = (registry(self.schemas)?, self.subject(None)?, self.part.name());
         match registry.latest(&subject).await {
@@ -245,7 +244,7 @@ impl SchemaResolver<'_> {
         }
     }
 
-    /// Returns a schema, and its entry if it comes from the registry. `name` is that of its record.
+    /// Loads a schema, with its registry entry if it has one. `name` is the record type name.
     async fn load(&self, source: &Source, name: Option<&str>) -> anyhow::Result<(LocalSchema, Option<RegisteredSchema>)> {
         let found = match source {
             Source::File(path) => {
@@ -285,8 +284,8 @@ impl SchemaResolver<'_> {
         }
     }
 
-    /// Returns the entry for a file and the id that the user has given it. With a wrong id nobody
-    /// could read the records, so a registry that is known has to agree.
+    /// Pairs a local schema with a user-supplied id. Verifies the id if a registry is available,
+    /// since a wrong id would make the records unreadable.
     async fn with_id(&self, schema: &dyn Schema, id: i32) -> anyhow::Result<RegisteredSchema> {
         let Some(registry) = &self.schemas.registry else {
             let schema = SchemaText { schema_type: schema.schema_type(), text: Arc::from(schema.canonical()), references: Vec::new() };

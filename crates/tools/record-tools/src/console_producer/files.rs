@@ -11,8 +11,8 @@ use super::options::{Input, ProducerArgs};
 use super::split::{Item, InputSplitter};
 use super::{MAX_JSON_ESCAPE_BYTES, SendLoop, source};
 
-/// Checks all files before the first record is sent, and returns their total size as far as it is
-/// known. `max_bytes` limits a file that is one record.
+/// Validates all input files up front and returns their total known size. `max_bytes` limits files
+/// that are sent as a single record.
 pub(super) fn check(request: &ProducerArgs, max_bytes: Option<usize>) -> Result<u64, Failure> {
     if matches!(request.input, Input::Generated(_) | Input::OneTombstone) {
         return Ok(0);
@@ -59,7 +59,7 @@ impl SendLoop<'_> {
                 }
             }
             self.show_progress();
-            // The code above may never have to wait, so this lets the runtime handle signals.
+            // This loop may never block, so yield to let the runtime handle signals.
             tokio::task::yield_now().await;
         }
         Ok(())

@@ -25,7 +25,7 @@ use crate::schema_options;
 const DEFAULT_RATE: f64 = 10.0;
 /// The lowest rate, so that the interval between records cannot overflow the clock.
 const MIN_RATE: f64 = 1e-6;
-/// How far the records may fall behind their rate and still catch up.
+/// The maximum lag behind the target rate that the generator tries to make up.
 const MAX_CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
 pub(super) fn args() -> [Arg; 6] {
@@ -49,19 +49,18 @@ pub(super) fn args() -> [Arg; 6] {
 /// The schema or samples from which records are generated.
 #[derive(Clone, Debug)]
 pub(super) enum GeneratorSource {
-    /// A quickstart's schema, or a file's.
+    /// A built-in quickstart schema, or a schema file.
     Schema(LocalSchema),
     Samples(String),
-    /// The schema that encodes the values.
+    /// Generate from the schema that is used to serialize the values.
     Encoding,
 }
 
-/// The parsed options of `--generate`.
 #[derive(Clone, Debug)]
 pub(super) struct GenerateOptions {
     pub(super) model: GeneratorSource,
     key_field: Option<String>,
-    /// Whether `--key` gives all records their key.
+    /// Whether `--key` sets the same key for all records.
     has_fixed_key: bool,
     count: Option<u64>,
     rate: Option<f64>,
@@ -118,7 +117,6 @@ fn samples(argument: &str) -> anyhow::Result<String> {
     Ok(text::decode(&bytes).into_owned())
 }
 
-/// Where the keys come from.
 enum KeySource {
     None,
     /// A field of the value: as JSON if keys have a schema, otherwise as plain text.
@@ -126,7 +124,7 @@ enum KeySource {
         name: String,
         as_json: bool,
     },
-    /// The keys' own schema.
+    /// Keys are generated from the key schema.
     Generated(Box<Generator>),
 }
 
@@ -135,14 +133,14 @@ pub(super) struct RecordGenerator {
     values: Generator,
     keys: KeySource,
     random: Random,
-    /// How many records are still to be made.
+    /// The number of records left to generate, or `None` if unlimited.
     left: Option<u64>,
     pause: Option<Duration>,
     due: Option<Instant>,
 }
 
 impl RecordGenerator {
-    /// `encodings` are the schemas by which keys and values are encoded.
+    /// Creates a generator. `encodings` holds the key and value serialization schemas.
     pub(super) fn new(session: &mut Session, generation: &GenerateOptions, encodings: [Option<&LocalSchema>; 2]) -> anyhow::Result<RecordGenerator> {
         let [of_keys, of_values] = encodings;
         let values = match &generation.model {

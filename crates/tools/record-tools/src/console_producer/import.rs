@@ -34,8 +34,7 @@ impl SendLoop<'_> {
                 Err(_) => {}
             }
         } else if self.records.has_open_record() && line.starts_with(b"{") && self.read_json(line, self.line).is_ok() {
-            // Programs indent the lines of a record that they spread over several lines. This line
-            // is a whole record, so the record before it is incomplete.
+            // An unindented, complete record means that the previous record was truncated.
             let error = self.records.incomplete_record_error();
             self.records = JsonRecordSplitter::default();
             return Ok(Err(error.into()));

@@ -1,7 +1,6 @@
 //! Reads standard input in blocks of whole lines.
 //!
-//! A separate thread reads, because a read of standard input cannot be cancelled. The tool takes
-//! the blocks from a short queue.
+//! Reads from stdin cannot be cancelled, so a dedicated thread feeds a bounded queue.
 //!
 //! Invariant: every block except the last ends at the end of a line, or is a piece of a line that
 //! is longer than the limit. Input from a terminal or a pipe is passed on immediately, without
@@ -12,20 +11,18 @@ use std::io::{self, Read};
 use memchr::{memchr2, memrchr2};
 use tokio::sync::mpsc;
 
-/// The number of bytes in one read.
 const READ_SIZE_BYTES: usize = 256 * 1024;
 /// The capacity of the queue of input blocks.
 const QUEUE_CAPACITY: usize = 8;
 
-/// The blocks that the thread has read.
+/// Receives blocks of input from the reader thread.
 pub(super) struct BlockReader {
     blocks: mpsc::Receiver<io::Result<Vec<u8>>>,
     used: std::sync::mpsc::Sender<Vec<u8>>,
 }
 
 impl BlockReader {
-    /// Starts the thread that reads. It ends with the input, or with the process. A line of
-    /// more than `longest` bytes may come in pieces, so that it cannot use all memory.
+    /// Spawns the reader thread. To bound memory, lines over `longest` bytes may be split.
     pub(super) fn spawn(input: impl Read + Send + 'static, longest: usize) -> io::Result<BlockReader> {
         let (sender, blocks) = mpsc::channel(QUEUE_CAPACITY);
         let (used, reusable) = std::sync::mpsc::channel();
@@ -38,9 +35,9 @@ impl BlockReader {
         self.blocks.recv().await.transpose()
     }
 
-    /// Returns a block's memory to the thread for the next blocks.
+    /// Returns a block's buffer to the reader thread for reuse.
     pub(super) fn done(&self, block: Vec<u8>) {
-        // This fails at the end of the input, when the thread has ended.
+        // Ignore errors: the reader thread exits at EOF.
         let _ = self.used.send(block);
     }
 }
@@ -90,10 +87,9 @@ pub(super) struct LineSplitter {
 }
 
 impl LineSplitter {
-    /// Removes the next line from the beginning of `rest`, which is the unread part of a block.
-    /// Only the last block may lack a line end.
+    /// Consumes the next line from `rest`. Only the final block may end without a newline.
     pub(super) fn next<'a>(&mut self, rest: &mut &'a [u8]) -> Option<&'a [u8]> {
-        // At the end of a block, only the next block shows whether a `\n` follows.
+        // A `\r\n` may be split across two blocks.
         if !rest.is_empty()
             && std::mem::take(&mut self.after_return)
             && let Some(after) = rest.strip_prefix(b"\n")
@@ -128,7 +124,7 @@ pub(super) fn input_format_warning(block: &[u8]) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    /// Returns one of its pieces for each read.
+    /// A test reader that returns one chunk per `read` call.
     struct ChunkedReader(Vec<&'static [u8]>);
 
     impl Read for ChunkedReader {

@@ -1,5 +1,4 @@
-//! Reads JSON records in the forms in which people save them: with a byte order mark, in UTF-16, as
-//! a list, or on several lines.
+//! Reads JSON records leniently: with a BOM, in UTF-16, in an array, or spanning several lines.
 //!
 //! Invariant: the common case of one record per line is neither copied nor parsed here.
 
@@ -34,9 +33,9 @@ pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(P
 pub(super) struct JsonRecordSplitter {
     /// The text of an incomplete record.
     text: Vec<u8>,
-    /// The line on which that record began.
+    /// The line on which the incomplete record began.
     line: u64,
-    /// How many objects and lists are open in that record.
+    /// The current JSON nesting depth within the incomplete record.
     depth: usize,
     in_string: bool,
     is_escaped: bool,
@@ -46,17 +45,16 @@ pub(super) struct JsonRecordSplitter {
 }
 
 impl JsonRecordSplitter {
-    /// Returns whether no record and no list is open.
+    /// Returns whether the splitter is outside any record or array.
     pub(super) fn is_empty(&self) -> bool {
         self.depth == 0 && !self.in_list
     }
 
-    /// Returns whether a record is open.
     pub(super) fn has_open_record(&self) -> bool {
         self.depth > 0
     }
 
-    /// Does the same as [`JsonRecordSplitter::feed_fragment`] for a whole line.
+    /// Like [`JsonRecordSplitter::feed_fragment`], but for a complete line.
     pub(super) fn take(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
         let ended = self.feed_fragment(line, number)?;
         if self.depth > 0 && !self.is_too_long {
@@ -72,9 +70,8 @@ impl JsonRecordSplitter {
         }
     }
 
-    /// Adds a line or a piece of one. Returns the records that end in it, each with the number of
-    /// its first line, or `None` if something that is not a record stands where one should begin.
-    /// The text of a record that was too long is empty.
+    /// Feeds a full or partial line. Returns the completed records with their starting line
+    /// numbers, or `None` on input that cannot start a record. Oversized records come back empty.
     pub(super) fn feed_fragment(&mut self, line: &[u8], number: u64) -> Option<Vec<(u64, Vec<u8>)>> {
         let mut ended = Vec::new();
         for &byte in line {
@@ -117,8 +114,7 @@ impl JsonRecordSplitter {
         Some(ended)
     }
 
-    /// Returns an error if a record or a list is still open at the end of the input, because the
-    /// rest of the file may be missing.
+    /// Fails if the input ends inside a record or array, which suggests a truncated file.
     pub(super) fn finish(&self) -> Result<(), Failure> {
         if self.has_open_record() {
             Err(self.incomplete_record_error())
@@ -129,7 +125,6 @@ impl JsonRecordSplitter {
         }
     }
 
-    /// Returns the error for the incomplete record.
     pub(super) fn incomplete_record_error(&self) -> Failure {
         Failure::new(format!("the record that begins on line {} does not end", self.line)).advise("is a } or a quote missing?")
     }

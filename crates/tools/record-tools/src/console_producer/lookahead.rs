@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use super::source;
 use crate::record_json::exported;
 
-/// A longer line is read in pieces, which are not records, so that it cannot use all memory.
+/// Bounds memory during the scan. Longer lines are read in chunks and ignored.
 const MAX_LINE_BYTES: u64 = 8 << 20;
 
 #[derive(Deserialize)]
@@ -20,8 +20,7 @@ struct PartitionField {
     partition: Option<i32>,
 }
 
-/// Returns how many partitions the records in a file need, or `None` if it is not a regular file or
-/// they name no partitions.
+/// Returns the partition count that a file needs. `None` for a pipe or if none is specified.
 pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
     source::size(path).ok()??;
     let file = source::open(path).ok()?;

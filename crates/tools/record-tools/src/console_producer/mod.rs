@@ -10,9 +10,8 @@
 //!
 //! Like Kafka's tool, it begins no transactions, so `transactional.id` fails the first record.
 //!
-//! Invariant: the tool sends everything that it has read before it ends, whether the input ends, a
-//! line is not a record, or the user presses Ctrl-C (then only for a short time). Source:
-//! `org.apache.kafka.tools.ConsoleProducer`.
+//! Invariant: all records read so far are flushed before exiting, whether on EOF, an invalid line
+//! or Ctrl-C (with a short timeout). Source: `org.apache.kafka.tools.ConsoleProducer`.
 
 mod destination;
 mod encoding;
@@ -77,14 +76,13 @@ pub const TOOL: Tool = Tool {
     run: |session, options| run(session, options, None),
 };
 
-/// The number of lines that can share one timestamp if they were read together. Reading the clock
-/// costs more than everything else that this tool does for a line.
+/// How many lines read together may share a timestamp. Clock reads dominate the per-line cost.
 const LINES_PER_TIMESTAMP: u64 = 64;
 /// The time limit for closing connections after everything is delivered.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for delivering records after Ctrl-C.
 const INTERRUPT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// How much longer than its record a line may be, for separators and the names of fields.
+/// The extra line length allowed beyond the record size, for separators and field names.
 const LINE_OVERHEAD_BYTES: usize = 64 << 10;
 /// The maximum length of the JSON escape for one byte, as in `\u0000`.
 const MAX_JSON_ESCAPE_BYTES: usize = 6;
@@ -161,7 +159,7 @@ async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientC
     };
     drop(producer);
     let sent = accepted.saturating_sub(outcomes.failed() + u64::from(has_sync_failure));
-    // Scripts that pipe lines into Kafka's tool get no additional text.
+    // Stay silent when lines are piped in, for compatibility with scripts for Kafka's tool.
     let reports_partial = is_watched || request.is_short || !request.reads_stdin_lines();
     if is_closed && if ended.is_err() { reports_partial && sent > 0 } else { is_watched && session.format() != Format::Json } {
         let topic = request.topic.as_ref().map(|topic| format!(" to {topic}")).unwrap_or_default();
@@ -201,7 +199,7 @@ impl DeliveryFailures {
         self.failed.load(Ordering::Relaxed)
     }
 
-    /// Returns how many records were lost and why the first one was, or `None` if none was lost.
+    /// Returns an error with the number of undelivered records and the first cause, if any.
     fn summary(&self, offered: u64, request: &ProducerArgs) -> Option<anyhow::Error> {
         let first = self.first.lock();
         let (line, error) = first.as_ref()?;
@@ -294,9 +292,8 @@ impl<'a> SendLoop<'a> {
         }
     }
 
-    /// Sends the whole input. Returns early with an error at the first line that is not a record,
-    /// and with `--sync` at the first record that fails. Returns an exit code if the user
-    /// interrupted the tool.
+    /// Sends all input, stopping at the first invalid line or, with `--sync`, the first failed
+    /// send. Returns an exit code if interrupted.
     async fn all(&mut self, session: &mut Session, generated: Option<RecordGenerator>) -> anyhow::Result<Option<Exit>> {
         // Report a misspelt topic before the user types a record.
         if let Some(topic) = self.request.topic.as_deref().filter(|_| self.request.needs_topic) {
@@ -317,7 +314,7 @@ impl<'a> SendLoop<'a> {
         Ok(exit)
     }
 
-    /// Sends generated records up to their count, or until one is not delivered.
+    /// Sends generated records until the count is reached or a delivery fails.
     async fn generate(&mut self, session: &mut Session, mut generated: RecordGenerator) -> anyhow::Result<()> {
         let request = self.request;
         let (topic, ProducerArgs { partition, timestamp, .. }) = (request.topic.as_deref().unwrap_or_default(), request);
@@ -329,14 +326,13 @@ impl<'a> SendLoop<'a> {
             let record = ProducerRecord { topic, partition: *partition, timestamp: *timestamp, key, value, headers: &request.headers };
             self.send_record(session, record, None).await?;
             if self.line.is_multiple_of(LINES_PER_TIMESTAMP) {
-                // The code above may never have to wait, so this lets the runtime handle signals.
+                // This loop may never block, so yield to let the runtime handle signals.
                 tokio::task::yield_now().await;
             }
         }
         Ok(())
     }
 
-    /// Sends lines that a user types.
     async fn send_interactive_input(&mut self, session: &mut Session) -> anyhow::Result<Option<Exit>> {
         let mut prompt = Prompt::open(session.variable("TERM"), self.max_line_bytes()).context("cannot read from the terminal")?;
         let mut notices = OutageNotices::new(self.producer.cluster());
@@ -452,13 +448,13 @@ impl<'a> SendLoop<'a> {
         matches!(self.request.input, Input::Json) || self.by_schema[1]
     }
 
-    /// Returns the length above which a line cannot be one record that may be sent.
+    /// Returns the maximum length of a line that could still fit in one record.
     fn max_line_bytes(&self) -> usize {
         let factor = if self.reads_json() { MAX_JSON_ESCAPE_BYTES } else { 1 };
         self.max_size.saturating_mul(factor).saturating_add(LINE_OVERHEAD_BYTES)
     }
 
-    /// Handles a piece of a line that is too long for one record. In JSON it may be a list of many.
+    /// Handles a fragment of an oversized line, which in JSON may be an array of records.
     async fn piece(&mut self, session: &mut Session, piece: &[u8], is_first: bool) -> anyhow::Result<()> {
         self.line += u64::from(is_first);
         if !matches!(self.request.input, Input::Json) {
@@ -564,7 +560,7 @@ impl<'a> SendLoop<'a> {
             let source = original.filter(|_| self.request.partition.is_none());
             let asked = PendingRecord { record, line: self.line, source, original, sent: self.accepted };
             self.progress.hide();
-            // Boxing this rare call keeps the future small that runs for every record.
+            // Box this rare call to keep the per-record future small.
             Box::pin(self.destination.check(session, &asked)).await?;
         }
         let encoded = match &mut self.encoding {

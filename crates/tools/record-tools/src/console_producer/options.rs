@@ -1,8 +1,8 @@
 //! Defines the arguments of `kafka-console-producer` and builds the request from them.
 //!
-//! Invariant: if a flag for a producer's setting is missing, the client's default or the properties
-//! apply. The flags of Kafka's tool have defaults of their own, which are worse on a slow
-//! connection; `KAFKA_CLI_COMPAT` restores those. Source: `ConsoleProducer.ConsoleProducerOptions`.
+//! Invariant: omitted flags fall back to the properties or the client defaults. Kafka's tool has
+//! its own defaults, which perform worse on slow connections; `KAFKA_CLI_COMPAT` restores them.
+//! Source: `ConsoleProducer.ConsoleProducerOptions`.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -216,7 +216,6 @@ impl Input {
     }
 }
 
-/// The parsed command line of the console producer.
 #[derive(Clone, Debug)]
 pub(super) struct ProducerArgs {
     /// The topic of all records. JSON records may name their own.
@@ -226,11 +225,11 @@ pub(super) struct ProducerArgs {
     /// Whether the command is `ottla produce`.
     pub(super) is_short: bool,
     pub(super) input: Input,
-    /// The files to read. There is exactly one, unless each is a record.
+    /// The input files. Several are allowed only if each file is sent as one record.
     pub(super) paths: Vec<String>,
     /// How to split the input, if not by lines.
     pub(super) split: Option<InputSplitter>,
-    /// Whether to point out input that was probably not meant to be split into lines.
+    /// Whether to warn about input that does not look line-delimited.
     pub(super) checks_lines: bool,
     pub(super) schemas: Option<Schemas>,
     pub(super) sync: bool,
@@ -239,11 +238,11 @@ pub(super) struct ProducerArgs {
     pub(super) partition: Option<i32>,
     /// Whether JSON records are partitioned by key, ignoring their own partition field.
     pub(super) repartition: bool,
-    /// Milliseconds since the epoch.
+    /// The record timestamp override, in Unix milliseconds.
     pub(super) timestamp: Option<i64>,
 }
 
-/// Pairs of flags, the newer one first. Users may give only one of each pair.
+/// Renamed flags as (new, old) pairs. The two names are mutually exclusive.
 const RENAMED_FLAGS: [(&str, &str); 3] =
     [("command-config", "producer.config"), ("command-property", "producer-property"), ("reader-property", "property")];
 
@@ -257,7 +256,6 @@ fn print_deprecation(session: &mut Session, notice: &str) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Checks the combination of flags.
 pub(super) fn check_flag_conflicts(session: &mut Session, options: &Options) -> anyhow::Result<()> {
     let names_topics = options.values("format").iter().any(|template| template.contains("%t"));
     if options.last("input") != Some("json") && !names_topics {
@@ -331,7 +329,7 @@ fn warn_unknown_properties(session: &mut Session, properties: &BTreeMap<String, 
 }
 
 impl ProducerArgs {
-    /// Names the origin of a record in a message. `number` counts from 1.
+    /// Describes a record's input location for error messages. `number` is 1-based.
     pub(super) fn place(&self, number: u64) -> String {
         match &self.split {
             Some(split) if split.is_one_record_per_file() => source::name(&self.paths[number as usize - 1]).to_owned(),
@@ -340,12 +338,11 @@ impl ProducerArgs {
         }
     }
 
-    /// Returns whether the input is standard input, read line by line.
     pub(super) fn reads_stdin_lines(&self) -> bool {
         self.split.is_none() && self.paths == [STDIN]
     }
 
-    /// `confluents` is the format of the default line reader, if that is one of Confluent's.
+    /// Parses the arguments. `confluents` is the schema type when run as a Confluent tool.
     pub(super) fn read(session: &mut Session, options: &Options, confluents: Option<SchemaType>) -> anyhow::Result<ProducerArgs> {
         let named_class = options.value("line-reader")?;
         let confluents = named_class.map_or(confluents, |class| schema_options::format_of_class(class, "Reader"));

@@ -31,9 +31,8 @@ pub(super) struct ParsedLine<'a> {
 }
 
 impl LineReader {
-    /// Creates the reader from its properties and ignores unknown ones. With `compat`, a
-    /// `headers.separator` of one character is a regular expression too, so `|` splits at every
-    /// character, and `.` leaves nothing.
+    /// Creates the reader, ignoring unknown properties. With `compat`, even a one-character
+    /// `headers.separator` such as `|` or `.` is treated as a regex.
     pub(super) fn new(properties: &BTreeMap<String, String>, compat: bool) -> Result<LineReader, Failure> {
         let is_true = |name: &str| properties.get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
         let text = |name: &str, default| properties.get(name).map_or(default, String::as_str);
@@ -136,8 +135,7 @@ impl LineReader {
         }
     }
 
-    /// Splits a list as Java's `Pattern.split` does: it drops empty parts at the end, and returns
-    /// one part if nothing matches.
+    /// Splits like Java's `Pattern.split`, which drops trailing empty strings.
     fn split<'a>(&self, list: &'a [u8]) -> Vec<&'a [u8]> {
         let mut parts = Vec::new();
         let mut start = 0;
@@ -178,7 +176,6 @@ impl LineReader {
     }
 }
 
-/// Returns a separator in a visible form.
 fn escape_separator(separator: &[u8]) -> String {
     match separator {
         b"\t" => "<TAB>".to_owned(),

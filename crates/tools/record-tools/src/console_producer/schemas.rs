@@ -20,7 +20,7 @@ use ottla_serdes::internal::{
 use super::generate::GeneratorSource;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 
-/// The flags that exist for keys and for values, without `key-` or `value-`.
+/// The suffixes of the flags that have both a `key-` and a `value-` variant.
 const KEY_VALUE_FLAGS: [&str; 5] = ["schema", "subject", "schema-version", "schema-id", "message"];
 
 pub(super) fn args() -> Vec<Arg> {
@@ -63,7 +63,7 @@ pub(super) enum SchemaIdMode {
     /// The id under which the schema was found in the registry.
     AsFound,
     Id(i32),
-    /// The id that the schema has in the subject, or gets when it is registered.
+    /// The schema's id under the subject, registering it if necessary.
     Published(PublishMode),
     /// Use the subject's latest version instead of the given schema.
     Latest,
@@ -87,16 +87,16 @@ pub(super) struct SchemaChoice {
 #[derive(Clone, Debug)]
 pub(super) struct Schemas {
     pub(super) choices: [Option<SchemaChoice>; 2],
-    /// The size in bytes of a key that Kafka's serializers write as a number.
+    /// The key size in bytes, if a numeric key serializer is configured.
     pub(super) key_size: Option<usize>,
     /// The format of Confluent's line reader.
     pub(super) format: Option<SchemaType>,
     pub(super) registry: Option<Registry>,
     pub(super) folders: Vec<PathBuf>,
     pub(super) normalize: bool,
-    /// Whether a key may be a string without its quotes.
+    /// Whether string keys may be entered without JSON quotes.
     pub(super) has_typed_keys: bool,
-    /// Whether lines are sent as they are, and the user is only told that the topic has a schema.
+    /// Whether to send lines unencoded and only warn that the topic has a schema.
     pub(super) only_warns: bool,
 }
 
@@ -111,8 +111,8 @@ struct CommonProperties {
 }
 
 impl Schemas {
-    /// Removes the properties about schemas from the line reader's. `format` is that of Confluent's
-    /// line reader, and `model` that of `--generate`. Returns `None` if lines are sent as they are.
+    /// Extracts the schema options from the reader properties. `format` is the Confluent reader's
+    /// schema type, and `model` is the `--generate` source. Returns `None` if nothing is encoded.
     pub(super) fn read(
         session: &mut Session,
         options: &Options,
@@ -162,7 +162,7 @@ impl Schemas {
                 .transpose()?,
             validates: take_boolean(properties, "json.fail.invalid.schema")?.unwrap_or(true),
         };
-        // Each line is encoded by the schema that its record names, so these checks cannot fail.
+        // Ignore this property: records are always encoded with the schema whose id they carry.
         take_boolean(properties, "latest.compatibility.strict")?;
         take_boolean(properties, "id.compatibility.strict")?;
         let normalize = take_boolean(properties, "normalize.schemas")?.unwrap_or(false);
@@ -215,7 +215,6 @@ impl Schemas {
 }
 
 impl SchemaChoice {
-    /// Returns the choice of the schema from which the values are generated.
     fn from_generator_schema(schema: &LocalSchema, shared: CommonProperties) -> SchemaChoice {
         SchemaChoice {
             source: Source::Model(schema.clone()),
@@ -229,7 +228,7 @@ impl SchemaChoice {
         }
     }
 
-    /// Returns the choice of `TOPIC-key`, in the context of the values' subject.
+    /// Selects the `TOPIC-key` subject, in the same schema context as the value subject.
     fn from_key_subject(topic: &str, values: Option<&SchemaChoice>, shared: CommonProperties) -> SchemaChoice {
         let of_values = values.and_then(|values| values.subject.as_deref()).unwrap_or_default();
         SchemaChoice {
@@ -257,8 +256,8 @@ fn find_registry(
         return Ok(None);
     }
     let named = schema_options::registry(session, options, own, format.is_some())?;
-    // A file also works without a registry, and what a script writes must not depend on whether one
-    // happens to run. The other flags fail without one.
+    // In a script, auto-detect a registry only if a flag requires one (schema files do not): the
+    // output must not depend on whether a registry happens to be running.
     let needs_registry = |part: Part| {
         let has = |name: &str| options.has(&flag_name(part, name));
         has("subject") || (!has("schema") && KEY_VALUE_FLAGS.into_iter().any(has))
@@ -275,7 +274,7 @@ fn find_local_registry(session: &mut Session, options: &Options) -> anyhow::Resu
     Ok(runtime()?.block_on(local_registry::find(session, options)))
 }
 
-/// Returns the schema of one part. Flags take precedence over properties.
+/// Selects the key or value schema. Flags take precedence over properties.
 fn choose_schema(
     options: &Options,
     properties: &mut Properties,
@@ -310,7 +309,7 @@ fn choose_schema(
         None | Some("latest") => Version::Latest,
         Some(text) => Version::Number(number(&format!("--{version_flag}"), text)?),
     };
-    // As in Confluent's serializers, registering comes before `use.schema.id` and the latest version.
+    // As in Confluent, auto-registration overrides `use.schema.id` and the latest version.
     let of_local = match shared.used_id {
         _ if !has_registry && subject.is_none() && shared.registers => SchemaIdMode::Bare,
         _ if shared.registers => SchemaIdMode::Published(PublishMode::Register),
@@ -353,7 +352,7 @@ fn references(part: &str, text: &str) -> Result<Vec<Reference>, Usage> {
         .ok_or_else(|| Usage(format!("{part}.refs takes a list as in [{{\"name\":\"a\",\"subject\":\"a\",\"version\":1}}]")))
 }
 
-/// Returns `None` for a serializer that writes the text itself.
+/// Returns a numeric serializer's output size, or `None` for a text serializer.
 fn serialized_key_size(class: &str) -> Result<Option<usize>, Usage> {
     match class.trim().trim_start_matches("org.apache.kafka.common.serialization.") {
         "StringSerializer" => Ok(None),

@@ -29,7 +29,7 @@ pub(super) fn size(path: &str) -> Result<Option<u64>, Failure> {
     metadata.is_file().then(|| open(path).map(|_| metadata.len()).map_err(unreadable)).transpose()
 }
 
-/// An input that is opened by its first read, because opening a named pipe blocks.
+/// An input that is opened lazily, because opening a named pipe blocks.
 pub(super) struct Source {
     path: String,
     file: Option<File>,

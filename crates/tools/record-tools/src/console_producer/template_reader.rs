@@ -1,5 +1,4 @@
-//! Implements `--format`, which parses lines by a template. The same template makes
-//! `kafka-console-consumer --format` print such lines.
+//! Parses input lines with a `--format` template: the inverse of the consumer's `--format`.
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
@@ -9,7 +8,7 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::template::{self, Field, Part};
 
-/// A field and the text that ends it. The last field ends with the line.
+/// A template field and its terminating literal. The last field runs to the end of the line.
 #[derive(Clone, Debug)]
 struct DelimitedField {
     field: Field,

@@ -1,4 +1,4 @@
-//! The configs that decide whether a topic keeps the records that are copied to it.
+//! Reads and copies the topic configs that affect the retention of imported records.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,13 @@ use ottla_client::ClientError;
 use ottla_client::admin::{Admin, AlterConfigOp, AlterConfigOpType, ConfigEntry, ConfigResource, ConfigSource};
 use ottla_wire::internal::validation_configs;
 
-/// Returns a topic's configs, or `None` if it does not exist or the user may not see them.
+/// Returns a topic's configs, or `None` if it does not exist or access is denied.
 async fn describe(admin: &Admin, topic: &str) -> Option<Vec<ConfigEntry>> {
     admin.describe_configs(&[ConfigResource::topic(topic)], None, false, false).await.into_values().next()?.ok()
 }
 
-/// Returns whether a copy gets this config. Throttles name the original's replicas, and the rules
-/// for timestamps would replace or refuse those of the copied records. Schema validation would refuse
-/// the records, because another topic has other subjects.
+/// Returns whether to copy this config to a new topic. Throttles and schema validation are specific
+/// to the source topic, and timestamp rules would overwrite or reject copied timestamps.
 fn should_copy(entry: &ConfigEntry) -> bool {
     entry.source == ConfigSource::DynamicTopicConfig
         && !entry.name.ends_with(".throttled.replicas")
@@ -21,7 +20,7 @@ fn should_copy(entry: &ConfigEntry) -> bool {
         && !validation_configs::contains(&entry.name)
 }
 
-/// Gives a new topic the configs that are set for the original. Returns their names.
+/// Copies the config overrides of topic `original` to `topic`. Returns their names.
 pub(super) async fn copy(admin: &Admin, original: &str, topic: &str) -> Result<Vec<String>, ClientError> {
     let set = |entry: ConfigEntry| AlterConfigOp { name: entry.name, type_: AlterConfigOpType::Set, value: entry.value };
     let changes: Vec<AlterConfigOp> = describe(admin, original).await.into_iter().flatten().filter(should_copy).map(set).collect();

@@ -41,7 +41,7 @@ use options::ShareConsumerArgs;
 
 pub const TOOL: Tool = Tool { name: "kafka-console-share-consumer", parser: Parser::Jopt, command: options::command, run };
 
-/// The longest wait if there is no time limit.
+/// The poll timeout when no time limit is set.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 /// The time after which the user gets a notice if the group has read nothing.
 const NOTICE_DELAY: Duration = Duration::from_secs(8);
@@ -108,21 +108,20 @@ async fn consume(session: &mut Session, request: &ShareConsumerArgs, decoding: O
     report_outcome(session, request.systest_events, count, end)
 }
 
-/// The state of reading, from the first poll to the end.
 struct ReadLoop<'a> {
     request: &'a ShareConsumerArgs,
     consumer: &'a ShareConsumer,
     stop: &'a StopSignal,
     decoding: Option<Box<RecordDecoder>>,
     count: u64,
-    /// Formatted records that the writer does not have yet.
+    /// Formatted output that has not been sent to the writer yet.
     buffer: Vec<u8>,
-    /// The partitions and offsets of the records that `--release` has given back.
+    /// The partitions and offsets of the records released by `--release`.
     released: BTreeSet<(i32, i64)>,
 }
 
 impl ReadLoop<'_> {
-    /// Reads until there is a reason to end, and returns that reason.
+    /// Consumes until done, and returns why it stopped.
     async fn run(&mut self, session: &mut Session, writer: &mut Writer) -> EndReason {
         let mut progress = Progress::new(session, false);
         let Err(end) = self.try_run(session, writer, &mut progress).await;
@@ -182,8 +181,7 @@ impl ReadLoop<'_> {
         self.request.max_messages.is_some_and(|max| self.count >= max)
     }
 
-    /// Returns whether the topic does not exist, and tells the user. The broker informs the group
-    /// when the topic is created.
+    /// Checks for a missing topic and warns the user. The group picks it up once created.
     async fn topic_is_missing(&self, session: &mut Session) -> Result<bool, EndReason> {
         let topic = &self.request.topic;
         let cluster = self.consumer.cluster();

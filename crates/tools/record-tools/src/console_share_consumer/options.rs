@@ -20,7 +20,6 @@ use crate::console_consumer::printing::{resolve_renamed_option, parse_properties
 use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
 
-/// The group that is used if the user names none.
 const DEFAULT_GROUP: &str = "console-share-consumer";
 
 pub(super) fn command() -> Command {
@@ -162,7 +161,7 @@ fn config(session: &mut Session, options: &Options, property_option: &str, confi
         .environment(connect::env_servers_unless_compat(session))
         .file(from_file)
         .flag("group.id", &group)
-        // The tool accepts a record when it is printed, and not already when it is read.
+        // Acknowledge explicitly, so that records are accepted only after they are printed.
         .flag("share.acknowledgement.mode", "explicit");
     for (key, value) in properties {
         builder = builder.property(key, value);

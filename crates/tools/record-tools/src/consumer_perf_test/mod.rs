@@ -37,7 +37,6 @@ use options::{PerfArgs, Topics};
 pub const TOOL: Tool = Tool { name: "kafka-consumer-perf-test", parser: Parser::Jopt, command: options::command, run };
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-/// The minimum interval between redraws of the progress line.
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
 /// The time limit for committing offsets and leaving the group.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -57,7 +56,7 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     result
 }
 
-/// Measures how long this member of the group had no partitions.
+/// Measures the time that this member spends without assigned partitions.
 struct RebalanceTimer {
     assigned: HashSet<TopicPartition>,
     since: Instant,
@@ -73,7 +72,7 @@ impl RebalanceTimer {
                 if self.assigned.is_empty() {
                     self.total += self.since.elapsed();
                     self.window += self.since.elapsed();
-                    // The member may still have no partitions, and this time must not count again.
+                    // Restart the timer, so that an ongoing rebalance is not counted twice.
                     self.since = Instant::now();
                 }
                 self.assigned.extend(partitions.iter().cloned());
@@ -100,7 +99,7 @@ struct Count {
 struct PeriodStats {
     count: Count,
     elapsed: Duration,
-    /// The part of `elapsed` during which there were no partitions.
+    /// The part of `elapsed` spent waiting for partitions to be assigned.
     joining: Duration,
 }
 
@@ -252,7 +251,6 @@ async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Co
     Ok(consumer)
 }
 
-/// Returns a progress bar if a user can see it.
 fn progress(session: &Session, records: u64) -> Option<ProgressBar> {
     let wanted = session.terminals.stderr && !session.quiet() && !session.compat();
     let style = ProgressStyle::with_template("{spinner} {wide_bar} {percent}% {msg}").ok();
@@ -267,7 +265,7 @@ struct ConsumeLoop<'a> {
 }
 
 impl ConsumeLoop<'_> {
-    /// Reads until there are enough records, or until none has arrived for too long.
+    /// Consumes until the record count is reached or the idle timeout expires.
     async fn run(&mut self, session: &mut Session, progress: Option<&ProgressBar>) -> anyhow::Result<()> {
         let began = Instant::now();
         let (mut reported, mut last_read, mut shown) = (began, began, began);

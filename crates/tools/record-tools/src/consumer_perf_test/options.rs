@@ -1,7 +1,7 @@
-//! Defines the arguments of `kafka-consumer-perf-test` and reads the test that they describe.
+//! Defines and parses the arguments of `kafka-consumer-perf-test`.
 //!
-//! Differs: some properties (`group.id`, `max.partition.fetch.bytes`, …) are set by flags of
-//! Kafka's tool even if those flags are missing. Here the configuration file may set them, unless
+//! Differs: in Kafka, flag defaults override some properties (`group.id`,
+//! `max.partition.fetch.bytes`, …). Here the configuration file may set them, unless
 //! `KAFKA_CLI_COMPAT` is set. Source: `ConsumerPerformance.ConsumerPerfOptions`.
 
 use std::time::Duration;
@@ -72,7 +72,6 @@ pub(super) struct PerfArgs {
     pub(super) config: ClientConfig,
 }
 
-/// Returns an error unless exactly one of two flags was given.
 pub(crate) fn require_exactly_one(options: &Options, names: [&str; 2]) -> Result<(), Usage> {
     let given = names.iter().filter(|name| options.has(name)).count();
     if given == 1 {
@@ -144,7 +143,7 @@ fn config(session: &mut Session, options: &Options) -> anyhow::Result<ClientConf
     }
     let group = format!("perf-consumer-{}", Random::from_entropy().below(100_000));
     let number = |name: &str| Ok::<_, Usage>(options.parsed::<i32>(name)?.map(|number| number.to_string()));
-    // Each property, the value of its flag, and the value that Kafka's tool uses without the flag.
+    // Entries are (property, flag value, default in Kafka's tool).
     let settings = [
         ("group.id", options.value("group")?.map(str::to_owned), group.as_str()),
         ("receive.buffer.bytes", number("socket-buffer-size")?, "2097152"),
@@ -205,7 +204,8 @@ mod tests {
         let with_pattern = |line: &&str| !line.starts_with(r#"["","#);
         for line in include_str!("../../../../../tests/golden/dates/format.jsonl").lines().filter(with_pattern) {
             let (pattern, zone, ms, text, _): (String, String, i64, Option<String>, Option<String>) = serde_json::from_str(line).unwrap();
-            // The tools print the current time, which has a region and a year that jiff knows.
+            // Skip time zones and years that jiff does not support. Tools only print the current
+            // time.
             let Ok(moment) = jiff::Timestamp::from_millisecond(ms).and_then(|time| time.in_tz(&zone)) else { continue };
             let words = ["--bootstrap-server", "h:1", "--topic", "t", "--num-records", "1", "--date-format", &pattern].map(str::to_owned);
             let request = PerfArgs::read(&mut Session::for_test(BTreeMap::new()), &Options::parse(command(), &words, false).unwrap());

@@ -1,4 +1,4 @@
-//! Decodes the records of a log: into text, or for records of Kafka's own topics into JSON.
+//! Decodes log records as text or, for Kafka's internal topics, as JSON.
 //!
 //! Sources: `DumpLogSegments.MessageParser` and its implementations,
 //! `org.apache.kafka.tools.api.Decoder`.
@@ -52,7 +52,7 @@ pub(super) enum BytesDecoder {
 }
 
 impl BytesDecoder {
-    /// Returns the decoder with the name of Kafka's class. The package and the suffix are optional.
+    /// Looks up a decoder by Kafka class name. The package and the suffix are optional.
     fn from_class_name(name: &str) -> Result<BytesDecoder, Usage> {
         let short = ["org.apache.kafka.tools.api.", "kafka.serializer."].iter().find_map(|package| name.strip_prefix(package));
         match short.unwrap_or(name) {
@@ -120,8 +120,8 @@ impl Decoder {
         })
     }
 
-    /// Decodes the key and value of a record. If a record of Kafka's own topics cannot be read, the
-    /// result contains the reason; other errors end the dump.
+    /// Decodes a record's key and value. Malformed internal-topic records are reported in the
+    /// result, while other errors abort the dump.
     pub(super) fn decode(self, record: &Record) -> Result<(Option<DecodedValue>, Option<DecodedValue>), Failure> {
         let offset = record.offset;
         match self {
@@ -229,7 +229,7 @@ fn decode_field<M: Message>(member: &mut Value, field: &str) {
     let Some(shown) = member.get_mut(field) else { return };
     let bytes = shown.as_str().and_then(|text| STANDARD.decode(text).ok()).map(Bytes::from);
     let message = bytes.as_ref().and_then(split_i16_prefix).and_then(|(version, bytes)| {
-        // Messages of later versions begin with the same fields.
+        // Decode newer versions as the latest known one, since they only append fields.
         let version = Some(version.min(M::VERSIONS.max)).filter(|version| *version >= M::VERSIONS.min)?;
         Some(M::decode(&mut Reader::new(bytes), version).ok()?.to_json(version))
     });

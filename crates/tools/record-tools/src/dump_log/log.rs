@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::{Dump, optional_long};
 
-/// The snapshot with which a new cluster starts.
+/// The file name of a new cluster's bootstrap metadata snapshot.
 const BOOTSTRAP: &str = "bootstrap.checkpoint";
 
 impl Dump<'_> {

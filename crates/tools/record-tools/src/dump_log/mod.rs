@@ -1,8 +1,7 @@
 //! `kafka-dump-log` prints the contents of log files.
 //!
-//! The tool reads a file as a stream and never writes, so users can run it while a broker is
-//! running. It reads up to the end that the file had when it was opened. If a file is damaged, the
-//! tool prints everything that it can read, and then one line with the error in Kafka's words.
+//! Files are streamed read-only, up to their size when opened, so the tool is safe to use on a live
+//! broker. For a corrupt file, it prints the readable part and then Kafka's error message.
 //!
 //! Beyond Kafka: `--output json` prints one object on each line, and the exit code is 1 not only if
 //! a file cannot be read, but also if an index, a checksum or a snapshot is wrong. Differs: the
@@ -60,7 +59,6 @@ fn command() -> Command {
     )
 }
 
-/// The parsed command line of `kafka-dump-log`.
 struct DumpArgs {
     files: Vec<String>,
     contents: bool,
@@ -108,7 +106,6 @@ fn java_path(path: &str) -> String {
     text
 }
 
-/// The dump of one file.
 struct Dump<'a> {
     session: &'a mut Session,
     request: &'a DumpArgs,
@@ -126,7 +123,7 @@ impl Dump<'_> {
         self.session.format() == Format::Json
     }
 
-    /// Prints an object on its own line. Its first field is the file.
+    /// Prints one line of JSON, with the file name as its first field.
     fn line(&mut self, kind: &str, value: Value) -> anyhow::Result<()> {
         let line = json!({"file": self.file, kind: value});
         serde_json::to_writer(&mut self.session.out, &line).map_err(std::io::Error::from)?;
@@ -134,7 +131,7 @@ impl Dump<'_> {
         Ok(())
     }
 
-    /// Returns the base offset, with which the file's name begins.
+    /// Parses the base offset from the file name.
     fn base_offset(&self) -> Result<i64, Failure> {
         let word = self.name().split('.').next().unwrap_or_default();
         word.parse().map_err(|_| Failure::new(format!("{}: the file name does not start with an offset", self.file)))

@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn remote_log_records_print_as_in_kafka() {
-        // These are the bytes and the text of `RemoteLogMetadataSerde` in Kafka 4.3.0.
+        // The expected bytes and string come from Kafka 4.3.0's `RemoteLogMetadataSerde`.
         let record = RemotePartitionDeleteMetadataRecord {
             topic_id_partition: remote_partition_delete_metadata_record::TopicIdPartitionEntry {
                 name: "t".into(),

@@ -35,9 +35,8 @@ use options::LatencyArgs;
 
 pub const TOOL: Tool = Tool { name: "kafka-e2e-latency", parser: Parser::Jopt, command: options::command, run };
 
-/// The longest time to wait for a record.
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The tool prints a line with the last latency after this number of records.
+/// The number of records between progress lines.
 const PROGRESS_INTERVAL_RECORDS: u32 = 1000;
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -86,7 +85,7 @@ async fn run_benchmark(session: &mut Session, request: &LatencyArgs) -> anyhow::
         let received = consumer.poll(POLL_TIMEOUT).await.map_err(connect::unwrap_client_error)?;
         let elapsed = began.elapsed();
         if let Err(error) = check_received_record(&received, &key, &value, &headers) {
-            // Kafka's tool commits its position in this case too.
+            // Commit anyway, as Kafka's tool does.
             let _ = consumer.commit_sync().await;
             return Err(error.into());
         }
@@ -122,7 +121,7 @@ async fn create_topic(session: &mut Session, request: &LatencyArgs) -> anyhow::R
     Ok(())
 }
 
-/// Assigns all partitions and starts to read after their last records.
+/// Assigns all partitions and seeks to their end.
 async fn start_at_the_end(consumer: &Consumer, topic: &str) -> Result<(), ConsumerError> {
     let count = consumer.partitions_for(topic).await?.partitions.len();
     let partitions: Vec<TopicPartition> = (0..count).map(|partition| TopicPartition::new(topic, partition as i32)).collect();

@@ -1,12 +1,10 @@
 //! `kafka-producer-perf-test` measures a producer's throughput and latency.
 //!
-//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: the tool counts records that were
-//! not delivered on standard error, and exits with code 1 if there are any. If the cluster or topic
-//! does not exist, it reports an error before it sends anything. At a fixed rate, a latency counts
-//! from the time when the record was due. If it counted from the time when a late record was sent,
-//! it would not contain the delay that a slow answer causes for the following records (coordinated
-//! omission). Every latency is counted, and not only a sample. Random payloads begin like Kafka's,
-//! and repeat after four mebibytes (`RandomPayloads`).
+//! Differs from Kafka's tool unless `KAFKA_CLI_COMPAT` is set: undelivered records are counted on
+//! stderr and cause exit code 1. A missing cluster or topic fails before anything is sent. At a
+//! fixed rate, latency is measured from each record's scheduled time, to avoid coordinated
+//! omission. All latencies are recorded, not just a sample. Random payloads start like Kafka's, but
+//! repeat after 4 MiB (`RandomPayloads`).
 //!
 //! Invariant: a window is printed only if it has records, and never twice. `--print-metrics` prints
 //! the values that are counted here. Source: `org.apache.kafka.tools.ProducerPerformance`.
@@ -40,9 +38,9 @@ use report::{Report, Summary, RecordTag};
 
 pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::Argparse4j, command: options::command, run };
 
-/// How often to check whether a window is over.
+/// How often to check whether the reporting window has ended.
 const WINDOW_CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The send loop yields for signals and reports after this many records, or after [`YIELD_INTERVAL`].
+/// The send loop yields after this many records, or after [`YIELD_INTERVAL`].
 const RECORDS_PER_YIELD: u64 = 64;
 const YIELD_INTERVAL: Duration = Duration::from_millis(20);
 /// The time limit for closing connections after everything is delivered.
@@ -60,7 +58,6 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     result
 }
 
-/// The records that were not delivered.
 #[derive(Default)]
 struct Failures {
     count: u64,
@@ -122,7 +119,7 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, config: &Clien
         let mut ticks = tokio::time::interval(WINDOW_CHECK_INTERVAL.min(request.reporting_interval));
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
         loop {
-            // Sending is checked first. It yields regularly, so that the other branches run too.
+            // Poll the send loop first. It yields regularly, so the other branches are not starved.
             tokio::select! {
                 biased;
                 outcome = &mut sending => break outcome.map(|()| None),
@@ -138,7 +135,7 @@ async fn run_benchmark(session: &mut Session, request: &PerfArgs, config: &Clien
     if is_interrupted {
         let finishing = async {
             producer.flush().await;
-            // The result counts the records of the open transaction as sent.
+            // Commit the open transaction, because its records are already counted as sent.
             match request.transaction {
                 Some(_) => producer.commit_transaction().await,
                 None => Ok(()),
@@ -220,7 +217,7 @@ impl Keys {
     }
 }
 
-/// Returns the digits of a number, and keeps them in `text`.
+/// Formats `number` in decimal, using `text` as the buffer.
 fn decimal(number: u64, text: &mut String) -> &[u8] {
     text.clear();
     // Writing to a string cannot fail.
@@ -248,7 +245,7 @@ struct Payload<'a> {
 }
 
 impl<'a> Source<'a> {
-    /// Creates the source. With `fresh`, every record has new letters.
+    /// Creates the record source. With `fresh`, random payloads are never reused.
     fn new(request: &'a PerfArgs, config: &ClientConfig, fresh: bool) -> Source<'a> {
         let batch_size = config.size("batch.size");
         let values = match &request.content {
@@ -320,8 +317,7 @@ impl RateLimiter {
 
     /// Waits until a record is due. Returns its latency origin, in microseconds into the test.
     ///
-    /// This blocks the thread, because the runtime's timers are only precise to a millisecond. That
-    /// is possible because the thread does nothing else.
+    /// Blocks the otherwise idle thread, because tokio timers have only millisecond precision.
     async fn due(&self, number: u64) -> u64 {
         let Some(rate) = self.rate else { return self.now_us() };
         let due_us = (number as f64 / rate * 1e6) as u64;
@@ -339,8 +335,7 @@ impl RateLimiter {
     }
 }
 
-/// Sends all records, and counts in `offered` those that it has passed to the producer. Ends early
-/// after an error that would affect all records.
+/// Sends all records, counting them in `offered`. Stops early on a fatal error.
 async fn send(
     producer: &Producer,
     request: &PerfArgs,
@@ -352,7 +347,7 @@ async fn send(
     if pace.rate.is_some() {
         reduce_timer_slack();
     }
-    // The start of the open transaction, and the last time when other work could run.
+    // When the open transaction started, and when this task last yielded.
     let mut transaction = None;
     let mut turn_us = 0;
     // Timestamps are creation times, not scheduled times, and need no extra clock read.
@@ -398,14 +393,12 @@ async fn send(
     Ok(())
 }
 
-/// Asks the kernel to end this thread's sleeps on time. By default they last 50 microseconds
-/// longer, and so would every latency.
+/// Lowers the kernel's timer slack, whose default would add 50 µs to every latency.
 fn reduce_timer_slack() {
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1));
 }
 
-/// Prints the window if it is over.
 fn print_window_if_due(session: &mut Session, deliveries: &Deliveries, interval: Duration) -> anyhow::Result<()> {
     deliveries.report().end_window(Instant::now(), interval, |summary, first_of_steady_state| {
         if first_of_steady_state && session.format() != Format::Json {
@@ -419,13 +412,13 @@ fn print_window_if_due(session: &mut Session, deliveries: &Deliveries, interval:
 fn print(session: &mut Session, summary: &Summary<'_>, failed: u64) -> anyhow::Result<()> {
     match session.format() {
         Format::Json => print_json(session, &summary.to_json(failed))?,
-        // For people, times have decimal places below a millisecond.
+        // Human-readable output shows fractional milliseconds.
         format => writeln!(session.out, "{}", summary.line(format == Format::Plain))?,
     }
     Ok(())
 }
 
-/// Prints the last lines and returns the exit code. `offered` records were sent until `now`.
+/// Prints the summary and returns the exit code. `offered` is the number of records sent.
 fn print_results(
     session: &mut Session,
     request: &PerfArgs,
@@ -487,7 +480,6 @@ impl Progress {
         bar.tick();
     }
 
-    /// Prints something above the progress line.
     fn print_above<T>(&self, print: impl FnOnce() -> T) -> T {
         match &self.0 {
             Some(bar) => bar.suspend(print),
@@ -495,7 +487,6 @@ impl Progress {
         }
     }
 
-    /// Removes the line.
     fn finish(&self) {
         if let Some(bar) = &self.0 {
             bar.finish_and_clear();

@@ -1,4 +1,4 @@
-//! Defines the arguments of `kafka-producer-perf-test` and reads the test that they describe.
+//! Defines and parses the arguments of `kafka-producer-perf-test`.
 //!
 //! Source: `ProducerPerformance.argParser`, `ProducerPerformance.ConfigPostProcessor`.
 
@@ -74,22 +74,22 @@ pub(super) fn command() -> Command {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum PayloadSource {
-    /// This number of random letters.
+    /// A payload of this many random letters.
     Letters(usize),
     /// One of these payloads, chosen at random.
     Chosen(Vec<Bytes>),
-    /// The record's number.
+    /// The record's sequence number.
     Monotonic,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KeyContent {
     None,
-    /// This number of random letters.
+    /// A key of this many random letters.
     Letters(usize),
-    /// The numbers below this one, in sequence.
+    /// Sequential numeric keys in `0..n`.
     Range(u32),
-    /// A number below this one, chosen at random.
+    /// Random numeric keys in `0..n`.
     Random(u32),
 }
 
@@ -151,7 +151,7 @@ impl PerfArgs {
                 return mistake(&format!("argument --{name} is required"), &format!("--{name} is missing"));
             }
         }
-        // Kafka's tool has only numbers as keys.
+        // Kafka's tool supports only numeric keys.
         if compat && options.has("record-key-size") {
             return Err(Usage::new("unrecognized arguments: '--record-key-size'").into());
         }
@@ -226,8 +226,7 @@ impl PerfArgs {
     }
 }
 
-/// Returns the records in a file. As with Java's `Scanner`, there is no empty record before a
-/// delimiter at the beginning, or after one at the end.
+/// Splits a payload file. Like Java's `Scanner`, ignores a leading or trailing delimiter.
 fn payloads(session: &mut Session, path: &str, delimiter: Option<&str>) -> anyhow::Result<Vec<Bytes>> {
     let tells = session.compat() || session.format() != Format::Json;
     let absolute = std::path::absolute(path).unwrap_or_else(|_| Path::new(path).to_owned());

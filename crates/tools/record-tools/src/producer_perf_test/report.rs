@@ -1,7 +1,7 @@
 //! Statistics of delivered records, updated by the producer's task and printed by the tool's.
 //!
-//! Invariant: a record is counted once in the total, once in the steady state if it was sent during
-//! that, and in at most one window. Source: `ProducerPerformance.Stats`.
+//! Invariant: a record is counted once in the total, once in the steady state if it was sent after
+//! the warm-up, and in at most one window. Source: `ProducerPerformance.Stats`.
 
 use std::time::{Duration, Instant};
 
@@ -12,9 +12,9 @@ use crate::latencies::{Latencies, milliseconds, rounded};
 
 /// The metadata of an in-flight record, packed into the producer's 64-bit tag.
 ///
-/// From the top: whether the record was sent in the steady state (1 bit), the index of its size (23
-/// bits), and when it was due, in microseconds since the beginning of the test (40 bits). The time
-/// overflows after twelve days, but differences stay correct.
+/// Layout, high bits first: whether the record was sent in the steady state (1 bit), the index of
+/// its size (23 bits), and when it was due, in microseconds since the beginning of the test (40
+/// bits). The time overflows after twelve days, but differences stay correct.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordTag(pub(super) u64);
 
@@ -60,13 +60,12 @@ impl PeriodStats {
     }
 }
 
-/// All counters of the test.
 pub(super) struct Report {
     started: Instant,
     /// The sizes in bytes. Tags contain indexes into this list.
     sizes: Vec<u64>,
     total: PeriodStats,
-    /// Starts with the first record after the warm-up.
+    /// The steady-state statistics, which start with the first record after the warm-up.
     steady: Option<PeriodStats>,
     window: PeriodStats,
     /// How many windows of the steady state were printed.
@@ -103,7 +102,7 @@ impl Report {
                     steady.record(bytes, latency_us);
                     self.window.record(bytes, latency_us);
                 }
-                // Late records of the warm-up belong to no window.
+                // Warm-up records that are acknowledged late are excluded from all windows.
                 Some(_) => {}
                 None => self.window.record(bytes, latency_us),
             }
@@ -131,8 +130,8 @@ impl Report {
         (self.total.records, format!("{} records/s, {} MB/s", fixed(per_second, 0), fixed(mib, 1)))
     }
 
-    /// If the window has records and has lasted for `interval`, passes it to `print` and starts a
-    /// new one. `print` also learns whether this is the first window of the steady state.
+    /// Prints and resets a non-empty reporting window once `interval` has elapsed. `print` also
+    /// receives whether this is the first steady-state window.
     pub(super) fn end_window<E>(
         &mut self,
         now: Instant,
@@ -151,7 +150,7 @@ impl Report {
         outcome
     }
 
-    /// Returns the summaries at the end: of all records, and of those after the warm-up.
+    /// Returns the final summaries: overall, and steady state only.
     pub(super) fn summaries(&self, now: Instant) -> impl Iterator<Item = Summary<'_>> {
         let total = (SummaryKind::Total, &self.total);
         let steady = self.steady.as_ref().map(|steady| (SummaryKind::Steady, steady));

@@ -19,7 +19,7 @@ const STACK_PER_BYTE: usize = 32 << 10;
 
 pub(super) struct CompiledFilter {
     pub(super) filter: Filter<Metered>,
-    /// Those of [`VARIABLES`] that the filter names, in the order in which it expects them.
+    /// The [`VARIABLES`] that the filter uses, in binding order.
     pub(super) variables: Vec<&'static str>,
     pub(super) reach: FieldAccess,
 }
@@ -72,7 +72,7 @@ fn compile_on_current_stack(text: &str, is_condition: bool) -> Result<CompiledFi
     Ok(CompiledFilter { filter, variables, reach: FieldAccess::analyze(&syntax) })
 }
 
-/// Returns whether an assignment stands where a comparison was meant.
+/// Returns whether the term uses `=` where `==` was probably intended.
 fn is_mistaken_assignment(term: &Term<&str>) -> bool {
     match term {
         Term::BinOp(_, BinaryOp::Assign, _) => true,
@@ -87,7 +87,7 @@ fn check_stack(term: &Term<&str>) -> Result<(), String> {
     match term {
         Term::Path(_, path) if path.0.len() > MAX_DEPTH => Err(format!("a path is limited to {MAX_DEPTH} parts")),
         Term::Call(_, arguments) if arguments.len() > MAX_DEPTH => Err(format!("a call is limited to {MAX_DEPTH} arguments")),
-        // Each call would keep the filter of the call before, and jaq drops that chain by recursion.
+        // Each call would capture the previous call's filter, and jaq drops that chain recursively.
         Term::Def(definitions, _) => {
             for Def { name, args, body } in definitions {
                 let is_own_call =

@@ -1,8 +1,7 @@
 //! Static analysis of which record fields a filter can read, so that only those are parsed.
 //!
-//! Invariant: unless [`FieldAccess::is_whole`] is set, the record's value is used only by looking up the
-//! first names of [`FieldAccess::paths`] in it. Such a look-up in an object never fails and returns only
-//! the member, so no output, variable or error can depend on the other members.
+//! Invariant: unless [`FieldAccess::is_whole`] is set, the filter reads only the top-level fields
+//! that start [`FieldAccess::paths`], so no output, variable or error depends on other fields.
 
 use jaq_core::load::lex::StrPart;
 use jaq_core::load::parse::{BinaryOp, Pattern, Term};
@@ -12,9 +11,9 @@ type JqTerm<'a> = Term<&'a str>;
 
 #[derive(Debug, Default)]
 pub(super) struct FieldAccess {
-    /// Whether the filter may use the value in any other way than by `paths`.
+    /// Whether the filter may need the whole value rather than only `paths`.
     pub(super) is_whole: bool,
-    /// The names that lead from the value to each field, as far as they are constant.
+    /// The constant prefix of each field path that the filter accesses.
     pub(super) paths: Vec<Vec<String>>,
 }
 
@@ -25,7 +24,7 @@ impl FieldAccess {
         reach
     }
 
-    /// Adds a term whose input is the record's value.
+    /// Records the fields accessed by a term whose input is the record's value.
     fn add(&mut self, term: &JqTerm<'_>) {
         match term {
             Term::Num(_) | Term::Var(_) | Term::Str(..) | Term::Arr(_) | Term::Neg(_) | Term::IfThenElse(_, Some(_)) => {
@@ -95,7 +94,7 @@ fn string_literal(term: &JqTerm<'_>) -> Option<String> {
     parts.iter().map(text).collect()
 }
 
-/// Returns the term and all terms in it.
+/// Returns the term and all its descendants.
 pub(super) fn all_terms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
     let (mut all, mut done) = (vec![term], 0);
     while let Some(next) = all.get(done).copied() {
@@ -105,7 +104,7 @@ pub(super) fn all_terms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
     all
 }
 
-/// Returns the terms of which a term consists.
+/// Returns the term's direct children.
 fn subterms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
     let mut found: Vec<&JqTerm<'s>> = Vec::new();
     match term {

@@ -36,7 +36,7 @@ pub(super) fn read(bytes: &[u8], fields: Option<&[String]>) -> Result<Val, JsonE
     if is_json(text) { parse_value(&mut Tokens::new(text), MAX_DEPTH).ok_or(JsonError::TooDeep) } else { Err(JsonError::NotJson) }
 }
 
-/// Reads the members of an object that have these names. It fails if a name has an escape.
+/// Deserializes only the listed fields of an object. Fails on escaped field names.
 struct FieldFilter<'a>(&'a [String]);
 
 impl<'de> Visitor<'de> for FieldFilter<'_> {
@@ -62,7 +62,7 @@ impl<'de> Visitor<'de> for FieldFilter<'_> {
     }
 }
 
-/// Builds the next value of valid JSON. Returns `None` if it has more than `levels`.
+/// Parses the next value from validated JSON. Returns `None` if nested deeper than `levels`.
 fn parse_value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
     let token = tokens.next()?;
     Some(match token.as_bytes()[0] {
@@ -101,7 +101,7 @@ fn has_more(tokens: &mut Tokens<'_>) -> Option<bool> {
     }
 }
 
-/// Returns the text of a string. One with half of a surrogate pair keeps its escapes.
+/// Unquotes a JSON string. If it has a lone surrogate, its escapes are left as is.
 fn unquoted(token: &str) -> Cow<'_, str> {
     let inside = &token[1..token.len() - 1];
     if inside.bytes().any(|byte| byte == b'\\') {

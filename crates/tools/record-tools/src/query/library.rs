@@ -1,5 +1,5 @@
-//! The functions that a filter can call: jaq's, without those that reach beyond the record, and a
-//! few of jq's that jaq lacks or answers differently.
+//! The jq function library: jaq's built-ins, minus those with side effects or environment access,
+//! plus a few jq functions that jaq lacks or implements differently.
 
 use jaq_core::load::parse::Def;
 use jaq_core::native::{self, Filter, Fun, bome, unary, v};
@@ -12,7 +12,7 @@ use super::metered::Metered;
 use super::patterns::{self, RegexOutput};
 use super::value::{Value, size};
 
-/// These would read the environment, write to the log, or end the process.
+/// The built-ins that would read the environment, write to the log or exit the process.
 const EXCLUDED_FUNCTIONS: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty", "stderr", "stderr_empty"];
 
 const DEFINITIONS: &str = r#"
@@ -65,12 +65,12 @@ def @tsv:
 pub(super) fn definitions() -> Vec<Def> {
     let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs()).expect("the definitions above are valid");
     let all = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
-    // A definition would hide the function of the same name.
+    // Drop jaq definitions that would shadow our native function of the same name.
     all.filter(|definition| !EXCLUDED_FUNCTIONS.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2)).collect()
 }
 
 pub(super) fn functions() -> Vec<Fun<Metered>> {
-    // jaq-json has the first six only for its own type of value.
+    // The first six are reimplemented because jaq-json defines them only for its own value type.
     let own: [Filter<RunPtr<Metered>>; 10] = [
         ("tojson", v(0), |call| bome(Ok(call.1.to_json()))),
         ("fromjson", v(0), |call| bome(from_json(call.1))),

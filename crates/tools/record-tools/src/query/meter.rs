@@ -1,13 +1,13 @@
 //! Limits the time, the memory and the stack that a filter may use for one record.
 //!
-//! jaq cannot be told to stop, and a filter can catch every error. So a filter that exceeds a limit
-//! is left by unwinding, which runs no panic hook. The counters belong to the thread, because
-//! jaq gives the operations of a value no context.
+//! jaq has no cancellation and filters can catch any error, so a filter over its limit is aborted
+//! by unwinding, without the panic hook. The counters are thread-local, because jaq passes no
+//! context to value operations.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// The levels of arrays and objects in a value. jaq compares, prints and drops values by recursion.
+/// The maximum nesting depth of a value, since jaq compares, prints and drops recursively.
 pub(super) const MAX_DEPTH: usize = 128;
 const STACK_BYTES: usize = 1 << 20;
 
@@ -33,7 +33,7 @@ struct Meter {
     steps: Cell<usize>,
     bytes: Cell<usize>,
     longest_string: Cell<usize>,
-    /// An address on the stack from before the filter began.
+    /// The stack address at the start of evaluation, used to measure stack usage.
     stack: Cell<usize>,
 }
 
@@ -67,7 +67,7 @@ fn charge_budget(left: &Cell<usize>, amount: usize, excess: AbortReason) {
     left.set(left.get().checked_sub(amount).unwrap_or_else(|| stop(excess)));
 }
 
-/// Counts a term that jaq begins to evaluate.
+/// Charges the step budget for evaluating one term.
 pub(super) fn charge_term() {
     METER.with(|meter| {
         charge_budget(&meter.steps, 1, AbortReason::Steps);
@@ -87,8 +87,7 @@ pub(super) fn charge_allocation(bytes: usize) {
     METER.with(|meter| charge_budget(&meter.bytes, bytes, AbortReason::Memory));
 }
 
-/// Checks the length of a string that a filter builds. One step may take many times that length in
-/// time and memory.
+/// Limits the length of built strings, since one step can cost many times that length.
 pub(super) fn check_string_length(length: usize) {
     if length > METER.with(|meter| meter.longest_string.get()) {
         stop(AbortReason::Memory);

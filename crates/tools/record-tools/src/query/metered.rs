@@ -1,4 +1,4 @@
-//! The context in which jaq evaluates a filter, and through which each term is counted.
+//! The jaq evaluation context, which meters every evaluated term.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -8,7 +8,7 @@ use jaq_core::{DataT, Lut};
 use super::meter::{self, AbortReason};
 use super::value::Value;
 
-/// Tells jaq the types of values and of the context.
+/// Declares the value and context types for jaq.
 pub(super) struct Metered;
 
 impl DataT for Metered {
@@ -23,7 +23,7 @@ pub(super) struct Context<'a> {
 }
 
 impl<'a> HasLut<'a, Metered> for Context<'a> {
-    /// jaq calls this for each term that it evaluates, so no loop or recursion gets past it.
+    /// jaq calls this for every term it evaluates, so no loop or recursion escapes metering.
     fn lut(&self) -> &'a Lut<Metered> {
         if self.is_interrupted.load(Ordering::Relaxed) {
             meter::stop(AbortReason::Interrupted);

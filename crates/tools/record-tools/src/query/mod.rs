@@ -36,7 +36,7 @@ use value::Value;
 /// A compiled jq filter, with diagnostics about the records that it has processed.
 pub struct Query {
     compiled: CompiledFilter,
-    /// The only members of a value that the filter can read, if its syntax shows that.
+    /// The top-level fields that the filter reads, if they can be determined statically.
     fields: Option<Vec<String>>,
     is_interrupted: Arc<AtomicBool>,
     tally: QueryDiagnostics,
@@ -59,7 +59,7 @@ impl Query {
         Query { fields, is_interrupted: Arc::default(), tally: QueryDiagnostics::new(&reach.paths), compiled }
     }
 
-    /// Lets the filter end with [`AbortReason::Interrupted`] as soon as another thread sets this flag.
+    /// Registers a flag that aborts the filter with [`AbortReason::Interrupted`] when set.
     pub fn set_interrupt(&mut self, flag: Arc<AtomicBool>) {
         self.is_interrupted = flag;
     }
@@ -69,9 +69,8 @@ impl Query {
         [self.compiled.variables.contains(&"$key"), self.fields.as_ref().is_none_or(|fields| !fields.is_empty())]
     }
 
-    /// Returns whether the filter gives anything but `false` and `null` for a record. A record that
-    /// is not JSON, or on which the filter fails, does not match and is counted. After an error the
-    /// caller should stop, because the next record would take as long.
+    /// Returns whether the filter yields a truthy value. Non-JSON records and filter errors are
+    /// counted as skipped. On `Err` the caller should stop, as later records would be as slow.
     pub fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, AbortReason> {
         let mut is_match = false;
         self.run(record, &mut |output| {
@@ -81,8 +80,8 @@ impl Query {
         Ok(is_match)
     }
 
-    /// Returns each output of the filter as JSON on one line, or with `raw` a string as its text. A
-    /// record that is not JSON, or on which the filter fails, gives nothing and is counted.
+    /// Returns each filter output as one-line JSON, with strings unquoted if `raw` is set. Non-JSON
+    /// records and filter errors produce no output and are counted as skipped.
     pub fn select(&mut self, record: &PrintableRecord<'_>, raw: bool) -> Result<Vec<Vec<u8>>, AbortReason> {
         let mut outputs = Vec::new();
         let has_succeeded = self.run(record, &mut |Value(output)| {
@@ -173,7 +172,7 @@ fn variable(name: &str, record: &PrintableRecord<'_>) -> Val {
     }
 }
 
-/// Returns bytes as `--output json` has them.
+/// Converts bytes to the representation used by `--output json`.
 fn text_or_bytes(bytes: Option<&[u8]>) -> Val {
     let Some(bytes) = bytes else { return Val::Null };
     match str::from_utf8(bytes) {

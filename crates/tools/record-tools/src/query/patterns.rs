@@ -1,7 +1,7 @@
 //! The functions behind `test`, `match`, `capture`, `split` and `sub`.
 //!
-//! They replace jaq's, which compile the expression again for each record, know no Unicode, and
-//! panic if a later group has matched before an earlier one, as `(?:(a)|(b))+` does in `ba`.
+//! These replace jaq's versions, which recompile the regex for each record, lack Unicode support,
+//! and panic on out-of-order captures, such as `(?:(a)|(b))+` on `ba`.
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -16,7 +16,6 @@ use super::meter;
 use super::metered::Metered;
 use super::value::Value;
 
-/// How many compiled expressions are kept.
 const CACHE_SIZE: usize = 32;
 /// The metered cost of compiling a regex, in bytes read.
 const COMPILE_COST: usize = 128 << 10;
@@ -38,7 +37,7 @@ pub(super) enum RegexOutput {
     Both,
 }
 
-/// Applies an expression and its flags, which are the arguments of the call, to the input.
+/// Runs a regex on the input. The pattern and flags are the call's arguments.
 pub(super) fn apply((mut context, input): Cv<'_, Metered>, wanted: RegexOutput) -> ValR<Value> {
     let (flags, expression) = (context.pop_var(), context.pop_var());
     let (flags, text) = (text_of(&flags)?, text_of(&input)?);
@@ -73,12 +72,12 @@ fn text_of(value: &Value) -> ValR<Cow<'_, str>, Value> {
     value.try_as_utf8_bytes().map(String::from_utf8_lossy)
 }
 
-/// Describes the groups of a match that begins at this byte and this character.
+/// Builds the capture objects for a match at the given byte and character offsets.
 fn groups(regex: &Regex, captures: &Captures<'_>, text: &str, byte: usize, character: usize) -> ValR<Value> {
     let string = |text: &str| Value::from(text.to_owned());
     let mut groups = Vec::new();
     for (group, name) in captures.iter().zip(regex.capture_names()) {
-        // A group that has not matched keeps its place, as in jq.
+        // As in jq, an unmatched group is included with offset -1.
         let offset = group.map_or(Value::from(-1isize), |group| Value::from(character + text[byte..group.start()].chars().count()));
         let mut members = vec![
             (string("offset"), offset),

@@ -37,7 +37,7 @@ pub(super) struct QueryDiagnostics {
     pub(super) not_json: Problem,
     pub(super) failed: Problem,
     pub(super) mixed_types: Problem,
-    /// The paths of the filter that no record has had so far.
+    /// The filter's field paths that have not appeared in any record yet.
     unseen: Vec<Vec<String>>,
     /// The first value that was an object, used to suggest corrections for misspelt fields.
     sample: Option<Vec<u8>>,
@@ -48,7 +48,6 @@ impl QueryDiagnostics {
         QueryDiagnostics { unseen: paths.to_vec(), ..QueryDiagnostics::default() }
     }
 
-    /// Notes which fields a value has.
     pub(super) fn record_seen_fields(&mut self, value: &Val, text: &[u8]) {
         if !self.unseen.is_empty() && matches!(value, Val::Obj(_)) {
             self.unseen.retain(|path| resolve_path(value, path).0 < path.len());
@@ -83,7 +82,7 @@ fn members(value: &Val) -> impl Iterator<Item = (&[u8], &Val)> {
     members.into_iter().flatten().filter_map(|(name, member)| Some((jaq_std::ValT::as_bytes(name)?, member)))
 }
 
-/// Returns how many names of a path a value has, and the value to which they lead.
+/// Follows `path` as far as possible. Returns the depth reached and the value there.
 fn resolve_path<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
     for (found, wanted) in path.iter().enumerate() {
         match members(value).find(|(name, _)| *name == wanted.as_bytes()) {
@@ -94,7 +93,6 @@ fn resolve_path<'a>(mut value: &'a Val, path: &[String]) -> (usize, &'a Val) {
     (path.len(), value)
 }
 
-/// Formats a path in jq syntax.
 fn format_path(path: &[String]) -> String {
     let is_word = |name: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit()) && name.bytes().all(|byte| byte == b'_' || byte.is_ascii_alphanumeric())

@@ -1,8 +1,7 @@
 //! A wrapper for jaq's value that charges each operation to the meter before running it.
 //!
-//! Invariant: no value is larger than the record plus the bytes counted so far, even if its shared
-//! parts are counted each time, and none is deeper than the limit. An operation keeps this by
-//! counting all that it puts into an array or an object.
+//! Invariant: no value exceeds the depth limit, or the record size plus the bytes charged so far
+//! (counting shared parts repeatedly). So operations charge for all that they insert.
 
 use std::cell::Cell;
 use std::cmp::Ordering;
@@ -19,7 +18,7 @@ use super::meter::{self, MAX_DEPTH, AbortReason};
 
 /// The metered size of a value in bytes, excluding its string data and members.
 const VALUE_OVERHEAD_BYTES: usize = 32;
-/// The size of the largest product of integers.
+/// The size limit for the result of an integer multiplication.
 const MAX_PRODUCT_BYTES: usize = 4096;
 
 thread_local! {
@@ -104,8 +103,8 @@ impl Value {
         Value(string)
     }
 
-    /// Counts a comparison, and notes whether it is between a number and a string that the user may
-    /// take for one. jaq's own functions tell types apart by comparing with the empty string.
+    /// Charges for a comparison, and flags a likely mix-up of a number and a string.
+    /// Ignores the empty string, which jaq's built-ins compare with to test types.
     fn count_comparison(&self, other: &Value, is_order: bool) {
         match (&self.0, &other.0) {
             (Val::TStr(text), Val::Num(_)) | (Val::Num(_), Val::TStr(text)) => {
@@ -118,7 +117,7 @@ impl Value {
     }
 }
 
-/// Carries an exception through an update of jaq's own value, whose exceptions have another type.
+/// Holds an exception during an update of the inner jaq value, whose exception type differs.
 #[derive(Default)]
 struct ExceptionSlot<'a>(Cell<Option<Exn<'a, Value>>>);
 
@@ -162,7 +161,7 @@ impl ValT for Value {
 
     fn index(self, index: &Value) -> ValR<Value> {
         match (&self.0, &index.0) {
-            // The first searches an array in an array, and the second takes a slice.
+            // Indexing by an array is a subarray search. The next arm handles slicing.
             (Val::Arr(items), Val::Arr(_)) => meter::charge_read(items.len().saturating_mul(size(&index.0))),
             (Val::Arr(_) | Val::TStr(_), Val::Obj(_)) => meter::charge_allocation(shallow_size(&self.0)),
             _ => meter::charge_read(size(&index.0)),
@@ -187,7 +186,7 @@ impl ValT for Value {
 
     fn map_index<'a, I: Iterator<Item = ValX<'a, Value>>>(self, index: &Value, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
         let (mut changed, index) = (self.into_mutable(), index.clone().into_member());
-        // jaq would move the last member into the place of one that is deleted.
+        // Preserve key order on deletion, since jaq would swap in the last member.
         if let Val::Obj(members) = &mut changed
             && let Some(at) = members.get_index_of(&index)
         {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ottla_client::producer::ProducerRecord;
 use ottla_wire::protocol::batch::RecordHeader;
 
-/// The buffers that all lines reuse.
+/// The fast-path parser, whose buffers are reused across lines.
 #[derive(Default)]
 pub(crate) struct Parser {
     key: Vec<u8>,
@@ -99,8 +99,8 @@ impl<'a> Cursor<'a> {
         Some(Some(out))
     }
 
-    /// Unescapes the rest of a string. Values are often JSON, with an escape every few bytes, where
-    /// copying fixed words is faster than a search and a copy for each run.
+    /// Unescapes the rest of a string. Copies fixed-size words, which is faster than searching when
+    /// escapes are dense, as in embedded JSON.
     fn string(&mut self, out: &mut Vec<u8>) -> Option<()> {
         let mut rest = self.0.iter();
         loop {
@@ -145,7 +145,7 @@ fn is_special(byte: u8) -> bool {
 /// Counts the bytes before the first special one, testing all eight at once.
 fn plain_prefix(word: [u8; 8]) -> usize {
     let (word, each) = (u64::from_le_bytes(word), |byte| u64::from_le_bytes([byte; 8]));
-    // This sets the top bit of the first byte that is below the limit, and of none before it.
+    // Sets the top bit of the first byte below `limit`, and of no earlier byte.
     let below = |word: u64, limit| word.wrapping_sub(each(limit)) & !word & each(0x80);
     (below(word ^ each(b'"'), 1) | below(word ^ each(b'\\'), 1) | below(word, b' ')).trailing_zeros() as usize / 8
 }

@@ -1,6 +1,6 @@
 //! Reads the file that `ottla copy --to-file` writes. `docs/tools/copy.md` has its format.
 //!
-//! Invariant: every later release opens a file of version 1; `tests/released/copy` has one.
+//! Invariant: version 1 files stay readable; `tests/released/copy` has a sample.
 //! Invariant: the whole file is verified before its first record is returned.
 
 use std::collections::BTreeMap;
@@ -26,20 +26,19 @@ pub(super) const HEADER_FRAME: u8 = b'H';
 pub(super) const RECORDS_FRAME: u8 = b'R';
 pub(super) const GAP_FRAME: u8 = b'G';
 pub(super) const TRAILER_FRAME: u8 = b'T';
-/// The size of the partition and the offset with which a frame of records begins.
+/// The size of the (partition, offset) prefix of a records frame.
 const POSITION_BYTES: usize = 12;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct ArchiveHeader {
     pub(super) version: u32,
-    /// A random id, which the file keeps when it is extended.
+    /// A random archive id, preserved when the file is extended.
     pub(super) id: String,
     /// [`Description::key`] of the topic.
     pub(super) source: String,
 }
 
-/// Why a file cannot be read to its end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ArchiveError {
     #[error("was not written by ottla copy")]
@@ -52,14 +51,14 @@ pub(super) enum ArchiveError {
     Damaged(u64),
 }
 
-/// A frame of records, or one that stands for a gap.
+/// An index entry for a records frame or a gap frame.
 #[derive(Clone, Copy)]
 struct Entry {
     partition: i32,
-    /// The offset after the frame.
+    /// The partition offset that follows this frame's records.
     next: i64,
     position: u64,
-    /// Whether the file lacks the offsets before `next`, as it does those before a partition's start.
+    /// Whether the offsets before `next` are missing, as in a gap or before the start offset.
     is_gap: bool,
 }
 
@@ -76,7 +75,7 @@ pub(super) struct ArchiveScan {
 }
 
 impl ArchiveScan {
-    /// Reads and verifies a file. Also returns its description, if it is whole.
+    /// Scans and verifies an archive. Also returns its topic description if it is complete.
     pub(super) fn from_reader(file: &mut dyn Read) -> io::Result<(ArchiveScan, Result<Description, ArchiveError>)> {
         let (mut scan, mut magic) = (ArchiveScan::default(), Vec::new());
         let mut position = file.take(MAGIC.len() as u64).read_to_end(&mut magic)? as u64;
@@ -112,7 +111,7 @@ impl ArchiveScan {
         let (partition, rest) = content.split_first_chunk()?;
         let (next, batches) = rest.split_first_chunk()?;
         let (partition, next) = (i32::from_be_bytes(*partition), i64::from_be_bytes(*next));
-        // The first frame of a partition has no batches, and says where it starts.
+        // A partition's first frame has no batches and only records its start offset.
         let mut extent = self.partitions.get(&partition).copied().unwrap_or(PartitionRange { start: next, end: next, bytes: None });
         let mut times = self.times;
         for batch in Batches::new(batches) {
@@ -145,7 +144,7 @@ impl ArchiveScan {
         Some(())
     }
 
-    /// Returns the description in a trailer, if it agrees with the frames before it.
+    /// Parses the trailer's topic description. Returns `None` if it contradicts the frames.
     pub(super) fn check_trailer(&self, content: &[u8]) -> Option<Description> {
         let mut description: Description = serde_json::from_slice(content).ok()?;
         for (partition, stated) in (0..).zip(&mut description.partitions) {
@@ -159,7 +158,7 @@ impl ArchiveScan {
     }
 }
 
-/// A file that was verified.
+/// A verified `ottla copy` archive file.
 pub struct Archive {
     path: PathBuf,
     file: File,
@@ -210,7 +209,7 @@ impl Archive {
                 _ => bail!("{path} has changed during the copy"),
             };
             size += content.len();
-            // A range of time may end within a frame.
+            // A time range may end in the middle of a frame.
             let next = next.min(unread.end);
             let selected = select_committed(partition, &content.slice(POSITION_BYTES..), Vec::new(), unread.start..next)
                 .with_context(|| format!("{path} {}", ArchiveError::Damaged(start)))?;

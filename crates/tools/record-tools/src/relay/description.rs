@@ -14,7 +14,7 @@ pub struct GroupOffset {
     pub metadata: String,
 }
 
-/// The offsets of a partition that are copied.
+/// The offset range to copy from one partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartitionRange {
     pub start: i64,
@@ -28,23 +28,23 @@ pub struct PartitionRange {
 #[serde(rename_all = "camelCase")]
 pub struct Description {
     pub topic: String,
-    /// Empty if the brokers are older than topic ids.
+    /// Empty if the brokers do not support topic ids.
     pub topic_id: String,
     pub cluster_id: String,
     pub replication_factor: i16,
     pub partitions: Vec<PartitionRange>,
     /// The configs that are set on the topic.
     pub configs: BTreeMap<String, String>,
-    /// The defaults of its cluster that decide which records the topic accepts and keeps.
+    /// The cluster-level defaults that affect which records the topic accepts and retains.
     pub inherited_configs: BTreeMap<String, String>,
     pub groups: GroupOffsets,
-    /// The offsets that a file lacks because the topic had deleted them, by partition and in order.
+    /// The sorted offset ranges, by partition, that were deleted before they could be archived.
     #[serde(skip)]
     pub gaps: BTreeMap<i32, Vec<Range<i64>>>,
-    /// The time of the first record, if it is known.
+    /// The first record's timestamp, if known.
     #[serde(skip)]
     pub oldest_ms: Option<i64>,
-    /// The latest time of any record, if it is known.
+    /// The maximum record timestamp, if known.
     #[serde(skip)]
     pub newest_ms: Option<i64>,
 }
@@ -60,7 +60,7 @@ impl Description {
         format!("{:08x}{:08x}", crc32c::crc32c(self.cluster_id.as_bytes()), crc32c::crc32c(self.topic.as_bytes()))
     }
 
-    /// Returns the value that a config has for the topic, wherever it is set.
+    /// Returns a config's effective value, whether set on the topic or inherited.
     pub fn config(&self, name: &str) -> Option<&str> {
         self.configs.get(name).or_else(|| self.inherited_configs.get(name)).map(String::as_str)
     }

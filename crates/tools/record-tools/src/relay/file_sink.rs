@@ -1,7 +1,7 @@
 //! Writes the file that [`super::archive`] reads.
 //!
-//! Invariant: `FILE` is never written in place. Records go to `FILE.partial`, which gets the name
-//! only when it is whole and synced. To extend a file, its records are copied there first.
+//! Invariant: `FILE` is never written in place. Records go to `FILE.partial`, which is renamed once
+//! complete and synced. To extend a file, its records are first copied to the partial file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -25,7 +25,7 @@ pub struct FileSink {
     path: PathBuf,
     partial_path: PathBuf,
     partial: Option<File>,
-    /// The finished file whose records are not in the partial one yet.
+    /// The existing archive, if its records still have to be copied to the partial file.
     earlier: Option<File>,
     /// Whether an existing file at the target path may be overwritten.
     replaces: bool,
@@ -35,7 +35,7 @@ pub struct FileSink {
 }
 
 impl FileSink {
-    /// Finds out what earlier runs have written. This changes nothing.
+    /// Opens the sink and reads the progress of earlier runs, without modifying any file.
     pub fn open(path: &Path, source: &Description, overwrites: bool) -> anyhow::Result<FileSink> {
         let mut partial_path = path.as_os_str().to_owned();
         partial_path.push(".partial");
@@ -63,7 +63,7 @@ impl FileSink {
                 (ArchiveScan { head: None, .. }, Err(ArchiveError::Truncated(_))) => {}
                 (ArchiveScan { head: Some(_), .. }, _) if overwrites => {}
                 _ => {
-                    // The advice is not `--overwrite`, which would also drop the records of `FILE`.
+                    // Do not suggest `--overwrite`, which would also discard the records in `FILE`.
                     let failure = Failure::new(format!("{} is not an unfinished copy of this topic", partial_path.display()));
                     return Err(failure.advise("move the file, or choose another name").into());
                 }
@@ -86,12 +86,12 @@ impl FileSink {
         Ok(FileSink { path: path.to_owned(), partial_path, partial, earlier, replaces, partitions: kept.partitions, length: kept.length })
     }
 
-    /// Returns the source's offset at which a partition continues, if the copy has begun it.
+    /// Returns the source offset to resume from, or `None` if the partition was not started.
     pub fn position(&self, partition: i32) -> Option<i64> {
         self.partitions.get(&partition).map(|extent| extent.end)
     }
 
-    /// Returns the source's offset at which the file begins a partition, if it has begun it.
+    /// Returns the partition's first source offset in the file, if it was started.
     pub fn start(&self, partition: i32) -> Option<i64> {
         self.partitions.get(&partition).map(|extent| extent.start)
     }
@@ -117,7 +117,7 @@ impl FileSink {
         self.write(starts).map(drop)
     }
 
-    /// Fails if the process that had the lock before has renamed or removed the partial file.
+    /// Fails if the previous lock holder renamed or removed the partial file.
     fn check_not_renamed(&self) -> anyhow::Result<()> {
         if fs::metadata(&self.partial_path).map(|named| named.ino()).ok() != Some(self.file()?.metadata()?.ino()) {
             return Err(frames::already_running_error().into());
@@ -175,7 +175,7 @@ impl FileSink {
                 bytes += batch.len() as u64;
                 parts.push(batch);
             }
-            // A topic returns a gap as a piece of its own.
+            // A topic source returns each gap as a separate chunk.
             let kind = if lost.is_empty() { RECORDS_FRAME } else { GAP_FRAME };
             self.append(kind, &parts.concat()).map_err(|error| self.write_error(error))?;
             self.partitions.entry(partition).or_insert(PartitionRange { start: next, end: next, bytes: None }).end = next;

@@ -17,8 +17,8 @@ use ottla_cli::exit::Failure;
 pub(super) const HEADER_BYTES: usize = 13;
 /// The maximum allocation for a frame before its bytes have been read.
 const MAX_PREALLOC_BYTES: usize = 16 << 20;
-/// The largest content, because a frame is read whole. It has at most a round or a single batch, and
-/// by default a broker takes no request above 100 MiB.
+/// The frame size limit, since frames are read into memory. A frame holds at most one fetch round
+/// or one batch, and brokers reject requests above 100 MiB by default.
 const MAX_BYTES: usize = 256 << 20;
 
 pub(super) enum FrameRead {

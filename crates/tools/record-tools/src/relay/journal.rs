@@ -1,8 +1,8 @@
 //! The journal of a copy into a topic: which source records were sent, and their target offsets.
 //!
-//! It consists of `frames`, and only grows. A frame has [`JournalMeta`] as JSON, of which the last ones
-//! count, or steps. A step is four LEB128 numbers: its kind, a partition, the offsets to skip and a
-//! number of records. A gap in the source costs about four bytes on the disk, and no memory.
+//! The journal is an append-only sequence of `frames`. Each holds either [`JournalMeta`] as JSON
+//! (the last one wins) or steps. A step is four LEB128 numbers: kind, partition, offsets to skip
+//! and record count. A gap in the source costs about four bytes on disk and no memory.
 //!
 //! Invariant: only [`PartitionState::take`] changes a partition's state, so replay is deterministic.
 
@@ -29,9 +29,9 @@ pub struct JournalMeta {
     pub version: u32,
     pub producer_id: i64,
     pub producer_epoch: i16,
-    /// Whether the target had no records before, so that the copy may change its configs for a while.
+    /// Whether the target started out empty, which permits temporary config changes.
     pub owns_target: bool,
-    /// The configs that the copy has changed, each with the value that the topic itself had before.
+    /// The target configs changed by the copy, with their previous topic-level values.
     pub changed_configs: BTreeMap<String, Option<String>>,
     /// The offsets that the copy has committed or was about to commit, by group and partition.
     pub committed: BTreeMap<String, BTreeMap<i32, Vec<i64>>>,
@@ -43,8 +43,8 @@ pub(super) enum JournalStep {
     Send { skip: i64, count: i64 },
     /// The next `count` records arrived, after `skip` target offsets written by others.
     Arrive { skip: i64, count: i64 },
-    /// The source lacked `count` offsets from `start` on, whose records another file may have. This
-    /// does not move the copy.
+    /// `count` offsets from `start` were missing in the source, but may be in another archive. Does
+    /// not advance the copy position.
     Miss { start: i64, count: i64 },
     /// The unconfirmed records will not be resent unchanged, so a new producer epoch begins.
     Abandon,
@@ -53,22 +53,22 @@ pub(super) enum JournalStep {
 /// The copy progress of one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PartitionState {
-    /// The source's offset after everything that was sent.
+    /// The source offset following the last record sent.
     pub(super) read: i64,
-    /// The source's offsets of the records that were sent and are not known to have arrived.
+    /// The source offsets of records that were sent but are not confirmed yet.
     pub(super) in_doubt: VecDeque<Range<i64>>,
-    /// The target's offset after the last record that has arrived.
+    /// The target offset following the last confirmed record.
     pub(super) target_end: i64,
-    /// The number of epochs before the current one.
+    /// The number of producer epoch bumps so far.
     pub(super) epochs: i16,
-    /// The number of records that have arrived in the current epoch.
+    /// The number of records confirmed in the current producer epoch.
     pub(super) arrived: i64,
-    /// The source's offsets before the start of the copy, and its gaps.
+    /// The source offsets that were not copied: before the start, or in gaps.
     pub(super) missed: Vec<Range<i64>>,
 }
 
 impl PartitionState {
-    /// Returns the source's offset at which the copy continues.
+    /// Returns the source offset to resume from.
     pub(super) fn position(&self) -> i64 {
         self.in_doubt.front().map_or(self.read, |first| first.start)
     }
@@ -82,8 +82,8 @@ impl PartitionState {
         ((self.arrived + ahead) & i64::from(i32::MAX)) as i32
     }
 
-    /// Applies a step, and calls `arrived` with offsets of the source and the target's offset of
-    /// the first. Returns `None` if the step is impossible.
+    /// Applies a step, calling `arrived` with each confirmed source range and its first target
+    /// offset. Returns `None` if the step is invalid in this state.
     fn take(&mut self, step: JournalStep, arrived: &mut dyn FnMut(Range<i64>, i64)) -> Option<()> {
         match step {
             JournalStep::Send { skip: ..0, .. } | JournalStep::Arrive { skip: ..0, .. } => return None,
@@ -117,7 +117,7 @@ impl PartitionState {
     }
 }
 
-/// A journal, which this process has locked.
+/// An open, exclusively locked copy journal.
 pub struct Journal {
     path: PathBuf,
     file: File,
@@ -130,13 +130,13 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Opens the journal of an earlier run, if there is one. This changes nothing.
+    /// Opens an earlier run's journal, if any, without modifying it.
     pub fn open(path: &Path) -> anyhow::Result<Option<Journal>> {
         let Some(file) = frames::open_locked(path, false)? else { return Ok(None) };
         Ok(Some(Journal::read(path, file)?).filter(|journal| journal.length > 0))
     }
 
-    /// Begins a journal. Each partition has its first offset in the source and its end in the target.
+    /// Creates a journal. `partitions` holds (source start offset, target end offset) pairs.
     pub fn create(path: &Path, notes: JournalMeta, partitions: &[(i64, i64)]) -> anyhow::Result<Journal> {
         let file = frames::open_locked(path, true)?.context("the journal is missing")?;
         let mut journal = Journal::read(path, file)?;
@@ -192,7 +192,7 @@ impl Journal {
                 }
                 // Records are sent only after their frame is synced, so ignore a torn frame.
                 FrameRead::End | FrameRead::Truncated => return Ok(()),
-                // After a loss of power such a frame may also have holes, and be followed by zeros.
+                // After a power loss, a torn frame may also have holes and be followed by zeros.
                 FrameRead::Damaged if is_all_zeros(&mut file).with_context(unreadable)? => return Ok(()),
                 FrameRead::Damaged | FrameRead::Frame(..) => return Err(damaged().into()),
             }
@@ -218,7 +218,7 @@ impl Journal {
         self.lanes.get(&partition).unwrap_or(&UNUSED)
     }
 
-    /// Begins a partition at this offset of the source.
+    /// Starts copying a partition from source offset `start`.
     pub(super) fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
         self.take(partition, JournalStep::Miss { start: 0, count: start })?;
         self.take(partition, JournalStep::Send { skip: start, count: 0 })
@@ -255,15 +255,15 @@ impl Journal {
 
     fn append(&mut self, kind: u8, content: &[u8]) -> anyhow::Result<()> {
         let mut end = self.length;
-        // This removes what an interrupted write has left.
+        // Truncate first, to remove the remains of an interrupted write.
         let written = self.file.set_len(end).and_then(|()| frames::write(&self.file, &mut end, kind, content));
         written.and_then(|()| self.file.sync_data()).with_context(|| format!("cannot write {}", self.path.display()))?;
         self.length = end;
         Ok(())
     }
 
-    /// Counts the copied records that the source still has and the target has deleted. Each partition
-    /// has its first offset in both. This looks only at the steps on the disk, and changes nothing.
+    /// Counts the copied records that the target has deleted but the source still has. `starts`
+    /// holds each partition's log start offset in both. Considers only persisted steps.
     pub(super) fn count_deleted(&self, starts: &[(i64, i64)]) -> anyhow::Result<i64> {
         let mut deleted = 0_i64;
         Journal::read_with(&self.path, self.file.try_clone()?, &mut |partition, source, target| {
@@ -274,8 +274,8 @@ impl Journal {
         Ok(deleted)
     }
 
-    /// Replaces each offset of the source by the target's offset of the first record at or after it,
-    /// or of the end of the copy if there is no such record.
+    /// Translates group offsets from the source to the target. Each maps to the first copied record
+    /// at or after it, or else to the end of the copy.
     pub fn translate(&mut self, groups: &mut GroupOffsets) -> anyhow::Result<()> {
         let mut waiting: BTreeMap<i32, Vec<&mut i64>> = BTreeMap::new();
         for (partition, committed) in groups.values_mut().flatten() {
@@ -313,7 +313,6 @@ fn decode(rest: &mut &[u8]) -> Option<(i32, JournalStep)> {
     Some((partition.try_into().ok()?, step))
 }
 
-/// Returns whether the rest of a file consists of zeros.
 fn is_all_zeros(file: &mut dyn BufRead) -> std::io::Result<bool> {
     loop {
         let bytes = file.fill_buf()?;

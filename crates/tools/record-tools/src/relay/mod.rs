@@ -1,10 +1,10 @@
-//! Moves the committed records of a topic into another topic or a file, and back, as whole batches.
-//! It knows no command line; `ottla copy` makes the plan and calls [`run_copy()`].
+//! Copies a topic's committed records, as whole batches, to another topic or to and from a file.
+//! `ottla copy` parses the command line, makes the plan and calls [`run_copy()`].
 //!
-//! A [`Source`] returns batches with their own offsets (`select_committed`). A [`Sink`] stores them as they
-//! are in a file ([`archive`]), or closes their gaps (`pack`) and writes them to a topic
-//! (`topic_sink`, which says why no record arrives twice). The [`Journal`] of that copy also
-//! translates offsets. A [`Period`] narrows a source. `docs/tools/copy.md` has the file's format.
+//! A [`Source`] yields batches with their original offsets. A [`Sink`] stores them unchanged in a
+//! file ([`archive`]), or repacks them (`pack`) and writes them to a topic exactly once
+//! (`topic_sink`). The copy's [`Journal`] also translates offsets. A [`Period`] limits a source to
+//! a time range. The file format is in `docs/tools/copy.md`.
 //!
 //! Invariant: errors are handled like a crash restart: the source resumes at the sink's position.
 
@@ -32,11 +32,10 @@ pub use source::{Source, deleted_offsets_error};
 pub use topic::{RetryBackoff, Topic};
 pub use topic_sink::{TopicSink, WriteOptions};
 
-/// The size of the batches that are read at a time. Two such rounds are in memory, and a journal is
-/// synced once for each.
+/// The bytes read per round. Two rounds are held in memory, and each costs one journal sync.
 const READ_ROUND_BYTES: usize = 8 << 20;
 
-/// Reads any bytes as a file of `ottla copy`, and packs its batches. The fuzz target calls this.
+/// The fuzz entry point: parses arbitrary bytes as an archive and repacks its batches.
 pub fn fuzz_archive(file: &[u8]) {
     let _ = archive::ArchiveScan::from_reader(&mut &file[..]);
     // Fuzzed bytes rarely pass a checksum, so also feed them to the inner parsers directly.

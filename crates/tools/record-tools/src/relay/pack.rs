@@ -18,19 +18,19 @@ const MERGE_COMPRESSED_BELOW_BYTES: usize = 4 << 10;
 const MERGE_PLAIN_BELOW_BYTES: usize = 64 << 10;
 /// The maximum uncompressed size of a rebuilt batch.
 const MAX_REBUILT_BATCH_BYTES: usize = 512 << 10;
-/// By how much a record can grow in another batch, because its offset and time are relative.
+/// How much a record can grow when rebatched, since its offset and timestamp are deltas.
 const MAX_RECORD_GROWTH_BYTES: usize = 16;
 
 #[derive(Default)]
 pub(super) struct PackedBatches {
     /// The batches, which still have the source's producer id.
     pub(super) batches: Vec<Vec<u8>>,
-    /// The source's offsets of their records, in order.
+    /// The source offsets of the batches' records, in order.
     pub(super) offsets: Vec<Range<i64>>,
     open: Option<BatchBuilder>,
 }
 
-/// Adds offsets to a list, as part of its last range if they continue it.
+/// Appends a range, merging it with the last one if they are contiguous.
 pub(super) fn push_range(ranges: &mut Vec<Range<i64>>, offsets: Range<i64>) {
     match ranges.last_mut() {
         _ if offsets.is_empty() => {}
@@ -45,7 +45,7 @@ pub(super) fn pack(piece: &PartitionChunk, max_batch_bytes: usize) -> anyhow::Re
 }
 
 fn build(piece: &PartitionChunk, max_batch_bytes: usize, merges: bool) -> anyhow::Result<PackedBatches> {
-    // Compression can make records larger, for which this leaves room.
+    // Leave headroom, since compression can make data larger.
     let room = MAX_REBUILT_BATCH_BYTES.min(max_batch_bytes - max_batch_bytes / 4);
     let expected_bytes = room.min(piece.batches.iter().map(|bytes| bytes.len()).sum());
     let mut packed = PackedBatches::default();

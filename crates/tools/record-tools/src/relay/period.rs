@@ -1,8 +1,7 @@
-//! Narrows a source to a range of time.
+//! Restricts a copy to a time range.
 //!
-//! Invariant: a time stands for the first offset of each partition whose committed record has that
-//! time or a later one. So the result has no holes, and periods that adjoin have each record once,
-//! whatever the order of the timestamps.
+//! Invariant: a time maps to each partition's first committed record at or after it. Copies thus
+//! have no holes, and adjacent periods cover each record once, even with unordered timestamps.
 
 use std::ops::Range;
 
@@ -14,7 +13,7 @@ use super::select::PartitionChunk;
 use super::source::Source;
 use super::topic::RetryBackoff;
 
-/// Milliseconds since 1970, which are not negative. `to` is not part of the period.
+/// A time range in non-negative Unix milliseconds. `to` is exclusive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Period {
     pub from: Option<i64>,
@@ -22,8 +21,8 @@ pub struct Period {
 }
 
 impl Period {
-    /// Restricts a source and its description to the period. Returns how many of its records are
-    /// cut off by an earlier, newer record, checking only one round past the end.
+    /// Restricts a source and its description to the period. Returns how many in-range records are
+    /// excluded by out-of-order timestamps, checking only one round past the end.
     pub async fn narrow(&self, source: &mut Source, description: &mut Description) -> anyhow::Result<u64> {
         let whole: Vec<Range<i64>> = description.partitions.iter().map(|extent| extent.start..extent.end).collect();
         let mut narrow = whole.clone();
@@ -56,8 +55,8 @@ impl Period {
 async fn offsets_for_time(source: &mut Source, ranges: &[Range<i64>], time: i64) -> anyhow::Result<Vec<i64>> {
     let mut places: Vec<i64> = ranges.iter().map(|range| range.start).collect();
     if let Some(topic) = source.topic() {
-        // The search begins there. A broker may name an aborted record or a transaction's marker, which
-        // has the time of the commit however old its records are.
+        // Use ListOffsets only as a starting point: it may return an aborted record or a
+        // transaction marker, which carries the commit time.
         let listed = topic.list(OffsetSpec::Timestamp(time), IsolationLevel::ReadCommitted).await?;
         let within = |range: &Range<i64>, offset: i64| if offset < 0 { range.end } else { offset.clamp(range.start, range.end) };
         places = ranges.iter().zip(listed).map(|(range, listed)| within(range, listed.offset)).collect();
@@ -87,7 +86,7 @@ async fn offsets_for_time(source: &mut Source, ranges: &[Range<i64>], time: i64)
 struct Reader<'a> {
     source: &'a mut Source,
     backoff: Option<RetryBackoff>,
-    /// Whether the source has yet to find its leaders, at first and after an error.
+    /// Whether leaders must be looked up before reading: initially and after an error.
     must_seek: bool,
 }
 
@@ -113,7 +112,7 @@ impl Reader<'_> {
                 }
                 (round, backoff) => {
                     backoff.iter_mut().for_each(RetryBackoff::succeeded);
-                    // The copy reports the deleted offsets that it meets itself.
+                    // Discard gaps found while scanning, since the copy reports its own.
                     self.source.gaps.clear();
                     return round;
                 }
@@ -122,7 +121,7 @@ impl Reader<'_> {
     }
 }
 
-/// Counts the records with these times in the first round of these offsets.
+/// Counts the records with a timestamp in `times`, reading only one round of `offsets`.
 async fn count_in_time_range(source: &mut Source, offsets: Vec<Range<i64>>, times: Range<i64>) -> anyhow::Result<u64> {
     let round = Reader::new(source, offsets).next().await?;
     let mut count = 0;

@@ -17,12 +17,12 @@ pub enum Sink<'a> {
 pub struct CopyProgress {
     pub records: u64,
     pub bytes: u64,
-    /// The number of the source's offsets that are still to be read.
+    /// The number of source offsets left to read.
     pub left: u64,
 }
 
 impl Sink<'_> {
-    /// Returns the source's offset at which each partition continues.
+    /// Returns the source offset to resume from for each partition.
     fn positions(&self) -> Vec<i64> {
         let position = |partition| match self {
             Sink::Topic(sink) => sink.position(partition),
@@ -31,7 +31,7 @@ impl Sink<'_> {
         (0..).map_while(position).collect()
     }
 
-    /// Writes a round. Adds what has arrived to the tally, even if the rest fails.
+    /// Writes one round of batches. Adds confirmed records to `tally`, even on failure.
     async fn write(&mut self, pieces: Vec<PartitionChunk>, tally: &mut CopyProgress) -> anyhow::Result<()> {
         // Yield so that the next fetch is sent before this round is processed.
         tokio::task::yield_now().await;
@@ -44,8 +44,8 @@ impl Sink<'_> {
     }
 }
 
-/// Copies until the source's ends, or until the round in which `stops` is set. The sink must have
-/// begun all partitions. `show` gets the tally after each round.
+/// Copies up to the source's end offsets, or until the end of the round in which `stops` is set.
+/// All sink partitions must be started. `show` receives the progress after each round.
 pub async fn run_copy(
     source: &mut Source,
     mut sink: Sink<'_>,

@@ -1,6 +1,6 @@
-//! Selects the committed records in a range of offsets from the bytes of a fetch.
+//! Extracts the committed records in an offset range from a fetch response.
 //!
-//! Source: `CompletedFetch`, for the rule of aborted transactions.
+//! Source: the aborted transaction filtering in `CompletedFetch`.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -15,9 +15,9 @@ pub(super) struct PartitionChunk {
     pub(super) partition: i32,
     /// The v2 batches to copy in full, with their source offsets and verified CRCs.
     pub(super) batches: Vec<Bytes>,
-    /// The offset at which the next piece begins.
+    /// The offset at which the next chunk begins.
     pub(super) next: i64,
-    /// The offsets in it that the source had deleted before they were copied.
+    /// The offsets in this chunk that the source deleted before they were copied.
     pub(super) lost: Vec<Range<i64>>,
 }
 
@@ -27,8 +27,8 @@ impl PartitionChunk {
     }
 }
 
-/// Returns the piece that begins at `wanted.start`. `aborted` has the first offset and the producer
-/// id of each aborted transaction. The last batch in `bytes` may be incomplete.
+/// Returns the committed batches from `wanted.start`. `aborted` has the first offset and the
+/// producer id of each aborted transaction. The last batch in `bytes` may be incomplete.
 pub(super) fn select_committed(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>, wanted: Range<i64>) -> Result<PartitionChunk, BatchError> {
     aborted.sort_unstable();
     let mut aborted = aborted.into_iter().peekable();
@@ -70,7 +70,7 @@ pub(super) fn select_committed(partition: i32, bytes: &Bytes, mut aborted: Vec<(
     Ok(piece)
 }
 
-/// Returns a batch with those records of `batch` that are in the range, if there are any.
+/// Rebuilds `batch` with only the records in `wanted`. Returns `None` if there are none.
 fn trim_batch(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>, BatchError> {
     let mut builder = BatchBuilder::new(batch.header().compression()?);
     batch.visit_records(DecompressionLimits::default(), |record| {
@@ -85,7 +85,7 @@ fn trim_batch(batch: &BatchView<'_>, wanted: Range<i64>) -> Result<Option<Bytes>
     Ok(Some(builder.finish()?).filter(|batch| !batch.is_empty()))
 }
 
-/// Adds the records of a message from before Kafka 0.11 as a batch.
+/// Converts a pre-0.11 message to a v2 batch and adds it to the chunk.
 fn add_legacy_message(piece: &mut PartitionChunk, message: &OldMessage, end: i64) -> Result<(), BatchError> {
     message.verify_crc()?;
     let compression = message.compression().unwrap_or(Compression::None);

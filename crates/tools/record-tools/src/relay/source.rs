@@ -1,4 +1,4 @@
-//! Reads a topic or a file in rounds, from given offsets up to the ends that the plan has fixed.
+//! Reads a topic or archive in rounds, up to the end offsets fixed during planning.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -29,7 +29,6 @@ pub struct Source {
     pub gaps: BTreeMap<i32, Range<i64>>,
 }
 
-/// Returns the error for records that were deleted before they were copied.
 pub fn deleted_offsets_error(partition: i32, offsets: &Range<i64>) -> Failure {
     let (first, last) = (offsets.start, offsets.end - 1);
     Failure::new(format!("the source no longer has offsets {first} to {last} of partition {partition}, which were not copied yet"))
@@ -55,7 +54,7 @@ impl Source {
         if let Origin::Topic(topic) = &self.origin { Some(topic) } else { None }
     }
 
-    /// Makes the next rounds read these offsets of each partition.
+    /// Sets the offset range left to read for each partition.
     pub(super) fn set_unread(&mut self, unread: Vec<Range<i64>>) {
         self.unread = unread;
         if let Origin::File(archive) = &mut self.origin {
@@ -63,18 +62,17 @@ impl Source {
         }
     }
 
-    /// Returns the offset at which the next round begins each partition.
+    /// Returns the next offset to read for each partition.
     pub(super) fn positions(&self) -> Vec<i64> {
         self.unread.iter().map(|unread| unread.start).collect()
     }
 
-    /// Makes the next rounds leave out a partition.
     pub(super) fn skip_partition(&mut self, partition: i32) {
         let unread = &mut self.unread[partition as usize];
         unread.start = unread.end;
     }
 
-    /// Returns the number of offsets from these positions to the ends.
+    /// Returns the number of offsets between `positions` and the end offsets.
     pub(super) fn count_remaining(&self, positions: &[i64]) -> u64 {
         self.unread.iter().zip(positions).map(|(unread, position)| (unread.end - position).max(0) as u64).fold(0, u64::saturating_add)
     }
@@ -90,7 +88,7 @@ impl Source {
         }
     }
 
-    /// Returns the next round, with at most one piece for each partition. It is empty at the end.
+    /// Reads the next round: at most one chunk per partition. Empty when done.
     pub(super) async fn next(&mut self) -> anyhow::Result<Vec<PartitionChunk>> {
         let topic = match &mut self.origin {
             Origin::Topic(topic) => &*topic,
@@ -129,7 +127,7 @@ impl Source {
             }
         }
         if pieces.is_empty() {
-            // A quota, slow remote storage or a new leader can cause this. It never means the end.
+            // An empty fetch is not the end: quotas, remote storage or a new leader can cause it.
             return Err(RetriableError(format!("{} returns no records at offset {offset}", topic.partition(first))).into());
         }
         Ok(pieces)

@@ -74,7 +74,7 @@ fn ordinary_batches_are_merged_unless_the_builder_refuses_their_times() {
             let mut builder = BatchBuilder::new(Compression::None).base_offset(offset);
             builder.append(0, None, Some(&[0; 16_000]), &[]).unwrap();
             let mut bytes = builder.finish_vec().unwrap();
-            // The base timestamp, and the CRC.
+            // Patch the base timestamp, then the CRC.
             bytes[27..35].copy_from_slice(&time.to_be_bytes());
             let crc = crc32c::crc32c(&bytes[21..]);
             bytes[17..21].copy_from_slice(&crc.to_be_bytes());

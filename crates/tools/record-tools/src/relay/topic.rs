@@ -1,5 +1,4 @@
-//! One topic of a cluster, bound to its id: its leaders, its offsets and the raw bytes of its
-//! partitions. Also decides which errors are worth another attempt.
+//! Leader lookups, offsets and raw fetches for a topic pinned by id, and the retry policy.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -36,7 +35,7 @@ pub(super) struct RetriableError(pub(super) String);
 /// Retry backoff, which gives up when nothing has succeeded for the client's API timeout.
 pub struct RetryBackoff {
     admin: Admin,
-    /// The time of the first failure in a row, and their number.
+    /// The start time and count of the current run of consecutive failures.
     failing: Option<(Instant, u32)>,
 }
 
@@ -66,7 +65,7 @@ impl RetryBackoff {
 pub struct Topic {
     pub admin: Admin,
     pub name: String,
-    /// Zero if the brokers are older than topic ids.
+    /// Zero if the brokers do not support topic ids.
     pub id: Uuid,
     pub partitions: i32,
 }
@@ -76,7 +75,7 @@ impl Topic {
         TopicPartition::new(self.name.clone(), partition)
     }
 
-    /// Fetches the leaders again, and makes sure that the name still means the same topic.
+    /// Refreshes the partition leaders, and checks that the topic was not recreated.
     pub async fn refresh(&self) -> anyhow::Result<()> {
         let cluster = self.admin.cluster();
         let response = cluster.refresh(Topics::Named(std::slice::from_ref(&self.name)), AutoCreate::Never).await?;
@@ -97,7 +96,7 @@ impl Topic {
         leader.ok_or(ClientError::from(ErrorCode::LeaderNotAvailable)).with_context(|| partition.to_string())
     }
 
-    /// Returns the highest version of Fetch or Produce that can name this topic.
+    /// Returns the highest usable Fetch or Produce version, which depends on topic id support.
     pub(super) fn highest_version(&self) -> i16 {
         if self.id.is_zero() { LAST_VERSION_WITH_TOPIC_NAME } else { i16::MAX }
     }
@@ -109,13 +108,13 @@ impl Topic {
         listed.into_iter().map(|(partition, listed)| listed.with_context(|| format!("cannot find the offsets of {partition}"))).collect()
     }
 
-    /// Returns the first offset and the end of each partition.
+    /// Returns each partition's start and end offsets.
     pub async fn ranges(&self, isolation: IsolationLevel) -> anyhow::Result<Vec<Range<i64>>> {
         let (starts, ends) = (self.list(OffsetSpec::Earliest, isolation).await?, self.list(OffsetSpec::Latest, isolation).await?);
         Ok(starts.iter().zip(ends).map(|(start, end)| start.offset..end.offset.max(start.offset)).collect())
     }
 
-    /// Fetches about a round's bytes from these partitions and offsets, from all leaders at once.
+    /// Fetches about one round of data at the given offsets, from all leaders concurrently.
     pub(super) async fn fetch(&self, wanted: &[(i32, i64)], isolation: IsolationLevel) -> anyhow::Result<Vec<PartitionData>> {
         let partition_max_bytes = (READ_ROUND_BYTES / wanted.len().max(1)).max(MIN_FETCH_BYTES) as i32;
         let mut by_leader: BTreeMap<i32, Vec<FetchPartition>> = BTreeMap::new();
@@ -143,7 +142,7 @@ impl Topic {
         Ok(fetched)
     }
 
-    /// Returns how long to wait for a response. It is longer than the broker waits for its replicas.
+    /// Returns the response timeout, which exceeds the broker's replication timeout.
     pub(super) fn response_timeout(&self) -> Duration {
         self.admin.cluster().request_timeout() + Duration::from_secs(1)
     }

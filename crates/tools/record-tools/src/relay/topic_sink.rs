@@ -1,20 +1,19 @@
 //! Writes records to a topic, each exactly once and without a transaction.
 //!
-//! Why no record arrives twice, and none is left out:
-//! 1. All runs of a copy have one producer id, and number their records in one sequence. Before a
-//!    record is sent, the journal has its number and its offset in the source on the disk. So a
-//!    number means the same record in every request, whichever process has sent it.
-//! 2. A broker appends only the next number of a producer. Of two requests with the same record it
-//!    therefore takes the first, even if that is a late one of a process that was killed.
-//! 3. After any failure the sink reads the target, and continues after the last batch of its
-//!    producer. This needs no state of the broker, which forgets a producer whose records are old.
-//! 4. A broker without that state takes any number. So each attempt sends its first batch of a
-//!    partition alone, and several at once only after the broker has acknowledged it. Rule 2 has
-//!    no effect on a request that is so late that the broker has forgotten the later ones too.
-//! 5. If the source has lost a record in doubt, rule 1 cannot hold. The sink reads the target again,
-//!    and then begins a new epoch, which makes the broker refuse all older requests. A late request
-//!    could slip in between these two steps. The offset of the next batch would show that, and the
-//!    copy would fail.
+//! Why records are neither duplicated nor lost:
+//! 1. All runs of a copy share one producer id and sequence. A record's sequence number and source
+//!    offset are synced to the journal before it is sent, so a sequence number always refers to the
+//!    same record.
+//! 2. A broker appends only a producer's next sequence number. So of two requests with the same
+//!    record only the first is applied, even if it comes from a killed process.
+//! 3. After any failure, the sink reads the target and resumes after its producer's last batch.
+//!    This does not rely on the broker's producer state, which expires.
+//! 4. Without producer state, a broker accepts any sequence number. So each attempt waits for its
+//!    first batch per partition to be acknowledged before pipelining. Rule 2 does not cover a
+//!    request delayed until the newer producer state has expired too.
+//! 5. If the source has lost an unconfirmed record, rule 1 cannot hold. The sink rereads the target
+//!    and then bumps the epoch to fence older requests. If a late request slips in between, the
+//!    next batch's offset reveals it and the copy fails.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
@@ -39,7 +38,6 @@ use super::pack::{push_range, pack};
 use super::select::PartitionChunk;
 use super::topic::{RetriableError, Topic};
 
-/// The maximum number of in-flight requests per broker.
 const MAX_IN_FLIGHT_REQUESTS: usize = 32;
 const RESTART_ADVICE: &str = "delete the target, and copy again";
 
@@ -47,7 +45,7 @@ const RESTART_ADVICE: &str = "delete the target, and copy again";
 #[derive(Clone, Copy, Debug)]
 pub struct WriteOptions {
     pub max_batch_bytes: usize,
-    /// Whether others may write to the target too.
+    /// Whether other producers may also write to the target.
     pub appends: bool,
     pub allows_gaps: bool,
 }
@@ -55,20 +53,20 @@ pub struct WriteOptions {
 pub struct TopicSink {
     pub topic: Topic,
     pub journal: Journal,
-    /// The number of records that count as copied only because [`WriteOptions::allows_gaps`] says so.
+    /// The number of records assumed to be copied because of [`WriteOptions::allows_gaps`].
     pub assumed: i64,
     writing: WriteOptions,
     /// The partitions that have acknowledged a batch in this attempt.
     acknowledged: BTreeSet<i32>,
     /// The partitions whose unconfirmed records cannot be resent, each with its position then.
     diverged: BTreeMap<i32, i64>,
-    /// A partition to which somebody else has written since the copy last did.
+    /// A partition that another producer has written to since this copy's last write.
     shared: Option<i32>,
-    /// The records and bytes that have arrived since the last [`TopicSink::take_confirmed_counts`].
+    /// The records and bytes confirmed since the last [`TopicSink::take_confirmed_counts`].
     arrived: (u64, u64),
 }
 
-/// The batches that wait for each partition.
+/// The queue of batches to send for each partition.
 type Queues = BTreeMap<i32, VecDeque<(BatchHeader, Bytes)>>;
 
 /// The batches of one request, and their partitions and headers.
@@ -95,12 +93,12 @@ impl TopicSink {
         }
     }
 
-    /// Returns the source's offset at which a partition continues, if the copy has begun it.
+    /// Returns the source offset to resume from, or `None` if the partition was not started.
     pub fn position(&self, partition: i32) -> Option<i64> {
         self.journal.has_partition(partition).then(|| self.journal.partition_state(partition).position())
     }
 
-    /// Returns the source's offset after everything that was sent to a partition.
+    /// Returns the source offset following the last record sent to `partition`.
     pub fn sent_end_offset(&self, partition: i32) -> i64 {
         self.journal.partition_state(partition).read
     }
@@ -110,7 +108,7 @@ impl TopicSink {
         self.journal.partition_state(partition).target_end
     }
 
-    /// Begins a partition that the journal does not know yet at this offset of the source.
+    /// Adds a new partition to the journal, starting at source offset `start`.
     pub fn begin(&mut self, partition: i32, start: i64) -> anyhow::Result<()> {
         if self.journal.has_partition(partition) { Ok(()) } else { self.journal.begin(partition, start) }
     }
@@ -133,12 +131,12 @@ impl TopicSink {
         self.journal.count_deleted(&starts)
     }
 
-    /// Returns whether somebody else has written to the target since the copy last did.
+    /// Returns whether another producer has written to the target since this copy's last write.
     pub fn is_shared(&self) -> bool {
         self.shared.is_some()
     }
 
-    /// Returns an error if somebody else has written to the target, and the user has not allowed that.
+    /// Fails if another producer has written to the target, unless the user allowed that.
     pub fn check_sole_writer(&self) -> Result<(), Failure> {
         let Some(partition) = self.shared.filter(|_| !self.writing.appends) else { return Ok(()) };
         Err(Failure::new(format!("{} has records that this copy has not written", self.topic.partition(partition)))
@@ -170,12 +168,12 @@ impl TopicSink {
         Ok(())
     }
 
-    /// Reads a partition of the target from the last known record on, until all are confirmed. It
-    /// reads at least one round, because a journal from a backup lacks the copy's latest records.
+    /// Scans a target partition for unconfirmed records, starting after the last confirmed one.
+    /// Always reads one round, since a journal restored from backup may be behind the target.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
         let (mut seen, mut unconfirmed_count) = (self.journal.partition_state(partition).target_end, self.journal.partition_state(partition).unconfirmed_count());
-        // The offsets since the last batch of this copy that retention or compaction has emptied.
+        // Counts the offsets removed by retention or compaction since this copy's last batch.
         let mut removed = 0;
         while seen.max(range.start) < range.end {
             let before = seen;
@@ -215,8 +213,8 @@ impl TopicSink {
         if unknown > 0 { self.confirm_records(partition, 0, unknown, 0) } else { Ok(()) }
     }
 
-    /// Notes a batch of this copy that is in the target, after `removed` offsets whose batches are
-    /// gone. Returns the number of records that this confirms.
+    /// Records one of this copy's batches found in the target, preceded by `removed` deleted
+    /// offsets. Returns the number of records that it confirms.
     fn found(&mut self, partition: i32, header: &BatchHeader, removed: i64, unconfirmed_count: i64) -> anyhow::Result<i64> {
         let partition_state = self.journal.partition_state(partition);
         let ahead = i64::from(header.base_sequence.wrapping_sub(partition_state.sequence(0)) & i32::MAX);
@@ -248,7 +246,7 @@ impl TopicSink {
         self.journal.take(partition, JournalStep::Arrive { skip, count })
     }
 
-    /// Writes a round, whose pieces begin at the positions of their partitions.
+    /// Writes one round of chunks, each starting at its partition's current position.
     pub(super) async fn write(&mut self, pieces: Vec<PartitionChunk>) -> anyhow::Result<()> {
         let mut queues = self.prepare(pieces)?;
         self.journal.sync()?;
@@ -344,7 +342,7 @@ impl TopicSink {
             return Err(match code {
                 // A batch that was not visible during recovery already has this sequence number.
                 ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => RetriableError(format!("{place}: {error}")).into(),
-                // Before Kafka 2.5 a producer that the broker has forgotten must begin with number 0.
+                // Before Kafka 2.5, a producer whose state has expired must restart at sequence 0.
                 ErrorCode::UnknownProducerId => {
                     self.diverged.insert(partition, partition_state.position());
                     RetriableError(format!("{place}: {error}")).into()
@@ -356,7 +354,7 @@ impl TopicSink {
                 _ => anyhow::Error::new(ClientError::from(error)).context(place),
             });
         }
-        // For a batch that it already has, Apache Kafka returns that batch's own time.
+        // For a duplicate batch, Apache Kafka returns the original batch's timestamp.
         if ![NO_TIMESTAMP, sent.max_timestamp].contains(&answer.log_append_time_ms) {
             return Err(self.log_append_time_error(partition).into());
         }

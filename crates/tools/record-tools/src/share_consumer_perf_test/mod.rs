@@ -39,7 +39,7 @@ pub const TOOL: Tool = Tool { name: "kafka-share-consumer-perf-test", parser: Pa
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
 /// The time limit for committing the last records.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The same limit as in Kafka's tool.
+/// The consumer close timeout, as in Kafka's tool.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 const MIB: f64 = 1_048_576.0;
 
@@ -77,7 +77,7 @@ impl PeriodStats {
         (self.count.bytes as f64 / MIB / seconds, self.count.records as f64 / seconds)
     }
 
-    /// Formats Kafka's columns. The amounts are those of `all`.
+    /// Formats Kafka's output columns, taking the totals from `all`.
     fn columns(&self, request: &PerfArgs, all: Count) -> anyhow::Result<String> {
         let to = self.from.checked_add(self.elapsed)?;
         let [from, to] = [&self.from, &to].map(|moment| request.date_format.format_zoned(moment));
@@ -156,7 +156,7 @@ async fn run_benchmark(session: &mut Session, request: PerfArgs, signals: &mut S
                 None => break,
             },
             exit = signals.next() => {
-                // This ends the readers after their poll, so that all their records count.
+                // Stop the readers after their current poll, so that all their records are counted.
                 total.fetch_max(request.records, Ordering::Relaxed);
                 interrupted = Some(exit);
             }
@@ -278,7 +278,7 @@ impl Reader {
                 let read = Count { records: count.records - before.records, bytes: count.bytes - before.bytes };
                 let now = Zoned::now();
                 let stretch = PeriodStats { from: std::mem::replace(&mut reported_at, now), elapsed, count: read };
-                // This fails if another reader has failed.
+                // Ignore errors: the receiver is dropped if another reader fails.
                 let _ = windows.send(Window { consumer: self.number, stretch, all: count });
                 (reported, before) = (last_read, count);
             }

@@ -1,8 +1,8 @@
-//! Defines the arguments of `kafka-share-consumer-perf-test` and reads the test that they describe.
+//! Defines and parses the arguments of `kafka-share-consumer-perf-test`.
 //!
-//! Differs: some properties (`group.id`, `fetch.max.bytes`, …) are set by flags of Kafka's tool
-//! even if those flags are missing. Here the configuration file may set them, unless
-//! `KAFKA_CLI_COMPAT` is set. Source: `ShareConsumerPerformance.ShareConsumerPerfOptions`.
+//! Differs: in Kafka, flag defaults override some properties (`group.id`, `fetch.max.bytes`, …).
+//! Here the configuration file may set them, unless `KAFKA_CLI_COMPAT` is set. Source:
+//! `ShareConsumerPerformance.ShareConsumerPerfOptions`.
 
 use std::time::Duration;
 
@@ -126,7 +126,7 @@ fn configs(session: &mut Session, options: &Options, consumers: u32) -> anyhow::
         builder = builder.property(name, value);
     }
     let number = |name: &str| Ok::<_, Usage>(options.parsed::<i32>(name)?.map(|number| number.to_string()));
-    // Each property, the value of its flag, and the value that Kafka's tool uses without the flag.
+    // Entries are (property, flag value, default in Kafka's tool).
     let settings = [
         ("group.id", options.value("group")?.map(str::to_owned), "perf-share-consumer"),
         ("receive.buffer.bytes", number("socket-buffer-size")?, "2097152"),

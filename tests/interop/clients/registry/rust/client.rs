@@ -1,6 +1,6 @@
-//! The crate `schema_registry_converter`, for Avro. It has no Kafka client, so `write` prints each
-//! record as a JSON array of bytes and `read` takes such lines. The arguments are those of
-//! `python_client.py`.
+//! An Avro interop client for the `schema_registry_converter` crate, which has no Kafka client.
+//! `write` prints each record as a JSON byte array, and `read` parses those lines. It takes the
+//! same arguments as `python_client.py`.
 
 use std::collections::HashMap;
 
@@ -48,7 +48,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
         return Ok(());
     }
-    // The crate cannot register a schema with references, so it takes the subject's latest.
+    // The crate cannot register schemas with references, so use the subject's latest version.
     let subject = SubjectNameStrategy::TopicNameStrategy(words[4].clone(), false);
     let encoder = AvroEncoder::new(registry);
     for line in lines {

@@ -1,8 +1,8 @@
 //! Checks signed tokens as Strimzi's `JaasServerOauthValidatorCallbackHandler` does. Sources: its
 //! `JWTSignatureValidator` and `PrincipalExtractor`.
 //!
-//! Unlike Kafka's rules, these allow no clock skew, need no `iat`, ignore `nbf`, and look at the
-//! audience only on request. As in Strimzi, variables take precedence over the JAAS text.
+//! Unlike Kafka, Strimzi allows no clock skew, does not require `iat`, ignores `nbf`, and checks
+//! the audience only if configured. Environment variables override the JAAS config.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(in crate::oauth) struct Rules {
     issuer: Option<String>,
     audience: Option<String>,
     checks_type: bool,
-    /// The claims that may hold the user's name, each with the prefix that the name gets.
+    /// The candidate user name claims, each with a prefix to prepend to the name.
     names: Vec<(String, String)>,
 }
 
@@ -70,7 +70,7 @@ impl Rules {
         Ok(Rules { keys, issuer, audience, checks_type, names })
     }
 
-    /// Returns the user's name, and when the token expires.
+    /// Validates the claims, and returns the user name and expiry time.
     pub(in crate::oauth) fn check(&self, jwt: &Jwt<'_>, now_ms: i64) -> Result<(String, i64), String> {
         let lacks = |claim: &str| format!("the token lacks the claim {claim}");
         let text = |claim: &str| jwt.claim(claim).and_then(Value::as_str);

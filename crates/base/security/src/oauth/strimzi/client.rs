@@ -36,9 +36,9 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
     settings.text(LOGIN_HANDLER.key) == Some(HANDLER)
 }
 
-/// Returns the source of tokens, and the module with Kafka's names for the SASL extensions.
+/// Returns the token source, and the login module with SASL extensions renamed to Kafka's form.
 pub(crate) fn build_token_source(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
-    // Environment variables would override Kafka's own properties and could redirect the secret.
+    // Ignore the environment if Kafka's own properties are set, so it cannot redirect the secret.
     let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
     let options = Options::read(settings, module, &[CLIENT_OPTIONS], if has_kafkas_names { EnvPrecedence::Ignored } else { EnvPrecedence::Yields })?;
     let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());

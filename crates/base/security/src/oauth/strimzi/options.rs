@@ -39,7 +39,7 @@ pub(super) enum EnvPrecedence {
 
 pub(super) struct Options {
     values: BTreeMap<String, String>,
-    /// The name of the JAAS property, for messages.
+    /// The JAAS property name, for error messages.
     property: String,
 }
 
@@ -54,7 +54,8 @@ impl Options {
             }
             options.values.insert(name.to_owned(), value.to_owned());
         }
-        // A variable that asks other programs for metrics must not stop a login.
+        // Check this first: an environment variable meant for other programs must not fail the
+        // login.
         options.require("enable.metrics", false)?;
         if outside == EnvPrecedence::Ignored {
             return Ok(options);
@@ -76,12 +77,12 @@ impl Options {
         SettingError(format!("{}: Strimzi's option oauth.{} {problem}", self.property, name.escape_debug()))
     }
 
-    /// Returns an option without the white space around it, unless it is empty.
+    /// Returns an option's trimmed value, or `None` if it is unset or empty.
     pub(super) fn text(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    /// Returns an option as it is written, for a password or a prefix.
+    /// Returns an option's untrimmed value, as needed for passwords and prefixes.
     pub(super) fn raw(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
     }
@@ -99,7 +100,7 @@ impl Options {
         }
     }
 
-    /// Refuses a flag unless it has Strimzi's default.
+    /// Rejects a boolean option that differs from Strimzi's default.
     pub(super) fn require(&self, name: &str, default: bool) -> Result<(), SettingError> {
         match self.flag(name, default)? == default {
             true => Ok(()),
@@ -107,7 +108,7 @@ impl Options {
         }
     }
 
-    /// Returns the properties and the module with Kafka's names for the timeouts and for TLS.
+    /// Translates Strimzi's timeout and TLS options to their Kafka equivalents.
     pub(super) fn to_kafka_settings(&self, settings: &Settings, module: &LoginModule) -> Result<(Settings, LoginModule), SettingError> {
         let (mut settings, mut module) = (settings.clone(), module.clone());
         for kind in ["connect", "read"] {

@@ -1,4 +1,4 @@
-//! Which tokens a broker accepts, and how it gets the keys.
+//! Tests of broker-side token validation and JWKS loading.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use crate::provider::PROVIDER;
 use crate::sasl::SaslServer;
 use crate::sasl::tests::{send, server};
 
-/// A token of alice for each algorithm.
+/// One token for user alice per signing algorithm.
 const TOKENS: &str = include_str!("../../../../../../tests/golden/oauth/tokens.txt");
 
 async fn broker(url: &str, more: &[(&str, &str)]) -> Result<SaslServer, String> {

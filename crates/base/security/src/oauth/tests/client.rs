@@ -1,4 +1,4 @@
-//! How a client gets its tokens.
+//! Tests of client-side token retrieval.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};

@@ -1,4 +1,4 @@
-//! An HTTP server that gives prepared responses and records the requests.
+//! A mock OAuth issuer that returns canned responses and records requests.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 pub(super) struct Issuer {
     pub(super) url: String,
-    /// The last response repeats.
+    /// The queued (status, body) responses. The last one is repeated indefinitely.
     responses: Mutex<VecDeque<(u16, String)>>,
     requests: Mutex<Vec<String>>,
 }

@@ -1,8 +1,8 @@
-//! The client's half of GSSAPI. Sources: `KerberosLogin`, `GssKrb5Client`,
+//! The client side of GSSAPI. Sources: `KerberosLogin`, `GssKrb5Client`,
 //! `SaslClientAuthenticator.createSaslToken`.
 //!
-//! Differs: tickets are renewed in memory; Kafka runs `kinit -R`. The broker must prove who it is. A
-//! ticket that a broker no longer takes is replaced, so a client survives a new key of that broker.
+//! Differs: tickets are renewed in memory, while Kafka runs `kinit -R`. Mutual authentication is
+//! required. A rejected ticket is replaced, so clients survive a broker key rotation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -25,7 +25,7 @@ const KINIT_CMD: &str = "sasl.kerberos.kinit.cmd";
 /// Shorter than the default timeout of a client's first connection, which is five seconds.
 const KDC_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The tickets of a client, and what it has learnt about its brokers.
+/// A client's Kerberos tickets and per-broker authentication state.
 pub(crate) struct GssapiClient {
     options: Options,
     sources: Vec<Source>,
@@ -37,13 +37,13 @@ struct State {
     config: Arc<Config>,
     login: Login,
     has_had_ticket: bool,
-    /// Reverse DNS names of the brokers that were given by an IP address unknown to the KDC.
+    /// Cached reverse DNS names for broker IP addresses that the KDC does not know.
     names: BTreeMap<String, String>,
     /// The hosts that have accepted the last ticket.
     accepting_hosts: BTreeSet<String>,
 }
 
-/// Returns whether the properties of a client that names no mechanism are meant for Kerberos.
+/// Returns whether a client without `sasl.mechanism` has Kerberos settings.
 pub(crate) fn is_configured(settings: &Settings) -> Result<bool, SettingError> {
     let context = JaasContext::for_kerberos(settings, None)?;
     let is_set = |key| settings.text(key).is_some();
@@ -85,7 +85,7 @@ impl GssapiClient {
         self.state.lock()
     }
 
-    /// Begins a login to `host`, and asks the KDC if it has no ticket for that.
+    /// Starts a GSSAPI exchange with `host`, requesting a service ticket from the KDC if needed.
     pub(crate) async fn begin(self: &Arc<Self>, host: &str) -> Result<(Box<GssapiExchange>, Vec<u8>), CredentialError> {
         let host = host.trim_end_matches('.').to_lowercase();
         if host.is_empty() {
@@ -128,7 +128,7 @@ impl GssapiClient {
         if let Ok(Ok(result)) = timeout(KDC_TIMEOUT, request).await {
             return result;
         }
-        // While a ticket is being replaced, the previous one is still given out.
+        // Try once more without waiting: the old ticket remains available during a renewal.
         timeout(Duration::ZERO, self.ticket(login, host)).await.unwrap_or_else(|_| {
             Err(format!("the KDC has not given a ticket within {KDC_TIMEOUT:?}; check that kinit works on this machine").into())
         })
@@ -141,7 +141,8 @@ impl GssapiClient {
             result => return result.map_err(to_credential_error),
         };
         if login.principal().await.is_err() {
-            // As in Java, a client that once had a ticket retries until a new `kinit` or keytab.
+            // As in Java, the error is retriable if the client ever had a ticket, since `kinit` may
+            // fix it.
             return Err(CredentialError { reason: error.to_string(), is_final: !self.state().has_had_ticket });
         }
         self.state().names.remove(host);
@@ -176,7 +177,7 @@ fn credential_sources(options: &Options, config: &Config) -> Result<Vec<Source>,
     });
     match from_keytab {
         Ok(source) => sources.extend(source),
-        // Java does not open the keytab while the cache has a ticket.
+        // Only warn about a bad keytab, since Java does not open it while the cache has a ticket.
         Err(error) if !sources.is_empty() => tracing::warn!("Only the ticket cache is used for Kerberos: {error}"),
         Err(error) => return Err(error),
     }
@@ -197,7 +198,7 @@ pub(super) fn refresh_settings(settings: &Settings) -> Result<RefreshPolicy, Set
     })
 }
 
-/// Refuses a command that may do more than `kinit -R`, whose work the client does itself.
+/// Rejects a kinit command that may do more than `kinit -R`, which the client emulates.
 fn check_kinit(settings: &Settings) -> Result<(), SettingError> {
     match settings.text(KINIT_CMD) {
         Some(command) if command.contains(' ') || !Path::new(command).ends_with("kinit") => {
@@ -211,7 +212,7 @@ pub(crate) struct GssapiExchange {
     client: Arc<GssapiClient>,
     host: String,
     ticket: Credential,
-    /// Whether the previous login to this broker succeeded. If it refuses now, its key may be new.
+    /// Whether the last login to this broker succeeded, so a failure suggests a key rotation.
     was_accepted: bool,
     stage: Stage,
 }
@@ -244,7 +245,7 @@ impl GssapiExchange {
         }
     }
 
-    /// Notes that the broker has refused the login, and returns whether a new ticket may help.
+    /// Records an authentication failure and returns whether a new ticket may help.
     pub(crate) fn note_refusal(&self) -> bool {
         if !matches!(self.stage, Stage::AwaitsProof(_)) {
             return false;

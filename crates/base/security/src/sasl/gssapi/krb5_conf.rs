@@ -26,7 +26,7 @@ pub(super) fn load() -> Result<Arc<Config>, SettingError> {
     Ok(Arc::new(config))
 }
 
-/// Splits at each colon that no port follows.
+/// Splits a colon-separated KDC list, keeping `host:port` pairs together.
 fn split_kdcs(text: &str) -> Vec<&str> {
     let is_port = |rest: &str| rest.split(':').next().is_some_and(|word| word.parse::<u16>().is_ok());
     let ends = text.match_indices(':').map(|(at, _)| at).filter(|at| !is_port(&text[at + 1..]));

@@ -1,4 +1,4 @@
-//! The mechanism GSSAPI (RFC 4752), which carries a Kerberos ticket.
+//! The GSSAPI SASL mechanism (RFC 4752), which authenticates with a Kerberos ticket.
 //!
 //! | Client | Broker |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | nothing, after a proof | the security layers that it offers |
 //! | the layer that it chooses, and an authorization id | nothing |
 //!
-//! As in Kafka, the only layer is "none": Kerberos proves who connects, and TLS protects the bytes.
+//! As in Kafka, no SASL security layer is used: Kerberos authenticates and TLS encrypts.
 
 pub(crate) mod client;
 mod host_name;
@@ -18,7 +18,6 @@ pub(crate) mod short_namer;
 /// The SASL message for "no security layer", with a maximum buffer size of zero.
 const NO_SECURITY_LAYER: [u8; 4] = [1, 0, 0, 0];
 
-/// Returns whether the other side's offer or choice allows a connection without a security layer.
 fn allows_no_security_layer(message: &[u8]) -> bool {
     message.len() >= NO_SECURITY_LAYER.len() && message[0] & NO_SECURITY_LAYER[0] != 0
 }

@@ -1,8 +1,8 @@
 //! The Kerberos principal and credentials, from Sun's or IBM's `Krb5LoginModule` options or
 //! librdkafka's properties. Sources: those modules, `KerberosLogin.getServiceName`.
 //!
-//! Differs: the service is `kafka` unless it is named. A broker needs no `storeKey`. An option that
-//! decides who logs in and has the wrong case is refused; Java would go on without it.
+//! Differs: the service name defaults to `kafka`, and brokers do not need `storeKey`. Options that
+//! select the identity are rejected if wrongly capitalized, whereas Java ignores them.
 
 use ottla_kerberos::{Config, Keytab, Principal};
 
@@ -14,11 +14,11 @@ use crate::settings::{SettingError, Settings};
 use crate::{java_properties, text_file};
 
 pub(super) const SERVICE_NAME: &str = "sasl.kerberos.service.name";
-/// librdkafka's properties.
+/// librdkafka's Kerberos property names.
 pub(super) const KEYTAB: &str = "sasl.kerberos.keytab";
 pub(super) const PRINCIPAL: &str = "sasl.kerberos.principal";
 
-/// The principal of a broker that takes tickets for any name in its keytab.
+/// The wildcard principal, which accepts tickets for any principal in the keytab.
 pub(super) const ANY_PRINCIPAL: &str = "*";
 
 /// A keytab or a ticket cache.
@@ -34,7 +34,7 @@ pub(super) struct Options {
     pub(super) keytab: Option<CredentialStore>,
     pub(super) cache: Option<CredentialStore>,
     pub(super) password: Option<Secret>,
-    /// The first part of the brokers' principals.
+    /// The Kerberos service name: the first component of the brokers' principals.
     pub(super) service: String,
     pub(super) only_accepts: bool,
     pub(super) refreshes_config: bool,
@@ -99,7 +99,7 @@ impl Options {
         }
     }
 
-    /// Without a keytab or a password, the client uses the tickets of `kinit`.
+    /// Reads librdkafka-style properties. Uses the ticket cache if no keytab or password is set.
     pub(super) fn from_properties(settings: &Settings) -> Options {
         let keytab = settings.text(KEYTAB).map(store_from_name);
         let password = settings.text("sasl.password").filter(|_| keytab.is_none()).map(Secret::new);

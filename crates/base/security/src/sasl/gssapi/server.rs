@@ -1,10 +1,10 @@
-//! The broker's half of GSSAPI. Sources: `GssKrb5Server`, `SaslServerCallbackHandler`,
+//! The server side of GSSAPI. Sources: `GssKrb5Server`, `SaslServerCallbackHandler`,
 //! `DefaultKafkaPrincipalBuilder`, `KerberosError`.
 //!
-//! Invariant: the keytab is all that a listener needs. It never asks the KDC, so a KDC that is slow
-//! or down delays neither its start nor its connections.
+//! Invariant: a listener needs only its keytab and never contacts the KDC, so a KDC outage delays
+//! neither startup nor connections.
 //!
-//! Differs: a principal without a rule fails its login; Kafka closes the connection afterwards.
+//! Differs: a principal matching no rule fails authentication. Kafka disconnects it afterwards.
 
 use ottla_kerberos::{Acceptor, Context};
 
@@ -21,11 +21,10 @@ use crate::settings::{SettingError, Settings};
 pub(crate) struct GssapiServer {
     acceptor: Acceptor,
     namer: ShortNamer,
-    /// The service that a ticket must be for, if any principal of the keytab may be its target.
+    /// The service name that tickets must match when the principal is the wildcard.
     required_service: Option<String>,
 }
 
-/// A client whose ticket has been accepted.
 pub(crate) struct AcceptedClient {
     context: Context,
     user: String,
@@ -38,7 +37,7 @@ pub(crate) enum HandshakeStep {
 }
 
 impl GssapiServer {
-    /// `listener` has the properties of the listener, without the prefix of the mechanism.
+    /// Creates the server. `listener` holds the listener's settings, not scoped to a mechanism.
     pub(crate) fn new(listener: &Settings, context: &JaasContext, warnings: &mut Vec<String>) -> Result<GssapiServer, SettingError> {
         let settings = listener.of_mechanism(GSSAPI);
         let options = Options::from_jaas(&settings, context)?;
@@ -61,7 +60,7 @@ impl GssapiServer {
         Ok(GssapiServer { acceptor, namer, required_service: is_unbound.then_some(options.service) })
     }
 
-    /// Takes the client's first message.
+    /// Processes the client's initial GSSAPI token.
     pub(crate) fn accept(&self, token: &[u8]) -> Result<HandshakeStep, Refusal> {
         // Closing the connection without an error message makes the client retry.
         let refusal =
@@ -102,8 +101,8 @@ impl AcceptedClient {
         if !allows_no_security_layer(&self.context.unwrap(message).map_err(auth_failure)?) {
             return Err(auth_failure(format!("{client} requested a Kerberos security layer, which is not supported; use SASL_SSL")));
         }
-        // The rest of the message is an authorization id. Kafka ignores it, and librdkafka sends
-        // `kafkaclient` for everybody. Only the ticket says who the client is.
+        // Like Kafka, ignore the trailing authorization id (librdkafka always sends `kafkaclient`).
+        // The identity comes only from the ticket.
         tracing::debug!("{client} authenticated with GSSAPI as {}", quote(&self.user));
         Ok(HandshakeStep::Done(Login::from_user(&self.user)))
     }

@@ -1,9 +1,9 @@
-//! `sasl.kerberos.principal.to.local.rules`: turns a Kerberos principal into the name of a user.
+//! `sasl.kerberos.principal.to.local.rules`: maps Kerberos principals to user names.
 //! Sources: `KerberosShortNamer`, `KerberosRule`, `KerberosName`.
 //!
-//! Differs: an empty name is refused, because all clients would share it. A `$` that names nothing
-//! is refused at the start, not when a client connects. A `/` inside one part of a principal is
-//! refused; Java takes it for the border between two parts.
+//! Differs: an empty user name is rejected, because all clients would share it. An invalid `$`
+//! reference fails at startup rather than on connect. A `/` within a principal component is
+//! rejected, whereas Java treats it as a separator.
 
 use ottla_kerberos::Principal;
 use ottla_wire::internal::java::regex::{MissingGroup, Regex, Replacement, TooSlow};
@@ -13,10 +13,10 @@ use crate::x509::mapping_rules::case_converter;
 
 pub(super) const RULES: &str = "sasl.kerberos.principal.to.local.rules";
 
-/// The groups are the number of parts, the format, the filter, from, to, `g`, and the case.
+/// Capture groups: component count, format, filter, pattern, replacement, `g` flag, case flag.
 const RULE_REGEX: &str = r"\ARULE:\[([0-9]*):([^\]]*)\](?:\(([^)]*)\))?(?:s/([^/]*)/([^/]*)/(g)?)?/?(L|U)?";
 
-/// The rules in their order. The first one that applies to a principal counts.
+/// An ordered list of principal-to-local rules. The first matching rule wins.
 #[derive(Debug)]
 pub struct ShortNamer {
     default_realm: Option<String>,
@@ -25,7 +25,7 @@ pub struct ShortNamer {
 
 #[derive(Debug)]
 enum Rule {
-    /// Gives the first part of each principal of the default realm.
+    /// Maps a principal in the default realm to its first component.
     Default,
     Translate(Box<TranslationRule>),
 }
@@ -55,7 +55,7 @@ impl ShortNamer {
         Ok(ShortNamer { default_realm: default_realm.map(str::to_owned), rules: rules.iter().map(parse).collect::<Result<_, _>>()? })
     }
 
-    /// Returns the user's name for `principal`, or why there is none.
+    /// Maps `principal` to a user name, or explains why it cannot be mapped.
     pub fn short_name(&self, principal: &Principal) -> Result<String, String> {
         let refusal = |problem: &str| format!("{RULES} {problem} {}", quote(&principal.to_string()));
         let parts: Vec<&str> = std::iter::once(principal.realm()).chain(principal.components().iter().map(String::as_str)).collect();
@@ -75,7 +75,7 @@ impl ShortNamer {
         }
     }
 
-    /// Returns whether there is a principal to which a rule could apply.
+    /// Returns whether any rule could ever match a principal.
     pub(super) fn has_applicable_rule(&self) -> bool {
         self.rules.iter().any(|rule| self.default_realm.is_some() || matches!(rule, Rule::Translate(_)))
     }
@@ -111,7 +111,7 @@ impl TranslationRule {
         })
     }
 
-    /// `parts` begin with the realm.
+    /// Applies the rule to `parts`: the realm followed by the principal's components.
     fn apply(&self, parts: &[&str]) -> Result<Option<String>, TooSlow> {
         if parts.len() - 1 != self.parts {
             return Ok(None);

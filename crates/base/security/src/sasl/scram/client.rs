@@ -1,4 +1,4 @@
-//! The client's half of SCRAM. Source: `ScramSaslClient`.
+//! The client side of SCRAM. Source: `ScramSaslClient`.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ pub(in crate::sasl) struct ScramClient {
     user: String,
     password: Secret,
     is_token: bool,
-    /// The keys of the last login. A user has the same salt on every broker.
+    /// The cached keys from the last login, reusable because all brokers use the same salt.
     keys: Mutex<Option<Keys>>,
 }
 
@@ -31,14 +31,14 @@ impl ScramClient {
         ScramClient { mechanism, user, password, is_token, keys: Mutex::default() }
     }
 
-    /// Returns an exchange and its first message.
+    /// Starts a SCRAM exchange and returns the client-first message.
     pub(in crate::sasl) fn begin(self: &Arc<Self>, nonce: String) -> (ScramExchange, Vec<u8>) {
         let bare = format!("n={},r={nonce}{}", gs2::escape(&self.user), if self.is_token { ",tokenauth=true" } else { "" });
         let message = format!("{}{bare}", gs2::HEADER).into_bytes();
         (ScramExchange { client: self.clone(), nonce, bare, server_signature: None }, message)
     }
 
-    /// Returns the client's proof, and the signature that the broker must answer with.
+    /// Returns the client proof and the expected server signature.
     fn compute_proof(&self, first: ServerFirst<'_>, auth_message: &str) -> (Vec<u8>, hmac::Tag) {
         let mut keys = self.keys.lock();
         keys.take_if(|keys| keys.user.salt != first.salt || keys.user.iterations != first.iterations);
@@ -51,7 +51,7 @@ pub(in crate::sasl) struct ScramExchange {
     client: Arc<ScramClient>,
     nonce: String,
     bare: String,
-    /// Known once the client has sent its proof.
+    /// The expected server signature, set once the client proof is sent.
     server_signature: Option<hmac::Tag>,
 }
 

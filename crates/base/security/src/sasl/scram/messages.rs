@@ -6,14 +6,14 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 
 use crate::sasl::gs2;
 
-/// The broker keeps a client's first message until the second arrives, so it limits the size.
+/// Limits the client-first message, which the broker buffers until the final one arrives.
 const MAX_CLIENT_FIRST_BYTES: usize = 8192;
 
 pub(super) struct ClientFirst {
     pub(super) authorization_id: String,
-    /// The header in Base64, which the final message must repeat.
+    /// The base64 GS2 header, which the client-final message must repeat.
     pub(super) binding: String,
-    /// The message without its header.
+    /// The client-first message without its GS2 header.
     pub(super) bare: String,
     pub(super) user: String,
     pub(super) nonce: String,
@@ -75,7 +75,7 @@ pub(super) fn server_signature(message: &str) -> Option<Vec<u8>> {
     parse_attributes(message, ["v="]).and_then(|[signature]| BASE64_STANDARD.decode(signature).ok())
 }
 
-/// Returns the values of the attributes with which `message` must begin. Extensions may follow.
+/// Parses the required leading attributes of `message`, ignoring trailing extensions.
 fn parse_attributes<'a, const N: usize>(message: &'a str, prefixes: [&str; N]) -> Option<[&'a str; N]> {
     let mut parts = message.split(',');
     let mut values = [""; N];

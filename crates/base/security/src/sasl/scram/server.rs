@@ -1,12 +1,12 @@
-//! The broker's half of SCRAM, for users and for delegation tokens. Source: `ScramSaslServer`.
+//! The server side of SCRAM, for users and for delegation tokens. Source: `ScramSaslServer`.
 //!
 //! Differs:
-//! - An unknown user gets a made-up salt and is refused at the end, as a wrong password is. Kafka
-//!   refuses one message earlier, which tells strangers who exists.
-//! - librdkafka before 2.6.1 puts its own nonce in front of the combined one. Kafka 4 refuses that.
-//!   We accept it: the proof still covers our nonce, so nobody can replay it.
-//! - The flag `y` is accepted, and `c=` must repeat the header, both as RFC 5802 has it.
-//! - An expired token is refused even if the controller has not removed it yet.
+//! - An unknown user gets a fake salt and fails at the last step, like a wrong password. Kafka
+//!   fails one step earlier, which reveals which users exist.
+//! - librdkafka before 2.6.1 prepends its nonce to the combined nonce. Kafka 4 rejects that, but it
+//!   is accepted here: the proof still covers the server nonce, which prevents replay.
+//! - Per RFC 5802, the `y` flag is accepted and `c=` must repeat the GS2 header.
+//! - An expired token is rejected even if the controller has not removed it yet.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
@@ -35,7 +35,7 @@ pub(in crate::sasl) struct ScramServer {
     token_users: Mutex<HashMap<String, ScramUser>>,
 }
 
-/// A login that waits for the client's proof.
+/// A SCRAM exchange that is waiting for the client-final message.
 pub(in crate::sasl) struct Challenged {
     first: ClientFirst,
     nonce: String,
@@ -47,7 +47,7 @@ impl ScramServer {
         ScramServer { mechanism, token_key, token_users: Mutex::default() }
     }
 
-    /// Answers the client's first message.
+    /// Handles the client-first message.
     pub(in crate::sasl) fn challenge(&self, message: &[u8], users: &dyn Users, server_nonce: &str) -> Result<Challenged, Refusal> {
         let first = ClientFirst::parse(message).ok_or_else(|| self.refusal("the first SCRAM message is malformed"))?;
         check_authorization_id(&first.authorization_id, &first.user)?;
@@ -71,7 +71,7 @@ impl ScramServer {
         }
         let auth_message = format!("{},{challenge},{}", first.bare, last.without_proof);
         let found = if first.is_token { self.find_token(first, users, now_ms) } else { self.find_user(&first.user, users) };
-        // An unknown user takes as long to refuse as a wrong password.
+        // Verify even for unknown users, so that timing does not reveal which users exist.
         let is_valid = is_valid_proof(self.mechanism, found.as_ref().map_or(&[], |(user, _)| &user.stored_key), &auth_message, &last.proof);
         let (user, login) = found.map_err(|reason| self.refusal(reason))?;
         if !is_valid {

@@ -1,4 +1,4 @@
-//! Handshakes in memory, with the stores in `tests/golden/tls` and with certificates made here.
+//! In-memory handshake tests, using `tests/golden/tls` and generated certificates.
 
 mod negotiation;
 mod reload;
@@ -20,7 +20,7 @@ const TRUSTSTORE: &str = "ssl.truststore.location=@ca.pem";
 const REQUIRED: &str = "ssl.client.auth=required";
 const VERSIONS: [&str; 2] = ["ssl.enabled.protocols=TLSv1.2", "ssl.enabled.protocols=TLSv1.3"];
 
-/// Each part is `key=value; key=value`, and `@` stands for the folder of the golden files.
+/// Builds settings from `key=value; key=value` strings. `@` expands to the golden directory.
 fn settings(parts: &[&str]) -> Settings {
     let text = parts.join("; ").replace("=@", &format!("={GOLDEN}"));
     Settings::from_iter(text.split("; ").filter_map(|property| property.split_once('='))).of_listener("x")
@@ -54,7 +54,7 @@ fn truststore_settings(certificates: &str) -> String {
     format!("ssl.truststore.certificates={certificates}")
 }
 
-/// How each side explains a failed handshake.
+/// The client and server error messages for a failed handshake.
 #[derive(Debug, PartialEq)]
 struct Failure {
     client: String,
@@ -72,7 +72,7 @@ fn connect_to(host: &str, client: &ClientTls, server: &ServerTls) -> Result<Serv
     Err(Failure { client: client.explain(&of_client), server: server.explain(&of_server) })
 }
 
-/// Returns the name of the client's principal.
+/// Performs a handshake and returns the client's principal name.
 fn connect(client: &ClientTls, server: &ServerTls) -> Result<String, Failure> {
     connect_to("localhost", client, server).map(|connection| server.principal(connection.peer_certificates()).unwrap().name)
 }

@@ -1,4 +1,4 @@
-//! Versions, suites, key exchanges and client certificates.
+//! Tests of TLS version, cipher suite, key exchange and client certificate negotiation.
 
 use rustls::{CipherSuite, HandshakeKind, NamedGroup, ProtocolVersion};
 

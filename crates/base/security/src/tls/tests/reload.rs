@@ -1,4 +1,4 @@
-//! Stores that are replaced while they are in use.
+//! Tests of keystore and truststore reloading.
 
 use std::fs;
 use std::sync::Arc;

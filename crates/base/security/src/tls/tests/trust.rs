@@ -62,7 +62,7 @@ fn signer(keystore: &str) -> CertifiedKey {
     CertifiedKey::clone(&RawStore::read_keystore(&settings(&[keystore])).unwrap().identities().unwrap()[0].signer)
 }
 
-/// Checks that both a client and a server refuse a peer that presents `key`, whatever they ask for.
+/// Asserts that clients and servers reject a peer that presents `key`, in any configuration.
 #[track_caller]
 fn assert_key_refused(key: CertifiedKey, truststore: &str, cause: &str) {
     let key = Arc::new(SingleCertAndKey::from(key));
@@ -183,7 +183,7 @@ fn a_changed_byte_makes_a_certificate_invalid() {
 #[test]
 fn certificate_path_search_is_bounded() {
     let (other, mut issuer) = (ca("CN=other", None, |_| {}), root());
-    // All of these have the same name and key, so each one has signed all others.
+    // These certificates share a name and key, so each is a valid issuer of all the others.
     let key = KeyPair::from_pem(issuer.key.expose()).unwrap();
     for days in 2..10 {
         let mut twin = parameters("CN=root", &[], Validity::days(days)).unwrap();

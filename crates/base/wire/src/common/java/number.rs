@@ -4,8 +4,8 @@ use std::fmt::{Display, UpperExp};
 
 /// Formats a number as `%.{places}f` of `java.util.Formatter` does.
 ///
-/// Rust rounds the exact binary value. Java rounds the shortest decimal number that stands for it,
-/// and rounds a half up, so 0.125 becomes 0.13.
+/// Rust rounds the exact binary value. Java rounds the shortest decimal representation half up, so
+/// 0.125 becomes 0.13.
 pub fn fixed(value: f64, places: usize) -> String {
     if let Some(name) = non_finite_name(value) {
         return name.to_owned();
@@ -29,8 +29,8 @@ pub fn fixed(value: f64, places: usize) -> String {
     format!("{sign}{}{point}{}", String::from_utf8_lossy(whole), String::from_utf8_lossy(fraction))
 }
 
-/// Formats a number as `Double.toString` does: always with a fraction, and with an exponent below a
-/// thousandth and from ten million on.
+/// Formats a number like `Double.toString`: always with a fraction, and in scientific notation if
+/// it is below 1e-3 or at least 1e7.
 ///
 /// Differs: the digits are always the fewest that identify the number. Java 17 prints more for a
 /// few numbers, such as `1.9999999999999998E23` for 2e23 and `4.9E-324` for 5e-324.
@@ -65,7 +65,7 @@ pub fn parse_double(text: &str) -> Option<f64> {
     if matches!(unsigned, "NaN" | "Infinity") {
         return text.parse().ok();
     }
-    // Java accepts the suffix of a literal, and only these two words.
+    // Java accepts a `d` or `f` suffix, and no words other than `NaN` and `Infinity`.
     let number = text.strip_suffix(['d', 'D', 'f', 'F']).unwrap_or(text);
     let is_number = number.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte));
     if is_number { number.parse().ok() } else { None }

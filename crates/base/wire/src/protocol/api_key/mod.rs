@@ -1,7 +1,7 @@
 //! Kafka's APIs, with their version ranges, header versions and listeners.
 //!
-//! [`Api`] has all of them and grows with Kafka. [`ApiKey`] ends with those of Kafka 4.3, because
-//! programs may match on it without a `_` arm.
+//! [`Api`] covers all APIs and grows with Kafka. [`ApiKey`] is frozen at Kafka 4.3, because
+//! downstream code may match on it exhaustively.
 
 use super::codec::VersionRange;
 
@@ -9,7 +9,7 @@ struct Facts {
     min: i16,
     max: i16,
     unstable: bool,
-    /// The first version that the client sends only if the caller names it.
+    /// The first version that the client uses only on explicit request.
     opt_in: i16,
     request_flexible: i16,
     response_flexible: i16,
@@ -111,8 +111,8 @@ impl Api {
         VersionRange::new(facts.min, facts.max - i16::from(facts.unstable))
     }
 
-    /// Returns the versions among which the client chooses unless the caller names one. They end
-    /// before a version that replaces a field which older programs fill or read.
+    /// Returns the versions that the client negotiates by default. The range stops before any
+    /// version that replaces a field which existing callers use.
     pub fn default_versions(self) -> VersionRange {
         let versions = self.versions();
         VersionRange::new(versions.min, versions.max.min(self.facts().opt_in - 1))
@@ -123,12 +123,12 @@ impl Api {
         VersionRange::new(self.facts().min, self.facts().max)
     }
 
-    /// Returns whether brokers serve it to clients.
+    /// Returns whether the API is served on broker listeners.
     pub fn on_broker_listener(self) -> bool {
         self.facts().broker
     }
 
-    /// Returns whether controllers serve it to other nodes.
+    /// Returns whether the API is served on controller listeners.
     pub fn on_controller_listener(self) -> bool {
         self.facts().controller
     }
@@ -146,10 +146,10 @@ impl Api {
 }
 
 impl ApiKey {
-    /// Stands for every API that is newer than Kafka 4.3, wherever an `ApiKey` is required.
+    /// A placeholder `ApiKey` for any API added after Kafka 4.3.
     ///
-    /// It equals `Envelope`, which has the same headers as those APIs and counts as a change. Brokers
-    /// do not serve it, so a request that is sent with this number by mistake has no effect.
+    /// This is an alias of `Envelope`, which has the same header versions and counts as a modifying
+    /// request. Brokers do not serve it, so sending it by mistake is harmless.
     pub const LATER: ApiKey = ApiKey::Envelope;
 
     /// Returns all keys in ascending order.

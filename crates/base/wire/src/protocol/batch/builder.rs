@@ -120,8 +120,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Stores when the tombstones and markers in the batch may be removed (KIP-534). Call it before
-    /// appending.
+    /// Sets the delete horizon for tombstones and markers (KIP-534). Call it before appending.
     pub fn delete_horizon_ms(mut self, horizon_ms: i64) -> Self {
         self.delete_horizon_ms = Some(horizon_ms);
         self
@@ -150,8 +149,7 @@ impl BatchBuilder {
         self
     }
 
-    /// Appends a record at the next offset, which it returns. `timestamp` is in ms since the epoch,
-    /// or -1 for none.
+    /// Appends a record and returns its offset. `timestamp` is in epoch ms, or -1 for none.
     ///
     /// Errors ([`BatchError::Unwritable`]) leave the batch unchanged: a timestamp below -1, more
     /// than 2³¹-1 bytes or records, a control batch.

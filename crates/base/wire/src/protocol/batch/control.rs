@@ -1,5 +1,4 @@
-//! The records of control batches: transaction markers (KIP-98) and KRaft's own records (KIP-595,
-//! KIP-630, KIP-853).
+//! Control records: transaction markers (KIP-98) and KRaft records (KIP-595, KIP-630, KIP-853).
 //!
 //! The key of a control record is a version and a type, its value a version and a message of that
 //! type. Callers encode these messages themselves, except the small end-of-transaction marker.
@@ -47,9 +46,8 @@ impl ControlRecordType {
         })
     }
 
-    /// Returns the type id in a control record's key, even if it is unknown. Returns `None` if the
-    /// key is too short or its version is negative. Keys of later versions begin with the same
-    /// fields.
+    /// Parses the raw type id from a control record's key. Returns `None` if the key is too short
+    /// or has a negative version. Newer key versions start with the same fields.
     pub fn parse_id(key: &[u8]) -> Option<i16> {
         match key {
             [v0, v1, t0, t1, ..] if i16::from_be_bytes([*v0, *v1]) >= 0 => Some(i16::from_be_bytes([*t0, *t1])),
@@ -92,8 +90,7 @@ pub struct ControlRecord {
 }
 
 impl ControlRecord {
-    /// Returns a record of `control_type` with this value. KRaft's records contain the message
-    /// alone or after its version, depending on the record's writer.
+    /// Creates a control record. Whether a KRaft value has a version prefix depends on its writer.
     pub fn new(control_type: ControlRecordType, value: Bytes) -> ControlRecord {
         ControlRecord { key: control_type.key(), value }
     }

@@ -51,10 +51,10 @@ const DELETE_HORIZON_MASK: i16 = 0x40;
 /// Whether the producer or the broker set the timestamps of a batch's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub enum TimestampType {
-    /// The producer set one for each record.
+    /// The producer set each record's timestamp.
     #[default]
     CreateTime,
-    /// The broker set one for the whole batch, which is its maximum timestamp.
+    /// The broker set a single timestamp for the batch, stored as its maximum timestamp.
     LogAppendTime,
 }
 
@@ -68,8 +68,7 @@ impl TimestampType {
     }
 }
 
-/// A parsed batch header. Offsets and sequence numbers wrap as in Java, so no header can make
-/// arithmetic panic.
+/// A parsed batch header. Offset and sequence arithmetic wraps as in Java, and never panics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     pub base_offset: i64,
@@ -144,7 +143,7 @@ impl BatchHeader {
         LOG_OVERHEAD + self.length as usize
     }
 
-    /// Returns the offset of the last record that the batch was written with.
+    /// Returns the batch's last offset, which compaction does not change.
     pub fn last_offset(&self) -> i64 {
         self.base_offset.wrapping_add(i64::from(self.last_offset_delta))
     }
@@ -183,8 +182,7 @@ impl BatchHeader {
         self.producer_id > NO_PRODUCER_ID
     }
 
-    /// Returns when the cleaner may remove this batch's tombstones and markers (KIP-534), in ms
-    /// since the epoch.
+    /// Returns the delete horizon for tombstones and markers (KIP-534), in epoch milliseconds.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON_MASK != 0).then_some(self.base_timestamp)
     }
@@ -194,10 +192,10 @@ impl BatchHeader {
         i64::from(self.last_offset_delta) + 1
     }
 
-    /// Makes the checks of `LogValidator.validateBatch` for a client's batch: a valid range of
-    /// offsets with as many records, no control records, and a sequence number if there is a
-    /// producer id. Fails with [`BatchError::InvalidBatch`] (INVALID_RECORD) and Kafka's text up to
-    /// "in topic partition".
+    /// Validates a client's batch like `LogValidator.validateBatch`: a valid offset range that
+    /// matches the record count, no control records, and a sequence number if there is a producer
+    /// id. Fails with [`BatchError::InvalidBatch`], whose message is Kafka's up to "in topic
+    /// partition".
     pub fn check_from_client(&self) -> Result<(), BatchError> {
         let (first, last) = (self.base_offset, self.last_offset());
         let count = self.record_count;
@@ -217,8 +215,7 @@ impl BatchHeader {
         Err(BatchError::InvalidBatch(text))
     }
 
-    /// Writes the header into the first [`BATCH_OVERHEAD`] bytes of a whole batch, with the CRC of
-    /// everything after it.
+    /// Writes the header, including the CRC, into a batch's first [`BATCH_OVERHEAD`] bytes.
     pub(super) fn write(&self, batch: &mut [u8]) {
         batch[..8].copy_from_slice(&self.base_offset.to_be_bytes());
         batch[LENGTH_POS..][..4].copy_from_slice(&self.length.to_be_bytes());

@@ -15,9 +15,8 @@
 //! Sources: Kafka's `DefaultRecordBatch`, `DefaultRecord`, `MemoryRecordsBuilder`,
 //! `ByteBufferLogInputStream`, `ControlRecordType`.
 //!
-//! Invariant: no byte of a batch makes this module panic. It allocates nothing for a declared
-//! length or count before the bytes are there, and [`DecompressionLimits`] limits what
-//! decompression may produce.
+//! Invariant: malformed input never causes a panic, or an allocation based on a declared length or
+//! count. [`DecompressionLimits`] bounds the decompressed size.
 
 use crate::protocol::error_code::ErrorCode;
 
@@ -54,41 +53,40 @@ pub struct DecompressionLimits {
 }
 
 impl Default for DecompressionLimits {
-    /// Returns 256 MiB for a record and 1 GiB for a batch. That is far above what
-    /// `message.max.bytes` and usual compression ratios lead to, and far below what a megabyte of
-    /// crafted zstd can expand to.
+    /// Defaults to 256 MiB per record and 1 GiB per batch: far above normal batches, and far below
+    /// the output of a 1 MB zstd decompression bomb.
     fn default() -> Self {
         DecompressionLimits { max_record_bytes: 256 << 20, max_batch_bytes: 1 << 30 }
     }
 }
 
-/// Why bytes are not a valid batch, or why a builder cannot write a record.
+/// An error from parsing or building a record batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
-    /// More bytes could make it valid. This is the usual end of a fetch response, a torn write at
-    /// the end of a log, or a short request (CORRUPT_MESSAGE there).
+    /// The batch is incomplete: the normal tail of a fetch response, a torn write at the end of a
+    /// log, or a short request (CORRUPT_MESSAGE).
     #[error("the batch at position {position} needs {needed} bytes, but only {available} are there")]
     Truncated { position: usize, needed: usize, available: usize },
-    /// CORRUPT_MESSAGE.
+    /// The length field is invalid: CORRUPT_MESSAGE.
     #[error("the batch at position {position} declares an impossible length of {length}")]
     InvalidLength { position: usize, length: i32 },
     /// A message format from before Kafka 0.11, whose support KIP-896 and KIP-724 ended:
     /// UNSUPPORTED_FOR_MESSAGE_FORMAT, or INVALID_RECORD in Produce.
     #[error("the batch at position {position} has the old message format {magic}")]
     OldMagic { position: usize, magic: i8 },
-    /// CORRUPT_MESSAGE.
+    /// The magic byte is unknown: CORRUPT_MESSAGE.
     #[error("invalid magic {magic} in the batch at position {position}")]
     InvalidMagic { position: usize, magic: i8 },
-    /// CORRUPT_MESSAGE.
+    /// The checksum does not match: CORRUPT_MESSAGE.
     #[error("Record is corrupt (stored crc = {stored}, computed crc = {computed})")]
     CrcMismatch { stored: u32, computed: u32 },
-    /// UNSUPPORTED_COMPRESSION_TYPE.
+    /// The codec id is unknown: UNSUPPORTED_COMPRESSION_TYPE.
     #[error("Unknown compression type id: {id}")]
     UnknownCompression { id: u8 },
     /// The header contradicts itself: INVALID_RECORD, with Kafka's text.
     #[error("{0}")]
     InvalidBatch(String),
-    /// INVALID_RECORD.
+    /// A record is malformed: INVALID_RECORD.
     #[error("record {index} of the batch is invalid: {reason}")]
     InvalidRecord { index: usize, reason: &'static str },
     /// The compressed stream is broken: CORRUPT_MESSAGE.

@@ -22,12 +22,11 @@ use crate::protocol::compression::Compression;
 const OVERHEAD: usize = 12;
 /// The length of a message of magic 0 without key and value.
 const SMALLEST_LENGTH: i32 = 14;
-/// The largest size of a decompressed message.
 const MAX_BYTES: usize = 256 << 20;
-/// The attribute that says the broker has set the timestamp of the whole message set.
+/// The attribute bit for the LogAppendTime timestamp type.
 const LOG_APPEND_TIME: i8 = 0x08;
 
-/// One message.
+/// A legacy message (magic 0 or 1).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OldMessage {
     pub offset: i64,
@@ -46,7 +45,7 @@ pub struct OldMessage {
 }
 
 impl OldMessage {
-    /// Parses a whole message, including offset and length. An error is the reason.
+    /// Parses a complete message, including its offset and length fields.
     pub fn parse(bytes: &Bytes) -> Result<OldMessage, &'static str> {
         const TRUNCATED_ERROR: &str = "the message is truncated: it ends before its last field";
         fn number<const N: usize>(bytes: &Bytes, at: &mut usize) -> Result<[u8; N], &'static str> {
@@ -91,13 +90,12 @@ impl OldMessage {
         if self.is_valid { Ok(()) } else { Err(BatchError::CrcMismatch { stored: self.crc, computed: self.computed }) }
     }
 
-    /// Returns Kafka's name for the meaning of the timestamp.
+    /// Returns Kafka's name for the timestamp type.
     pub fn timestamp_type(&self) -> &'static str {
         if self.magic == 0 { "NoTimestampType" } else { self.time().name() }
     }
 
-    /// Returns whether the producer or the broker set the timestamp. A message without one counts
-    /// as if the producer had set it.
+    /// Returns the timestamp type, which is CreateTime if the message has no timestamp.
     pub fn time(&self) -> TimestampType {
         let by_broker = self.magic > 0 && self.attributes & LOG_APPEND_TIME != 0;
         if by_broker { TimestampType::LogAppendTime } else { TimestampType::CreateTime }
@@ -114,7 +112,7 @@ impl OldMessage {
         RecordRef::without_headers(self.offset, self.timestamp, self.size_bytes as usize, self.key.as_deref(), self.value.as_deref())
     }
 
-    /// Returns the actual messages: this one, or those that it contains. An error is the reason.
+    /// Returns the inner messages of a compressed wrapper, or else just this message.
     pub fn messages(&self) -> Result<OldMessages, String> {
         self.messages_within(MAX_BYTES)
     }
@@ -148,10 +146,8 @@ impl OldMessage {
     }
 }
 
-/// The result of splitting the first message off a buffer.
 enum SplitResult {
     Message(Bytes),
-    /// A length that is impossible for a message.
     Invalid(i32),
     /// An incomplete message, which needs this many bytes.
     Truncated(usize),
@@ -184,11 +180,10 @@ fn last_offset(content: &Bytes) -> Result<Option<i64>, String> {
     }
 }
 
-/// The actual messages of an [`OldMessage`], in their order. Ends after its first error.
+/// An iterator over the inner messages of an [`OldMessage`]. Stops after the first error.
 #[derive(Clone, Debug)]
 pub struct OldMessages {
     plain: Option<OldMessage>,
-    /// The decompressed messages that were not read yet.
     content: Bytes,
     base_offset: i64,
     append_time: Option<i64>,
@@ -243,7 +238,6 @@ pub(crate) mod tests {
         OldMessage::parse(&bytes.into()).expect("parsed")
     }
 
-    /// Returns the offsets and timestamps of the messages in a wrapper.
     fn inner(wrapper: &OldMessage) -> Result<Vec<(i64, i64)>, String> {
         wrapper.messages()?.map(|message| message.map(|message| (message.offset, message.timestamp))).collect()
     }

@@ -10,8 +10,7 @@ use bytes::Bytes;
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Record {
     pub offset: i64,
-    /// Milliseconds since the epoch, or -1 for none. If the broker sets the timestamps, this is the
-    /// batch's append time.
+    /// Epoch milliseconds, or -1 for none. Under LogAppendTime, the batch's append time.
     pub timestamp: i64,
     pub key: Option<Bytes>,
     pub value: Option<Bytes>,
@@ -32,7 +31,7 @@ pub struct RecordRef<'a> {
     pub timestamp: i64,
     /// The size of the record in the uncompressed batch, including its own length field.
     pub size_bytes: usize,
-    /// No bit has a meaning yet.
+    /// The record attributes, currently unused.
     pub attributes: i8,
     pub key: Option<&'a [u8]>,
     pub value: Option<&'a [u8]>,
@@ -61,8 +60,7 @@ impl<'a> RecordRef<'a> {
         self.header_count
     }
 
-    /// Returns an owned copy, with one allocation for all bytes, and one for the headers if there
-    /// are any.
+    /// Returns an owned copy, with one allocation for the data and one for any headers.
     pub fn to_record(&self) -> Record {
         let key_len = self.key.map_or(0, <[u8]>::len);
         let value_len = self.value.map_or(0, <[u8]>::len);
@@ -120,7 +118,7 @@ impl<'a> Iterator for HeaderRefs<'a> {
     }
 }
 
-/// The facts about a record that validation needs, without its bytes.
+/// The record metadata needed for validation, without the record's data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordSummary {
     pub offset: i64,
@@ -191,7 +189,7 @@ pub(super) fn parse_body(body: &[u8], base: DeltaBase) -> Result<RecordRef<'_>, 
     })
 }
 
-/// As [`parse_body`], but returns only sizes and numbers of the record at the cursor.
+/// Parses the record at the cursor like [`parse_body`], but returns only its summary.
 pub(super) fn summarize(cursor: &mut Cursor<'_>, base: DeltaBase) -> Result<RecordSummary, &'static str> {
     let begin = cursor.position;
     let len = usize::try_from(cursor.varint()?).map_err(|_| NEGATIVE_LENGTH)?;
@@ -211,7 +209,7 @@ pub(super) fn summarize(cursor: &mut Cursor<'_>, base: DeltaBase) -> Result<Reco
     Ok(RecordSummary { offset, timestamp, size_bytes: end - begin, attributes, key_len, value_len })
 }
 
-/// Checks a number of headers. Each takes at least a byte, so a larger count is wrong.
+/// Validates a header count against the remaining bytes; each header takes at least one byte.
 #[inline]
 pub(super) fn header_count(count: i32, remaining: usize) -> Result<usize, &'static str> {
     let count = usize::try_from(count).map_err(|_| "negative number of headers")?;
@@ -222,7 +220,6 @@ pub(super) const TRUNCATED_ERROR: &str = "the record ends before its declared le
 pub(super) const LONGER_THAN_CONTENT: &str = "its length is larger than its content";
 pub(super) const NEGATIVE_LENGTH: &str = "the record length is negative";
 
-/// A source of varints that is read byte by byte.
 pub(super) trait VarintReader {
     type Error: From<&'static str>;
 

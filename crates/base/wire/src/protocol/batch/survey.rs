@@ -1,13 +1,12 @@
 //! Checks all records of an uncompressed batch in one fast pass, for a leader's validation.
 //!
-//! It uses as few instructions per record as possible, less than half of what a
-//! [`super::RecordSummary`] takes, because with small records this pass is a large part of a
-//! produce request's cost. It does not report what is wrong or unusual. In that case there is no
-//! survey, and [`super::BatchView::summaries`] finds the reason.
+//! With small records this pass is a large part of a Produce request's cost, so it uses under half
+//! the instructions of a [`super::RecordSummary`]. It gives up on invalid or unusual batches, which
+//! [`super::BatchView::summaries`] then diagnoses.
 
 use super::header::{BatchHeader, TimestampType};
 
-/// The common properties of the records in a batch with a valid structure.
+/// Aggregate properties of the records in a well-formed batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Survey {
     pub min_timestamp: i64,
@@ -17,8 +16,8 @@ pub struct Survey {
     pub has_null_key: bool,
 }
 
-/// Surveys `records`, the bytes after `header`. Returns `None` if anything is wrong, a number takes
-/// more than three bytes, the broker has set the timestamps, or there are no records.
+/// Scans a batch's payload. Returns `None` if it is malformed or empty, has a varint longer than
+/// three bytes, or uses LogAppendTime.
 pub(super) fn survey(header: &BatchHeader, records: &[u8]) -> Option<Survey> {
     if header.record_count <= 0 || header.timestamp_type() != TimestampType::CreateTime {
         return None;

@@ -11,9 +11,8 @@ use crate::protocol::compression::{Compression, Decompressor};
 use bytes::Bytes;
 use std::io::{BufRead, BufReader};
 
-/// Iterates over the batches in `bytes`. It ends at the end of the bytes or after its first error,
-/// whose position is relative to their start. [`Batches::position`] then still returns the end of
-/// the valid batches.
+/// An iterator over concatenated batches that stops after the first error. Error positions are
+/// relative to the buffer, and [`Batches::position`] marks the end of the valid data.
 ///
 /// Only lengths and magic are checked; see [`BatchView::verify_crc`].
 #[derive(Clone, Debug)]
@@ -221,7 +220,7 @@ impl Iterator for Summaries<'_> {
     }
 }
 
-/// Iterates over the records of a batch, for readers that need different parts of them.
+/// The low-level record iterator shared by all record readers.
 struct RecordCursor<'a> {
     base: DeltaBase,
     limits: DecompressionLimits,
@@ -235,7 +234,7 @@ struct RecordCursor<'a> {
 enum Source<'a> {
     Plain(Cursor<'a>),
     Stream(Box<Stream<'a>>),
-    /// The end of the records, with an error that was not returned yet.
+    /// Iteration has ended, possibly with an error still to be returned.
     Ended(Option<BatchError>),
 }
 
@@ -362,7 +361,7 @@ const TRAILING_BYTES_ERROR: &str = "bytes are left after the last record";
 /// The records of a compressed batch, read as they are decompressed.
 struct Stream<'a> {
     reader: BufReader<Decompressor<'a>>,
-    /// The number of bytes that may still follow before the batch is too large.
+    /// The remaining decompressed bytes allowed by the batch size limit.
     remaining: u64,
 }
 
@@ -401,7 +400,7 @@ impl Stream<'_> {
             return Err(StreamError::RecordTooLarge);
         }
         buffer.clear();
-        // This is exact for most records. The buffer for a large one grows as its data arrives.
+        // Preallocate at most 64 KiB; larger records grow the buffer as their data arrives.
         buffer.reserve_exact(len.min(64 * 1024));
         while buffer.len() < len {
             let chunk = self.fill()?;
@@ -449,7 +448,7 @@ impl VarintReader for Stream<'_> {
     }
 }
 
-/// A record of a stream that is skipped without being kept.
+/// A streamed record body that is parsed without being buffered.
 struct StreamedBody<'s, 'a> {
     stream: &'s mut Stream<'a>,
     remaining: usize,

@@ -1,8 +1,6 @@
-//! Each thread keeps its compressors. Creating one, with tables of several hundred kilobytes, costs
-//! more than compressing a small batch.
+//! Thread-local compressors. Allocating one's tables costs more than compressing a small batch.
 //!
-//! gzip uses libdeflate, which only takes whole buffers. A batch is one, and libdeflate needs half
-//! the time of a streaming zlib at the same level.
+//! gzip uses libdeflate, which cannot stream but is twice as fast as zlib at the same level.
 
 use std::cell::RefCell;
 use std::io::{self, Cursor};

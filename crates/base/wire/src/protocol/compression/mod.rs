@@ -66,8 +66,7 @@ impl Compression {
         }
     }
 
-    /// Returns the levels that Kafka allows (gzip also allows -1, its default), or `None` for a
-    /// codec without levels.
+    /// Returns the codec's valid levels, if it has any. gzip also allows -1, its default.
     pub fn level_range(self) -> Option<RangeInclusive<i32>> {
         match self {
             Compression::None | Compression::Snappy => None,
@@ -197,7 +196,6 @@ struct Block {
 }
 
 impl Block {
-    /// Replaces the content.
     fn fill<T>(&mut self, append: impl FnOnce(&mut Vec<u8>) -> io::Result<T>) -> io::Result<T> {
         self.position = 0;
         self.bytes.clear();
@@ -216,7 +214,6 @@ impl Block {
     }
 }
 
-/// Removes `len` bytes from the front of `input` and returns them.
 fn take<'a>(input: &mut &'a [u8], len: usize) -> io::Result<&'a [u8]> {
     let (taken, rest) = input.split_at_checked(len).ok_or_else(|| invalid_data("the compressed stream ends early"))?;
     *input = rest;

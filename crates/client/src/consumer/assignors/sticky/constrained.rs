@@ -114,8 +114,8 @@ impl Builder<'_> {
         order.find(|at| self.racks.is_in_rack(members[*at], partition))
     }
 
-    /// Assigns a partition to a member in one of its racks. Members with too few partitions take
-    /// turns, from `next` on. Returns false if there is no such member.
+    /// Assigns a partition to a member in one of its racks, trying under-quota members round-robin
+    /// from `next`. Returns false if none qualifies.
     fn assign_in_rack(&mut self, partition: &TopicPartition, next: &mut usize) -> bool {
         if let Some(at) = self.near(partition, &self.under_min, *next) {
             let member = self.under_min[at];
@@ -146,7 +146,7 @@ impl Builder<'_> {
         true
     }
 
-    /// Assigns partitions to the members with too few in turn, then to those with the minimum.
+    /// Assigns partitions round-robin to under-quota members, then to members at the minimum quota.
     fn assign_round_robin(&mut self, unassigned: &[TopicPartition]) {
         let mut at = 0;
         for partition in unassigned {

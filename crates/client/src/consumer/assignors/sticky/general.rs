@@ -71,15 +71,14 @@ impl<'a> Movements<'a> {
 
     fn moved(&mut self, partition: &TopicPartition, from: &'a str, to: &'a str) {
         match self.forget(partition) {
-            // The partition has returned to its first owner, as if it had never moved.
+            // The partition moved back to its original owner, so the two moves cancel out.
             Some((source, _)) if source == to => {}
             Some((source, _)) => self.record(partition, (source, to)),
             None => self.record(partition, (from, to)),
         }
     }
 
-    /// Returns a partition of the same topic that moved in the opposite direction, if there is one,
-    /// so that it returns. Otherwise returns `partition`.
+    /// Picks the partition to move, preferring to undo an opposite move within the same topic.
     fn partition_to_move(&self, partition: &TopicPartition, from: &'a str, to: &'a str) -> TopicPartition {
         let Some(pairs) = self.by_topic.get(&partition.topic) else { return partition.clone() };
         let from = self.of_partition.get(partition).map_or(from, |(source, _)| source);
@@ -205,8 +204,7 @@ impl<'a> Builder<'a> {
         for partition in &to_place {
             self.place(partition, false);
         }
-        // Partitions with a single subscriber, and members that cannot change, are left out of the
-        // balancing.
+        // Skip single-subscriber partitions, and members whose assignment cannot change.
         all.retain(|partition| self.can_move(&partition.topic));
         unassigned.retain(|partition| self.can_move(&partition.topic));
         let fixed: Vec<&str> = self.current.keys().copied().filter(|member| !self.can_change(member)).collect();
@@ -289,7 +287,7 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Moves `partition` to a member, or returns another one of its topic that came from there.
+    /// Moves `partition` to member `to`, or instead undoes an opposite move within its topic.
     fn give(&mut self, partition: &TopicPartition, to: &'a str) {
         let Some(&from) = self.owner.get(partition) else { return };
         let partition = self.movements.partition_to_move(partition, from, to);

@@ -154,7 +154,7 @@ fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAs
     claims
 }
 
-/// Returns the partitions that one member gets while another has not given them up.
+/// Returns the reassigned partitions that their previous owner has not revoked yet.
 fn transferring_partitions(members: &[Member], assignment: &Assignment) -> BTreeMap<TopicPartition, String> {
     let mut added = BTreeMap::new();
     let mut revoked = BTreeSet::new();
@@ -197,7 +197,7 @@ pub(super) fn write_user_data(partitions: &[TopicPartition], generation: i32) ->
     let mut bytes = BytesMut::new();
     bytes.put_i32(topics.len() as i32);
     for (topic, partitions) in topics {
-        // A topic's name has 249 bytes at most.
+        // The cast is safe: topic names are at most 249 bytes.
         bytes.put_i16(topic.len() as i16);
         bytes.put_slice(topic.as_bytes());
         bytes.put_i32(partitions.len() as i32);

@@ -230,7 +230,7 @@ pub(in crate::config) fn old_defaults(class: &str, config: &Properties) -> Vec<(
     defaults
 }
 
-/// Returns the prefix and the short class of each transform that has no key about deletes.
+/// Returns the prefix and simple class name of each transform with no delete handling setting.
 fn without_delete_mode(config: &Properties) -> impl Iterator<Item = (String, &str)> {
     list_values(config, "transforms").take(MAX_ALIASES).filter_map(|alias| {
         let prefix = format!("transforms.{alias}.");

@@ -1,8 +1,8 @@
 //! Rules for config keys that the original Java plugins have or had and the native ones do not:
 //! renamed keys, JVM tuning keys and unsupported keys.
 //!
-//! Invariant: a fully known class has every such key of its original listed. That is why any other
-//! key may pass with a warning: Java ignores it too.
+//! Invariant: for a class with complete rules, every such key is listed. Any other key only needs a
+//! warning, because Java ignores it too.
 
 mod community;
 mod confluent;
@@ -38,16 +38,16 @@ pub(super) enum KeyPolicy {
     DebeziumDriverPrefix,
     /// A prefix for parameters that a JDBC connector passes to its driver.
     DriverPrefix,
-    /// It is a JDBC URL, and so chooses a driver.
+    /// The value is a JDBC URL, which selects the driver.
     Url,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct ReplacementKey {
     pub(super) name: &'static str,
-    /// Old values with the new ones. A value that is not listed stays as it is.
+    /// (old value, new value) pairs. Unlisted values are unchanged.
     pub(super) values: &'static [(&'static str, &'static str)],
-    /// Whether the original preferred the old key to the new one.
+    /// Whether the Java plugin prefers the old key when both are set.
     pub(super) old_key_wins: bool,
 }
 
@@ -111,13 +111,13 @@ fn entries(rules: &'static [Rule]) -> impl Iterator<Item = RuleKey> {
     rules.iter().flat_map(|(words, policy)| words.split_whitespace().map(|word| RuleKey::new(word, *policy)))
 }
 
-/// Returns the entries of a class. A connector also has those of the keys that the worker reads.
+/// Returns a class's rule keys. For a connector, includes the rules for common connector keys.
 pub(super) fn rule_keys_for_class(class: &str, is_connector: bool) -> Vec<RuleKey> {
     let common = is_connector.then_some(kafka::CONNECTOR_RULES);
     common.into_iter().chain(rules_of(class).unwrap_or_default().iter().copied()).flat_map(entries).collect()
 }
 
-/// Returns each old name of a class's keys, with the new one.
+/// Returns (old name, new name) for each renamed key of a class.
 pub fn renamed_keys(class: &str) -> Vec<(&'static str, &'static str)> {
     let names = |entry: RuleKey| if let KeyPolicy::Renamed(successor) = entry.policy { Some((entry.name, successor.name)) } else { None };
     rule_keys_for_class(class, false).into_iter().filter_map(names).collect()

@@ -1,7 +1,7 @@
 //! Assigns connectors and tasks to workers, on the leader. It does no I/O.
 //!
-//! Invariant: a job is assigned only if no member holds it. So a job moves in two rounds: the first
-//! revokes it, and its worker stops it before it joins the second.
+//! Invariant: a job is assigned only if no member holds it. Moving a job takes two rebalances: the
+//! first revokes it, and its worker stops it before joining the second.
 //!
 //! Source: `IncrementalCooperativeAssignor`, `EagerAssignor`; KIP-415.
 //!
@@ -36,7 +36,7 @@ struct Owner {
 pub(crate) struct Assignor {
     max_delay: Duration,
     members: BTreeSet<String>,
-    /// Includes the jobs that wait for a worker that has left.
+    /// Each job's owner, including departed workers whose jobs await reassignment.
     owners: BTreeMap<Job, Owner>,
     /// When the jobs of departed workers are reassigned.
     deadline: Option<Duration>,
@@ -97,7 +97,7 @@ impl Assignor {
         assignments
     }
 
-    /// Returns the jobs and the delay for each member. `now` counts from any fixed moment.
+    /// Returns each member's jobs and rebalance delay. `now` is relative to an arbitrary epoch.
     pub(crate) fn assign(
         &mut self,
         protocol: Protocol,
@@ -115,7 +115,7 @@ impl Assignor {
         }
         for (load, state) in loads.iter_mut().zip(members.values()).filter(|_| protocol != Protocol::Eager) {
             for job in &state.held {
-                // Two copies of a task may have fenced each other, so neither stays.
+                // Duplicate instances of a task may have fenced each other, so both are revoked.
                 match configured.contains(job) && holders[job] == 1 {
                     true => load.kept.push(job),
                     false => drop(load.result.revoked.insert(job.clone())),
@@ -163,15 +163,15 @@ impl Assignor {
     }
 }
 
-/// Takes from each member what it has beyond its share of `total`. A job that was assigned in this
-/// round has not started, and is free at once.
+/// Revokes each member's jobs in excess of its share of `total`. Jobs assigned in this round have
+/// not started, so they can be reassigned immediately.
 fn revoke_excess<'a>(loads: &mut [WorkerLoad<'a>], of_tasks: bool, total: usize, free: &mut Vec<&'a Job>) {
     let members = loads.len();
     loads.shared_sort_by_cached_key(|load| Reverse(load.count(of_tasks)));
     for (rank, load) in loads.iter_mut().enumerate() {
         let share = total / members + usize::from(rank < total % members);
         let excess = load.count(of_tasks).saturating_sub(share);
-        // The highest numbers go first, which spreads the tasks of each connector.
+        // Revoke the highest task ids first, which spreads each connector's tasks across workers.
         load.kept.shared_sort_by_key(|job| (job.task.is_some() == of_tasks, job.task));
         for job in load.kept.split_off(load.kept.len() - excess) {
             match load.result.assigned.remove(job) {
@@ -200,7 +200,6 @@ mod tests {
         (id.to_owned(), WorkerState { url: url.to_owned(), ..WorkerState::default() })
     }
 
-    /// Simulates a rebalance in which all members apply their assignments.
     fn simulate_rebalance(assignor: &mut Assignor, jobs: &Jobs, members: &mut Members, now: Duration) -> BTreeMap<String, Assignment> {
         let assignments = assignor.assign(Protocol::Sessioned, jobs, members, now);
         for (id, state) in members {

@@ -1,8 +1,8 @@
 //! Stops a worker's jobs when the group may have given them to others.
 //!
-//! The coordinator keeps a member for `session.timeout.ms` after each heartbeat. A member's own loop
-//! sends none while it waits for a join or for a task to stop, and its other tasks run on meanwhile.
-//! So the lease sends heartbeats of its own, and counts from the last one that was answered.
+//! The member loop sends no heartbeats while it waits for a join or for a task to stop, but other
+//! tasks keep running. So the lease sends its own heartbeats, and expires `session.timeout.ms`
+//! after the last successful one.
 //!
 //! Source: `WorkerCoordinator.poll`, which revokes when it finds no coordinator.
 
@@ -29,7 +29,7 @@ pub(in crate::herder) struct Lease<'a> {
     core: &'a Arc<Core>,
     cluster: Cluster,
     group: &'a GroupSettings,
-    /// Set when the worker has given up jobs that the leader counts as its own.
+    /// Set when the worker has dropped jobs that the leader still considers assigned to it.
     pub(super) must_rejoin: AtomicBool,
     pub(super) wake: Arc<Notify>,
 }
@@ -114,8 +114,8 @@ impl<'a> Lease<'a> {
 
     /// Removes this worker's stale member after a crash, so joining need not await its session.
     ///
-    /// The client id must contain the address on which this process listens. A member with the same
-    /// id on the same host then cannot be alive. If it is, it loses its jobs and joins again.
+    /// The client id must contain this process's listen address, so another member with the same id
+    /// and host must be dead. If it is alive after all, it loses its jobs and rejoins.
     pub(in crate::herder) async fn remove_predecessor(&self) {
         let (admin, groups) = (Admin::new(self.cluster.clone()), [self.group.group_id.clone()]);
         loop {

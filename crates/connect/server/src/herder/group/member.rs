@@ -1,4 +1,4 @@
-//! A worker as a member of its group: what it does before and after a rebalance, and as the leader.
+//! A worker's group membership: rebalance callbacks and leader-side assignment.
 //!
 //! Invariant: a worker joins only after the jobs that it no longer holds have stopped.
 //!
@@ -37,7 +37,6 @@ pub(in crate::herder) struct Member<'a> {
     lease: &'a Lease<'a>,
     assignor: Assignor,
     began: Instant,
-    /// The protocol of the last assignment, if any.
     protocol: Option<Protocol>,
     state: WorkerState,
     joined_at: Instant,
@@ -47,7 +46,7 @@ pub(in crate::herder) struct Member<'a> {
     /// When the delay of the last assignment ends.
     rejoin_at: Option<Instant>,
     is_behind: bool,
-    /// Why the coordinator has rejected the last join.
+    /// Why the coordinator rejected the last join.
     pub(in crate::herder) refusal: Option<String>,
 }
 
@@ -70,8 +69,8 @@ impl<'a> Member<'a> {
         }
     }
 
-    /// Returns whether the worker has the configs up to `revision`. The end of the topic is as good,
-    /// because compaction may have removed the last records that another worker has read.
+    /// Reads the config topic up to `revision`, and returns whether that succeeded. Reaching the
+    /// end also counts, because compaction may have removed the last records.
     async fn catch_up(&self, revision: i64) -> bool {
         if self.core.configs.snapshot().revision >= revision {
             return true;
@@ -130,7 +129,7 @@ impl<'a> Member<'a> {
     async fn accept(&mut self, generation: i32, protocol: Protocol, assignment: Assignment) -> Result<(), JoinInterruption> {
         let Assignment { is_failed, leader, leader_url, revision, assigned, revoked, delay } = assignment;
         self.lease.renew(self.joined_at);
-        // A group may have become eager with this rebalance, when its members still held their jobs.
+        // The group may just have switched to the eager protocol, while members still held jobs.
         let revoked = if protocol == Protocol::Eager { &self.state.held - &assigned } else { revoked };
         self.core.reschedule(&mut |schedule| schedule.revoke(&revoked));
         if !self.catch_up(revision).await {
@@ -158,14 +157,14 @@ impl<'a> Member<'a> {
             (group.is_rebalancing, group.generation) = (false, generation);
             group.owners = std::mem::take(&mut self.owners);
         });
-        // A process that was paused since the join must not start what it was given.
+        // If the process was suspended since the join, its assignment may be stale.
         if !self.core.membership.borrow().is_member() {
             return Err(NextStep::Join.into());
         }
         if !(assigned.is_empty() && revoked.is_empty()) {
             info!("generation {generation}: {} connectors and tasks assigned to this worker, {} revoked", assigned.len(), revoked.len());
         }
-        // Programs that start a worker wait for these lines of Kafka's.
+        // Startup scripts wait for these Kafka log lines.
         info!("Joined group at generation {generation}");
         info!("Starting connectors and tasks using config offset {revision}");
         self.core.reschedule(&mut |schedule| schedule.assign(assigned.clone(), revision));
@@ -179,7 +178,7 @@ impl<'a> Member<'a> {
                 wake.notify_one();
             });
         }
-        // The leader assigns what was revoked when it sees that it has stopped.
+        // Rejoin after a revocation, so that the leader can reassign the stopped jobs.
         if revoked.is_empty() { Ok(()) } else { Err(NextStep::Join.into()) }
     }
 }
@@ -197,7 +196,7 @@ impl GroupProtocol for Member<'_> {
         Box::pin(async move {
             if std::mem::take(&mut self.is_behind) {
                 sleep(self.settings.unsync_backoff).await;
-                // To join and leave again and again would disturb the others.
+                // Wait until the configs are readable, to avoid triggering repeated rebalances.
                 while self.core.latest_configs(CONFIG_TIMEOUT).await.is_err() {
                     sleep(REJOIN_BACKOFF).await;
                 }

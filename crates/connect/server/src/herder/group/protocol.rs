@@ -13,14 +13,14 @@ const CONNECTOR_TASK_ID: i32 = -1;
 /// Limits decoded size: a connector's name is sent once, but copied into each of its jobs.
 const MAX_NAME_BYTES: usize = 64 << 20;
 
-/// The number is the version on the wire.
+/// The rebalance protocol. The discriminant is the wire version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Protocol {
     /// Every rebalance stops everything.
     Eager = 0,
-    /// A rebalance stops only what moves.
+    /// A rebalance stops only the jobs that are reassigned.
     Compatible = 1,
-    /// As `Compatible`, and requests to the leader are signed.
+    /// Like `Compatible`, with signed requests to the leader.
     Sessioned = 2,
 }
 
@@ -36,7 +36,7 @@ impl Protocol {
         }
     }
 
-    /// Returns the protocol that a group or `connect.protocol` names. Only the latter says `eager`.
+    /// Parses a group protocol name or a `connect.protocol` value, such as `eager`.
     pub(crate) fn from_name(name: &str) -> Protocol {
         Protocol::ALL.into_iter().find(|protocol| protocol.name().eq_ignore_ascii_case(name)).unwrap_or(Protocol::Eager)
     }
@@ -44,14 +44,14 @@ impl Protocol {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Assignment {
-    /// The leader was behind a member in the config topic, and has assigned nothing.
+    /// Whether assignment failed because the leader's config offset was behind a member's.
     pub(crate) is_failed: bool,
     /// The leader's member id.
     pub(crate) leader: String,
     pub(crate) leader_url: String,
     /// How far the leader had read the config topic.
     pub(crate) revision: Revision,
-    /// With the eager protocol all of the member's jobs, otherwise the new ones.
+    /// All of the member's jobs with the eager protocol, otherwise only the newly assigned jobs.
     pub(crate) assigned: Jobs,
     pub(crate) revoked: Jobs,
     /// The delay after which members must rejoin, or zero for none.
@@ -82,7 +82,7 @@ impl Assignment {
         Ok(writer.into_bytes())
     }
 
-    /// As Java, this reads any version by the fields that are there.
+    /// Like Java, accepts any version and decodes whichever fields are present.
     pub(crate) fn decode(bytes: Bytes) -> Result<Assignment, DecodeError> {
         let mut reader = Reader::new(bytes);
         reader.i16()?;
@@ -122,7 +122,7 @@ impl WorkerState {
     }
 }
 
-/// Java says -1 for an empty topic, and would wait forever to reach 0.
+/// Writes -1 for an empty topic, as Java does. A Java worker would wait forever for offset 0.
 fn write_revision(writer: &mut Writer, revision: Revision) {
     writer.i64(if revision == 0 { -1 } else { revision });
 }

@@ -1,6 +1,6 @@
 //! Requests that create, validate and change native and Java connectors.
 //!
-//! A new connector runs here unless it needs a jar. One that exists stays where it is.
+//! A new connector runs natively unless it needs a jar. Existing connectors keep their runtime.
 
 use bytes::Bytes;
 use hyper::header::{HeaderValue, LOCATION};
@@ -21,8 +21,8 @@ use crate::rest::error::{RestError, Result};
 use crate::rest::routes::ConnectorRoute;
 
 impl HybridRequest<'_> {
-    /// Returns whether a config has to run in Java. A class that neither side has is left to this
-    /// worker's validation, which suggests a similar one.
+    /// Returns whether a config must run in Java. A class unknown to both runtimes is left to
+    /// native validation, which suggests a similar name.
     async fn needs_java(&self, config: &Properties) -> Result<bool> {
         let Some(connector) = config.get("connector.class").filter(|class| !class.trim().is_empty()) else { return Ok(false) };
         let mut is_needed = requests_java_runtime(config) || self.uses_java_provider(config);
@@ -73,7 +73,7 @@ impl HybridRequest<'_> {
         if refusals.is_empty() { Ok(()) } else { Err(RestError::bad_request(refusals.join(" "))) }
     }
 
-    /// Returns whether a config refers to a provider of secrets that only the child has.
+    /// Returns whether a config uses a config provider that only the child JVM has.
     pub(super) fn uses_java_provider(&self, config: &Properties) -> bool {
         let own = self.worker.values().list("config.providers");
         providers_in(config).into_iter().any(|name| self.java.providers().any(|it| it == name) && !own.iter().any(|it| it == name))
@@ -114,7 +114,7 @@ impl HybridRequest<'_> {
         if !self.java.is_child() || !self.worker.exactly_once() {
             return Ok(());
         }
-        // The ids of transactions are GROUP-NAME-TASK, and Java's group is GROUP-java.
+        // Names can collide: transactional ids are GROUP-NAME-TASK, and Java uses GROUP-java.
         let rival = match (is_for_java, name.strip_prefix("java-")) {
             (true, _) => self.native_connector(&format!("java-{name}")).await?.map(|rival| rival.name),
             (false, Some(rest)) => self.java.find(rest).await?.map(|_| rest.to_owned()),
@@ -137,7 +137,7 @@ impl HybridRequest<'_> {
     pub(super) async fn change(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {
         let name = self.call.path[1].as_str();
         let _turn = self.java.turn(name).await;
-        // Another worker would start a connector's tasks in the middle of a move.
+        // Route these to the leader, or another worker could start tasks in the middle of a move.
         if matches!(route, ConnectorRoute::PutConfig | ConnectorRoute::Resume | ConnectorRoute::Pause) {
             self.herder.require_leader().await?;
         }
@@ -167,7 +167,7 @@ impl HybridRequest<'_> {
         self.native().one(route).await
     }
 
-    /// Returns the config that the request asks for, if it is one that sets a config.
+    /// Returns the new config, if this request creates or updates one.
     fn requested_config(&self, route: ConnectorRoute, before: &Properties) -> Result<Option<Properties>> {
         let config = match route {
             ConnectorRoute::PutConfig => bodies::parse_config(self.call.body()?),

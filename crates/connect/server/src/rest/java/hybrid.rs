@@ -43,7 +43,7 @@ impl HybridRequest<'_> {
         }
     }
 
-    /// Returns the URL of the leader, if Java's worker is the child of that other worker.
+    /// Returns the leader's URL if another worker is the leader and hosts the child JVM.
     pub(super) fn host(&self) -> Option<String> {
         self.herder.remote_leader_url().filter(|_| self.java.is_child())
     }

@@ -1,7 +1,7 @@
-//! Moves a connector between this worker's group and Java's, with its offsets.
+//! Migrates a connector and its offsets between the native and Java worker groups.
 //!
-//! Invariant: at most one of the two runs, and the old one is deleted only when the new one has its
-//! config and its offsets. So a move that is interrupted can be repeated.
+//! Invariant: at most one instance runs, and the old one is deleted only after the new one has the
+//! config and offsets. An interrupted move can therefore be retried.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use crate::rest::error::{RestError, Result, ok};
 /// Below the request timeout, so that the response can say what remains to be done.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(80);
 const STATE_TIMEOUT: Duration = Duration::from_secs(20);
-/// More than Java gives a task to stop, by default.
+/// Longer than Java's default task shutdown timeout.
 const STOP_PAUSE: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -41,7 +41,6 @@ enum WorkerRuntime {
     Java,
 }
 
-/// A connector as it exists in the native or the Java group.
 struct ExistingConnector {
     config: Properties,
     task_count: u32,
@@ -201,7 +200,8 @@ impl ConnectorMove<'_> {
         refuse(answer["message"].as_str().unwrap_or_default().to_owned())
     }
 
-    /// A move to Java creates the copy before its offsets, which must not replace the real ones.
+    /// An interrupted move to Java can leave a copy without offsets, which must not overwrite the
+    /// real offsets.
     async fn has_conflicting_offsets(&self, old: &ExistingConnector, new: Option<&ExistingConnector>) -> Result<bool> {
         let are_stopped = old.state == TargetState::Stopped && new.is_some_and(|new| new.state == TargetState::Stopped);
         Ok(are_stopped && self.to == WorkerRuntime::Native && !self.offset_changes_from_java().await?.is_empty())
@@ -271,9 +271,8 @@ impl ConnectorMove<'_> {
         if self.from == WorkerRuntime::Native {
             return Ok(self.both.herder.stop_everywhere(self.name).await?);
         }
-        // Java removes the statuses of tasks after the rebalance, which waits for their end. A task
-        // that it has given up while it started may write its status later, and only another
-        // rebalance removes that.
+        // Java removes task statuses after the rebalance in which the tasks stop. A task cancelled
+        // during startup may write its status later, and only another rebalance removes it.
         let mut next_stop = Instant::now();
         loop {
             if Instant::now() >= next_stop {
@@ -298,7 +297,7 @@ impl ConnectorMove<'_> {
         Ok(self.both.java.find(self.name).await.map(drop)?)
     }
 
-    /// The offsets come first, so that nobody can resume the connector without them.
+    /// Writes the offsets before the config, so that the connector cannot resume without them.
     async fn create_native(&self, exists: bool) -> Result<()> {
         let (herder, name) = (self.both.herder, self.name);
         let changes = self.offset_changes_from_java().await?;
@@ -340,8 +339,8 @@ impl ConnectorMove<'_> {
         if herder.can_load_config(&self.config).await? {
             return Ok(diff_offsets(herder.offsets_for(self.name, &self.config).await?, present));
         }
-        // This group has taken it over from Java's. A sink's offsets are those of its consumer group,
-        // and a source's own topic overrules the worker's, so Java has these already.
+        // The connector was moved here from Java. Sink offsets are in the consumer group, and a
+        // source's own offsets topic takes precedence, so Java already has those.
         let stored = herder.offsets_by_name(self.name).await?;
         let has_own = stored.is_empty() || self.config.contains_key("offsets.storage.topic");
         let mut changes = diff_offsets(stored, present.clone());
@@ -357,7 +356,6 @@ impl ConnectorMove<'_> {
     }
 }
 
-/// Returns the offset changes that turn `present` into `wanted`.
 fn diff_offsets(wanted: Offsets, present: Offsets) -> OffsetChanges {
     let key = |partition: &JsonMap| json!(partition.iter().collect_map()).to_string();
     let mut present: BTreeMap<String, _> = present.into_iter().map(|entry| (key(&entry.0), entry)).collect_map();

@@ -59,7 +59,6 @@ impl HybridRequest<'_> {
         Ok(ok(&all))
     }
 
-    /// Forwards this request to the leader and returns its response.
     async fn ask_leader(&self, url: &str) -> std::result::Result<Value, Unavailable> {
         let reason = match timeout(LEADER_TIMEOUT, self.peers.forward(url, self.call)).await {
             Ok(Ok(answer)) if answer.status().is_success() => return Ok(parse_json_body(&answer)),
@@ -98,14 +97,14 @@ impl HybridRequest<'_> {
         }
     }
 
-    /// A follower learns of a deletion a moment after the leader.
+    /// Checks for a recent deletion, which followers see slightly later than the leader.
     async fn is_deleted(&self, name: &str) -> bool {
         self.host().is_some() && self.java.connectors().await.is_ok_and(|all| !all.contains_key(name))
     }
 
     async fn read_from_java(&self, route: ConnectorRoute, of: &JavaConnector) -> Result<std::result::Result<Response<Bytes>, Unavailable>> {
         let answer = match route {
-            // This waits for open transactions.
+            // Use the longer timeout, because reading offsets waits for open transactions.
             ConnectorRoute::Offsets => self.java.send(&Method::GET, &self.path(), &Value::Null).await,
             _ => self.java.read(&self.path()).await,
         };

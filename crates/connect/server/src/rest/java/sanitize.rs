@@ -44,7 +44,7 @@ impl HybridRequest<'_> {
         for part in status_objects(answer) {
             fix_stale_state(self.java, part);
             if self.java.is_child() && part["worker_id"].is_string() {
-                // The child's own port is of no use to anybody else.
+                // Report our worker id, because clients cannot use the child's private port.
                 part["worker_id"] = json!(self.worker_id);
             }
             let fields = part.as_object_mut().into_iter().flatten();
@@ -60,7 +60,7 @@ impl HybridRequest<'_> {
         }
     }
 
-    /// A connector may hand a password to its tasks under another key.
+    /// Masks secrets in task configs, including passwords copied to a different key.
     pub(super) async fn sanitize_tasks(&self, config: &Properties, tasks: &mut Value) -> Result<()> {
         if !self.worker.hides_passwords() {
             return Ok(());
@@ -88,7 +88,7 @@ impl HybridRequest<'_> {
     }
 }
 
-/// Returns the statuses of a connector and of its tasks, or else the answer itself.
+/// Returns the connector and task status objects in a response, or else the response itself.
 pub(super) fn status_objects(answer: &mut Value) -> Vec<&mut Value> {
     if !answer["connector"].is_object() {
         return vec![answer];

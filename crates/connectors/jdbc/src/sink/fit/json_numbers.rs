@@ -7,8 +7,8 @@ use crate::sink::loss::Loss;
 
 const NUMBER_ROUNDED: ConvertError = ConvertError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");
 
-/// Rejects a number that no float represents. One that MySQL merely parses imprecisely is reported
-/// as a loss, because ordinary arithmetic results are affected.
+/// Rejects numbers that no float can represent. Numbers that MySQL merely parses imprecisely are
+/// common, so they are only reported as a loss.
 pub(super) fn check(json: &str) -> Result<Option<Loss>, ConvertError> {
     let mut loss = None;
     for text in numbers(json).filter(|text| text.parse::<i64>().is_err() && text.parse::<u64>().is_err()) {

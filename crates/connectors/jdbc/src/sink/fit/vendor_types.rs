@@ -48,12 +48,12 @@ impl ValueConverter<'_> {
         }))
     }
 
-    /// MySQL would add a century to a year of two digits.
+    /// Rejects two-digit years, which MySQL would expand to four digits.
     pub(super) fn year(&self, datum: &Datum) -> Result<Cell, ConvertError> {
         self.integer(datum).and_then(|cell| if matches!(cell, Cell::Integer(1..100)) { Err(OUT_OF_RANGE) } else { Ok(cell) })
     }
 
-    /// A column without hours would drop them, and Debezium counts 30.4375 days as a month.
+    /// Checks that the column's unit can hold the interval. Debezium's month is 30.4375 days.
     pub(super) fn interval(&self, schema: Option<&Schema>, datum: &Datum, unit: Unit) -> Result<Cell, ConvertError> {
         const MONTH_SECONDS: i64 = 2_629_800;
         let (unit_seconds, zeros) = match unit {
@@ -126,7 +126,7 @@ impl ValueConverter<'_> {
 pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<Cell, ConvertError> {
     let number = to_exact_decimal(datum)?;
     let given: f64 = number.to_scientific_notation().parse().map_err(|_| NOT_A_NUMBER)?;
-    // The server rounds in these steps, so its -0.1 is not the float that is nearest to -0.1.
+    // Mimic MySQL's rounding steps, whose result for -0.1 is not the nearest float to -0.1.
     let (whole, factor) = (given.floor(), BigDecimal::new(1.into(), -i64::from(scale)).to_f64().unwrap_or(1.0));
     let rounded = whole + ((given - whole) * factor).round_ties_even() / factor;
     let stored = if is_single { f64::from(rounded as f32) } else { rounded };
@@ -136,7 +136,7 @@ pub(super) fn scaled_float(datum: &Datum, is_single: bool, scale: u8) -> Result<
     if is_kept { Ok(Cell::Float(stored)) } else { Err(TOO_MANY_DIGITS) }
 }
 
-/// MySQL would treat a number that is not a label as a label's index.
+/// Rejects numbers that are not labels, because MySQL would treat them as label indexes.
 pub(super) fn convert_enum_label(text: String, labels: &[String]) -> Result<Cell, ConvertError> {
     let is_position = text.trim().parse::<u64>().is_ok() && !labels.contains(&text);
     if is_position { Err(ConvertError::Value("is not among the column's labels")) } else { Ok(Cell::Text(text)) }

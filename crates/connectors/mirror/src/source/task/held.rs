@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::Task;
 
 impl Task {
-    /// Goes back to the first rejected record of each partition, and returns these partitions.
+    /// Rewinds each affected partition to its first rejected record, and returns those partitions.
     pub(super) fn hold(&mut self, mut refused: &[usize], pause: Duration) -> Vec<JsonMap> {
         let (mut firsts, mut start) = (BTreeMap::new(), 0);
         for span in self.in_flight.iter().flatten() {

@@ -6,7 +6,7 @@ use std::io::Read;
 pub(in crate::capture) type Decoded<T> = Result<T, &'static str>;
 
 pub(super) const CORRUPT_EVENT: &str = "is damaged";
-/// No event is larger than the largest packet.
+/// The maximum packet size, which bounds the size of an event.
 const MAX_INFLATED_BYTES: u64 = 1 << 30;
 
 #[derive(Clone, Copy)]
@@ -29,7 +29,7 @@ impl<'a> Cursor<'a> {
         Ok(self.take(length)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
     }
 
-    /// Reads a little-endian number of 1 to 8 bytes with its sign.
+    /// Reads a signed little-endian integer of 1 to 8 bytes.
     pub(super) fn signed(&mut self, length: usize) -> Decoded<i64> {
         let unused = 64 - 8 * length;
         Ok((self.uint_le(length)? << unused) as i64 >> unused)
@@ -50,13 +50,12 @@ impl<'a> Cursor<'a> {
         self.take(length)
     }
 
-    /// Reads bytes with a length prefix of `width` bytes.
     pub(super) fn length_prefixed(&mut self, width: usize) -> Decoded<&'a [u8]> {
         let length = self.uint_le(width)?;
         self.take(length as usize)
     }
 
-    /// Inflates the rest, which MariaDB has compressed: a part of an event, or a column's value.
+    /// Decompresses the remaining bytes of a MariaDB compressed event or column value.
     pub(super) fn inflate(mut self) -> Decoded<Vec<u8>> {
         const RAW_DEFLATE_FLAG: u8 = 8;
         let (header, mut bytes) = (self.byte()?, Vec::new());

@@ -27,29 +27,29 @@ pub(in crate::capture) struct GroupStart {
     pub(in crate::capture) gtid: Option<Gtid>,
     /// The commit time on the originating server.
     pub(in crate::capture) micros: Option<i64>,
-    /// Whether it also stands for BEGIN, as in MariaDB.
+    /// Whether this event also acts as BEGIN, as in MariaDB.
     pub(in crate::capture) begins: bool,
     /// Whether it is the first half of an XA transaction in MariaDB.
     pub(in crate::capture) is_xa: bool,
-    /// Whether its statement is an ALTER that has only begun, or has failed.
+    /// Whether the statement is an ALTER that has only started or has failed, and so has no effect.
     pub(in crate::capture) is_void: bool,
 }
 
 pub(in crate::capture) enum Content {
     /// The name of the file that follows, and the position in it.
     Rotate(String, u64),
-    /// The first event of a file. The server also sends it to a reader who begins later.
+    /// The format description event that starts each file. It is also sent when resuming mid-file.
     Format,
     Opening(GroupStart),
     Query(Query),
-    /// The statement that made the next rows.
+    /// The SQL statement that produced the following row events.
     RowsQuery(String),
     TableMap,
     Rows,
     Commit,
     /// The flag is true for a one-phase commit.
     XaPrepare(bool),
-    /// The server says that its binlog lacks changes.
+    /// The server reports that changes are missing from the binlog.
     Incident,
     /// A synthetic event that is not in the file, or a wrapper around other events.
     Uncounted,
@@ -140,7 +140,7 @@ fn query(code: u8, mut cursor: Cursor<'_>) -> Decoded<Query> {
             Ok(9) => _ = status.take(8)?,
             Ok(6) => _ = status.length_prefixed(1)?,
             Ok(11) => _ = (status.length_prefixed(1)?, status.length_prefixed(1)?),
-            // The databases that it changes, unless they are too many.
+            // The names of the updated databases, omitted if there are too many.
             Ok(12) => {
                 for _ in 0..Some(status.byte()?).filter(|count| *count <= 16).unwrap_or(0) {
                     while status.byte()? != 0 {}

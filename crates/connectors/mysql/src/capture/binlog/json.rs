@@ -2,7 +2,7 @@
 //!
 //! The driver's decoder is not used, because it rounds decimals and cannot apply an update.
 //!
-//! Differs: doubles, times and bytes have the values that a query, and so a snapshot, gives them.
+//! Differs: doubles, times and bytes are formatted as a query returns them, matching snapshots.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -136,7 +136,7 @@ fn parse_json_path(path: &str) -> Option<Vec<PathSegment>> {
 }
 
 struct Reader {
-    /// Bytes left to read. Stops entries that point to one value from inflating the output.
+    /// The remaining byte budget. Prevents output blowup when many entries point to one value.
     budget: usize,
 }
 

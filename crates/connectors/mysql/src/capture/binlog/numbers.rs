@@ -1,4 +1,4 @@
-//! The packed forms of decimals and times, in rows and in JSON.
+//! Decodes MySQL's packed decimal and time formats, used in rows and in JSON.
 
 use std::fmt::Write;
 

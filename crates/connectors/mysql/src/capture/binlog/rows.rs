@@ -20,7 +20,7 @@ pub(in crate::capture) enum Cell<'a> {
     Text(String),
     Bytes(Cow<'a, [u8]>),
     Moment(Moment),
-    /// The microseconds of a TIME, or those since the epoch of a TIMESTAMP.
+    /// Microseconds: the duration of a TIME, or the time since the epoch of a TIMESTAMP.
     Micros(i64),
 }
 
@@ -33,7 +33,7 @@ pub(in crate::capture) enum Operation {
 
 const PARTIAL_UPDATE: u8 = 39;
 
-/// Returns what an event of this type does, if it has rows.
+/// Returns the operation of a row event type, or `None` for other event types.
 pub(in crate::capture) fn operation(event_type: u8) -> Option<Operation> {
     match event_type {
         23 | 30 | 166 | 169 => Some(Operation::Insert),
@@ -43,13 +43,12 @@ pub(in crate::capture) fn operation(event_type: u8) -> Option<Operation> {
     }
 }
 
-/// Returns whether the session of an event with rows had `foreign_key_checks`.
+/// Returns whether a row event was written with `foreign_key_checks` enabled.
 pub(in crate::capture) fn checks_foreign_keys(event: &[u8]) -> bool {
     const NO_FOREIGN_KEY_CHECKS: u8 = 2;
     event.get(6).is_none_or(|flags| flags & NO_FOREIGN_KEY_CHECKS == 0)
 }
 
-/// Returns the part of an event that has the rows.
 pub(in crate::capture) fn row_bytes<'a>(event_type: u8, event: &'a [u8], map: &TableMap) -> Decoded<Cow<'a, [u8]>> {
     let mut cursor = Cursor(event);
     cursor.take(8)?;
@@ -166,7 +165,6 @@ fn read_packed_time(cursor: &mut Cursor<'_>, whole_length: u8, digits: u8) -> De
     Ok((((whole << 24) | (fraction * 100_u64.pow(3 - u32::from(fraction_length)))) as i64).wrapping_mul(number.signum()))
 }
 
-/// Reads the digits HHMMSS.
 fn decode_hhmmss(digits: i64) -> i64 {
     micros(digits / 10_000, digits / 100 % 100, digits % 100, 0)
 }

@@ -2,7 +2,6 @@
 
 use super::cursor::{Cursor, CORRUPT_EVENT, Decoded, has_bit};
 
-/// How a column's values are stored in a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::capture) enum StorageType {
     /// The width in bytes.
@@ -96,7 +95,7 @@ impl TableMap {
         if map.columns.is_empty() || map.primary_key.iter().any(|place| *place >= types.len()) { Err(CORRUPT_EVENT) } else { Ok(map) }
     }
 
-    /// Each field of the metadata lists only the columns of some types.
+    /// Applies one optional metadata field. Each field covers only columns of certain types.
     fn add_metadata(&mut self, field: u8, mut values: Cursor<'_>, is_mariadb: bool) -> Decoded<()> {
         let is_listed = |column: &&mut MapColumn| match column.stored {
             _ if field == 4 => true,
@@ -110,7 +109,7 @@ impl TableMap {
         let mut listed: Vec<_> = self.columns.iter_mut().filter(is_listed).collect();
         self.has_text_fields |= field == 4;
         match field {
-            // A default collation, and then those that differ.
+            // A default collation, followed by the columns that use a different one.
             2 | 10 => {
                 let default = values.packed()?;
                 listed.iter_mut().for_each(|column| column.collation = Some(default));

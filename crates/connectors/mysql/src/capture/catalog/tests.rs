@@ -8,7 +8,7 @@ use super::*;
 use crate::capture::ddl::{Sql, parse};
 use crate::capture::definition::Literal;
 
-/// The prefix `?` marks a CREATE that may have been a no-op, and `!` one that was not.
+/// The prefix `?` marks a CREATE that may have been a no-op, and `!` a CREATE that took effect.
 fn catalog(statements: &str) -> Catalog {
     let mut catalog = Catalog::default();
     for text in ["CREATE DATABASE d"].into_iter().chain(statements.split(';').map(str::trim)) {
@@ -184,7 +184,7 @@ fn unknown_words_are_skipped_only_in_show_create_output() {
     assert!(known(false).is_err() && !known(true).unwrap().columns[0].is_optional);
 }
 
-/// `@` and a letter stand for the name of a column, an index or a constraint.
+/// `@` followed by a letter is a placeholder for a column, index or constraint name.
 const CLAUSES: &[&str] = &[
     "DROP @b",
     "DROP COLUMN IF EXISTS @b CASCADE",
@@ -252,7 +252,7 @@ const OPTIONS: &[&str] = &[
     "IMPORT TABLESPACE",
 ];
 
-/// Writes the names in a clause in the forms that `forms` has, in which `%` stands for the name.
+/// Replaces each placeholder using a template from `forms`, in which `%` is the name.
 fn substitute_names(clause: &str, forms: &[&str]) -> String {
     let mut parts = clause.split('@');
     let first = parts.next().unwrap().to_owned();
@@ -273,7 +273,7 @@ proptest! {
         clause in select(CLAUSES),
         forms in vec(select(vec!["`%`", ".%", "t.%", "d.t.%", "`t`.`%`", "`d` . t . %", "t./* */%"]), 1..3),
     ) {
-        // After another name a dot joins the two, so `CHANGE b .x` has only one.
+        // Skip `CHANGE b .x`, which parses as the single qualified name `b.x`.
         prop_assume!(!clause.starts_with("CHANGE") || forms.last() != Some(&".%"));
         let plain = definition_after(&format!("{TABLE}; ALTER TABLE t {}", substitute_names(clause, &["%"])));
         prop_assert!(plain.is_ok() && plain != definition_after(TABLE));

@@ -1,4 +1,4 @@
-//! Reads the definition of a column.
+//! Parses column definitions.
 
 use super::foreign_key::parse_references;
 use super::literal::literal;
@@ -50,7 +50,7 @@ pub(super) struct ColumnDecl {
     pub(super) is_versioned: bool,
 }
 
-/// Reads up to the end of the item, or to what may follow a column in ALTER TABLE.
+/// Parses a column definition, up to the end of the list item or a trailing ALTER TABLE clause.
 pub(super) fn column(tokens: &mut Tokens<'_>) -> Parsed<ColumnDecl> {
     let column = parse_column_type(tokens.unqualified_name()?, tokens)?;
     let mut declared = ColumnDecl { column, index: None, foreign_key: None, is_versioned: false };

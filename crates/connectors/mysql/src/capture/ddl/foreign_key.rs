@@ -1,16 +1,16 @@
-//! Reads a foreign key.
+//! Parses foreign key definitions.
 
 use ottla_connector_capture::TableId;
 
 use super::tokens::{Parsed, Tokens};
 use crate::capture::definition::{ForeignKey, FkAction};
 
-/// Reads what follows FOREIGN KEY. `name` is that of its CONSTRAINT, or empty.
+/// Parses the clause after FOREIGN KEY. `name` is the CONSTRAINT name, or empty.
 pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<ForeignKey> {
     tokens.eat("IF NOT EXISTS");
     if !tokens.is_symbol('(') {
         let index = tokens.unqualified_name()?;
-        // MySQL gives this name only to the key's index.
+        // MySQL uses this name only for the index, while MariaDB also uses it for the constraint.
         if name.is_empty() && tokens.is_mariadb {
             name = index;
         }
@@ -22,7 +22,7 @@ pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<F
     parse_references(tokens, name, columns)
 }
 
-/// Reads what follows REFERENCES. A parent whose database is not named gets an empty one.
+/// Parses the clause after REFERENCES. An unqualified parent table gets an empty database name.
 pub(super) fn parse_references(tokens: &mut Tokens<'_>, name: String, own_columns: Vec<String>) -> Parsed<ForeignKey> {
     let (database, table) = tokens.qualified()?;
     let mut key = ForeignKey {

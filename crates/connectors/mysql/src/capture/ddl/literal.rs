@@ -1,4 +1,4 @@
-//! Reads a default, or a label of an ENUM or a SET.
+//! Parses literals: column defaults, and ENUM and SET labels.
 
 use super::tokens::{Token, Tokens};
 use crate::capture::charset::Charset;
@@ -58,7 +58,7 @@ fn apply_charset_introducer(string: Literal, charset: &str) -> Literal {
         (Literal::Bytes(bytes), Some(known)) => Literal::Text(known.decode(&bytes)),
         (Literal::Text(text), Some(Charset::Utf8)) => Literal::Text(text),
         (Literal::Text(text), Some(known)) if text.is_ascii() => Literal::Text(known.decode(text.as_bytes())),
-        // The server takes the bytes that the client has sent, which are no longer known.
+        // The server uses the client's original bytes, which are not available here.
         _ => Literal::Expression,
     }
 }

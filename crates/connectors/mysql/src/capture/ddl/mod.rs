@@ -1,8 +1,7 @@
 //! Parses the binlog's SQL statements, as far as they affect tables.
 //!
-//! The server has accepted each statement, so this parser checks nothing. It skips only what it
-//! knows not to matter. Where it does not understand a definition, it says which table that
-//! concerns.
+//! The server has already accepted each statement, so this parser does no validation. It skips only
+//! syntax known to be irrelevant, and reports the affected table if parsing fails.
 
 mod column;
 mod foreign_key;
@@ -25,13 +24,13 @@ pub(super) struct Sql {
     pub(super) sql_mode: u64,
     /// The session's `character_set_server`.
     pub(super) charset: Option<String>,
-    /// MariaDB logs a copy of a temporary table without the table's character set, and by default
-    /// its rows do not name one either.
+    /// Whether this may copy a temporary table. MariaDB logs such a copy without its character set,
+    /// which row events also omit by default.
     pub(super) may_copy_temporary: bool,
     /// The session's `time_zone`, if the statement has used one other than UTC.
     pub(super) time_zone: Option<String>,
     pub(super) outcome: CreateOutcome,
-    /// Whether it is the server's answer to SHOW CREATE TABLE.
+    /// Whether the text is SHOW CREATE TABLE output.
     pub(super) is_shown: bool,
 }
 
@@ -71,7 +70,7 @@ pub(super) enum CreateTableBody {
 }
 
 pub(super) enum Statement {
-    /// Only a statement with IF NOT EXISTS has a `condition`. `replaces` stands for OR REPLACE.
+    /// `condition` is set only with IF NOT EXISTS. `replaces` means OR REPLACE.
     CreateDatabase {
         name: String,
         charset: Option<String>,
@@ -111,7 +110,7 @@ pub(super) enum Statement {
 }
 
 impl Statement {
-    /// Returns the tables whose definitions it changes.
+    /// Returns the tables whose definitions this statement changes.
     pub(super) fn tables(&self) -> Vec<&TableId> {
         match self {
             Statement::CreateTable { table, .. } => vec![table],
@@ -129,7 +128,7 @@ impl Statement {
         matches!(self, Statement::CreateTable { condition, .. } | Statement::CreateDatabase { condition, .. } if *condition == Some(CreateOutcome::Uncertain))
     }
 
-    /// Returns the database whose definition it changes.
+    /// Returns the database whose definition this statement changes.
     pub(super) fn database(&self) -> Option<&str> {
         match self {
             Statement::CreateDatabase { name, .. } | Statement::AlterDatabase { name, .. } | Statement::DropDatabase(name) => Some(name),
@@ -143,7 +142,7 @@ pub(super) fn fold_case(name: &str, folds: bool) -> String {
     if folds { name.to_lowercase() } else { name.to_owned() }
 }
 
-/// It fails only if the statement may change a table and does not say which.
+/// Fails only if the statement may change a table that cannot be identified.
 pub(super) fn parse(sql: &Sql, folds: bool, is_mariadb: bool) -> Parsed<Statement> {
     let mut tokens = Tokens::new(&sql.text, sql.sql_mode, is_mariadb);
     tokens.is_shown = sql.is_shown;
@@ -189,7 +188,6 @@ impl Parser<'_> {
         self.tokens.eat("IF NOT EXISTS").then_some(self.sql.outcome)
     }
 
-    /// Adds to the changes of `table` what depends on the session.
     fn apply_session_state(&self, table: &TableId, mut changes: Changes) -> Box<Changes> {
         (changes.zone, changes.is_strict) = (self.sql.time_zone.as_deref().map_or(Some(0), zone_offset_seconds), self.is_strict);
         for key in &mut changes.foreign_keys {
@@ -243,7 +241,7 @@ impl Parser<'_> {
                 Statement::Write(vec![self.table()?])
             }
             "UPDATE" | "DELETE" | "WITH" => Statement::Write(self.names_before("SET WHERE")),
-            // The call of a function that writes.
+            // These are logged only when they call a function that writes.
             "SELECT" | "DO" => Statement::Write(Vec::new()),
             _ => Statement::Other,
         })
@@ -276,7 +274,7 @@ impl Parser<'_> {
         Ok(charset)
     }
 
-    /// The binlog has a view's ALGORITHM first.
+    /// Detects view statements, which the binlog writes with the ALGORITHM clause first.
     fn view_or_other(&self) -> Statement {
         if self.tokens.is_any("VIEW ALGORITHM") { Statement::Remark } else { Statement::Other }
     }
@@ -335,7 +333,7 @@ impl Parser<'_> {
             let moves_rows = changes.moves_rows.or(ignores.then_some("ALTER IGNORE"));
             self.apply_session_state(&table, Changes { moves_rows, ..changes })
         });
-        // The other tables must be known even if a clause before them is not understood.
+        // Find the other affected tables even if an earlier clause cannot be parsed.
         let (mut new_name, mut partner) = (None, None);
         let trades = [("WITH TABLE", PartitionMove::Exchanged), ("TO TABLE", PartitionMove::Made), ("CONVERT TABLE", PartitionMove::Absorbed)];
         while self.tokens.peek().is_some() {
@@ -383,7 +381,7 @@ fn index_statement(table: TableId, changes: Parsed<Box<Changes>>) -> Statement {
 /// Looks for reserved query keywords, which no column or partition definition contains.
 fn has_query(mut tokens: Tokens<'_>) -> bool {
     while !tokens.is_any("SELECT TABLE") {
-        // A reserved word is a name after a dot.
+        // After a dot, a reserved word is an identifier.
         tokens.eat_symbol('.');
         if tokens.take().is_none() {
             return false;

@@ -1,4 +1,4 @@
-//! Reads what follows the table's name in CREATE TABLE, ALTER TABLE and CREATE INDEX.
+//! Parses the bodies of CREATE TABLE, ALTER TABLE and CREATE INDEX statements.
 
 use super::column::{ColumnDecl, column};
 use super::foreign_key::foreign_key;
@@ -6,7 +6,7 @@ use super::literal::literal;
 use super::tokens::{Parsed, Tokens};
 use crate::capture::definition::{ColumnDefinition, ForeignKey, Index, Literal, PRIMARY};
 
-/// The options of a table that need no `=` before their value.
+/// Table options for which the `=` is optional.
 const OPTIONS: &str = "ALGORITHM LOCK ENGINE SECONDARY_ENGINE ENGINE_ATTRIBUTE SECONDARY_ENGINE_ATTRIBUTE COMMENT PASSWORD CONNECTION \
     AUTO_INCREMENT AUTOEXTEND_SIZE AVG_ROW_LENGTH MAX_ROWS MIN_ROWS CHECKSUM TABLE_CHECKSUM PAGE_CHECKSUM COMPRESSION ENCRYPTION \
     DELAY_KEY_WRITE INSERT_METHOD KEY_BLOCK_SIZE PACK_KEYS ROW_FORMAT STATS_AUTO_RECALC STATS_PERSISTENT STATS_SAMPLE_PAGES \
@@ -23,9 +23,9 @@ const ROW_MOVING_CLAUSES: &[&str] = &[
     "IMPORT TABLESPACE",
     "IMPORT PARTITION",
 ];
-/// What else ALTER TABLE can do to partitions.
+/// The remaining partition operations of ALTER TABLE.
 const PARTITION_VERBS: &str = "ADD REBUILD OPTIMIZE ANALYZE CHECK REPAIR COALESCE REORGANIZE";
-/// Both servers stop at 4,096 columns. The limit bounds the cost of applying a statement.
+/// Bounds the cost of applying a statement. Both servers allow at most 4,096 columns.
 const MAX_ITEMS: usize = 20_000;
 
 pub(in crate::capture) enum Place {
@@ -51,7 +51,7 @@ pub(in crate::capture) struct Changes {
     pub(in crate::capture) dropped: Vec<(String, bool)>,
     pub(in crate::capture) renamed: Vec<(String, String)>,
     pub(in crate::capture) defaults: Vec<(String, Option<Literal>)>,
-    /// An index without a name has an empty one.
+    /// The added indexes. An unnamed index has an empty name.
     pub(in crate::capture) indexes: Vec<Index>,
     /// Whether any added index has IF NOT EXISTS.
     pub(in crate::capture) has_conditional_index: bool,
@@ -59,18 +59,18 @@ pub(in crate::capture) struct Changes {
     pub(in crate::capture) foreign_keys: Vec<ForeignKey>,
     pub(in crate::capture) dropped_foreign_keys: Vec<String>,
     pub(in crate::capture) renamed_indexes: Vec<(String, String)>,
-    /// The default for new columns. `default` is the database's.
+    /// The default charset for new columns. The value `default` means the database's charset.
     pub(in crate::capture) charset: Option<String>,
     /// The character set of CONVERT TO.
     pub(in crate::capture) converted: Option<String>,
     pub(in crate::capture) is_versioned: Option<bool>,
-    /// How many seconds the session's zone is ahead of UTC, if that is known.
+    /// The session time zone's UTC offset in seconds, if known.
     pub(in crate::capture) zone: Option<i64>,
     /// Whether strict mode is on, which fails instead of truncating or replacing nulls.
     pub(in crate::capture) is_strict: bool,
     /// The clause, if any, that may add or remove whole rows.
     pub(in crate::capture) moves_rows: Option<&'static str>,
-    /// Whether the statement names a storage engine without atomic DDL.
+    /// Whether the statement uses a storage engine without atomic DDL.
     pub(in crate::capture) has_other_engine: bool,
 }
 
@@ -168,12 +168,12 @@ impl Changes {
         } else if !(tokens.is_any("CHECK") || tokens.eat("PERIOD FOR") || tokens.eat("PERIOD IF")) {
             return Ok(false);
         }
-        // No option of an index or a check bears on columns or keys.
+        // Index and CHECK options do not affect columns or keys.
         tokens.skip_item();
         Ok(true)
     }
 
-    /// Reads the columns of an index. One with an expression cannot be a key, and is left out.
+    /// Parses an index's columns. Expression indexes are omitted, because they cannot be keys.
     pub(super) fn index(&mut self, tokens: &mut Tokens<'_>, name: String, is_unique: bool) -> Parsed<()> {
         while !tokens.is_symbol('(') && !tokens.is_at_end_of_item() {
             tokens.skip();
@@ -192,7 +192,7 @@ impl Changes {
         if tokens.eat("WITH SYSTEM VERSIONING") {
             self.is_versioned = Some(true);
         } else if tokens.eat("PARTITION BY") || tokens.eat("ORDER BY") {
-            // The list has commas of its own, and ends the statement.
+            // Skip the rest: this list contains commas, and is the statement's last clause.
             while tokens.take().is_some() {}
         } else if tokens.eat("ENGINE") {
             tokens.eat_symbol('=');
@@ -226,7 +226,7 @@ impl Changes {
         self.moves_rows = moving.copied();
         let reorganizes = tokens.is_any("REORGANIZE");
         while tokens.peek().is_some() {
-            // The server drops the rows whose values the new lists lack.
+            // The server deletes rows whose values are not in the new partition lists.
             if reorganizes && tokens.eat("VALUES IN") {
                 self.moves_rows = Some("REORGANIZE PARTITION");
             }
@@ -235,7 +235,7 @@ impl Changes {
         true
     }
 
-    /// Reads a clause of ALTER TABLE. Only those that begin with these words can change a column.
+    /// Parses one ALTER TABLE clause. Only the keywords matched here can change a column.
     fn parse_alter_clause(&mut self, tokens: &mut Tokens<'_>) -> Parsed<()> {
         if self.partitions(tokens) {
             return Ok(());
@@ -324,7 +324,7 @@ impl Changes {
     }
 }
 
-/// Reads what follows the RENAME of a table.
+/// Parses the new table name after RENAME.
 pub(super) fn new_name(tokens: &mut Tokens<'_>) -> Parsed<(Option<String>, String)> {
     tokens.eat_any("TO AS");
     tokens.eat_symbol('=');

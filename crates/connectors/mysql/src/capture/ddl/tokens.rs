@@ -66,7 +66,7 @@ impl<'a> Tokens<'a> {
         if is_word_character(first) {
             let (word, rest) = self.rest.split_at(self.rest.find(|it| !is_word_character(it)).unwrap_or(self.rest.len()));
             self.rest = rest;
-            // As on the server, a keyword is a name if it qualifies another.
+            // As on the server, a keyword used as a qualifier is an identifier.
             let qualifies = !first.is_ascii_digit() && rest.strip_prefix('.').is_some_and(|after| after.starts_with(is_word_character));
             return Some(if qualifies { Token::Name(word.to_owned()) } else { Token::Word(word) });
         }
@@ -84,7 +84,8 @@ impl<'a> Tokens<'a> {
         loop {
             let rest = self.rest.trim_start_matches(|it: char| it.is_ascii_whitespace() || it == '\x0b');
             let is_dashes = rest.strip_prefix("--").is_some_and(|after| after.chars().next().is_none_or(|it| it <= ' '));
-            // The binlog has a blank for the `!` of each such comment that the server did not run.
+            // The binlog replaces the `!` with a space in versioned comments that were not
+            // executed.
             self.rest = if let Some(code) = rest.strip_prefix("/*!").or_else(|| rest.strip_prefix("/*M!").filter(|_| self.is_mariadb)) {
                 self.is_in_code_comment = true;
                 code.trim_start_matches(|it: char| it.is_ascii_digit())
@@ -168,7 +169,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Reads the name of a table, with its database if that is named. A leading dot means nothing.
+    /// Parses a table name with an optional database qualifier. A leading dot is ignored.
     pub(super) fn qualified(&mut self) -> Parsed<(Option<String>, String)> {
         self.eat_symbol('.');
         let first = self.name()?;
@@ -181,7 +182,6 @@ impl<'a> Tokens<'a> {
         if self.eat_symbol('.') { self.name() } else { Ok(name) }
     }
 
-    /// Skips a group in parentheses, if one is next.
     pub(super) fn skip_group(&mut self) {
         if self.is_symbol('(') {
             self.skip();
@@ -199,7 +199,7 @@ impl<'a> Tokens<'a> {
         is_there
     }
 
-    /// Deals with a token that the parser does not know. It could change what the clause means.
+    /// Handles an unrecognized token, which could change the clause's meaning.
     pub(super) fn unknown(&mut self) -> Parsed<()> {
         if self.is_shown {
             self.skip();
@@ -244,7 +244,7 @@ impl<'a> Tokens<'a> {
         }
         self.eat_symbol('=');
         let name = self.name()?.to_ascii_lowercase();
-        // MariaDB's newer collations fit any character set.
+        // MariaDB's newer collations do not imply a character set.
         if !is_collation || !(name == "default" || name.starts_with("uca1400")) {
             *charset = name.split('_').next().map(str::to_owned);
         }

@@ -1,7 +1,7 @@
-//! Waits until queries see the transactions that the stream has sent.
+//! Waits until already streamed transactions are visible to queries.
 //!
-//! A server writes a transaction to the binlog before it commits it in the tables, and with
-//! semi-synchronous replication waits in between. So does a replica. To detect the commit:
+//! Servers, including replicas, write a transaction to the binlog before committing it.
+//! Semi-synchronous replication widens that gap. To detect the commit:
 //!
 //! - MariaDB reports the binlog position up to which everything is committed.
 //! - MySQL adds a GTID to `gtid_executed` after the commit.
@@ -17,14 +17,14 @@ use crate::capture::gtid::GtidSet;
 use crate::capture::offset::file_number;
 use crate::capture::server::{ServerInfo, Server};
 
-/// After this time the reader fails with the reason, and begins again.
+/// After this timeout, the read fails and is retried.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long to wait for a moment without pending commits before using locks.
 const QUIET_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Visibility {
-    /// Each query from now on sees all that the stream had sent.
+    /// All streamed changes are now visible to queries.
     Visible,
     /// Only a locking query is guaranteed to see all streamed changes.
     NeedsLocks,

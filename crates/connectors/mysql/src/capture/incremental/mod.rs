@@ -37,7 +37,7 @@ pub(super) struct StreamPosition<'a> {
     pub(super) offset: &'a Offset,
     /// See [`Dump::place`].
     pub(super) place: Option<(u64, u64)>,
-    /// Whether the server has sent no transaction yet, after it was asked by GTIDs.
+    /// Whether the dump was requested by GTID and has not received a transaction yet.
     pub(super) is_seeking: bool,
 }
 
@@ -54,7 +54,7 @@ impl Incremental {
         Incremental { chunks: Chunks::new(output.snapshots.clone()), settings: settings.clone(), facts: facts.clone() }
     }
 
-    /// Returns the stream's next step, but does not wait long for it while a query is under way.
+    /// Returns the next binlog step, using a short timeout while a chunk query is running.
     pub(super) async fn next(&mut self, dump: &mut Dump, output: &mut Output) -> Result<NextEvent> {
         let waits = output.records.is_empty();
         let next = match dump.next(false).await? {
@@ -70,7 +70,7 @@ impl Incremental {
         Ok(next)
     }
 
-    /// Hands over a chunk, if one is ready and the stream is between two transactions.
+    /// Emits a chunk, if one is ready and the stream is between transactions.
     pub(super) async fn step(&mut self, progress: StreamPosition<'_>, catalog: &Catalog, output: &mut Output) -> Result<()> {
         if progress.place.is_none() || !self.chunks.is_due(Instant::now(), |mark| progress.has_passed(mark)) {
             return Ok(());
@@ -130,7 +130,7 @@ impl Log for Stream<'_> {
     }
 }
 
-/// Returns whether the history's column is the one that the server shows.
+/// Returns whether a column in the schema history matches the server's definition.
 fn columns_match(known: &ColumnDefinition, shown: &ColumnDefinition) -> bool {
     let is_alias = matches!(
         (known.kind, shown.kind),

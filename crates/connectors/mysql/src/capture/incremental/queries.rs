@@ -1,4 +1,4 @@
-//! Reads the chunks of a table, each in a short transaction that only reads.
+//! Reads a table's chunks, each in a short read-only transaction.
 
 use std::sync::Arc;
 
@@ -34,7 +34,7 @@ pub(super) struct ChunkReader {
 #[derive(Clone, Copy)]
 enum KeyEncoding {
     Number,
-    /// An ENUM or a SET is sorted by its number, and compared with a string by its label.
+    /// ENUM and SET use their ordinal: they sort by it, whereas strings compare by label.
     Ordinal,
     Double,
     Text,
@@ -60,7 +60,6 @@ impl KeyEncoding {
     }
 }
 
-/// Returns the expression that selects a column's part of a key.
 fn key_expression(column: &ColumnDefinition) -> Result<String> {
     let name = quote(&column.name);
     Ok(match KeyEncoding::from_column(column)? {
@@ -93,7 +92,7 @@ fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
     }
 }
 
-/// Compares a row with a key. The servers use no index for a comparison of whole rows.
+/// Builds a column-by-column key comparison, because row-value comparisons use no index.
 fn comparison(table: &TableDefinition, order: &[usize], key: &Key, [strict, last]: [&str; 2]) -> Result<String> {
     let mut rest = None;
     for (&place, text) in order.iter().zip(key).rev() {
@@ -149,7 +148,7 @@ impl ChunkReader {
         // The newline terminates any comment in the condition.
         conditions.extend(scan.condition.map(|condition| format!("({condition}\n)")));
         let order = if scan.order.is_empty() { String::new() } else { format!("ORDER BY {}", self.names(scan.order, "").join(", ")) };
-        // A query that never waits is in no deadlock, so it cannot make a writer fail.
+        // NOWAIT cannot deadlock, so the query never causes a writer to fail.
         let locks = if self.proof == Visibility::NeedsLocks { "FOR SHARE NOWAIT" } else { "" };
         let columns = if columns.is_empty() { "1" } else { &columns };
         Ok(format!("SELECT {columns} FROM {} WHERE {} {order} LIMIT {} {locks}", self.from, conditions.join(" AND "), scan.limit))
@@ -206,7 +205,7 @@ impl Reader for ChunkReader {
         let server = self.server().await?;
         let proof = commits::wait(server, &facts, sent).await?;
         server.query("START TRANSACTION READ ONLY").await?;
-        // From its first query until the commit, the table cannot change its definition.
+        // Take the metadata lock, which blocks DDL on the table until the commit.
         server.query(&format!("SELECT 1 FROM {from} LIMIT 0")).await?;
         let sql = server.definition(id).await?.ok_or_else(|| ConnectError::failed(format!("grant the user SELECT on all of {id}")))?;
         let table = parse_show_create(id, &sql, &facts).map_err(ConnectError::failed)?;
@@ -216,7 +215,7 @@ impl Reader for ChunkReader {
         let shown = server.query(&format!("SHOW FULL COLUMNS FROM {from}")).await?;
         let column = |column: &ColumnDefinition| SortColumn {
             name: column.name.clone(),
-            // These are its type and its collation.
+            // Result columns 1 and 2 are the type and the collation.
             sorting: shown.iter().find(|row| row.first() == Some(&column.name)).and_then(|row| row.get(1..3)).unwrap_or_default().join(" "),
             is_required: !column.is_optional,
             is_unique: table.indexes.iter().any(|it| it.is_unique && matches!(&it.columns[..], [only] if same_name(only, &column.name))),
@@ -257,7 +256,7 @@ impl Reader for ChunkReader {
         Ok(piece)
     }
 
-    /// A commit is in the binlog before a query sees it.
+    /// Returns the end of the binlog, which includes every commit that a query has seen.
     async fn mark(&mut self) -> Result<Offset> {
         let facts = self.facts.clone();
         let server = self.server().await?;

@@ -26,7 +26,7 @@ const RECHECK_BUDGET: Duration = Duration::from_secs(2);
 const RECHECK_BACKOFF: Duration = Duration::from_secs(30);
 
 pub(super) struct LookupState {
-    /// After this position, the catalog has every tracked name that the user can see.
+    /// From this position on, the catalog includes every tracked object visible to the user.
     complete_from: (u64, u64),
     /// The tables not worth querying again until a DDL statement affects them.
     settled: HashSet<TableId>,
@@ -54,7 +54,7 @@ impl LookupState {
 enum ReplaceReason {
     Unknown,
     OtherNames,
-    /// Values of these columns may have been read wrongly. None stands for the whole table.
+    /// Columns whose values may have been decoded incorrectly. `None` means the whole table.
     Misread(Vec<Option<String>>),
 }
 
@@ -63,8 +63,8 @@ fn start_position(place: &Offset) -> StartPosition {
 }
 
 impl Schemas {
-    /// Compares all captured tables with the server's, before the binlog is read from `start`. With
-    /// `snapshot.mode=recovery` it takes the server's definition of every table that differs.
+    /// Verifies all captured tables against the server before streaming from `start`. With
+    /// `snapshot.mode=recovery`, the server's definition replaces any that differs.
     pub(in crate::capture) async fn complete(&mut self, server: &mut Server, start: &StartPosition, events: &Events) -> Result<()> {
         let (settings, facts) = (self.settings.clone(), self.facts.clone());
         let mut databases = Vec::new();
@@ -115,7 +115,6 @@ impl Schemas {
         self.lookups.settled.clear();
     }
 
-    /// Records a table's table map id.
     pub(in crate::capture) fn record_table_id(&mut self, table: &TableId, number: u64) {
         if self.lookups.numbers.insert(table.clone(), number) != Some(number) {
             self.lookups.suspects.insert(table.clone());
@@ -147,9 +146,9 @@ impl Schemas {
         Ok(true)
     }
 
-    /// Determines whether a CREATE … IF NOT EXISTS was a no-op. The catalog gets the server's
-    /// definition, or the statement's if nothing can have existed. In the latter case it returns
-    /// the statement, marked as effective.
+    /// Determines whether a CREATE … IF NOT EXISTS was a no-op. If the object cannot have existed,
+    /// applies and returns the statement, marked as effective. Otherwise uses the server's
+    /// definition.
     pub(in crate::capture) async fn settle(
         &mut self,
         place: &Offset,
@@ -157,7 +156,7 @@ impl Schemas {
         statement: &Statement,
         events: &Events,
     ) -> Result<Option<Sql>> {
-        // MySQL 8 gives an XID to each statement that makes a database or a table in InnoDB.
+        // MySQL 8 assigns an XID to every statement that creates a database or an InnoDB table.
         let would_prove = !self.facts.is_mariadb && self.facts.is_at_least(8);
         let may_have_made = match statement {
             Statement::CreateDatabase { name, .. } if !self.catalog.has_database(name) && self.settings.tracks_database(name)? => {
@@ -178,7 +177,7 @@ impl Schemas {
         Ok((may_have_made && place.place() >= self.lookups.complete_from).then(|| Sql { outcome: CreateOutcome::Made, ..sql.clone() }))
     }
 
-    /// Takes the server's definitions where the catalog's are unknown or wrong at `start`.
+    /// Replaces unknown or incorrect catalog definitions at `start` with the server's.
     async fn compare(
         &mut self,
         server: &mut Server,
@@ -253,9 +252,9 @@ impl Schemas {
     }
 }
 
-/// Returns whether the two give different values for the same bytes in the binlog.
+/// Returns whether two column definitions decode the same binlog bytes differently.
 fn decodes_differently(known: &ColumnDefinition, present: &ColumnDefinition, is_mariadb: bool) -> bool {
-    // MariaDB shows its JSON as text. MySQL's rows name their character sets.
+    // MariaDB reports JSON columns as text. MySQL's row metadata includes the charset.
     let other_charset = match (known.charset.as_deref(), present.charset.as_deref()) {
         (Some(one), Some(other)) => is_mariadb && !same_encoding(one, other),
         (one, other) => known.kind != Kind::Json && one != other,

@@ -1,4 +1,4 @@
-//! Tests of what statements and foreign keys do without events.
+//! Tests the detection of row changes that DDL and foreign key cascades make without events.
 
 use super::*;
 use crate::capture::binlog::TableMap;
@@ -16,7 +16,7 @@ fn format_discrepancies(found: &[Discrepancy]) -> String {
     found.iter().map(show).collect::<Vec<_>>().join(", ")
 }
 
-/// The table `t` has rows at first, and gets more at each `ROWS`. The database `d` is captured.
+/// Runs statements against captured database `d`. Table `t` starts non-empty, and `ROWS` adds rows.
 fn run(statements: &str, sql_mode: u64) -> (Catalog, String) {
     let settings = Arc::new(test_settings(&[("database.include.list", "d"), ("column.exclude.list", "d.t.hidden")]));
     let (mut unseen, mut catalog, events, mut found) =

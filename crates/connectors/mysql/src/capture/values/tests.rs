@@ -1,4 +1,4 @@
-//! Tests of values, of their losses, and of defaults.
+//! Tests value conversion, loss reporting and column defaults.
 
 use ottla_connector_capture::TableId;
 

@@ -1,10 +1,9 @@
-//! Waits until queries see the transactions that the stream has sent.
+//! Waits until already streamed transactions are visible to queries.
 //!
-//! The stream has a transaction once its commit is in the log. Queries see it later, and under
-//! synchronous replication perhaps hours later. So the stream notes each id, and a reader compares
-//! these with a snapshot of the server's. Of the ids before this task, or too many ago, only an
-//! upper limit is known. Such a transaction counts as sent while it has a lock for writing on the
-//! table, which it gives up only after it has become visible.
+//! A transaction is streamed once its commit is in the WAL, but becomes visible later, much later
+//! under synchronous replication. So the stream records each id, and the reader checks them against
+//! a server snapshot. For older ids only an upper bound is known. The reader waits while such a
+//! transaction holds a write lock on the table, which it releases only once it is visible.
 //!
 //! A standby decodes only what it has replayed, so there is nothing to wait for.
 
@@ -19,9 +18,9 @@ use crate::capture::reader::malformed;
 use crate::capture::session::Session;
 
 const MAX_TRACKED_XIDS: usize = 16_384;
-/// No running transaction is this far past the last completed one. Such an id has wrapped around.
+/// An id this far past the last completed transaction must have wrapped around.
 const MAX_XID_LEAD: u32 = 1 << 24;
-/// After this time the reader fails with the reason, and begins again.
+/// After this timeout, the read fails and is retried.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct Commits(Mutex<SentXids>);
@@ -33,7 +32,7 @@ struct SentXids {
     horizon: u32,
 }
 
-/// The ids have 32 bits, as in the stream, and wrap around.
+/// Compares 32-bit transaction ids, allowing for wraparound.
 fn precedes(one: u32, other: u32) -> bool {
     (one.wrapping_sub(other) as i32) < 0
 }
@@ -80,7 +79,7 @@ impl Commits {
         }
     }
 
-    /// Forgets what is visible, and returns the rest with the horizon.
+    /// Drops the ids that are now visible, and returns the remaining ids and the horizon.
     fn not_yet_visible(&self, visible: &XidSnapshot) -> (Vec<u32>, u32) {
         let mut sent = self.0.lock();
         sent.recent.retain(|xid| visible.is_invisible(*xid));

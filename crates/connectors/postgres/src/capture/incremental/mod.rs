@@ -53,14 +53,12 @@ impl Incremental {
         self.chunks.as_ref().is_some_and(is_due)
     }
 
-    /// Appends the records of a chunk, if one is ready.
     pub(super) fn step(&mut self, changes: &mut Changes, out: &mut Vec<Record>) {
         if let (true, Some(chunks)) = (self.should_step(changes), &mut self.chunks) {
             chunks.step(&mut Stream { settings: &self.settings, commits: &self.commits, changes }, Instant::now(), out);
         }
     }
 
-    /// Returns how long the stream may wait for its server.
     pub(super) fn longest_wait(&self) -> Duration {
         self.chunks.as_ref().and_then(|chunks| chunks.longest_wait(Instant::now())).unwrap_or(IDLE_WAIT)
     }
@@ -79,7 +77,7 @@ impl Log for Stream<'_> {
         ChunkReader::new(self.settings.clone(), self.commits.clone())
     }
 
-    /// The reader asks `commits` itself, a moment later.
+    /// No floor is needed, because the reader checks `commits` directly.
     fn floor(&self) {}
 
     fn has_passed(&self, mark: &Lsn) -> bool {

@@ -1,7 +1,7 @@
-//! Reads the chunks of a table, each in a short transaction that only reads.
+//! Reads a table's chunks, each in a short read-only transaction.
 //!
-//! The transaction locks the table before any query takes its snapshot, because an older snapshot
-//! would find no rows after a rewrite. That takes the isolation READ COMMITTED.
+//! The table is locked before any query takes its snapshot, because an older snapshot sees no rows
+//! after a table rewrite. This requires READ COMMITTED isolation.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -24,8 +24,7 @@ use crate::capture::reader::{Reader as Fields, malformed};
 use crate::capture::session::{Row, Session, literal};
 use crate::connection::quoted;
 
-/// The commits that queries see, the end of the log unless this is a standby, and
-/// `wal_writer_delay`.
+/// Selects the current snapshot, the WAL end (null on a standby), and `wal_writer_delay`.
 const VISIBILITY_SQL: &str = "SELECT txid_current_snapshot(), CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_insert_lsn() END,
     (extract(epoch FROM current_setting('wal_writer_delay')::interval) * 1000)::int";
 
@@ -36,11 +35,10 @@ pub(super) struct ChunkReader {
     /// The FROM clause of the open table. `columns` has each column's quoted name and type.
     from: String,
     columns: Vec<(String, String)>,
-    /// The publication's row filter.
     filter: String,
-    /// The answer to [`VISIBILITY_SQL`] after the chunk's query had taken its snapshot.
+    /// The result of [`VISIBILITY_SQL`], run after the chunk query took its snapshot.
     seen: Option<Row>,
-    /// The last mark, with the commits that it follows.
+    /// The last transaction snapshot, and an LSN after all its commits.
     marked: Option<(String, Lsn)>,
 }
 
@@ -97,9 +95,8 @@ impl ChunkReader {
         Ok(!self.session().await?.query(&query).await?.is_empty())
     }
 
-    /// Returns an LSN after the commits in `seen`. The stream gets only what is flushed, and a
-    /// server need not ever flush more than its commits. An asynchronous one is visible before
-    /// that, and is flushed within three times `wal_writer_delay`.
+    /// Returns a flushed LSN after the commits in `seen`, because only flushed WAL is streamed.
+    /// Asynchronous commits are visible earlier, and are flushed within 3 × `wal_writer_delay`.
     async fn flushed(&mut self, seen: &Row) -> Result<Lsn> {
         let (end, began, limit) = (Lsn::parse(seen.text(1))?, Instant::now(), Duration::from_millis(3 * seen.number(2) as u64));
         loop {
@@ -113,7 +110,7 @@ impl ChunkReader {
     }
 }
 
-/// Returns the columns of a query: those of the events, and then the rest of the order.
+/// Returns the columns to select: the event columns, then any remaining sort columns.
 fn selected_columns(scan: &Scan<'_>) -> Vec<usize> {
     scan.columns.iter().chain(scan.order.iter().filter(|column| !scan.columns.contains(column))).copied().collect()
 }
@@ -197,7 +194,7 @@ impl Reader for ChunkReader {
         let (attributes, details): (Vec<_>, Vec<_>) = attributes.into_iter().zip(details).filter(|(it, _)| narrowing.keeps(it)).unzip();
         let column = |(attribute, detail): (&Attribute, &Row)| SortColumn {
             name: attribute.name.clone(),
-            // Another table that takes this one's name is read from its beginning.
+            // Include the OID, so that a replaced table is read from the start.
             sorting: format!("{} (collation {}, table {})", detail.text(0), detail.text(1), facts.text(0)),
             is_required: attribute.is_required,
             is_unique: detail.flag(2),
@@ -207,7 +204,7 @@ impl Reader for ChunkReader {
         let index: Vec<usize> = (0..details.len()).filter(|&place| has_index && details[place].flag(3)).collect();
         let identity = if index.is_empty() { key.clone() } else { index };
         let columns = attributes.iter().zip(&details).map(column).collect();
-        // The changes of a table that inherits come under its own name.
+        // Exclude inheriting tables, whose changes are streamed under their own names.
         self.from = if facts.text(1) == "p" { name } else { format!("ONLY {name}") };
         self.columns = attributes.iter().zip(&details).map(|(it, detail)| (quoted(&it.name), detail.text(0).to_owned())).collect();
         self.filter = narrowing.filter.unwrap_or_else(|| "true".to_owned());

@@ -161,7 +161,7 @@ pub(super) fn write(node: &Node, value: &Value, options: Options, out: &mut Vec<
     }
 }
 
-/// Writes a union. The branch is chosen by name or position, or else is the first that fits.
+/// Writes a union, selecting the branch by name or index, or else the first matching branch.
 fn write_branch(node: &Node, branches: &[Option<Node>], value: &Value, options: Options, out: &mut Vec<u8>) -> Result<()> {
     let member = union_member(value).filter(|_| matches!(node.shape, NodeKind::Union(_)));
     let field = member.and_then(|(name, _)| match value {

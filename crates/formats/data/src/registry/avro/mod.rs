@@ -1,6 +1,6 @@
 //! Avro: `text` generates schemas, `types` maps them to Connect, and `binary` converts records.
 //!
-//! Source: `AvroData`, for the names and properties that others expect in a schema.
+//! Source: `AvroData`, for the schema names and properties that other tools expect.
 
 mod binary;
 mod node;
@@ -21,5 +21,5 @@ const FIELD_DEFAULT: &str = "io.confluent.connect.avro.field.default";
 const FIXED_SIZE: &str = "connect.fixed.size";
 const PRECISION: &str = "connect.decimal.precision";
 const DEFAULT_PRECISION: i64 = 64;
-/// The fields of the record that holds a value without a schema.
+/// The field names of the Avro record that wraps a schemaless value.
 const SCHEMALESS_FIELDS: [&str; 9] = ["boolean", "bytes", "double", "float", "int", "long", "string", "array", "map"];

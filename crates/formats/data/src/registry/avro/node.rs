@@ -1,4 +1,4 @@
-//! An Avro type together with its schema in Connect.
+//! Pairs an Avro type with the Connect schema that it maps to.
 
 use indexmap::IndexMap;
 
@@ -26,6 +26,6 @@ pub(super) enum NodeKind {
     Record(IndexMap<String, (Node, Option<Value>)>),
     /// A union of one type and optionally null. It maps to that type in Connect.
     Nullable(Vec<Option<Node>>),
-    /// A union of several types. Connect has a struct with a field for each.
+    /// A union of several types. It maps to a Connect struct with one field per branch.
     Union(Vec<Option<Node>>),
 }

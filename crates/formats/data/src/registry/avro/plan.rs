@@ -1,4 +1,4 @@
-//! The reader and writer of one schema's records.
+//! The Avro codec, which reads and writes records for one schema.
 
 use super::binary::{Reader, write, write_schemaless};
 use super::node::Node;

@@ -1,4 +1,4 @@
-//! Avro for files, which hold their schema themselves and need no registry.
+//! Avro encoding for container files, which embed their schema and need no registry.
 
 use ottla_schema::{SchemaType, Strictness};
 
@@ -7,7 +7,7 @@ use super::{binary, text, types};
 use crate::registry::options::Options;
 use crate::{ConnectError, Result, Schema, Value};
 
-/// Writes the values of one schema in Avro's binary encoding. A null stays null.
+/// Writes values of one schema as binary Avro. Nulls are not replaced with defaults.
 pub struct AvroWriter {
     text: String,
     root: Option<Node>,
@@ -15,7 +15,7 @@ pub struct AvroWriter {
 }
 
 impl AvroWriter {
-    /// The flags are those of `enhanced.avro.schema.support` and `connect.meta.data`.
+    /// The flags correspond to `enhanced.avro.schema.support` and `connect.meta.data`.
     pub fn new(schema: Option<&Schema>, is_enhanced: bool, keeps_meta_data: bool) -> Result<AvroWriter> {
         let options = Options { keeps_nulls: true, is_enhanced, drops_meta_data: !keeps_meta_data, ..Options::default() };
         let text = text::generate_schema(schema, options)?;

@@ -34,9 +34,9 @@ fn schemaless_record_schema() -> Json {
 
 struct SchemaWriter {
     options: Options,
-    /// The types that have been written, by their full names. Avro defines each name once.
+    /// The types defined so far, keyed by full name. Avro allows only one definition per name.
     defined: HashMap<String, Type>,
-    /// The structs without a name, which are numbered.
+    /// The unnamed structs seen so far. Each gets a numbered record name.
     nameless: Vec<Type>,
     /// The namespace of the type that is being defined.
     namespace: String,
@@ -55,14 +55,14 @@ impl SchemaWriter {
         let ty = self.required(schema, depth)?;
         Ok(match (schema.optional, &schema.default) {
             (false, _) => ty,
-            // A union's default has the type of its first branch.
+            // Put null last, because Avro requires the default to match the first branch.
             (true, Some(_)) if schema.fields().is_empty() => json!([ty, "null"]),
             (true, _) => json!(["null", ty]),
         })
     }
 
-    /// Returns whether the schema can be an Avro union, whose branches must differ in type.
-    /// Otherwise it becomes a record, as does a Protobuf oneof, whose members have names.
+    /// Returns whether the schema can be an Avro union, which requires distinct branch types. Other
+    /// unions and Protobuf oneofs (which have named members) are written as records.
     fn is_valid_union<'a>(&self, schema: &'a Schema) -> bool {
         let kind = |branch: &'a Schema| match &branch.ty {
             Type::Int8 | Type::Int16 => (Type::Int32.name(), None, None),
@@ -95,7 +95,7 @@ impl SchemaWriter {
                 })?,
                 None => json!({"type": "string"}),
             },
-            // Decimals of different sizes would all have the name of the logical type.
+            // Fixed decimals of different sizes cannot all be named after the logical type.
             Type::Bytes => match (&schema.name, integer_parameter(schema, FIXED_SIZE), schema.logical()) {
                 (Some(name), Some(size), None) => self.named(name, "fixed", schema, |_, ty| {
                     ty["size"] = size.into();
@@ -117,13 +117,13 @@ impl SchemaWriter {
         }
     }
 
-    /// Defines a named type, or refers to its definition.
+    /// Defines a named type on first use, and refers to it by name afterwards.
     fn named(&mut self, name: &str, kind: &str, schema: &Schema, fill: impl FnOnce(&mut SchemaWriter, &mut Json) -> Result<()>) -> Result<Json> {
         let name = name.split('.').map(|part| to_identifier(part, self.options)).collect::<Result<Vec<_>>>()?.join(".");
         let (namespace, simple) = name.rsplit_once('.').unwrap_or(("", &name));
         let rival = format!("{}.{name}", self.namespace);
         match self.defined.get(&name) {
-            // A name without a dot means the type in the namespace around it, if there is one.
+            // An unqualified name would resolve to the same-named type in the enclosing namespace.
             Some(_) if namespace.is_empty() && self.defined.contains_key(&rival) => {
                 return Err(ConnectError::failed(format!("the Avro name {name} is ambiguous with {rival}; give it a namespace")));
             }
@@ -224,7 +224,7 @@ impl SchemaWriter {
         Ok(())
     }
 
-    /// Returns a default as Avro writes it, unless JSON has no form for it.
+    /// Converts a default to Avro's JSON notation. Returns `None` if JSON cannot represent it.
     fn default(&self, schema: &Schema, value: &Value) -> Result<Option<Json>> {
         let object = |members: Vec<(String, Option<Json>)>| {
             members.into_iter().map(|(name, value)| Some((name, value?))).collect::<Option<JsonMap>>().map(Json::from)

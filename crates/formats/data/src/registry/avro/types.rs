@@ -1,4 +1,4 @@
-//! Maps the types of an Avro schema to nodes that each know their schema in Connect.
+//! Maps the types of an Avro schema to Connect schemas.
 
 use std::collections::HashSet;
 
@@ -19,7 +19,7 @@ pub(super) fn avro_types(schema: &dyn ottla_schema::Schema) -> Result<&Types> {
     types_of(schema).map(|types| &**types).ok_or_else(|| ConnectError::data("the schema is not an Avro schema"))
 }
 
-/// Returns the top node. `None` stands for values without a schema.
+/// Returns the root node, or `None` if the Avro schema represents schemaless values.
 pub(super) fn map_root_type(types: &Types, options: Options) -> Result<Option<Node>> {
     if types[types.root].full_name() == SCHEMALESS_RECORD {
         return Ok(None);
@@ -97,8 +97,7 @@ impl TypeMapper<'_> {
         for (name, field) in &record.fields {
             let mut node = self.node(field.id, depth).map_err(|error| error.context(name))?;
             let default = self.default(field.id, &node, field.default.as_ref())?;
-            // As in Confluent's converter, an optional field does not get Avro's default, which
-            // would replace its nulls.
+            // Like Confluent, skip the Avro default of an optional field: it would replace nulls.
             if let Some(default) = default.clone().filter(|_| node.schema.default.is_none() && !node.schema.optional) {
                 node = map_schema(node, |schema| schema.with_default(default).with_parameter(FIELD_DEFAULT, "true"));
             }
@@ -114,7 +113,7 @@ impl TypeMapper<'_> {
         Ok((schema, NodeKind::Record(fields)))
     }
 
-    /// Returns the value of a default, unless it does not fit its type.
+    /// Converts an Avro default to a Connect value. Returns `None` if it does not match the type.
     fn default(&mut self, id: Id, node: &Node, default: Option<&Json<'_>>) -> Result<Option<Value>> {
         let Some(default) = default else { return Ok(None) };
         let mut bytes = Vec::new();
@@ -175,7 +174,7 @@ impl TypeMapper<'_> {
     }
 }
 
-/// Gives each member of a union its simple name, unless another member has that name.
+/// Strips the namespace from each union member's name, unless that would cause a name collision.
 fn drop_namespaces(members: &mut [Field]) {
     let mut taken: HashSet<String> = members.iter().map(|member| member.name.clone()).collect();
     for member in members {

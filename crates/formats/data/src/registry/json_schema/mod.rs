@@ -14,7 +14,7 @@ use crate::{Bytes, ConnectError, Data, Result, SchemaRef, Value};
 const NAMESPACE: &str = "io.confluent.connect.json";
 const ENUM: &str = "io.confluent.connect.json.Enum";
 const ONE_OF: &str = "io.confluent.connect.json.OneOf";
-/// Stands for null among the symbols of an enum.
+/// The placeholder for null in an enum's symbol list.
 const NULL_SYMBOL: &str = "<NULL>";
 
 pub(super) fn build_codec(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], options: Options) -> Result<Box<dyn ValueCodec>> {

@@ -1,4 +1,4 @@
-//! Makes the JSON Schema for one of Connect's schemas.
+//! Generates a JSON Schema from a Connect schema.
 
 use serde_json::{Value as Json, json};
 

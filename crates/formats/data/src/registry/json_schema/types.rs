@@ -39,7 +39,7 @@ impl<'a> Subschema<'a> {
     }
 }
 
-/// The subschemas of an object's properties, and the names of those that are required.
+/// An object's property subschemas and required property names.
 #[derive(Default)]
 struct Properties<'a> {
     /// The subschemas of each property: several if more than one `allOf` part gives it a type.
@@ -105,7 +105,7 @@ impl<'a> Reader<'a> {
         Ok(schema)
     }
 
-    /// Gathers the properties of an object and of all that it extends.
+    /// Collects an object's properties, including inherited properties.
     fn collect(&mut self, place: Subschema<'a>, properties: &mut Properties<'a>, depth: usize) -> Result<()> {
         let mut parts = Vec::new();
         self.flatten_all_of(place, &mut parts, depth)?;
@@ -191,7 +191,7 @@ impl<'a> Reader<'a> {
         };
         let ty = self.narrow_type(places, ty, depth)?;
         if ty != schema.ty {
-            // The default has to be read again, with the new fields.
+            // Clear the default so that it is parsed again with the merged fields.
             (schema.ty, schema.default) = (ty, None);
             self.copy_metadata(last.json, &mut schema)?;
         }
@@ -220,7 +220,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Adds all that a subschema extends, and then the subschema itself.
+    /// Appends the subschemas that `place` inherits from, and then `place` itself.
     fn flatten_all_of(&mut self, place: Subschema<'a>, parts: &mut Vec<Subschema<'a>>, depth: usize) -> Result<()> {
         let depth = self.deeper(depth)?;
         let referred = place.json["$ref"].as_str().map(|reference| self.resolve_ref(place, reference)).transpose()?;

@@ -23,7 +23,6 @@ fn parse<'a, T: serde::Deserialize<'a>>(json: &'a RawValue, expected: &str) -> R
     serde_json::from_str(json.get()).map_err(|_| ConnectError::data(format!("expected {expected}")))
 }
 
-/// Returns the members of an object in their order.
 fn parse_members(json: &RawValue) -> Result<IndexMap<String, &RawValue>> {
     struct Visitor;
 
@@ -163,7 +162,7 @@ impl Reader {
     }
 }
 
-/// JSON Schema counts `1.0` as an integer.
+/// Parses an integer. Accepts `1.0`, as JSON Schema does.
 fn parse_integer(json: &RawValue) -> Result<i64> {
     let whole = json.get().split_once('.').filter(|(_, fraction)| fraction.bytes().all(|digit| digit == b'0'));
     whole.map_or(json.get(), |(whole, _)| whole).parse().map_err(|_| ConnectError::data("expected an integer of at most 64 bits"))
@@ -183,7 +182,7 @@ fn write_text(text: &str, out: &mut Vec<u8>) -> Result<()> {
     serde_json::to_writer(out, text).map_err(ConnectError::data)
 }
 
-/// Writes a value. `schema` is the registered one, as far as it describes this value.
+/// Writes a value as JSON. `schema` is the matching part of the registered schema, if any.
 pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, depth: usize, out: &mut Vec<u8>) -> Result<()> {
     let depth = increment_depth(depth)?;
     if let Some((name, member)) = union_member(value) {
@@ -205,7 +204,7 @@ pub(super) fn write(schema: Option<&Schema>, value: &Value, options: Options, de
         Some(Type::Map(keys, values)) => (Some(&**keys), Some(&**values)),
         _ => (None, None),
     };
-    // The fields of a struct mostly have the order of the registered ones.
+    // Try the same index first: struct fields are usually in the registered order.
     let member = |index: usize, name: &str| {
         let fields = schema.map_or(&[][..], Schema::fields);
         let field = fields.get(index).filter(|field| field.name == name).or_else(|| fields.iter().find(|field| field.name == name));

@@ -1,5 +1,6 @@
-//! Protobuf. `text` makes a schema from Connect's, and `types` does the reverse. `reading` and
-//! `writing` convert the values of records, whose wire format is implemented in `ottla_schema`.
+//! Protobuf. `text` generates a schema from a Connect schema, and `types` does the reverse.
+//! `reading` and `writing` convert the values of records, whose wire format is implemented in
+//! `ottla_schema`.
 
 pub(super) mod plan;
 mod reading;
@@ -24,7 +25,7 @@ const DECIMAL: &str = "confluent.type.Decimal";
 const DATE: &str = "google.type.Date";
 const TIME: &str = "google.type.TimeOfDay";
 const TIMESTAMP: &str = "google.protobuf.Timestamp";
-/// The scalars, and the messages in `google.protobuf` that wrap them.
+/// Maps each scalar type to its `google.protobuf` wrapper message.
 const WRAPPERS: [(&str, &str); 9] = [
     ("double", "DoubleValue"),
     ("float", "FloatValue"),

@@ -1,4 +1,4 @@
-//! The reader and writer of one message's records.
+//! The Protobuf codec, which reads and writes records for one message type.
 
 use std::sync::Once;
 

@@ -38,7 +38,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// Returns the values of the fields of Connect's struct.
+    /// Decodes a message into the field values of a Connect struct.
     fn slots(&mut self, node: &Node, message: &Message, declared: &'a MessageType, mut fields: OccurrenceRange) -> Result<Vec<Value>> {
         self.budget.spend(declared.members.len())?;
         self.found.check_required(declared, &fields).map_err(ConnectError::data)?;
@@ -104,7 +104,7 @@ impl<'a> Reader<'a> {
             ScalarValue::Bool(value) => Value::Boolean(value),
             ScalarValue::Int(number) | ScalarValue::Long(number) => from_integer(number, &node.schema)?,
             ScalarValue::UnsignedLong(number) => {
-                // Connect has no larger integer. All 64 bits stay, so Protobuf gets the value back.
+                // Connect has no uint64. The cast keeps all 64 bits, so the value round-trips.
                 let signed = number.cast_signed();
                 if signed < 0 {
                     let text =

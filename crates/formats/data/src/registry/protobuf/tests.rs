@@ -1,4 +1,4 @@
-//! Tests of what only Protobuf has: unsigned numbers, groups, and several encodings of a value.
+//! Tests Protobuf-specific features: unsigned numbers, groups and alternative encodings.
 
 use std::cell::RefCell;
 
@@ -45,7 +45,7 @@ fn object<const N: usize>(members: [(&str, Value); N]) -> Value {
 
 #[test]
 fn a_schema_may_expand_to_half_a_million_types() {
-    // A long name costs 16 units of the budget, which keeps the test quick.
+    // Each long name costs 16 budget units, so the test reaches the limit quickly.
     let constants: String = (0..100).map(|number| format!("C{number:0999} = {number};")).collect();
     let plan = |uses: usize| {
         let fields: String = (1..=uses).map(|number| format!("E f{number} = {number};")).collect();

@@ -1,6 +1,6 @@
 //! Generates `.proto` text from a Connect schema. Each type is nested in the message that uses it.
 //!
-//! Invariant: every name in the text has passed `to_identifier`, and every number has been parsed.
+//! Invariant: all names in the output are validated by `to_identifier`, and all numbers by parsing.
 
 use std::collections::HashSet;
 
@@ -79,7 +79,7 @@ impl MessageBuilder {
         })
     }
 
-    /// Declares a type, under another name if a different one has this name.
+    /// Declares a nested type and returns its name, which is changed if it is already taken.
     fn declare(&mut self, mut name: String, keyword: &'static str, body: String) -> String {
         let declaration = (keyword, body);
         while self.nested.get(&name).is_some_and(|known| *known != declaration) {
@@ -106,8 +106,8 @@ impl ProtoFileBuilder {
         }
     }
 
-    /// Returns the body of a message. The union of another format becomes a message, because its
-    /// members' names may repeat.
+    /// Generates a message body. An Avro or JSON Schema union becomes a nested message, because
+    /// different unions may use the same member names.
     fn message(&mut self, fields: &[Field], depth: usize) -> Result<String> {
         let members =
             fields.iter().flat_map(|field| if is_oneof(&field.schema) { field.schema.fields() } else { std::slice::from_ref(field) });

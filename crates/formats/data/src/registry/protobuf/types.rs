@@ -32,13 +32,13 @@ impl Node {
 pub(super) enum NodeKind {
     /// A scalar, enum, decimal, date, time or timestamp, as given by the Connect schema.
     Plain,
-    /// A message whose field 1 has the value.
+    /// A wrapper message that stores the scalar in field 1.
     Wrapper(Scalar),
     Message(Message),
 }
 
 pub(super) struct Message {
-    /// One for each member of the Protobuf message, in the same order.
+    /// One mapping per Protobuf field.
     pub(super) mappings: Vec<FieldMapping>,
     /// The fields of Connect's struct.
     pub(super) slots: IndexMap<String, StructSlot>,
@@ -46,11 +46,10 @@ pub(super) struct Message {
 
 pub(super) enum StructSlot {
     Member(usize),
-    /// A struct with a field for each member.
+    /// A oneof, which maps to a Connect struct with one field per member.
     Oneof(IndexMap<String, usize>),
 }
 
-/// How a Protobuf field maps to Connect.
 pub(super) struct FieldMapping {
     /// The field's type: the item type if it is repeated, and the entry type if it is a map.
     pub(super) node: Node,
@@ -61,7 +60,7 @@ pub(super) struct FieldMapping {
     pub(super) is_required: bool,
     /// The index of the corresponding field in the Connect struct.
     pub(super) slot: usize,
-    /// Its index in the struct of its oneof.
+    /// For a oneof member, its field index in the struct that represents the oneof.
     pub(super) choice: usize,
 }
 
@@ -104,7 +103,7 @@ impl TypeMapper<'_> {
     }
 
     fn slots(&mut self, message: &MessageType) -> Result<(Vec<Field>, Message)> {
-        // Connect's struct has the oneofs first.
+        // Oneofs come before the other fields in the Connect struct.
         let mut members: Vec<(usize, &Member)> = message.members.iter().enumerate().collect();
         members.shared_sort_by_key(|(_, member)| (member.oneof.unwrap_or(usize::MAX), member.position));
         let (mut mappings, mut slots, mut fields) = (Vec::new(), IndexMap::new(), Vec::new());
@@ -135,7 +134,7 @@ impl TypeMapper<'_> {
         Ok((fields, Message { mappings: mappings.into_iter().map(|(_, mapping)| mapping).collect(), slots }))
     }
 
-    /// Returns the schema of a singular field, or of one item.
+    /// Returns the Connect schema of a singular field, or of a repeated field's items.
     fn item(&mut self, member: &Member) -> Result<(Schema, NodeKind)> {
         let param = |key: &str| member.params.iter().find(|param| param.0 == key).map(|param| param.1.as_str());
         let (types, options) = (self.types, self.options);

@@ -9,7 +9,7 @@ use crate::registry::model::{WarnFn, align_fields, type_mismatch, to_bytes, to_i
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, Struct, Value};
 
-/// Connect and SQL get all schemas from the registry, which keeps the groups of `.proto` sources.
+/// The fix for a group field error. The registry preserves groups if given the `.proto` source.
 const GROUP_FIELD_HINT: &str = "register the text of the original .proto file, and write with that schema";
 
 pub(super) struct Writer<'a> {
@@ -19,7 +19,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl Writer<'_> {
-    /// Writes the fields of a message, or a scalar without its key.
+    /// Writes a message's fields or a scalar value, without the leading field tag.
     pub(super) fn content(&self, node: &Node, kind: Kind, value: &Value, out: &mut Vec<u8>) -> Result<()> {
         let declared = match kind {
             Kind::Scalar(scalar) => return self.scalar(node, scalar, value, out),
@@ -73,7 +73,7 @@ impl Writer<'_> {
             match member.was_group {
                 GroupLikelihood::No => {}
                 GroupLikelihood::Possibly => node.group_written.call_once(|| (self.tell)(&groups::warning(&node.field, GROUP_FIELD_HINT))),
-                // The record is good, so a worker must not skip it.
+                // Fail the task: the record is valid, so `errors.tolerance` must not skip it.
                 GroupLikelihood::Probably => return Err(ConnectError::failed(groups::rejection_message(GROUP_FIELD_HINT))),
             }
             self.content(node, member.kind, value, out)

@@ -6,8 +6,8 @@ use crate::time::part::{NumberStyle, Part, compile_flat};
 use crate::time::simple::ISO_8601;
 
 impl DateTimeFormatter {
-    /// Differs: the letters for ISO's weeks (`x`, `w`) and for the century (`C`) are refused, and
-    /// `L`, `u` and `X` of `SimpleDateFormat` are accepted.
+    /// Differs: rejects the ISO week letters (`x`, `w`) and the century (`C`), and accepts
+    /// `SimpleDateFormat`'s `L`, `u` and `X`.
     pub fn of_joda_pattern(pattern: &str) -> Result<DateTimeFormatter, String> {
         compile_flat(pattern, compile_letter).map(DateTimeFormatter)
     }

@@ -1,4 +1,4 @@
-//! Compiles the patterns of Java's `DateTimeFormatter`. The letters `B` and `v` are refused.
+//! Compiles Java `DateTimeFormatter` patterns. The letters `B` and `v` are not supported.
 
 mod joda;
 mod parse;
@@ -61,7 +61,7 @@ fn compile_letter(letter: char, count: usize) -> Result<Part, String> {
     let field = match letter {
         'u' => Field::Year,
         'Q' | 'q' => Field::Quarter,
-        // This is the meaning in Java 17. From 19 on it is the week.
+        // `F` is the aligned weekday in Java 17. Java 19 changed it to the aligned week.
         'F' => Field::AlignedDay,
         'g' => Field::JulianDay,
         'e' | 'c' => Field::Weekday,

@@ -1,6 +1,6 @@
 //! Parses a date string, ignoring case, and resolves the fields like Java's `ResolverStyle.SMART`.
 //!
-//! Differs: a short name, such as `Mar`, is also read where the pattern asks for a long one.
+//! Differs: a short name such as `Mar` is accepted where the pattern expects a full name.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,6 @@ use crate::time::part::{NumberStyle, NumberField, Part};
 use crate::time::text::{OffsetFormat, leading_digits, eat_ignore_case};
 use crate::time::zone::{MAX_OFFSET_SECS, ZoneId};
 
-/// The fields parsed from a date string.
 #[derive(Clone, Default)]
 pub struct ParsedFields {
     fields: BTreeMap<Field, i64>,
@@ -95,7 +94,7 @@ impl ParsedFields {
         self.fields.keys().any(|field| field.is_date_field())
     }
 
-    /// Returns the days since 1970 if the fields make a whole date.
+    /// Returns the epoch day, or `None` if the fields do not form a complete date.
     pub fn date(&self) -> Result<Option<i64>, String> {
         let Some(days) = self.whole_date() else { return Ok(None) };
         let date = Date::new(Calendar::Iso, days);
@@ -136,7 +135,7 @@ impl ParsedFields {
             || has(Field::HalfDay) && (has(Field::HourOfHalfDay) || has(Field::ClockHourOfHalfDay))
     }
 
-    /// Returns the milliseconds since midnight, where a missing field is 0. 24:00 is a whole day.
+    /// Returns milliseconds since midnight. Missing fields default to 0, and 24:00 does not wrap.
     pub fn time(&self) -> Result<i64, String> {
         let get = |field| self.get(field);
         let or_zero = |field| get(field).unwrap_or(0);
@@ -169,9 +168,9 @@ impl ParsedFields {
         local.checked_sub(offset * 1000).ok_or_else(too_far)
     }
 
-    /// Differs: ksqlDB applies a weekday to the first week of 1970, and then replaces the day, the
-    /// month and the year. Here a day overrules a weekday, and a weekday with only a month or a
-    /// year is refused.
+    /// Differs: ksqlDB applies a weekday to the first week of 1970, and then replaces the day,
+    /// month and year. Here a day overrides a weekday, and a weekday with only a month or year is
+    /// rejected.
     fn partial_date(&self) -> Result<i64, String> {
         let (year, month, day) = (self.year().unwrap_or(1970), self.get(Field::Month).unwrap_or(1), self.get(Field::Day).unwrap_or(1));
         let days = match self.get(Field::DayOfYear) {

@@ -1,6 +1,6 @@
 //! Java's `SimpleDateFormat` patterns. The calendar is Julian before 15 October 1582.
 //!
-//! Differs: before Christ, Java's week year can be one less than ours in a year's last days.
+//! Differs: in the last days of a BC year, Java's week year can be one less than ours.
 
 mod parse;
 
@@ -14,7 +14,7 @@ use super::text::OffsetFormat;
 use super::zone::ZoneId;
 
 const RFC_822: OffsetFormat = OffsetFormat::new("", 2, 2);
-/// The forms of `X`, `XX` and `XXX`.
+/// The offset formats for the patterns `X`, `XX` and `XXX`.
 pub(super) const ISO_8601: [OffsetFormat; 3] = [OffsetFormat::new("", 1, 1), RFC_822, OffsetFormat::new(":", 2, 2)];
 
 #[derive(Clone, Debug)]

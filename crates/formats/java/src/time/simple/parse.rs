@@ -9,13 +9,12 @@ use crate::time::text::{OffsetFormat, eat_ignore_case};
 use crate::time::zone::read_named_offset;
 
 impl SimpleDateFormat {
-    /// Returns the time with which the text begins, in UTC unless it has a zone. As in Java, the
-    /// rest of the text is ignored, and a field that is out of range carries over: month 13 is
-    /// January of the next year.
+    /// Parses a timestamp at the start of `text`, defaulting to UTC. As in Java, trailing text is
+    /// ignored, and out-of-range fields roll over: month 13 is January of the next year.
     pub fn parse(&self, text: &str) -> Option<i64> {
         let (mut rest, mut fields) = (text, ParsedFields::default());
-        // A year of two digits lies in the century that began 80 years ago. Its first year may also
-        // be its last.
+        // Two-digit years map to the 100-year window starting 80 years ago. The boundary year can
+        // fall at either end, depending on the date.
         let mut not_before = None;
         for (index, part) in self.0.iter().enumerate() {
             match *part {
@@ -42,7 +41,7 @@ impl SimpleDateFormat {
     }
 }
 
-/// Returns the year and the time of 80 years ago.
+/// Returns the year and timestamp 80 years ago, where the two-digit year window starts.
 fn century_start() -> (i64, i64) {
     let now = jiff::Timestamp::now().as_millisecond();
     let (year, month, day) = civil(now / DAY_MS);
@@ -56,7 +55,7 @@ struct ParsedFields {
     /// The position of each field in the input, or 0 if it is missing.
     places: [usize; Field::COUNT],
     count: usize,
-    /// In seconds.
+    /// The UTC offset in seconds.
     offset: i64,
 }
 
@@ -150,8 +149,8 @@ impl ParsedFields {
     }
 }
 
-/// Reads blanks and a number from at most `width` characters. Returns its value as an `int`, and
-/// the count of its digits unless it has a sign.
+/// Parses a number from at most `width` characters, skipping leading blanks. Returns its value as a
+/// Java `int` and, if it is unsigned, its digit count.
 fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usize>)> {
     let end = width.map_or(Some(rest.len()), |width| rest.char_indices().nth(width).map(|(end, _)| end))?;
     let signed = rest[..end].trim_start_matches([' ', '\t']);
@@ -163,7 +162,7 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
         length += 1;
         after = &after[character.len_utf8()..];
     }
-    // Differs: Java reads the day `1E1` as the tenth. Here an exponent is refused.
+    // Differs: Java parses `1E1` as day 10. Exponents are rejected here.
     let exponent = after.strip_prefix('E').map(|exponent| exponent.strip_prefix('-').unwrap_or(exponent));
     if length == 0 || exponent.and_then(|exponent| exponent.chars().next()).and_then(digit_value).is_some() {
         return None;
@@ -172,9 +171,9 @@ fn read_number(rest: &mut &str, width: Option<usize>) -> Option<(i64, Option<usi
     Some(if unsigned.len() < signed.len() { ((-value as i32).into(), None) } else { ((value as i32).into(), Some(length)) })
 }
 
-/// Reads `GMT`, `GMT+1:00`, `+0100` or a name, and returns the seconds east of Greenwich.
+/// Parses `GMT`, `GMT+1:00`, `+0100` or a zone name, and returns the UTC offset in seconds.
 ///
-/// Differs: after a blank that the pattern lacks, Java reads only the `GMT` of `GMT+1:00`.
+/// Differs: after a space that is not in the pattern, Java ignores the offset in `GMT+1:00`.
 fn read_zone(rest: &mut &str) -> Option<i64> {
     *rest = rest.trim_start_matches([' ', '\t']);
     if eat_ignore_case(rest, "GMT").is_some() {

@@ -55,7 +55,7 @@ fn shared_types_and_wide_unions_compare_in_bounded_time() {
 
 #[test]
 fn a_chain_of_names_is_followed_up_to_the_limit() {
-    // The reader is a cycle, so the comparison follows the writer's last type through all the others.
+    // The reader is recursive, so the comparison walks the writer's entire chain of types.
     let reader = schema(&record("R", "{'name':'a','type':'R'}"));
     let compare = |length: usize| {
         let links = (1..length)

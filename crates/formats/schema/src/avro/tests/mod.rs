@@ -1,4 +1,4 @@
-//! Tests of Avro through the traits that its users see.
+//! Tests Avro support through the public traits.
 
 mod compatibility;
 mod records;
@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use crate::{Schema, SchemaError, SchemaType, Strictness};
 
-/// The tests write `'` for the double quotes of JSON.
 fn to_double_quotes(text: &str) -> String {
     text.replace('\'', "\"")
 }
@@ -26,7 +25,7 @@ fn record(name: &str, fields: &str) -> String {
     format!("{{'type':'record','name':'{name}','fields':[{fields}]}}")
 }
 
-/// Returns a record that contains `leaf` two to the power of `levels` times. `extra` ends each field.
+/// Returns a record schema with 2^`levels` copies of `leaf`. `extra` is appended to each field.
 fn exponential_schema(levels: usize, leaf: &str, extra: &str) -> String {
     (1..=levels).fold(record("T0", leaf), |inner, level| {
         record(&format!("T{level}"), &format!("{{'name':'a','type':{inner}{extra}}},{{'name':'b','type':'T{}'{extra}}}", level - 1))

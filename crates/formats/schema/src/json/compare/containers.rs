@@ -13,7 +13,7 @@ use crate::json::report::{Change, Breakage, SubschemaDiff, PathStep};
 use crate::limits;
 use crate::model::SchemaError;
 
-/// What compiling a pattern and matching a name cost, in steps.
+/// The step costs of compiling a pattern and of matching a property name.
 const COMPILE_STEPS: usize = 1_000;
 const MATCH_STEPS: usize = 100;
 
@@ -21,7 +21,7 @@ const MATCH_STEPS: usize = 100;
 struct ContentModel {
     additional: &'static str,
     unevaluated: &'static str,
-    /// For each of the two keywords: allowed, forbidden, narrowed and extended.
+    /// The change kinds for each keyword, in order: allowed, forbidden, narrowed, extended.
     additional_kinds: [&'static str; 4],
     unevaluated_kinds: [&'static str; 4],
     /// The kinds of removal: from an open schema, covered, not covered, `false` from a closed,
@@ -127,8 +127,8 @@ impl<'a> Comparison<'a> {
         self.compare_unlisted(out, old, new, &ITEMS)
     }
 
-    /// Returns the rule for the undeclared property or item at `step`. For the registry, any
-    /// `patternProperties` forbid the names that they do not match.
+    /// Returns the rule for the undeclared property or item at `step`. If `patternProperties` is
+    /// present, the registry treats non-matching names as forbidden.
     fn additional_rule(&mut self, graph: &Graph, rules: &'a Constraints, step: PathStep<'_>) -> Result<AdditionalRule, SchemaError> {
         for (pattern, schema) in &rules.pattern_properties {
             if let PathStep::Name(_, name) = step
@@ -210,13 +210,13 @@ impl<'a> Comparison<'a> {
         Ok(())
     }
 
-    /// Compares the rules for the properties or items that neither schema lists.
+    /// Compares the old and new rules for additional (undeclared) properties or items.
     fn compare_unlisted(&mut self, out: &mut SubschemaDiff<'a>, old: &Constraints, new: &Constraints, content: &ContentModel) -> Result<(), SchemaError> {
         self.additional(out, content.additional, old.additional, new.additional, content.additional_kinds)?;
         let (old_rule, new_rule) = (unevaluated_rule(self.old, old), unevaluated_rule(self.new, new));
         let (step, [_, _, narrowed, extended]) = (PathStep::Keyword(content.unevaluated), content.unevaluated_kinds);
         match (old.unevaluated, new.unevaluated) {
-            // For the registry, `true` differs from a missing keyword.
+            // The registry treats an explicit `true` differently from a missing keyword.
             (None, Some(_)) if new_rule == AdditionalRule::Allowed => self.record_change(out, step, narrowed, Breakage::Fewer),
             (Some(_), None) if old_rule == AdditionalRule::Allowed => self.record_change(out, step, extended, Breakage::None),
             _ => self.additional(out, content.unevaluated, old_rule, new_rule, content.unevaluated_kinds)?,

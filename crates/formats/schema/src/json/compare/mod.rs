@@ -1,8 +1,7 @@
 //! Finds the differences between a writer's schema (`old`) and a reader's (`new`).
 //!
-//! Each pair that a `$ref` leads to is compared once in a round. A pair that is met inside itself,
-//! or too deep for the stack, counts as compatible unless an earlier round found otherwise. Rounds
-//! repeat until they find no further broken pair.
+//! Each pair of `$ref` targets is compared once per round. Recursive or too deeply nested pairs are
+//! assumed compatible unless an earlier round found otherwise. Rounds repeat to a fixed point.
 
 mod containers;
 
@@ -52,7 +51,7 @@ pub(super) fn compare<'a>(old: &'a Graph, new: &'a Graph, policy: Policy) -> Res
     }
 }
 
-/// Whether old and new are swapped (as under `not`), and a node of each schema.
+/// A pair of compared nodes, and whether old and new are swapped (as under `not`).
 type MemoKey = (bool, NodeId, NodeId);
 
 struct Comparison<'a> {
@@ -61,7 +60,7 @@ struct Comparison<'a> {
     is_reversed: bool,
     policy: Policy,
     outcomes: Vec<SubschemaDiff<'a>>,
-    /// The pairs of this round. One that is still being compared has no outcome yet.
+    /// The memoized results of the current round. `None` means the comparison is in progress.
     known: HashMap<MemoKey, Option<OutcomeId>>,
     /// The pairs that earlier rounds found incompatible.
     broken: HashMap<MemoKey, OutcomeId>,
@@ -114,7 +113,7 @@ impl<'a> Comparison<'a> {
 
     fn pair(&mut self, old: NodeId, new: NodeId) -> Result<OutcomeId, SchemaError> {
         self.spend(1)?;
-        // The registry follows one reference, and not a second one that the first leads to.
+        // Like the registry, follow only one level of `$ref`.
         let target = |graph: &Graph, id: NodeId| if let NodeKind::Reference(target) = graph.nodes[id].shape { Some(target) } else { None };
         match (target(self.old, old), target(self.new, new)) {
             (None, None) if self.depth < limits::DEPTH => self.outcome(old, new),
@@ -156,7 +155,8 @@ impl<'a> Comparison<'a> {
         Ok(self.outcomes.len() - 1)
     }
 
-    /// Returns whether only one side is a combination and one of its members decides the result.
+    /// Handles the case where only one side is a combination. Returns whether that settled the
+    /// result.
     fn compare_with_member(&mut self, out: &mut SubschemaDiff<'a>, old: NodeId, new: NodeId) -> Result<bool, SchemaError> {
         let (combination, is_new, kind) = match (&self.old.nodes[old].shape, &self.new.nodes[new].shape) {
             (NodeKind::Combined(_), NodeKind::Combined(_)) => return Ok(false),
@@ -183,7 +183,7 @@ impl<'a> Comparison<'a> {
             (old, new) => discriminant(old) == discriminant(new),
         };
         if !is_alike {
-            // Kafka Connect has written its decimals both as strings and as numbers.
+            // Kafka Connect decimals may be typed as either strings or numbers.
             let are_bytes = old.is_connect_bytes && new.is_connect_bytes;
             if !(matches!(old.shape, NodeKind::Nothing) || matches!(new.shape, NodeKind::Anything) || are_bytes) {
                 self.record_change(out, PathStep::Here, "TYPE_CHANGED", Breakage::TypeChanged);

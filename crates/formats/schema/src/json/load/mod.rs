@@ -1,6 +1,6 @@
 //! Checks a schema's keywords and turns it into a [`Graph`].
 //!
-//! It accepts what Confluent's registry accepts, which is more than the meta-schemas do.
+//! Validation matches Confluent's registry, which is more lenient than the meta-schemas.
 
 mod rules;
 
@@ -16,7 +16,7 @@ use crate::json::text::{Json, Members, fingerprint};
 use crate::limits;
 use crate::model::SchemaError;
 
-/// The keywords that constrain one type, with the first and the last draft that know them.
+/// The type-specific keywords, each with its type and the first and last draft that support it.
 const TYPED_KEYWORDS: [(&str, Type, Draft, Draft); 28] = [
     ("minimum", Type::Number, Draft::Four, Draft::Modern),
     ("maximum", Type::Number, Draft::Four, Draft::Modern),
@@ -48,7 +48,7 @@ const TYPED_KEYWORDS: [(&str, Type, Draft, Draft); 28] = [
     ("dependentSchemas", Type::Object, Draft::Modern, Draft::Modern),
 ];
 
-/// Returns the keyword and the type that it constrains, if the draft knows it.
+/// Looks up a type-specific keyword and its type. Returns `None` if `draft` does not support it.
 pub(super) fn typed_keyword(name: &str, draft: Draft) -> Option<(&'static str, Type)> {
     TYPED_KEYWORDS.iter().find(|entry| entry.0 == name && (entry.2..=entry.3).contains(&draft)).map(|entry| (entry.0, entry.1))
 }
@@ -88,14 +88,14 @@ pub(super) struct TypedKeywords<'a> {
 struct Loader<'a> {
     documents: &'a Documents<'a>,
     nodes: Vec<Node>,
-    /// The node of each subschema that is referred to, by its address.
+    /// Maps the address of each `$ref` target to its graph node.
     targets: HashMap<usize, NodeId>,
     waiting: Vec<(NodeId, &'a Json, Vec<&'a str>)>,
     /// The total size of the referenced subschemas. Nested ones are read and counted twice.
     target_bytes: usize,
     /// The fingerprints of arrays and objects, by their addresses.
     fingerprints: HashMap<usize, u64>,
-    /// The path to what is being read. An empty step stands for an index in a list.
+    /// The path of the subschema being loaded. An empty segment represents a list index.
     place: Vec<&'a str>,
 }
 
@@ -171,7 +171,7 @@ impl<'a> Loader<'a> {
         Ok(id)
     }
 
-    /// Returns the node that a subschema will have once it is read.
+    /// Returns the node id for a `$ref` target, which may be loaded later.
     fn target(&mut self, schema: &'a Json, place: Vec<&'a str>) -> Result<NodeId, SchemaError> {
         if let Some(id) = self.targets.get(&schema.address()) {
             return Ok(*id);
@@ -211,7 +211,7 @@ impl<'a> Loader<'a> {
         Ok(node)
     }
 
-    /// Reads the keywords that do not constrain a record.
+    /// Loads the annotation keywords, which do not affect validation.
     fn annotations(&mut self, schema: &'a Json, members: &'a Members, draft: Draft) -> Result<Node, SchemaError> {
         let mut node = Node::default();
         let is_modern = draft == Draft::Modern;
@@ -227,7 +227,7 @@ impl<'a> Loader<'a> {
                 "readOnly" | "writeOnly" if draft >= Draft::Seven => _ = self.boolean(value)?,
                 "deprecated" if is_modern => _ = self.boolean(value)?,
                 "format" if is_modern => _ = self.string(value)?,
-                // The modern drafts also check the definitions that nothing refers to.
+                // Since draft 2019-09, unreferenced definitions are validated too.
                 "$defs" | "definitions" if is_modern && (keyword == "$defs" || std::ptr::eq(schema, self.documents.root)) => {
                     for (name, definition) in value.members().into_iter().flatten() {
                         self.target(definition, vec![if std::ptr::eq(schema, self.documents.root) { "#" } else { "..." }, keyword, name])?;
@@ -333,12 +333,12 @@ impl<'a> Loader<'a> {
         Ok(parts)
     }
 
-    /// Combines the shapes that `schema` implies.
+    /// Combines the node kinds derived from `schema` into one node kind.
     fn combine(&mut self, criterion: Combinator, shapes: Vec<NodeKind>, schema: &Json) -> Result<NodeKind, SchemaError> {
         let mut members = IndexMap::new();
         let whole = schema.fingerprint(&mut self.fingerprints);
         for (index, shape) in shapes.into_iter().enumerate() {
-            // Equal parts of different subschemas can end up in one combination, and count once.
+            // Key by content, so that identical parts from different subschemas are deduplicated.
             let key = leaf_fingerprint(&shape).unwrap_or_else(|| fingerprint(&format!("{whole}{criterion:?}{index}")));
             members.insert(key, self.add(Node { shape, ..Node::default() })?);
         }
@@ -388,7 +388,7 @@ impl<'a> Loader<'a> {
         for member in self.array(value)? {
             let id = self.child("", member)?;
             match &self.nodes[id].shape {
-                // In the modern drafts the registry counts each part of a member as a member.
+                // For draft 2019-09 and later, the registry flattens a member's implicit `allOf`.
                 NodeKind::Combined(parts) if is_modern && parts.is_implied => all.extend(parts.members.iter().map(|(key, id)| (*key, *id))),
                 _ if is_modern => all.push((self.modern_fingerprint(member, id), id)),
                 _ => all.push((member.fingerprint(&mut self.fingerprints), id)),
@@ -414,7 +414,7 @@ impl<'a> Loader<'a> {
     }
 }
 
-/// Returns a hash that equal shapes share, for those that are cheap to describe.
+/// Returns a content hash for simple node kinds, or `None` for complex kinds.
 fn leaf_fingerprint(shape: &NodeKind) -> Option<u64> {
     match shape {
         NodeKind::Typed(_, rules) if !rules.properties.is_empty() => None,
@@ -423,7 +423,7 @@ fn leaf_fingerprint(shape: &NodeKind) -> Option<u64> {
     }
 }
 
-/// Adds keywords to the part of their type, or as a new part.
+/// Merges keywords into the existing part for the same type, or appends a new part.
 fn merge<'a>(parts: &mut Vec<Part<'a>>, typed: TypedKeywords<'a>) {
     match parts.iter_mut().find(|part| matches!(part, Part::Typed(known) if known.of == typed.of)) {
         Some(Part::Typed(known)) => {

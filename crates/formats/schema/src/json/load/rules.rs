@@ -1,4 +1,4 @@
-//! Reads the keywords that constrain one type.
+//! Loads the type-specific validation keywords.
 
 use fancy_regex::{Error, Expr, ParseError};
 
@@ -24,7 +24,7 @@ impl<'a> Loader<'a> {
         Ok(NodeKind::Typed(typed.of, rules))
     }
 
-    /// Reads a keyword whose value holds subschemas. Returns `false` for any other.
+    /// Loads a keyword that contains subschemas. Returns `false` for other keywords.
     fn subschemas(&mut self, rules: &mut Constraints, keyword: &str, value: &'a Json, schema: &'a Json) -> Result<bool, SchemaError> {
         let draft = self.documents.draft(schema);
         let is_modern = draft == Draft::Modern;
@@ -118,7 +118,7 @@ impl<'a> Loader<'a> {
         match Expr::parse_tree(pattern) {
             Ok(tree) if has_subroutine_call(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern)))),
             Ok(_) => Ok(()),
-            // Java also takes `\Q`, halves of surrogate pairs, and a repeated look-ahead.
+            // Tolerate syntax that Java accepts: `\Q`, lone surrogates and repeated lookaheads.
             Err(Error::ParseError(_, ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue)) => Ok(()),
             Err(Error::ParseError(at, ParseError::TargetNotRepeatable)) if pattern.get(..at).is_some_and(|s| s.ends_with(')')) => Ok(()),
             Err(error) => Err(self.invalid(&format!("invalid pattern '{}': {}", excerpt(pattern), excerpt(&error.to_string())))),

@@ -1,9 +1,8 @@
 //! Finds and edits the tags of a JSON Schema.
 //!
-//! A path names each step from the root, as in `object.lines.array.oneof.1.object.price`.
-//! Confluent's registry lists tags by the paths of its model, which `view` rebuilds, but edits by
-//! paths that follow the text. They differ where a subschema has several constraints. Edits here
-//! accept both.
+//! A tag path looks like `object.lines.array.oneof.1.object.price`. Confluent lists tags by model
+//! paths (see `view`), but edits them by source paths. The two differ where a subschema has several
+//! constraints. Edits here accept both.
 
 mod view;
 
@@ -56,7 +55,7 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> TagResult<String>
     Ok(root.to_string())
 }
 
-/// Returns the tags that the edited subschemas get, by their addresses.
+/// Returns the new tags of each edited subschema, keyed by the subschema's address.
 fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> TagResult<HashMap<usize, IndexSet<String>>> {
     let viewer = ViewBuilder::new(documents);
     let mut wanted: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
@@ -88,10 +87,10 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> TagResult<H
     Ok(changed)
 }
 
-/// Visits the records and fields of a schema by the paths of the model. It follows no `$ref`.
+/// Visits a schema's records and fields using Confluent's model paths. Does not follow `$ref`s.
 struct TagVisitor<'a, 'w> {
     viewer: &'w ViewBuilder<'a>,
-    /// The steps so far, each with a dot after it.
+    /// The current path, with a dot after each segment.
     path: String,
     /// Decides whether to descend into a subschema, given its path prefix.
     enters: &'w dyn Fn(&str, &Json) -> bool,
@@ -99,7 +98,7 @@ struct TagVisitor<'a, 'w> {
 }
 
 impl<'a> TagVisitor<'a, '_> {
-    /// Does `work` with one more step in the path.
+    /// Runs `work` with `step` appended to the current path.
     fn below(&mut self, step: &str, work: impl FnOnce(&mut Self) -> TagResult) -> TagResult {
         let length = self.path.len();
         self.path.extend([step, "."]);
@@ -164,8 +163,7 @@ impl<'a> TagVisitor<'a, '_> {
     }
 }
 
-/// Returns the subschema at a path that follows the text. Such a path may leave out the steps of an
-/// implied combination, or have any number in them.
+/// Resolves a source path. Segments for implicit combinations may be omitted or use any index.
 fn resolve_source_path<'a>(viewer: &ViewBuilder<'a>, mut json: &'a Json, edit: &Edit<'_>) -> TagResult<Option<&'a Json>> {
     let mut words = edit.path.split('.').peekable();
     while let Some(word) = words.next() {

@@ -1,5 +1,5 @@
-//! Subschemas as the model of Confluent's registry has them, and the order in which it numbers the
-//! members of a combination: by their kind and content, whatever their order in the text.
+//! Reproduces Confluent's subschema model, which numbers the members of a combination by kind and
+//! content instead of by source order.
 
 use std::borrow::Cow;
 use std::cell::Cell;
@@ -15,7 +15,7 @@ use crate::model::SchemaError;
 
 pub(super) const BRANCHES: [&str; 3] = ["if", "then", "else"];
 
-/// The bytes of a path or a name that count as one step.
+/// The number of path or name bytes charged as one step.
 const BYTES_PER_STEP: usize = 256;
 /// The maximum length of a `$ref` chain followed when sorting. References can form cycles.
 const MAX_REF_DEPTH: usize = 2;
@@ -33,7 +33,7 @@ pub(super) struct SubschemaView<'a> {
 pub(super) enum ViewKind<'a> {
     /// An array, with the schema of all its items.
     Array(Option<&'a Json>),
-    /// The word for the criterion in a path, and the members in the order of the text.
+    /// A combination: its path segment, such as `oneof`, and its members in source order.
     Combined(&'static str, Vec<SubschemaView<'a>>),
     Conditional,
     Const(&'a Json),
@@ -44,7 +44,7 @@ pub(super) enum ViewKind<'a> {
         required: &'a [Json],
     },
     Reference(&'a str),
-    /// Any other kind, by its name.
+    /// Any other kind of subschema, identified by the kind's name.
     Plain(&'static str),
 }
 
@@ -55,7 +55,7 @@ struct SortKey<'a> {
     /// The title, the description and the default.
     annotations: [Option<Cow<'a, str>>; 3],
     criterion: &'static str,
-    /// Sets of names or values, each after its size.
+    /// Sets of names or values, compared by size first.
     sets: Vec<(usize, Vec<Cow<'a, str>>)>,
     inner_count: usize,
     inner: Vec<SortKey<'a>>,
@@ -185,7 +185,7 @@ impl<'a> ViewBuilder<'a> {
 
     fn text(&self, value: &'a Json) -> ViewResult<Cow<'a, str>> {
         let text = value.as_str().map_or_else(|| Cow::Owned(value.to_string()), Cow::Borrowed);
-        // A printed value takes memory, and more time than a name.
+        // Charge extra for values that had to be formatted, which costs time and memory.
         self.spend(if matches!(text, Cow::Owned(_)) { text.len() / 16 } else { 0 })?;
         self.charge_for_string(&text).map(|()| text)
     }

@@ -1,4 +1,4 @@
-//! Makes the [`Types`] of a schema.
+//! Builds the resolved [`Types`] of a Protobuf schema.
 //!
 //! A registry accepts more than `protoc`. Only what makes records ambiguous is rejected here, such
 //! as duplicate field numbers. Missing imports and constants shared by sibling enums are allowed.
@@ -18,13 +18,13 @@ use crate::protobuf::names::{Definition, SymbolTable, Scope};
 use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_FIELD_NUMBER, Message, Type, Value, camel_case};
 use crate::protobuf::wire::WireValue;
 
-/// The maximum size of a default, which the JSON can repeat for every two bytes of a record.
+/// The maximum size of a field default. The JSON output can repeat it for every two input bytes.
 const MAX_DEFAULT_BYTES: usize = 4_096;
 
 type BuildResult<T = ()> = Result<T, SchemaError>;
 
-/// With `as_java`, JSON shows the fields and defaults that Confluent's tools show. Otherwise it shows
-/// all fields that are set, and the defaults of those without presence.
+/// Builds the types for JSON conversion. With `as_java`, the output matches Confluent's tools.
+/// Otherwise it has all set fields, plus defaults for fields without presence tracking.
 pub(super) fn build(names: &SymbolTable<'_>, as_java: bool) -> BuildResult<Types> {
     let mut builder = Builder::new(names, if as_java { OutputFormat::JavaJson } else { OutputFormat::PlainJson });
     names.scopes().try_for_each(|scope| builder.declare(scope).map(drop))?;
@@ -53,7 +53,6 @@ enum OutputFormat {
     Values,
 }
 
-/// The context in which fields are declared.
 #[derive(Clone, Copy)]
 struct FieldScope {
     /// The index of the containing message.
@@ -69,9 +68,9 @@ struct Builder<'a> {
     purpose: OutputFormat,
     types: Types,
     kinds: HashMap<Scope, Kind>,
-    /// The messages that have an index and no fields yet.
+    /// The queue of declared messages whose fields are not yet resolved.
     undefined: VecDeque<(usize, Scope, &'a Message)>,
-    /// The bytes of all full names so far. A short name can stand for a very long one.
+    /// The total length of all fully qualified names, which can far exceed the source size.
     name_bytes: usize,
 }
 
@@ -97,7 +96,7 @@ impl<'a> Builder<'a> {
         self.count(full_name.len()).map(|()| full_name)
     }
 
-    /// Gives a type its index, so that fields can name it before its own fields are known.
+    /// Assigns an index to a type, so that fields can refer to it before it is fully built.
     fn declare(&mut self, scope: Scope) -> BuildResult<Option<Kind>> {
         if let Some(&known) = self.kinds.get(&scope) {
             return Ok(Some(known));
@@ -164,7 +163,7 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// Adds the message of a group or of a map's entries.
+    /// Adds the implicit message type of a group or map entry.
     fn inner_message(&mut self, outer: FieldScope, name: &str, fields: &[Field], is_map_entry: bool) -> BuildResult<Kind> {
         let full_name = self.charge_name_bytes(format!("{}.{name}", self.types.messages[outer.owner].full_name))?;
         let owner = self.add_message(full_name, is_map_entry);
@@ -218,7 +217,7 @@ impl<'a> Builder<'a> {
             is_list,
             is_packed: is_list && features.is_packed && kind.is_packable(),
             is_delimited: features.is_delimited && !is_map && !owner.is_map_entry,
-            // Generated classes give an entry its key and its value even when they are zero.
+            // Like generated code, always write map keys and values, even if they are zero.
             writes_default: is_list || owner.is_map_entry || features.presence != Presence::Implicit,
             params,
             was_group: if may_hide_group { GroupLikelihood::of(field, place.scope, self.names) } else { GroupLikelihood::No },
@@ -249,8 +248,8 @@ impl<'a> Builder<'a> {
         written.map(|()| bytes).ok_or_else(|| invalid(format!("the default of {} is not a value of the type {}", field.name, field.kind)))
     }
 
-    /// Gives each message the extensions of all files. One that is invalid, or whose number is not
-    /// its own, is left out: most are options that no record has, and must not disable the schema.
+    /// Adds extension fields from all files to their messages. Skips invalid extensions and number
+    /// conflicts: most are custom options that records never use, so they should not be fatal.
     fn add_extensions(&mut self) -> BuildResult {
         let mut by_number: HashMap<(usize, u32), Vec<Member>> = HashMap::new();
         for scope in self.names.scopes() {
@@ -266,7 +265,7 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    /// Returns the extension that a scope names, and the index of the message that it extends.
+    /// Builds the extension field `own`. Also returns the index of the extended message.
     fn extension(&mut self, own: Scope) -> BuildResult<Option<(usize, Member)>> {
         let (node, scope) = (self.names.node(own), self.names.outer(own));
         let Some(field) = node.extension else { return Ok(None) };

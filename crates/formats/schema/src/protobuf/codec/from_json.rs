@@ -70,7 +70,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Returns the indexes of the fields that an object sets, in order and with their values.
+    /// Returns the (field index, value) pairs set in a JSON object, in field order.
     fn present_fields<'j>(&self, message: &MessageType, members: Members<'j>) -> CodecResult<Vec<(usize, Json<'j>)>> {
         let mut present_fields = Vec::with_capacity(members.len());
         let mut oneofs = HashMap::new();
@@ -128,7 +128,7 @@ impl Writer<'_> {
         let (key_kind, value) = (entry.standard(1)?.kind, entry.standard(2)?);
         encode_key(1, key_kind.wire_type(), self.out);
         self.text(key_kind, key).ok_or_else(|| Fault::new(format!("expected {} as the key", self.expected(key_kind))))?;
-        // A schema can declare an entry whose value is a list of entries again.
+        // Count a repeated value as a nesting level, because map entry types can be recursive.
         let depth = depth + usize::from(value.is_list);
         check_depth(depth)?;
         self.field(value, json, depth)
@@ -144,7 +144,7 @@ impl Writer<'_> {
         }
     }
 
-    /// Writes a scalar or an enum without a key.
+    /// Writes a scalar or enum value without a field tag.
     fn scalar(&mut self, kind: Kind, json: Json<'_>) -> CodecResult {
         let text = if json.0.is_null() && self.accepts_null(kind) { Some("0") } else { json.text() };
         text.and_then(|text| self.text(kind, text)).ok_or_else(|| json.type_error(&self.expected(kind)))

@@ -1,9 +1,9 @@
-//! Finds the fields that may have been groups before their file was compiled.
+//! Detects message fields that may have been proto2 groups in the original `.proto` file.
 //!
-//! A registry's text for a descriptor shows `optional group LineItem = 1 {…}` as the field
-//! `optional .M.LineItem lineitem = 1` beside its message, and the schema's id depends on that text.
-//! A group has other bytes than a message, and generated classes pass over the wrong ones. The text
-//! cannot prove which of the two a field is, so a writer refuses or warns by the odds.
+//! A registry prints the compiled `optional group LineItem = 1 {…}` as a nested message plus
+//! `optional .M.LineItem lineitem = 1`, and the schema id depends on that text. Groups and messages
+//! are encoded differently, and generated code skips the wrong encoding. The text is ambiguous, so
+//! writers fail or warn depending on how likely a group is.
 
 use std::collections::HashSet;
 
@@ -12,13 +12,12 @@ use crate::excerpt::excerpt;
 use crate::protobuf::names::{SymbolTable, Scope};
 use crate::protobuf::tree::Field;
 
-/// The hint for CLI users.
 pub(super) const CLI_HINT: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";
 
 impl GroupLikelihood {
     /// Estimates whether a proto2 message field declared in `scope` was originally a group.
     pub(super) fn of(field: &Field, scope: Scope, names: &SymbolTable<'_>) -> GroupLikelihood {
-        // A compiler writes every type with its full name.
+        // Compiled descriptors use fully qualified type names, so anything else is hand-written.
         let Some(full_name) = field.kind.name().filter(|name| name.starts_with('.')) else { return GroupLikelihood::No };
         let name = full_name.rsplit('.').next().unwrap_or_default();
         let has_name_of_group = name.starts_with(|first: char| first.is_ascii_uppercase()) && field.name == name.to_ascii_lowercase();
@@ -30,7 +29,6 @@ impl GroupLikelihood {
     }
 }
 
-/// Returns why a field that was probably a group is not written.
 pub fn rejection_message(advice: &str) -> String {
     format!("the field looks like a group, which a registry's text does not mark, so readers would lose it; {advice}")
 }
@@ -39,7 +37,7 @@ pub fn warning(fields: &str, advice: &str) -> String {
     format!("a registry's text does not mark groups; if the source declares {fields} with 'group', readers lose that, so {advice}")
 }
 
-/// Names the fields that were possibly groups, if records of a message can have any.
+/// Lists the possible group fields reachable from a message, or `None` if there are none.
 pub(super) fn list_possible_groups(types: &Types, message: usize) -> Option<String> {
     let (mut seen, mut open, mut fields) = (HashSet::from([message]), vec![message], Vec::new());
     while let Some(message) = open.pop().map(|index| &types.messages[index]) {

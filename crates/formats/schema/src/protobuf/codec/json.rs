@@ -7,10 +7,10 @@ use super::fault::CodecResult;
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
 
-/// Java reads it with Gson, which has no limit for the digits of a number.
+/// The JSON input dialect. Like Gson, which Java uses here, it allows numbers of any length.
 pub(super) const DIALECT: Dialect = Dialect { max_digits: usize::MAX, ..Dialect::STANDARD };
 
-/// Turns `{id: 'a', state: NEW}`, which Java's parser takes too, into JSON.
+/// Converts lenient input that Java accepts, such as `{id: 'a', state: NEW}`, to standard JSON.
 pub(super) fn normalize_quotes(text: &str) -> String {
     let mut json = String::with_capacity(text.len());
     let mut letters = text.chars().peekable();
@@ -70,7 +70,7 @@ impl<'a> Json<'a> {
     }
 }
 
-/// Parses a number whose value is whole, also if it is written as `5.0` or `1e3`.
+/// Parses an integer, also accepting forms such as `5.0` and `1e3`.
 pub(super) fn parse_integer(text: &str) -> Option<i128> {
     if let Ok(plain) = text.parse() {
         return Some(plain);

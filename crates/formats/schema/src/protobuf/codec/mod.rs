@@ -1,14 +1,13 @@
-//! Converts records to and from the JSON of Protobuf, as Java's `JsonFormat` writes and reads it.
+//! Converts Protobuf records to and from JSON, compatible with Java's `JsonFormat`.
 //!
-//! Confluent's tools print just that text. With [`CodecOptions::plain_json`] the text is true to the
-//! record instead: it has no value that the record lacks, it has the extensions, and strings have no
-//! escapes that a search would have to know of.
+//! The default output matches Confluent's tools. With [`CodecOptions::plain_json`], the output adds
+//! no values that the record lacks, includes extensions, and avoids unnecessary escapes.
 //!
-//! `builder` resolves a schema into `types`, by which `to_json` and `from_json` convert between
-//! bytes and text. No tree of values stands between the two.
+//! `builder` resolves a schema into `types`, which `to_json` and `from_json` use to convert
+//! directly between bytes and text, without an intermediate message tree.
 //!
-//! What is public here also serves `ottla_data`, which converts between bytes and Connect's values.
-//! So all readers share `occurrences` and `scalar`, and all writers share `writing` and `groups`.
+//! `ottla_data` uses the public items to convert to and from Connect values, so all readers share
+//! `occurrences` and `scalar`, and all writers share `writing` and `groups`.
 
 mod builder;
 mod fault;
@@ -35,15 +34,16 @@ use crate::model::{Codec, CodecError, CodecOptions, SchemaError};
 pub(super) struct ProtobufCodec {
     types: Types,
     messages: Vec<MessageNode>,
-    /// The index of the message to encode, and to decode without a path.
+    /// The index of the message used for encoding, and for decoding records without message
+    /// indexes.
     chosen: usize,
     chosen_path: Vec<i32>,
     style: to_json::Style,
 }
 
-/// A message with those that it declares, in the order in which a record's path counts them.
+/// A message and its nested messages, in message index order.
 struct MessageNode {
-    /// Its index in [`Types`].
+    /// The message's index in [`Types`].
     message: usize,
     nested: Vec<MessageNode>,
 }

@@ -1,8 +1,7 @@
-//! Finds the fields of an encoded message. They may come in any order and several times, so a
-//! message is read to its end before it is converted.
+//! Indexes the fields of an encoded message before conversion, as they may repeat in any order.
 //!
-//! Invariant: only the messages that lead to the current one are held, and only as slices of the
-//! record. So the memory is a small multiple of the record's size, whatever the schema.
+//! Invariant: only the current message and its ancestors are indexed, as slices of the record, so
+//! memory use is a small multiple of the record size for any schema.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::collections::HashMap;
@@ -17,12 +16,12 @@ use crate::protobuf::wire::WireValue;
 /// A range of adjacent occurrences: those of one field, or of all fields of a message.
 pub type OccurrenceRange = Range<usize>;
 
-/// A stack of values, each with the index of its field in its message.
+/// A stack of wire values, each paired with its field index.
 pub struct Occurrences<'a> {
     stack: Vec<(usize, WireValue<'a>)>,
     /// The number of unknown field values.
     pub unknown: usize,
-    /// Whether a value stays although a later field of its oneof has replaced it.
+    /// Whether to keep oneof values that a later member of the same oneof overwrote.
     pub(super) keeps_replaced: bool,
 }
 
@@ -66,7 +65,6 @@ impl<'a> Occurrences<'a> {
         Ok(start..self.stack.len())
     }
 
-    /// Removes the values that a later field of the same oneof has replaced.
     fn drop_overwritten_oneofs(&mut self, message: &MessageType, start: usize) {
         let mut winners = HashMap::new();
         let mut fields = self.stack.split_off(start);
@@ -74,7 +72,7 @@ impl<'a> Occurrences<'a> {
         fields.retain(|&(index, _)| {
             let Some(oneof) = message.members[index].oneof else { return true };
             let winner = winners.entry(oneof).or_insert(Some(index));
-            // The last field also loses its values from before another oneof field was set.
+            // Also drop the winning field's values from before another oneof member was set.
             *winner = winner.filter(|winner| *winner == index);
             winner.is_some()
         });
@@ -90,7 +88,7 @@ impl<'a> Occurrences<'a> {
         }
     }
 
-    /// Removes a message's fields, and all that was added after them.
+    /// Pops a message's fields, and everything above them, off the stack.
     #[inline]
     pub fn close(&mut self, fields: OccurrenceRange) {
         self.stack.truncate(fields.start);
@@ -101,7 +99,7 @@ impl<'a> Occurrences<'a> {
         self.stack[at].1
     }
 
-    /// Takes the first field from those of a message, and returns its index and its occurrences.
+    /// Removes the first field from `fields`, and returns its index and occurrences.
     pub(super) fn next_field(&self, fields: &mut OccurrenceRange) -> Option<(usize, OccurrenceRange)> {
         let index = self.stack[fields.clone()].first()?.0;
         Some((index, self.take_field(fields, index)))
@@ -115,7 +113,7 @@ impl<'a> Occurrences<'a> {
         start..fields.start
     }
 
-    /// Returns the occurrences of one field among those of its message.
+    /// Returns the occurrences of `member` within a message's `fields`.
     pub(super) fn of(&self, message: &MessageType, fields: &OccurrenceRange, member: &Member) -> OccurrenceRange {
         let all = &self.stack[fields.clone()];
         let before = |number: u32| fields.start + all.partition_point(|(index, _)| message.members[*index].number < number);

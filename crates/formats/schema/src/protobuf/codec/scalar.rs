@@ -1,4 +1,4 @@
-//! The scalar types, and their values on the wire.
+//! Protobuf scalar types and their wire encodings.
 
 use prost::encoding::WireType;
 
@@ -9,7 +9,7 @@ use crate::protobuf::scanner::ESCAPES;
 use crate::protobuf::tree::SCALARS;
 use crate::protobuf::wire::WireValue;
 
-/// The variants are in the order of `SCALARS`.
+/// A Protobuf scalar type. The variant order must match `SCALARS`.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Scalar {
     Double,
@@ -31,7 +31,7 @@ pub enum Scalar {
 
 pub enum ScalarValue<'a> {
     Bool(bool),
-    /// An integer of 32 bits, with or without a sign.
+    /// A signed or unsigned 32-bit integer.
     Int(i64),
     Long(i64),
     UnsignedLong(u64),
@@ -83,7 +83,8 @@ impl Scalar {
         })
     }
 
-    /// Returns an integer as it is on the wire, if this is a type of integers that can hold it.
+    /// Encodes an integer. Returns `None` if this is not an integer type or the value is out of
+    /// range.
     #[inline]
     pub fn integer(self, value: i128) -> Option<WireValue<'static>> {
         let zigzag = |value: i64| ((value << 1) ^ (value >> 63)) as u64;
@@ -102,7 +103,7 @@ impl Scalar {
         })
     }
 
-    /// Writes the value of a field's option `default`, if it is one of this type.
+    /// Encodes a field's `default` option. Returns `None` if it is invalid for this type.
     pub(super) fn write_default(self, text: &str, out: &mut Vec<u8>) -> Option<()> {
         match self {
             Scalar::Double => WireValue::Eight(text.parse::<f64>().ok()?.to_bits()).write(out),
@@ -127,7 +128,7 @@ pub(super) fn wire_type_error(raw: WireValue<'_>) -> Fault {
     Fault::new(format!("the record has {found} here, which is not the wire type of the field"))
 }
 
-/// Returns the bytes of a default, which a descriptor writes with the escapes of C.
+/// Decodes the C-style escapes that descriptors use in `bytes` defaults.
 fn unescape_c(text: &str) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut rest = text;

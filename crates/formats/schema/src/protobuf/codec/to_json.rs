@@ -24,7 +24,7 @@ pub(super) struct Style {
     pub(super) as_java: bool,
     pub(super) preserve_field_names: bool,
     pub(super) both_field_names: bool,
-    /// Whether integers of 64 bits are numbers instead of strings.
+    /// Whether to print 64-bit integers as numbers instead of strings.
     pub(super) bare_longs: bool,
     pub(super) marks_bytes: bool,
 }
@@ -89,7 +89,7 @@ struct Printer<'a, 'o> {
     out: &'o mut Vec<u8>,
     /// Where the record starts in `out`.
     start: usize,
-    /// The length beyond which the JSON is only counted.
+    /// The maximum output size to buffer. Further output is only measured.
     kept_bytes: usize,
     discarded_bytes: usize,
 }
@@ -104,7 +104,6 @@ impl<'a> Printer<'a, '_> {
         Ok(())
     }
 
-    /// Prints the comma before each member of an object or an array but the first.
     fn write_comma(&mut self) -> CodecResult {
         if !matches!(self.out.last(), Some(b'{' | b'[')) {
             self.out.push(b',');
@@ -186,7 +185,7 @@ impl<'a> Printer<'a, '_> {
     }
 
     fn map(&mut self, entry: &'a MessageType, own: OccurrenceRange, depth: usize) -> CodecResult {
-        // A schema can declare an entry whose value is a list of entries again.
+        // Count a repeated value as a nesting level, because map entry types can be recursive.
         let depth = depth + usize::from(entry.standard(2)?.is_list);
         check_depth(depth)?;
         self.put("{");

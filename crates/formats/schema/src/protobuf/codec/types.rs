@@ -13,26 +13,25 @@ use crate::fault::Fault;
 use crate::protobuf::features::Presence;
 use crate::protobuf::wire::{Malformed, WireValue};
 
-/// The key under which an `Any` has its content in base64. No field can have this name.
+/// The JSON key for the base64 payload of an `Any`. It cannot collide with a field name.
 pub(super) const ANY_BYTES_KEY: &str = "@value";
 
 #[derive(Default)]
 pub struct Types {
     pub messages: Vec<MessageType>,
     pub enums: Vec<EnumType>,
-    /// The index of each message by its full name.
     pub(super) by_name: HashMap<String, usize>,
 }
 
 impl Types {
-    /// Returns the message that the URL in an `Any` names.
+    /// Looks up the message type for the type URL of an `Any`.
     pub(super) fn resolve_type_url(&self, url: &str) -> CodecResult<&MessageType> {
         let index = url.rsplit_once('/').and_then(|(_, name)| self.by_name.get(name));
         let unknown = || Fault::new(format!("neither the schema nor its references define the type {:?}", excerpt(url)));
         index.map(|index| &self.messages[*index]).ok_or_else(unknown)
     }
 
-    /// Returns the message of the entries if a field is a map.
+    /// Returns the entry message type if the field is a map.
     pub(super) fn map_entry(&self, member: &Member) -> Option<&MessageType> {
         let Kind::Message(index) = member.kind else { return None };
         let is_entry = |entry: &&MessageType| entry.is_map_entry && entry.index_of(1).and(entry.index_of(2)).is_some();
@@ -51,8 +50,8 @@ pub struct MessageType {
     pub(super) by_key: HashMap<String, usize>,
     pub oneofs: Vec<String>,
     pub(super) required: Vec<usize>,
-    /// The required fields and those that JSON shows with their defaults. A record's cost does not
-    /// depend on the others, of which there can be thousands.
+    /// The fields to visit even when absent: required fields and fields printed with defaults.
+    /// Other absent fields cost nothing per record, even if there are thousands.
     pub(super) shown: Vec<usize>,
 }
 
@@ -65,7 +64,8 @@ impl MessageType {
         self.members.binary_search_by_key(&number, |member| member.number).ok()
     }
 
-    /// Returns a field of a well-known type or of a map's entry, which a schema may have redefined.
+    /// Looks up a field of a well-known type or map entry. Can fail if the schema redefines the
+    /// type.
     pub(super) fn standard(&self, number: u32) -> CodecResult<&Member> {
         self.index_of(number).map(|index| &self.members[index]).ok_or_else(|| self.redefinition_error())
     }
@@ -81,16 +81,16 @@ impl MessageType {
     }
 }
 
-/// A field, a group or an extension. Both names of an extension are its full name in brackets.
+/// A field, group or extension. An extension's name and JSON name are both `[full.name]`.
 pub struct Member {
     pub name: String,
     pub(super) json_name: String,
     /// Whether the `json_name` option was set explicitly.
     pub(super) has_own_json_name: bool,
-    /// The name in quotes and the colon, as JSON has them.
+    /// The pre-rendered JSON prefix `"name":`.
     pub(super) key: Vec<u8>,
     pub number: u32,
-    /// How many fields of its message are declared before it. Those of oneofs count last.
+    /// The field's index in declaration order, with oneof members last.
     pub position: usize,
     pub kind: Kind,
     pub presence: Presence,
@@ -101,18 +101,17 @@ pub struct Member {
     /// Whether the value is encoded even if it equals the default.
     pub(super) writes_default: bool,
     pub was_group: GroupLikelihood,
-    /// The `params` of its option `confluent.field_meta`.
+    /// The `params` of the field's `confluent.field_meta` option.
     pub params: Vec<(String, String)>,
-    /// Whether Confluent's tools leave it out, as they do with extensions and with `group`.
+    /// Whether Confluent's tools omit the field from JSON, as they do for extensions and groups.
     pub(super) is_hidden: bool,
-    /// Whether JSON shows its default when it is not set.
+    /// Whether the JSON output includes the default value when the field is unset.
     pub(super) shows_default: bool,
-    /// The default of a scalar or an enum as it is on the wire, without a key.
+    /// The wire-encoded default of a scalar or enum field, without the tag.
     pub(super) default: Vec<u8>,
 }
 
 impl Member {
-    /// Returns whether a value has a wire type that the field can have.
     pub(super) fn accepts_wire_type(&self, raw: WireValue<'_>) -> bool {
         match self.kind {
             Kind::Message(_) => raw.message().is_some(),
@@ -130,7 +129,7 @@ pub enum GroupLikelihood {
     Probably,
 }
 
-/// A type. Messages and enums are indexes into [`Types`].
+/// A field type. Messages and enums are indexes into [`Types`].
 #[derive(Clone, Copy, PartialEq)]
 pub enum Kind {
     Scalar(Scalar),
@@ -153,8 +152,8 @@ impl Kind {
         self.wire_type() != WireType::LengthDelimited
     }
 
-    /// Returns the items in one occurrence of a list. Readers take numbers packed or one by one,
-    /// whatever the schema says. The caller must stop at an error.
+    /// Iterates over the items in one occurrence of a repeated field. Accepts packed and unpacked
+    /// encodings regardless of the schema. The caller must stop at the first error.
     #[inline]
     pub fn items(self, raw: WireValue<'_>) -> impl Iterator<Item = Result<WireValue<'_>, Malformed>> {
         let (single, mut packed) = match raw {
@@ -168,13 +167,13 @@ impl Kind {
 
 pub struct EnumType {
     pub full_name: String,
-    /// The names in the order of their declaration.
+    /// Maps constant names to their numbers, in declaration order.
     pub numbers: IndexMap<String, i32>,
-    /// The index of the first name of each number.
+    /// Maps each number to the index of its first constant, since aliases can share a number.
     pub(super) first_names: HashMap<i32, usize>,
     /// Whether the enum accepts undeclared numbers.
     pub(super) is_open: bool,
-    /// Whether it is `google.protobuf.NullValue`.
+    /// Whether this enum is `google.protobuf.NullValue`.
     pub(super) is_null: bool,
 }
 
@@ -184,7 +183,7 @@ impl EnumType {
     }
 }
 
-/// The messages whose JSON is not an object of their fields.
+/// The well-known types that have a special JSON representation.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum WellKnown {
     Any,
@@ -192,7 +191,7 @@ pub(super) enum WellKnown {
     FieldMask,
     Timestamp,
     Value,
-    /// A message that stands for its only field: a wrapper, a `Struct` or a `ListValue`.
+    /// A message represented in JSON by its only field: a wrapper, `Struct` or `ListValue`.
     Transparent,
 }
 

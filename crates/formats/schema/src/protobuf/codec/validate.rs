@@ -1,5 +1,5 @@
-//! Checks that bytes are a message. It accepts unknown fields, as a generated parser does, and
-//! values that have no JSON, such as an `Any` of a foreign type.
+//! Validates an encoded Protobuf message. Like generated code, accepts unknown fields and values
+//! that cannot be converted to JSON, such as an `Any` of an unknown type.
 
 use super::fault::{CodecResult, check_depth};
 use super::occurrences::{Occurrences, OccurrenceRange};
@@ -8,7 +8,7 @@ use crate::protobuf::wire::WireValue;
 
 pub(super) fn validate(types: &Types, message: &MessageType, bytes: &[u8]) -> CodecResult {
     let mut walk = MessageValidator { types, found: Occurrences::default() };
-    // A generated parser reads a replaced value too, and fails if that is damaged.
+    // Validate overwritten oneof values too, because generated code fails if they are corrupt.
     walk.found.keeps_replaced = true;
     let record = walk.found.push(bytes);
     walk.message(message, record, 1)

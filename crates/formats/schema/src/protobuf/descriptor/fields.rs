@@ -1,4 +1,4 @@
-//! The fields of an encoded message by their numbers, without a schema.
+//! Schemaless access to an encoded message's fields by field number.
 
 use crate::model::SchemaError;
 use crate::protobuf::tree::{ElementBudget, MAX_NAME_BYTES};

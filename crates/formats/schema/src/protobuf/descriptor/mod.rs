@@ -1,7 +1,7 @@
-//! Converts between a tree and the bytes of a `FileDescriptorProto`.
+//! Converts between the syntax tree and a serialized `FileDescriptorProto`.
 //!
-//! The numbers in this module are the fields of `google/protobuf/descriptor.proto`. Its generated
-//! types would not do: they drop `confluent.field_meta` and the other extensions of options.
+//! Numeric literals here are field numbers from `google/protobuf/descriptor.proto`. The generated
+//! types are unsuitable because they drop custom options such as `confluent.field_meta`.
 
 mod fields;
 mod options;

@@ -1,5 +1,5 @@
-//! The options that survive between a descriptor and a text. A registry drops all others, in both
-//! directions. Each table is in the order of the canonical text.
+//! The options that a registry preserves when converting between descriptors and `.proto` text. All
+//! other options are dropped. Each table is in canonical order.
 
 use indexmap::IndexMap;
 use ottla_wire::internal::SharedSort;
@@ -10,7 +10,7 @@ use crate::protobuf::normalize::{group_by_key, distinct_items};
 use crate::protobuf::number;
 use crate::protobuf::tree::{ElementBudget, ProtoOption, Value};
 
-/// The name, the number and the type of an option or of a field in one.
+/// The name, field number and type of an option or option subfield.
 pub(super) struct OptionDef(&'static str, u32, OptionType);
 
 enum OptionType {
@@ -155,7 +155,7 @@ const TARGET: OptionType = OptionType::Enum(&[
 /// The fields of a `confluent.Rule`, numbered from 1.
 const RULE_FIELDS: [&str; 4] = ["name", "doc", "expr", "sql"];
 
-/// Reads the options that `owner` has in the field with this number.
+/// Reads the options message stored in field `number` of `owner`.
 pub(super) fn read(owner: &RawFields<'_>, number: u32, table: &[OptionDef], budget: &mut ElementBudget) -> Result<Vec<ProtoOption>, SchemaError> {
     read_option_values(&owner.child(number, budget)?, table, budget)
 }
@@ -224,7 +224,7 @@ fn read_meta(meta: &RawFields<'_>, budget: &mut ElementBudget) -> Result<Option<
     ]))
 }
 
-/// Encodes the options that the table knows.
+/// Encodes the options listed in `table` and drops the rest.
 pub(super) fn write(options: &[ProtoOption], table: &[OptionDef]) -> EncodedMessage {
     let mut by_name: IndexMap<String, Vec<Value>> = IndexMap::new();
     for option in options {

@@ -1,6 +1,5 @@
-//! Reads a descriptor into a tree. A file of an edition becomes one without a syntax, and a group
-//! becomes a field whose type is a message. That is what Confluent's registry and its clients for
-//! Java do, and the id of a schema depends on it.
+//! Converts a descriptor to a syntax tree. Editions are dropped, and groups become message fields.
+//! This matches Confluent's registry and Java clients, and schema ids depend on it.
 
 use std::collections::HashSet;
 
@@ -41,7 +40,6 @@ pub(in crate::protobuf) fn read(bytes: &[u8], budget: &mut ElementBudget) -> Rea
     Ok(file)
 }
 
-/// Removes compiler-generated JSON names that equal the default.
 pub(in crate::protobuf) fn drop_default_json_names(messages: &mut [Message], extends: &mut [Extend]) {
     let drop_default = |field: &mut Field| field.json_name = field.json_name.take().filter(|name| *name != camel_case(&field.name));
     extends.iter_mut().flat_map(|extend| &mut extend.fields).for_each(drop_default);
@@ -171,7 +169,7 @@ impl Reader<'_> {
     }
 }
 
-/// Reads a range whose end lies `overshoot` past its last number: 1 in a message, 0 in an enum.
+/// Reads a number range. `overshoot` is 1 if its end is exclusive (messages), or 0 (enums).
 fn read_range(range: &RawFields<'_>, overshoot: i32) -> Span {
     Span::from_range(range.integer(1).unwrap_or(0), range.integer(2).unwrap_or(0).wrapping_sub(overshoot))
 }

@@ -1,5 +1,5 @@
-//! Writes a tree as the descriptor of `format=serialized`, from which the clients of most languages
-//! build their messages. Types keep their names as written, and groups are left out.
+//! Serializes a syntax tree as a descriptor for `format=serialized`, which clients in most
+//! languages use. Type names are kept as written, and groups are omitted.
 
 use std::collections::HashSet;
 
@@ -13,7 +13,7 @@ use crate::protobuf::tree::{
     Enum, Extend, Field, File, Label, Message, Service, ProtoOption, Span, Syntax, Type, Value, camel_case, scalar_number,
 };
 
-/// Returns the descriptor. It lists only those imports that are among the `known` paths.
+/// Returns the serialized descriptor. Imports that are not in `known` are omitted.
 pub(in crate::protobuf) fn write(file: &File, names: &SymbolTable<'_>, known: &HashSet<&str>) -> Vec<u8> {
     let writer = Writer { names, proto3: file.is_proto3() };
     let scope = names.package(file);
@@ -195,7 +195,7 @@ fn add_reserved(out: &mut EncodedMessage, number: u32, statements: &[Vec<Span>],
     }
 }
 
-/// Encodes a range whose end lies `overshoot` past its last number: 1 in a message, 0 in an enum.
+/// Encodes a number range. `overshoot` is 1 if its end is exclusive (messages), or 0 (enums).
 fn encode_range((first, last): (i32, i32), overshoot: i32) -> EncodedMessage {
     let mut out = EncodedMessage::default();
     out.integer(1, first);

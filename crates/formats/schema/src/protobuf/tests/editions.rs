@@ -1,4 +1,4 @@
-//! Editions and their features. The expected bytes are those of Google's library for Python.
+//! Tests of Protobuf editions and features. The expected bytes come from Google's Python library.
 
 use super::{decode_to_json, encode_json, parse, plain_json_codec, try_parse};
 use crate::compatibility::Policy;

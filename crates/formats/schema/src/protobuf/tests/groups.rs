@@ -1,8 +1,8 @@
-//! Groups in the text that a registry makes of a descriptor, which does not mark them.
+//! Tests of group detection in descriptor-derived schema text, which does not mark groups.
 
 use super::{decode_to_json, encode_json, parse, plain_json_codec};
 
-/// What protoc makes of `package p; message M { optional group MyG = 1 { optional int32 q = 1; }
+/// The protoc output for `package p; message M { optional group MyG = 1 { optional int32 q = 1; }
 /// repeated group R = 2 { optional int32 q = 1; } }`.
 const DESCRIPTOR: &str = "CgdnLnByb3RvEgFwIl0KAU0SGgoDbXlnGAEgASgKMggucC5NLk15R1IDbXlnEhQKAXIYAiADKAoyBi5wLk0uUlIBchoTCgNNeUcSDAoBcRgBIAEoBVIBcRoRCgFSEgwKAXEYASABKAVSAXE=";
 

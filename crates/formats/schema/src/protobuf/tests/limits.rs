@@ -1,4 +1,4 @@
-//! Input at the limits fits the stack of a test's thread, and input beyond them is refused.
+//! Tests that input at the limits does not overflow the stack, and that larger input is rejected.
 
 use super::{decode_to_json, encode_json, parse, plain_json_codec, proto3, round_trip, try_parse};
 use crate::compatibility::Policy;
@@ -9,7 +9,6 @@ fn nested_text(open: &str, core: &str, close: &str, depth: usize) -> String {
     format!("{}{core}{}", open.repeat(depth), close.repeat(depth))
 }
 
-/// Returns `inner` as the field with this number of another message.
 fn wrap_in_field(number: u8, inner: &[u8]) -> Vec<u8> {
     let mut bytes = vec![number << 3 | 2];
     prost::encode_length_delimiter(inner.len(), &mut bytes).unwrap();
@@ -52,7 +51,7 @@ fn records_nest_up_to_the_limit() {
     assert_eq!(round_trip(&*schema, &deepest).unwrap(), deepest);
     assert!(round_trip(&*schema, &nested_text("{\"m\":", "{}", "}", DEPTH)).unwrap_err().contains("nests more than"));
 
-    // The content of an `Any` counts on top of the messages that lead to it.
+    // The nesting inside an `Any` adds to the depth of its enclosing messages.
     let chain = |core: Vec<u8>, depth| (0..depth).fold(core, |inner, _| wrap_in_field(1, &inner));
     let any = [wrap_in_field(1, b"x/M"), wrap_in_field(2, &chain(Vec::new(), 10 * DEPTH))].concat();
     let codec = schema.codec(&CodecOptions::default()).unwrap();

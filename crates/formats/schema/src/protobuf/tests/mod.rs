@@ -26,7 +26,6 @@ fn proto3(declarations: &str) -> Arc<dyn Schema> {
     parse(&format!("syntax = \"proto3\"; {declarations}"))
 }
 
-/// Returns the plain JSON codec, which all but the Confluent-compatible tools use.
 fn plain_json_codec(schema: &dyn Schema) -> Box<dyn Codec> {
     schema.codec(&CodecOptions { plain_json: true, ..CodecOptions::default() }).unwrap()
 }

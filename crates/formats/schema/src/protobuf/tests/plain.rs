@@ -23,7 +23,7 @@ impl FileResolver for Source {
 }
 
 fn compile(text: &'static str) -> DescriptorPool {
-    // The compiler's own pool has not applied the option `packed`.
+    // Rebuild the descriptor pool, because the compiler's own pool ignores the `packed` option.
     let files = protox::Compiler::with_file_resolver(Source(text)).open_file("m.proto").unwrap().file_descriptor_set();
     DescriptorPool::from_file_descriptor_set(files).unwrap()
 }
@@ -100,7 +100,7 @@ const EDITION: &str = "edition = '2024'; enum E { Z = 0; A = 1; B = -1; } extend
       repeated fixed64 h = 8 [features.repeated_field_encoding = EXPANDED]; I i = 9 [features.message_encoding = DELIMITED];
       repeated M j = 10; oneof o { bool k = 11; M l = 12; } float n = 13; extensions 100; message I { M m = 1; } }";
 
-/// Returns records of both schemas, as they are printed. A field that is null here is not set.
+/// Generates JSON records that are valid for both schemas. Null represents an unset field.
 fn record() -> impl Strategy<Value = Value> {
     let integers = (any::<Option<i32>>(), any::<Option<u64>>(), any::<Option<i32>>(), any::<Option<i64>>());
     let lists = (vec(any::<i32>(), 0..3), vec(any::<u64>(), 0..3));

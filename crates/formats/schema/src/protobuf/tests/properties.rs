@@ -10,7 +10,7 @@ use super::{parse, proto3, round_trip, try_parse};
 use crate::CodecOptions;
 use crate::compatibility::Policy;
 
-/// Declarations of a message, in which `#` stands for a number that no other has.
+/// Message member declarations. `#` is a placeholder for a unique number.
 const MEMBERS: [&str; 10] = [
     "optional string f# = # [default = 'a\\n\\'\"', json_name = 'j#'];",
     "repeated sint64 f# = # [packed = true, (custom).a.b = -1.50];",

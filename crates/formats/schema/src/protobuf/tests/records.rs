@@ -1,4 +1,4 @@
-//! Records and their JSON, as Confluent's tools have it.
+//! Tests that JSON conversion of Protobuf records matches Confluent's tools.
 
 use super::{parse, proto3, round_trip};
 use crate::{CodecOptions, SchemaType, Strictness};

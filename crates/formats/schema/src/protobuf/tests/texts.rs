@@ -1,4 +1,4 @@
-//! The canonical text, the normal form, descriptors, and what is valid.
+//! Tests of Protobuf canonical text, normalization, descriptors and validation.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -86,7 +86,7 @@ fn the_normal_form_merges_options_and_rounds_numbers() {
     assert!(normal.starts_with("package p;\n\noption (p.o) = {\n  all: [\n    1.235,\n    8\n  ],\n  n: 16\n};\n"), "{normal}");
 }
 
-/// Returns the normal form of a field with these options, which another package declares.
+/// Normalizes a field with these custom options, which are declared in another package.
 fn normalize_field_options(options: &str) -> String {
     let rules = "package v; extend google.protobuf.FieldOptions { optional Rules rules = 50000; }
         message Rules { optional Text text = 1; message Text { optional int32 min = 1; optional int32 max = 2; repeated int32 in = 3; } }

@@ -19,10 +19,10 @@ use crate::quorum::metadata_log::METADATA_TOPIC_ID;
 /// The `max_wait_ms` of a metadata fetch.
 const FETCH_MAX_WAIT_MS: i32 = 500;
 
-/// The leader that a response names, and its address.
+/// The leader id and address from a response.
 type Leader = Option<(i32, Address)>;
 
-/// Converts a node id, which is negative if absent, to an option.
+/// Maps a negative node id to `None`.
 fn optional_node_id(id: i32) -> Option<i32> {
     (id >= 0).then_some(id)
 }
@@ -37,8 +37,7 @@ macro_rules! leader {
     };
 }
 
-/// Returns the only partition of a response. Without one, or with an error of the whole request, the
-/// calling function returns `None`.
+/// Extracts a response's only partition. Returns `None` early if absent or on a top-level error.
 macro_rules! partition {
     ($response:expr, $topics:ident) => {{
         let error = ErrorCode::from_code($response.error_code);
@@ -50,7 +49,7 @@ macro_rules! partition {
     }};
 }
 
-/// Returns what the responses to BeginQuorumEpoch and EndQuorumEpoch say.
+/// Parses a BeginQuorumEpoch or EndQuorumEpoch response.
 macro_rules! leader_answer {
     ($response:expr) => {{
         let endpoints = $response.node_endpoints;
@@ -266,7 +265,7 @@ pub(super) fn add_voter_request(options: &PeerOptions) -> AddRaftVoterRequest {
         voter_id: options.local.id,
         voter_directory_id: options.local.directory_id,
         listeners: vec![listener],
-        // The new voter could not help to commit its own admission while it waits for the answer.
+        // Do not wait for the commit, which may need this new voter's own fetches.
         ack_when_committed: false,
         ..Default::default()
     }

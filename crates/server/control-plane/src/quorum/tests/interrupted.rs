@@ -12,7 +12,7 @@ use super::*;
 /// The directory of a stopped node that has created the topic `kept`, in epoch 2.
 struct StoppedNode {
     dir: tempfile::TempDir,
-    /// The only snapshot besides that of the format step. It holds the whole log.
+    /// The only non-bootstrap snapshot. It covers the whole log.
     snapshot: SnapshotId,
 }
 
@@ -70,7 +70,7 @@ impl StoppedNode {
 
 #[tokio::test]
 async fn a_snapshot_replaces_whatever_is_left_of_a_log_of_an_older_epoch() {
-    // Each bit keeps one segment: three of the old log, and the first one of the new log.
+    // `kept` is a bitmask of surviving segments: three old segments and the first new segment.
     for kept in 0..16 {
         let stopped = StoppedNode::new().await;
         let end = stopped.snapshot.end_offset;

@@ -1,9 +1,8 @@
-//! Starts the controller when this node has been elected, and ends it. Source: Kafka's
-//! `QuorumController.claim` and `renounce`.
+//! Activates and deactivates the controller. Source: Kafka's `QuorumController.claim`, `renounce`.
 //!
-//! The controller starts from the image of the feed, which has all committed records already. But
-//! the feed may hang in a publisher, on a data disk for example, while this node leads well. Then
-//! the image is built again from the log, so that the cluster does not stay without a controller.
+//! The controller normally starts from the publisher thread's image, which has all committed
+//! records. If that thread hangs, for example on a data disk, the image is rebuilt from the log so
+//! that the cluster still gets a controller.
 
 use std::sync::Arc;
 
@@ -19,16 +18,16 @@ use crate::quorum::active::{ControllerState, Leadership};
 use crate::quorum::feed::{CommitNotification, MetadataFeed};
 use crate::quorum::recovery::RecoveredMetadata;
 
-/// How long a new leader waits for the feed's image.
+/// How long a new leader waits for the publisher thread's image.
 const IMAGE_TIMEOUT_MS: u64 = 1000;
 
 impl QuorumThread {
-    /// Notes that the feed is asked for the image.
+    /// Starts the timeout for receiving the image from the publisher thread.
     pub(super) fn await_image(&mut self) {
         self.image_deadline_ms = Some(self.clock.monotonic_ms() + IMAGE_TIMEOUT_MS);
     }
 
-    /// Builds the image on a thread of its own if the feed has not sent it in time.
+    /// Rebuilds the image in the background if the publisher thread has not sent it in time.
     pub(super) fn load_image_on_timeout(&mut self, now_ms: u64) -> Result<(), QuorumError> {
         let is_late = self.image_deadline_ms.take_if(|deadline_ms| now_ms >= *deadline_ms).is_some();
         let (true, &ControllerState::Elected { epoch, .. }, Some(high_watermark)) = (is_late, &self.controlling, self.engine.high_watermark())
@@ -67,7 +66,7 @@ impl QuorumThread {
         self.appended()
     }
 
-    /// Ends the controller. The operations that still wait get `error`.
+    /// Stops the controller, and fails its pending operations with `error`.
     pub(super) fn deactivate_controller(&mut self, error: ErrorCode) {
         self.image_deadline_ms = None;
         if let ControllerState::Active(active) = std::mem::replace(&mut self.controlling, ControllerState::No) {

@@ -10,13 +10,13 @@ use super::QuorumThread;
 use crate::quorum::messages::{Address, QuorumEpochRequest, ResponseWithLeader, LeaderResponse, PeerRequest, Reply};
 use crate::quorum::{QuorumError, sole_node};
 
-/// The longest that a fetch may wait, whatever it asks for.
+/// The upper limit for a fetch's requested wait time.
 const MAX_FETCH_WAIT_MS: u64 = 30_000;
 
 /// A fetch that waits for new records or a higher high watermark.
 pub(super) struct WaitingFetch {
     asked: FetchAsked,
-    /// The high watermark that the other node knows.
+    /// The fetching replica's high watermark.
     high_watermark: i64,
     pub(super) deadline_ms: u64,
     /// The response to send at the deadline.
@@ -123,7 +123,6 @@ impl QuorumThread {
         Ok(if is_meant { ErrorCode::None } else { ErrorCode::InvalidVoterKey })
     }
 
-    /// Reads the records for a replica's fetch.
     fn read_for_fetch(&mut self, asked: FetchAsked) -> Result<FetchAnswer, QuorumError> {
         match self.engine.answer_fetch(asked, &self.log, self.clock.monotonic_ms()) {
             Ok((answer, commands)) => {
@@ -168,7 +167,7 @@ impl QuorumThread {
 
     fn reply<T>(&self, reply: Reply<T>, leader_id: Option<i32>, answer: T) {
         let leader_address = leader_id.and_then(|id| self.advertised_address_of(id));
-        // The receiver no longer exists if the other node has disconnected.
+        // The send fails harmlessly if the peer has disconnected.
         let _ = reply.send(ResponseWithLeader { answer, leader_address });
     }
 

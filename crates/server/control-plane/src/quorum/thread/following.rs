@@ -1,6 +1,5 @@
-//! How this node copies the log of the quorum's leader: one fetch after the other, and a snapshot
-//! where the leader's log no longer has the records. Source: Kafka's `KafkaRaftClient`, from
-//! `pollFollower` and `pollUnattached` on.
+//! The follower's fetch loop, which falls back to a snapshot if it is behind the leader's log
+//! start. Source: `pollFollower` and `pollUnattached` in Kafka's `KafkaRaftClient`.
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use crate::quorum::QuorumError;
 use crate::quorum::messages::{ResponseBody, LeaderResponse, NoResponseReason, PeerResponse, SnapshotChunk};
 use crate::quorum::snapshot_files::PartialSnapshot;
 
-/// The longest pause between two fetches that fail.
+/// The maximum backoff between failed fetches.
 const MAX_BACKOFF_MS: u64 = 200;
 /// How often a follower checks its own entry in the voter set.
 const VOTE_CHECK_INTERVAL_MS: u64 = 2000;
@@ -28,29 +27,28 @@ const VOTE_CHECK_INTERVAL_MS: u64 = 2000;
 /// The fetch state for one target (a leader, or leader discovery) in one epoch.
 #[derive(Default)]
 pub(super) struct FetchState {
-    /// Whom to fetch from, and the epoch.
+    /// The fetch target and its epoch.
     target: Option<(FetchTarget, i32)>,
-    /// The number of the last fetch. Answers to earlier ones are ignored.
+    /// The sequence number of the last fetch. Responses to earlier fetches are ignored.
     number: u64,
     search: LeaderDiscovery,
     is_under_way: bool,
-    /// The voter that was asked last, unless that was a bootstrap server.
+    /// The voter that received the last fetch, or `None` for a bootstrap server.
     asked: Option<i32>,
-    /// How many fetches have failed since the last one that did not.
+    /// The number of consecutive failed fetches.
     failures: u32,
     /// When the next fetch may be sent, in monotonic milliseconds.
     next_ms: u64,
     snapshot: Option<PartialSnapshot>,
-    /// Whether this leader has answered this voter's UpdateRaftVoter.
+    /// Whether the current leader has acknowledged this voter's UpdateRaftVoter.
     has_updated_leader: bool,
 }
 
 impl QuorumThread {
-    /// Sends the next fetch if it is due.
     pub(super) fn fetch_if_due(&mut self) {
         let target = self.engine.fetch_target().map(|target| (target, self.engine.epoch()));
         if target != self.fetching.target {
-            // The answer to the last fetch says nothing about the new leader.
+            // Reset the fetch state, because any in-flight response is from the old target.
             let FetchState { number, search, .. } = self.fetching;
             self.fetching = FetchState { target, number: number + 1, search: search.restart_search(), ..FetchState::default() };
             self.next_vote_check_ms = 0;
@@ -183,9 +181,9 @@ impl QuorumThread {
         }
     }
 
-    /// Asks the leader to correct the voters (KIP-853) if they name another address for this node, or
-    /// if this node is to join them by itself. Under kraft.version 0 a voter reports to every
-    /// leader, which needs that for an upgrade.
+    /// Requests a voter set change (KIP-853) if this node's endpoint is stale or it should
+    /// auto-join. Under kraft.version 0, a voter sends its details to every new leader, to enable
+    /// an upgrade.
     fn check_voter_entry(&mut self) {
         let now = self.clock.monotonic_ms();
         if now < self.next_vote_check_ms {
@@ -206,7 +204,7 @@ impl QuorumThread {
         self.next_vote_check_ms = now + VOTE_CHECK_INTERVAL_MS;
     }
 
-    /// Begins to fetch a snapshot, unless this is under way.
+    /// Starts fetching a snapshot, unless that fetch is already in progress.
     pub(super) fn begin_snapshot(&mut self, id: SnapshotId) -> Result<(), QuorumError> {
         if self.fetching.snapshot.as_ref().is_none_or(|snapshot| snapshot.id != id) {
             tracing::info!(end_offset = id.end_offset, epoch = id.epoch, "fetching a metadata snapshot from the leader");
@@ -218,7 +216,7 @@ impl QuorumThread {
         Ok(())
     }
 
-    /// Tries the snapshot again later if the disk had no space for it. Any other error is fatal.
+    /// Aborts the snapshot fetch for a later retry if the disk is full. Other errors are fatal.
     fn abort_snapshot_fetch(&mut self, error: StorageError) -> Result<(), QuorumError> {
         if !error.is_full() {
             return Err(error.into());
@@ -239,7 +237,7 @@ impl QuorumThread {
         };
         let is_next = |snapshot: &PartialSnapshot| snapshot.id == part.id && snapshot.size_bytes == part.position;
         if part.leader.error.is_error() || part.content.is_empty() || !self.fetching.snapshot.as_ref().is_some_and(is_next) {
-            // The leader may have deleted the snapshot, and names another one with the next fetch.
+            // The leader may have deleted the snapshot. The next Fetch returns a newer snapshot id.
             self.fetching.snapshot = None;
             self.fetch_failed();
             return self.handle_leader_response(part.leader);
@@ -257,7 +255,7 @@ impl QuorumThread {
     fn install_snapshot(&mut self) -> Result<(), QuorumError> {
         let Some(snapshot) = self.fetching.snapshot.take() else { return Ok(()) };
         let id = snapshot.id;
-        // A start trusts the newest snapshot, so the file gets its name only after the checks.
+        // Validate before the final rename, because startup trusts the latest snapshot.
         let content = match snapshot.read() {
             Ok(content) => content,
             Err(error) => {
@@ -306,15 +304,15 @@ fn leader_event(asked: Option<i32>, epoch: i32, answer: &FetchAnswer) -> Option<
 /// A change that this node needs in the voter set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum VoterCorrection {
-    /// This voter listens elsewhere, or the leader does not know its directory.
+    /// This voter's endpoint has changed, or the leader does not know its directory id.
     Update,
-    /// This node had another disk when it became a voter.
+    /// Remove this node's stale entry, which has the directory id of a previous disk.
     Remove(ReplicaKey),
-    /// This node is to join the voters by itself.
+    /// Add this node to the voter set (auto-join).
     Add,
 }
 
-/// Returns what is wrong with the voters for the node `local`, which listens at `endpoint`.
+/// Returns the voter set change, if any, that node `local` at `endpoint` needs.
 fn needed_voter_correction(voters: &VoterHistory, local: ReplicaKey, endpoint: &VoterEndpoint, auto_join: bool) -> Option<VoterCorrection> {
     let set = voters.latest()?;
     match set.get(local.id) {

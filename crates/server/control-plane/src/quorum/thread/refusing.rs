@@ -1,7 +1,7 @@
 //! Handles a leader that lacks committed metadata, which only happens after controllers were
 //! reformatted or lost synced data. Apache Kafka exits, and follows it after a restart.
 //!
-//! Invariant: the log and the snapshots stay as they are.
+//! Invariant: rejecting a leader never modifies the local log or snapshots.
 
 use std::sync::atomic::Ordering;
 
@@ -23,7 +23,7 @@ impl QuorumThread {
             self.dir.display()
         );
         if self.published_high_watermark == 0 {
-            // The right leader may never reach the high watermark of this one.
+            // Discard the rejected leader's high watermark, which a valid leader may never reach.
             self.first_image_offset = None;
         }
         let commands = self.engine.refuse_leader(self.is_controller, self.clock.monotonic_ms());

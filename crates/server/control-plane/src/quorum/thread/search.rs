@@ -1,30 +1,30 @@
 //! Picks a fetch target while the leader is down. Source: `maybeSendFetchToBestNode`.
 //!
-//! After one failure the node asks the other servers, which may know a new leader, until one of them
-//! answers or all have failed. Only then does it try the leader again, because a silent leader costs
-//! seconds each time, and a broker must find the next one before its session ends.
+//! After a failed fetch, the node tries the other servers, which may know a new leader, until one
+//! responds or all fail. Only then does it retry the leader: each attempt can take seconds, and a
+//! broker must find the new leader before its session expires.
 
 use crate::quorum::messages::Address;
 
-/// A node that can be asked, and its ID if it is a voter.
+/// A node to fetch from: its id, if it is a voter, and its address.
 pub(super) type FetchTarget = (Option<i32>, Address);
 
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct LeaderDiscovery {
     /// The round-robin counter for servers other than the leader.
     turn: usize,
-    /// How many fetches in a row got no answer; 0 if the leader is to be asked.
+    /// The number of consecutive failed fetches. At 0, the next fetch goes to the leader.
     unanswered: usize,
     has_asked_leader: bool,
 }
 
 impl LeaderDiscovery {
-    /// Returns the search for another leader or epoch, which goes on with the next server.
+    /// Resets discovery for a new leader or epoch, but keeps the round-robin position.
     pub(super) fn restart_search(self) -> LeaderDiscovery {
         LeaderDiscovery { turn: self.turn, ..LeaderDiscovery::default() }
     }
 
-    /// Returns the server to ask now, and whether it is `leader`.
+    /// Returns the next server to fetch from, and whether it is `leader`.
     pub(super) fn next(&mut self, leader: Option<FetchTarget>, servers: impl Iterator<Item = FetchTarget>) -> Option<(FetchTarget, bool)> {
         self.has_asked_leader = leader.is_some();
         if self.unanswered == 0 && self.has_asked_leader {
@@ -46,7 +46,7 @@ impl LeaderDiscovery {
         Some((others.swap_remove(self.turn % others.len()), false))
     }
 
-    /// Notes that the server which was asked last has not answered.
+    /// Records that the last fetch got no response.
     pub(super) fn unanswered(&mut self) {
         self.unanswered += 1;
     }
@@ -61,8 +61,8 @@ impl LeaderDiscovery {
 mod tests {
     use super::*;
 
-    /// Returns the ports that are asked one after the other. Port 1 is the leader's, and the
-    /// bootstrap servers are the three voters again.
+    /// Returns the ports contacted, in order. Port 1 leads, and the bootstrap servers are the
+    /// voters.
     fn contacted_ports(answering: &[u16], count: usize) -> Vec<u16> {
         let server = |id: Option<i32>, port: u16| (id, ("host".to_owned(), port));
         let servers = || (1..=3).map(|port| server(Some(port.into()), port)).chain((1..=3).map(|port| server(None, port)));

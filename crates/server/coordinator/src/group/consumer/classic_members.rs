@@ -95,7 +95,7 @@ impl GroupShard {
             updated.rebalance_timeout_ms = request.rebalance_timeout_ms;
         }
         updated.subscribed_topic_names = subscription.topics.into_iter().collect();
-        // Classic members resolve their patterns themselves.
+        // Classic members resolve regex subscriptions on the client side.
         updated.subscribed_topic_regex = Some(String::new());
         updated.client_id.clone_from(&client.client_id);
         updated.client_host.clone_from(&client.client_host);
@@ -172,7 +172,6 @@ impl GroupShard {
         effects
     }
 
-    /// Handles a SyncGroup for a consumer group, which returns the classic member's partitions.
     pub(in crate::group) fn sync_consumer_group(&mut self, now: Now, request: &SyncGroupRequest) -> SyncGroupResponse {
         self.apply_classic_sync(now, request)
             .unwrap_or_else(|error| SyncGroupResponse { error_code: error.error.code(), ..SyncGroupResponse::default() })
@@ -218,7 +217,6 @@ impl GroupShard {
         }
     }
 
-    /// Handles a Heartbeat of a classic member in a consumer group.
     pub(in crate::group) fn heartbeat_consumer_group(&mut self, now: Now, request: &HeartbeatRequest) -> Result<(), ErrorCode> {
         let beat = |shard: &mut GroupShard| {
             let group = shard.consumer_group(&request.group_id)?;
@@ -274,7 +272,7 @@ impl GroupShard {
     }
 }
 
-/// Returns the classic member that sent a request with this generation.
+/// Looks up a classic member and validates the request's generation.
 fn classic_member<'a>(
     group: &'a ConsumerGroup,
     member_id: &str,

@@ -1,8 +1,8 @@
-//! Computes one step of a member towards its target assignment. Source: `CurrentAssignmentBuilder`.
+//! Reconciles a member with its target assignment. Source: `CurrentAssignmentBuilder`.
 //!
-//! A member first releases the partitions that it loses, still in its old epoch. When it no longer
-//! owns them, it moves to the new epoch and gets the free partitions. The others follow as their
-//! owners release them.
+//! A member first revokes the partitions it is losing, while still in its old epoch. It then moves
+//! to the new epoch and receives its unowned target partitions. It receives the remaining
+//! partitions as their previous owners revoke them.
 //!
 //! Invariant: a partition is only assigned to a member when no other member has it.
 
@@ -21,15 +21,15 @@ pub(super) struct Reconciliation<'a> {
     pub(super) group: &'a ConsumerGroup,
     pub(super) target_epoch: i32,
     pub(super) target: &'a TopicPartitions,
-    /// The existing topics that the member reads.
+    /// The member's subscribed topics, excluding nonexistent ones.
     pub(super) subscribed_topics: BTreeSet<Uuid>,
     pub(super) has_subscription_changed: bool,
-    /// The partitions that the member reports to own, or `None` if it reports nothing.
+    /// The owned partitions listed in the heartbeat, or `None` if omitted.
     pub(super) owned: Option<&'a TopicPartitions>,
 }
 
 impl Reconciliation<'_> {
-    /// Returns the member after this step, or unchanged if there is nothing to do.
+    /// Performs one reconciliation step and returns the member's resulting state.
     pub(super) fn next(&self, member: &ConsumerGroupMember) -> Result<ConsumerGroupMember, GroupError> {
         match member.state {
             MemberState::Stable if member.member_epoch != self.target_epoch => Ok(self.advance(member, member.member_epoch)),
@@ -48,7 +48,7 @@ impl Reconciliation<'_> {
         }
     }
 
-    /// Returns whether the member owns any of these partitions; true if it reports nothing.
+    /// Returns whether the member owns any of `partitions`. Assumes so if `owned` is `None`.
     fn owns_any(&self, partitions: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
         owned.iter().any(|(topic, owned)| {
@@ -56,7 +56,7 @@ impl Reconciliation<'_> {
         })
     }
 
-    /// Removes topics that the member no longer reads, without waiting for a new target assignment.
+    /// Removes unsubscribed topics from the assignment without waiting for a new target.
     fn drop_unsubscribed(&self, member: &ConsumerGroupMember) -> ConsumerGroupMember {
         let mut next = member.clone();
         next.assigned_partitions.retain(|topic, _| self.subscribed_topics.contains(topic));
@@ -75,7 +75,7 @@ impl Reconciliation<'_> {
         next
     }
 
-    /// Compares the member's partitions with its target.
+    /// Computes the member's next assignment by comparing the current one with the target.
     fn advance(&self, member: &ConsumerGroupMember, member_epoch: i32) -> ConsumerGroupMember {
         let mut assigned = PartitionEpochs::new();
         let mut to_revoke = PartitionEpochs::new();

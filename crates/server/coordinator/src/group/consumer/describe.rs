@@ -18,7 +18,6 @@ const CLASSIC_MEMBER: i8 = 0;
 const CONSUMER_MEMBER: i8 = 1;
 
 impl GroupShard {
-    /// Describes one group for ConsumerGroupDescribe.
     pub fn describe_consumer_group(&self, group_id: &str) -> DescribedGroup {
         match self.consumer_group(group_id) {
             Ok(group) => {

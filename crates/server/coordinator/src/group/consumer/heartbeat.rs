@@ -24,7 +24,7 @@ use crate::timers::Now;
 /// From this version on members generate their own ids.
 const CONSUMER_GENERATED_MEMBER_ID_REQUIRED_VERSION: i16 = 1;
 
-/// Validates a request without regard to the group's state.
+/// Performs the request validation that does not depend on group state.
 pub fn validate_consumer_group_heartbeat(
     config: &GroupCoordinatorConfig,
     request: &ConsumerGroupHeartbeatRequest,
@@ -82,7 +82,7 @@ pub(super) struct GroupUpdate {
     pub(super) group_epoch: i32,
     pub(super) subscription_type: SubscriptionType,
     pub(super) has_subscription_changed: bool,
-    /// The metadata of the group's topics was checked.
+    /// Whether the update refreshed the subscribed topics' metadata.
     pub(super) is_refreshed: bool,
 }
 
@@ -247,7 +247,7 @@ impl GroupShard {
         Ok(group_update)
     }
 
-    /// Returns whether the group gets another assignor when `new` replaces `old`.
+    /// Returns whether updating a member from `old` to `new` changes the group's assignor.
     fn changes_assignor(&self, group: &ConsumerGroup, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> bool {
         let or_default = |name: Option<String>| name.or_else(|| self.config.consumer_assignors.first().cloned());
         old.server_assignor != new.server_assignor
@@ -294,7 +294,7 @@ impl GroupShard {
         Ok((group_update.group_epoch, all.remove(&new.member_id).unwrap_or_default()))
     }
 
-    /// Moves the member one step towards its target.
+    /// Moves the member one step closer to its target assignment.
     pub(super) fn reconcile(
         &mut self,
         group: &ConsumerGroup,
@@ -350,7 +350,7 @@ impl GroupShard {
         let member_id = member.member_id.clone();
         tracing::info!(group = request.group_id, member = member_id, epoch = request.member_epoch, "member left");
         if request.instance_id.is_some() && request.member_epoch == LEAVE_GROUP_STATIC_MEMBER_EPOCH {
-            // The member keeps its partitions until its session expires or it returns.
+            // A static member keeps its partitions until it rejoins or its session expires.
             let mut leaving = member.clone();
             leaving.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;
             leaving.partitions_pending_revocation = PartitionEpochs::new();
@@ -393,7 +393,7 @@ impl GroupShard {
             let epoch = group.common.group_epoch() + 1;
             effects.records.push(records::group_epoch(group_id, epoch, hash));
             if members.len() == group.common.members().len() {
-                // With a time of 0, the next member does not wait for the assignment interval.
+                // Timestamp 0 lets the next member to join skip the assignment interval.
                 effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
             }
         }
@@ -410,7 +410,7 @@ impl GroupShard {
         self.fence_consumer_members(now, group_id, &[member_id.to_owned()]).unwrap_or_default()
     }
 
-    /// Fences a member that did not release its partitions in time, if it is still in that epoch.
+    /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
     pub(in crate::group) fn end_consumer_rebalance(&mut self, now: Now, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
         match self.consumer_group(group_id).ok().and_then(|group| group.member(member_id)) {
             Some(member) if member.member_epoch == member_epoch => {
@@ -500,7 +500,7 @@ pub(super) fn resolve_static_member(
     Ok(member)
 }
 
-/// Returns the member of this instance if it has this member id.
+/// Looks up a static member by instance id and validates its member id.
 pub(super) fn known_static_member<'a>(
     group: &'a ConsumerGroup,
     member_id: &str,
@@ -515,8 +515,8 @@ pub(super) fn known_static_member<'a>(
     Ok(member)
 }
 
-/// Checks a member's epoch. It may be one epoch behind, because a response was lost, if it owns
-/// only partitions that are assigned to it.
+/// Validates a member epoch. To tolerate a lost response, the previous epoch is also accepted if
+/// the member owns only partitions in its current assignment.
 fn check_epoch(member: &ConsumerGroupMember, epoch: ReportedEpoch<'_>) -> Result<(), GroupError> {
     let Some((epoch, owned)) = epoch else { return Ok(()) };
     let owns_only_assigned = || {

@@ -24,21 +24,19 @@ pub struct ConsumerGroupMember {
     pub rack_id: Option<String>,
     pub client_id: String,
     pub client_host: String,
-    /// -1 if the member never sent one.
+    /// -1 if the member has never sent a rebalance timeout.
     pub rebalance_timeout_ms: i32,
     pub subscribed_topic_names: BTreeSet<String>,
     /// Empty or `None` if the member has no regular expression.
     pub subscribed_topic_regex: Option<String>,
     pub server_assignor: Option<String>,
     pub assigned_partitions: PartitionEpochs,
-    /// The partitions that the member must still release.
     pub partitions_pending_revocation: PartitionEpochs,
     /// The classic protocol's data, if the member uses it.
     pub classic: Option<ClassicMemberMetadata>,
 }
 
 impl ConsumerGroupMember {
-    /// Returns a member without any data.
     pub fn new(member_id: &str) -> ConsumerGroupMember {
         ConsumerGroupMember {
             member_id: member_id.to_owned(),
@@ -63,7 +61,6 @@ impl ConsumerGroupMember {
         self.classic.is_some()
     }
 
-    /// Returns the member's regular expression, if it has one.
     pub fn regex(&self) -> Option<&str> {
         self.subscribed_topic_regex.as_deref().filter(|regex| !regex.is_empty())
     }
@@ -80,14 +77,12 @@ impl ConsumerGroupMember {
         self.member_epoch = member_epoch;
     }
 
-    /// Returns the epoch since which the member has the partition, even if it must release it, or
-    /// `None` if it does not have it.
+    /// Returns the assignment epoch of a partition that is assigned or pending revocation.
     pub(super) fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
         let epoch = |partitions: &PartitionEpochs| partitions.get(&topic)?.get(&partition).copied();
         epoch(&self.assigned_partitions).or_else(|| epoch(&self.partitions_pending_revocation))
     }
 
-    /// Applies a member metadata record.
     pub(super) fn update_metadata(&mut self, value: ConsumerGroupMemberMetadataValue) {
         self.instance_id = value.instance_id;
         self.rack_id = value.rack_id;
@@ -100,7 +95,6 @@ impl ConsumerGroupMember {
         self.classic = value.classic_member_metadata;
     }
 
-    /// Applies a current assignment record.
     pub(super) fn update_assignment(&mut self, value: ConsumerGroupCurrentMemberAssignmentValue) {
         self.member_epoch = value.member_epoch;
         self.previous_member_epoch = value.previous_member_epoch;
@@ -132,7 +126,7 @@ impl ModernMember for ConsumerGroupMember {
     }
 }
 
-/// Converts a record's partitions. Records from before 4.3 have no epochs; these get the member's.
+/// Converts a record's partitions. Pre-4.3 records lack epochs and default to `member_epoch`.
 fn from_record(topics: Vec<RecordTopicPartitions>, member_epoch: i32) -> PartitionEpochs {
     let default_epoch = member_epoch.max(0);
     let topic = |topic: RecordTopicPartitions| {
@@ -153,7 +147,7 @@ pub(super) fn to_record(partitions: &PartitionEpochs) -> Vec<RecordTopicPartitio
     partitions.iter().map(topic).collect()
 }
 
-/// Returns these partitions with the same epoch for all.
+/// Tags every partition with the assignment epoch `epoch`.
 pub(super) fn with_epoch(partitions: &TopicPartitions, epoch: i32) -> PartitionEpochs {
     partitions.iter().map(|(&topic, partitions)| (topic, partitions.iter().map(|&partition| (partition, epoch)).collect())).collect()
 }

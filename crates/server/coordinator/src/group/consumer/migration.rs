@@ -33,11 +33,11 @@ pub(super) struct DetachedGroup {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum GroupOrigin {
-    /// The group returns to the shard after the operation.
+    /// An existing group, which is put back into the shard after the operation.
     Shard,
-    /// The operation's records create the group.
+    /// A new group, created when the operation's records are replayed.
     New,
-    /// The operation's records create the group and replace a classic one, which still exists.
+    /// A group being upgraded. The classic group remains until the records are replayed.
     ClassicGroup,
 }
 
@@ -46,13 +46,13 @@ impl GroupShard {
         self.consumer_group(group_id)?;
         match self.groups.remove(group_id) {
             Some(Group::Consumer(group)) => Ok(DetachedGroup { group, origin: GroupOrigin::Shard }),
-            // The condition above has checked this.
+            // Unreachable: the group type was checked above.
             _ => Err(GroupError::not_found(format!("Group {group_id} is not a consumer group."))),
         }
     }
 
-    /// Returns the group for a member's heartbeat. With `create` the group may be created or
-    /// converted from a classic one; `records` gets the records for that.
+    /// Detaches the group for a heartbeat. If `create` is set, may create the group or upgrade a
+    /// classic group, appending the necessary records to `records`.
     pub(super) fn detach_or_create_group(&mut self, group_id: &str, create: bool, records: &mut Vec<GroupRecord>) -> Result<DetachedGroup, GroupError> {
         let new = |origin| DetachedGroup { group: Box::new(ConsumerGroup::new(group_id)), origin };
         match self.groups.get(group_id) {
@@ -127,7 +127,7 @@ impl GroupShard {
         group.are_all_classic_except(gone) && remaining > 0 && self.may_downgrade_to(group, remaining)
     }
 
-    /// Returns whether the group may downgrade once a classic member replaces this one.
+    /// Returns whether the group may downgrade once a classic member replaces `replaced`.
     pub(super) fn may_downgrade_replacing(&self, group: &ConsumerGroup, replaced: &ConsumerGroupMember) -> bool {
         let members = group.common.members().len();
         !replaced.uses_classic_protocol() && group.classic_members == members - 1 && self.may_downgrade_to(group, members)

@@ -75,7 +75,7 @@ pub struct ConsumerGroup {
     static_members: BTreeMap<String, String>,
     /// The number of members that request each assignor.
     server_assignors: BTreeMap<String, usize>,
-    /// The epoch of the member that has each partition, even if it must release it.
+    /// The member epoch of each partition's owner, including partitions pending revocation.
     partition_epochs: BTreeMap<Uuid, BTreeMap<i32, i32>>,
     classic_members: usize,
     /// The number of classic members that support each protocol.
@@ -149,12 +149,11 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns the epoch of the member that has this partition, or `None` if no member has it.
+    /// Returns the member epoch of the partition's owner, or `None` if it is unowned.
     fn partition_epoch(&self, topic: Uuid, partition: i32) -> Option<i32> {
         self.partition_epochs.get(&topic)?.get(&partition).copied()
     }
 
-    /// Adds a member, or replaces the one with the same id.
     fn put_member(&mut self, member: ConsumerGroupMember) {
         let old = self.common.put_member(member.clone());
         if let Some(old) = &old {
@@ -227,13 +226,11 @@ impl ConsumerGroup {
         }
     }
 
-    /// Returns the number of members that subscribe with this regular expression.
     fn regex_subscribers(&self, regex: &str) -> usize {
         self.subscribed_regexes.get(regex).copied().unwrap_or(0)
     }
 
-    /// Returns all topics that the member reads: those that it names, and those that match its
-    /// regular expression if it is resolved.
+    /// Returns the member's subscribed topics, both by name and by resolved regex.
     pub(super) fn topics_of<'a>(&'a self, member: &'a ConsumerGroupMember) -> Cow<'a, BTreeSet<String>> {
         let resolved = member.regex().and_then(|regex| self.resolved_regexes.get(regex)).map(|resolved| &resolved.topics);
         match resolved {
@@ -256,7 +253,7 @@ impl ConsumerGroup {
         topics
     }
 
-    /// Returns the subscriptions without these members.
+    /// Returns the subscribed topics that remain after removing the given members and regexes.
     fn subscribed_topics_without(&self, gone: &[&ConsumerGroupMember], gone_regexes: &BTreeSet<String>) -> SubscribedTopics {
         let mut topics = self.common.subscribed_topics().clone();
         gone.iter().for_each(|member| topics.remove_names(&member.subscribed_topic_names));
@@ -268,7 +265,7 @@ impl ConsumerGroup {
         topics
     }
 
-    /// Returns the number of members for each regular expression after `old` was replaced by `new`.
+    /// Returns each regex's subscriber count after updating a member from `old` to `new`.
     fn subscribed_regexes_after(&self, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> BTreeMap<String, usize> {
         let mut regexes = self.subscribed_regexes.clone();
         old.regex().into_iter().for_each(|regex| decrement(&mut regexes, regex));
@@ -276,7 +273,7 @@ impl ConsumerGroup {
         regexes
     }
 
-    /// Returns the assignor that most members request after `old` was replaced by `new`.
+    /// Returns the most requested assignor after updating a member from `old` to `new`.
     fn preferred_assignor_after(&self, old: &ConsumerGroupMember, new: &ConsumerGroupMember) -> Option<String> {
         let mut assignors = self.server_assignors.clone();
         old.server_assignor.iter().for_each(|assignor| decrement(&mut assignors, assignor));
@@ -305,7 +302,6 @@ impl ConsumerGroup {
         protocols.any(|name| self.classic_protocols.get(name).copied().unwrap_or(0) == self.classic_members)
     }
 
-    /// Returns whether the member waits for a partition that another member still has.
     fn waits_for_unreleased_partition(&self, member: &ConsumerGroupMember) -> bool {
         let has =
             |topic: &Uuid, partition: &i32| member.assigned_partitions.get(topic).is_some_and(|epochs| epochs.contains_key(partition));
@@ -335,7 +331,7 @@ fn decrement(counts: &mut BTreeMap<String, usize>, key: &str) {
     }
 }
 
-/// Returns the subscription type of a group with these subscriptions.
+/// Returns whether the members' subscriptions are homogeneous or heterogeneous.
 fn consumer_subscription_type(regexes: &BTreeMap<String, usize>, topics: &SubscribedTopics, members: usize) -> SubscriptionType {
     let Some(&subscribers) = regexes.values().next() else { return subscription_type(topics, members) };
     let same = subscribers == members && topics.counts().all(|count| count.by_regex == 1 && count.by_name == 0);

@@ -13,12 +13,12 @@ use super::{ConsumerGroup, ConsumerGroupMember};
 #[derive(Clone, Debug)]
 pub enum CommitPermission {
     Everything,
-    /// The member's partitions, with the epochs since which it has them.
+    /// The member's partitions with their assignment epochs.
     SinceEpoch {
         member: Box<ConsumerGroupMember>,
         member_epoch: i32,
     },
-    /// The partitions of a streams group's member, by the topics that its tasks read.
+    /// The input partitions of a streams group member's tasks.
     SinceTaskEpoch {
         since: BTreeMap<String, BTreeMap<i32, i32>>,
         member_epoch: i32,
@@ -41,13 +41,13 @@ impl CommitPermission {
     }
 }
 
-/// Returns the error for a member of either protocol with a wrong epoch.
+/// Returns the error code for an epoch mismatch, which depends on the member's protocol.
 fn stale_epoch_error(member: &ConsumerGroupMember) -> ErrorCode {
     if member.uses_classic_protocol() { ErrorCode::IllegalGeneration } else { ErrorCode::StaleMemberEpoch }
 }
 
 impl ConsumerGroup {
-    /// Checks whether this member, with this epoch, may commit. The checks have Kafka's order.
+    /// Validates the member and epoch of an offset commit, in the same order as Kafka.
     pub(in crate::group) fn validate_offset_commit(
         &self,
         member_id: &str,
@@ -56,7 +56,7 @@ impl ConsumerGroup {
         is_transactional: bool,
         api_version: i16,
     ) -> Result<CommitPermission, ErrorCode> {
-        // Tools and consumers without membership may commit as long as the group has no members.
+        // Admin clients and standalone consumers may commit only to an empty group.
         if member_epoch < 0 && self.is_empty() {
             return Ok(CommitPermission::Everything);
         }

@@ -38,7 +38,7 @@ fn member_metadata_key(group_id: &str, member_id: &str) -> ConsumerGroupMemberMe
     ConsumerGroupMemberMetadataKey { group_id: group_id.to_owned(), member_id: member_id.to_owned(), ..Default::default() }
 }
 
-/// Returns the tombstone of a record that versions before 4.1 wrote. It is never written otherwise.
+/// Returns the tombstone for the legacy partition metadata record, written only before Kafka 4.1.
 pub(super) fn partition_metadata_tombstone(group_id: &str) -> GroupRecord {
     let key = ConsumerGroupPartitionMetadataKey { group_id: group_id.to_owned(), ..Default::default() };
     GroupRecord::ConsumerGroupPartitionMetadata(key, None)
@@ -126,15 +126,14 @@ fn regular_expression_key(group_id: &str, regex: &str) -> ConsumerGroupRegularEx
     ConsumerGroupRegularExpressionKey { group_id: group_id.to_owned(), regular_expression: regex.to_owned(), ..Default::default() }
 }
 
-/// Adds the tombstones of one member.
 pub(super) fn remove_member(group_id: &str, member_id: &str, records: &mut Vec<GroupRecord>) {
     records.push(current_assignment_tombstone(group_id, member_id));
     records.push(target_assignment_tombstone(group_id, member_id));
     records.push(member_metadata_tombstone(group_id, member_id));
 }
 
-/// Adds the tombstones of the whole group. `replaced` is a member, and the one that replaced it in
-/// earlier records of the same batch.
+/// Adds tombstones for the whole group. `replaced` holds the old and new ids of a member that was
+/// replaced earlier in the same batch.
 pub(in crate::group) fn group_tombstones(group: &ConsumerGroup, replaced: Option<(&str, &str)>, records: &mut Vec<GroupRecord>) {
     let group_id = group.group_id();
     let now_called = |id: &'_ str| match replaced {

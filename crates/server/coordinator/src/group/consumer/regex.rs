@@ -2,10 +2,9 @@
 //! `ResolvedRegularExpression`, `maybeUpdateRegularExpressions` and
 //! `handleRegularExpressionsResult` of `GroupMetadataManager`.
 //!
-//! An expression must be matched against all topics, which may be many. So the shard only requests
-//! a resolution ([`RegexResolution`]), which runs elsewhere ([`resolve_regexes`]). The result
-//! returns as a separate operation and is written as records, for all expressions of the group at
-//! once.
+//! Matching a regex against all topics can be slow, so the shard only requests a resolution
+//! ([`RegexResolution`]), which runs outside it ([`resolve_regexes`]). A separate operation then
+//! writes the results for all of the group's regexes.
 //!
 //! Differs: the crate `regex` replaces RE2/J. It has the same syntax except for a few escapes
 //! (`\C`, `\Q..\E`), and also runs in linear time.
@@ -24,9 +23,9 @@ use crate::group::records::GroupRecord;
 use crate::group::{Effects, GroupError, GroupShard};
 use crate::timers::Now;
 
-/// The shortest time between two resolutions of a group's expressions.
+/// The minimum interval between refreshes of a group's regexes.
 const MIN_REFRESH_INTERVAL_MS: i64 = 10_000;
-/// The largest size of a compiled expression in bytes, because it comes from a client.
+/// The size limit for a compiled regex, which is untrusted client input.
 const SIZE_LIMIT_BYTES: usize = 1 << 20;
 
 /// The topics that a regular expression matched, and the time of the match.
@@ -59,12 +58,12 @@ pub(super) enum RegexUpdate {
 }
 
 fn compile(regex: &str) -> Result<regex::Regex, regex::Error> {
-    // The expression must match the whole name.
+    // Anchor the regex so that it must match the whole topic name.
     regex::RegexBuilder::new(&format!("^(?:{regex})$")).size_limit(SIZE_LIMIT_BYTES).dfa_size_limit(SIZE_LIMIT_BYTES).build()
 }
 
 fn validate_regex(regex: &str) -> Result<(), GroupError> {
-    // Compile it unwrapped first, to reject a regex that is valid only inside `compile`'s group.
+    // Compile the bare regex first: the parentheses that `compile` adds could hide a syntax error.
     let alone = regex::RegexBuilder::new(regex).size_limit(SIZE_LIMIT_BYTES).build();
     alone.and_then(|_| compile(regex)).map(drop).map_err(|error| {
         let reason = match &error {
@@ -78,7 +77,7 @@ fn validate_regex(regex: &str) -> Result<(), GroupError> {
     })
 }
 
-/// Matches the expressions against all topics, which may take long.
+/// Matches the regexes against all topic names. Can be slow.
 pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, ResolvedRegex> {
     let resolved = |regex: &String| {
         let topics = match compile(regex) {
@@ -96,7 +95,7 @@ pub fn resolve_regexes(resolution: &RegexResolution) -> BTreeMap<String, Resolve
 }
 
 impl GroupShard {
-    /// Returns the resolution that the last operation requested. The caller must run it.
+    /// Takes the regex resolution job requested by the last operation. The caller must run it.
     pub fn take_regex_resolution(&mut self) -> Option<RegexResolution> {
         self.requested_resolutions.pop()
     }

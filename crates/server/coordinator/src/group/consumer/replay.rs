@@ -1,9 +1,8 @@
 //! Applies the records of consumer groups to the state. Source: the `replay` methods of
 //! `GroupMetadataManager`.
 //!
-//! A compacted log may contain tombstones for things that never appear, and a member's records in a
-//! different order than they were written. Records that do not fit are therefore ignored and never
-//! cause a failure.
+//! A compacted log may contain tombstones for unknown keys, and a member's records may appear out
+//! of order. Replay therefore ignores inconsistent records instead of failing.
 
 use std::collections::BTreeSet;
 

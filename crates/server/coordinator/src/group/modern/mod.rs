@@ -1,9 +1,9 @@
 //! The common parts of groups with the newer protocols: consumer groups (KIP-848), share groups
 //! (KIP-932) and streams groups (KIP-1071).
 //!
-//! In all of them members report what they want in heartbeats, and a change increases the *group
-//! epoch*. An assignor computes a *target assignment* for that epoch. Each member moves to its part
-//! of it through its own heartbeats, and its *member epoch* shows how far it has come.
+//! Members send their subscriptions in heartbeats, and any change bumps the *group epoch*. An
+//! assignor computes a *target assignment* for that epoch. Each member reconciles with the target
+//! through its heartbeats, and its *member epoch* tracks its progress.
 //!
 //! To add a group type `X`:
 //! 1. Its state is a struct that contains a [`ModernGroup`] of its members ([`ModernMember`]) and
@@ -17,7 +17,7 @@
 //!    effects of its own earlier records, so it works on clones of members, as the consumer group
 //!    does.
 //! 4. Timers are keys of `super::TimerKey`. `Session` and `Rebalance` work for every type
-//!    (`GroupShard::fence_by_timer` dispatches).
+//!    (`GroupShard::fence_on_timeout` dispatches).
 //! 5. [`topics::Topics`], which the shard owns, has the newest metadata image and the hashes of
 //!    topics. If a group's topics change, the shard requests a metadata refresh, and the group's
 //!    next heartbeat compares the metadata hash.
@@ -49,14 +49,14 @@ pub const LEAVE_GROUP_STATIC_MEMBER_EPOCH: i32 = -2;
 /// The reconciliation state of a consumer or share group member, with its record codes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum MemberState {
-    /// The member has all partitions of its epoch.
+    /// The member is fully reconciled for its current epoch.
     #[default]
     Stable,
-    /// The member must release partitions before it continues.
+    /// The member must revoke partitions before it can advance to the next epoch.
     UnrevokedPartitions,
     /// The member waits for partitions that others have not released.
     UnreleasedPartitions,
-    /// A state from a newer version.
+    /// An unrecognized state, written by a newer broker version.
     Unknown,
 }
 
@@ -94,9 +94,9 @@ pub trait ModernMember: Clone + std::fmt::Debug + PartialEq {
 /// The subscriptions to a topic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SubscriptionCount {
-    /// The number of members that name it.
+    /// The number of members that subscribe to the topic by name.
     pub by_name: usize,
-    /// The number of regular expressions that match it.
+    /// The number of subscribed regexes that match the topic.
     pub by_regex: usize,
 }
 
@@ -163,9 +163,9 @@ pub fn subscription_type(topics: &SubscribedTopics, members: usize) -> Subscript
     }
 }
 
-/// The time when the group must check the metadata of its topics again. It is not persisted: a
-/// loaded group checks them at its first heartbeat. The epoch is the group's when this was set, so
-/// it has no effect if the records of that operation could not be written.
+/// The deadline for the group's next topic metadata refresh. Not persisted: a loaded group
+/// refreshes on its first heartbeat. The deadline is tied to a group epoch, so it is ignored if the
+/// write for that epoch failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MetadataRefresh {
     pub deadline_ms: i64,
@@ -273,7 +273,7 @@ impl<M: ModernMember> ModernGroup<M> {
         &self.target
     }
 
-    /// Returns the member of each partition in the target assignment.
+    /// Returns the owner of each partition in the target assignment.
     pub fn inverted_target(&self) -> &BTreeMap<Uuid, BTreeMap<i32, String>> {
         &self.inverted
     }
@@ -309,12 +309,12 @@ impl<M: ModernMember> ModernGroup<M> {
         }
     }
 
-    /// Requests that the next heartbeat checks the topics' metadata.
+    /// Forces a topic metadata refresh on the next heartbeat.
     pub(super) fn request_metadata_refresh(&mut self) {
         self.metadata_refresh = MetadataRefresh::default();
     }
 
-    /// Notes that the metadata was checked for a group with this epoch.
+    /// Records a topic metadata refresh at `group_epoch`.
     pub(super) fn metadata_refreshed(&mut self, now_ms: i64, group_epoch: i32) {
         self.metadata_refresh = MetadataRefresh { deadline_ms: now_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS), group_epoch };
     }
@@ -325,13 +325,13 @@ impl<M: ModernMember> ModernGroup<M> {
 
     /// Returns whether the target assignment is for an older epoch and at least `interval_ms` old.
     ///
-    /// Differs: if the clock is set back, Kafka assigns nothing until it has caught up.
+    /// Differs: if the wall clock jumps back, Kafka delays assignments until the clock catches up.
     pub(super) fn is_target_assignment_due(&self, group_epoch: i32, interval_ms: i64, now: Now) -> bool {
         let may_compute = self.assignment_timestamp_ms == 0 || now.is_past(self.assignment_timestamp_ms, interval_ms);
         self.assignment_epoch < group_epoch && may_compute
     }
 
-    /// Returns the subscriptions after `old` was replaced by `new`.
+    /// Returns the subscribed topics after updating a member from `old` to `new`.
     pub(super) fn subscribed_topics_after(&self, old: Option<&M>, new: Option<&M>) -> SubscribedTopics {
         let mut topics = self.subscribed_topics.clone();
         if let Some(new) = new {

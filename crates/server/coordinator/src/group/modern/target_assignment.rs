@@ -16,7 +16,7 @@ pub struct TargetAssignment<'a, M> {
     pub assignor: &'a dyn PartitionAssignor,
     pub subscription_type: SubscriptionType,
     pub image: &'a MetadataImage,
-    /// The member as changed by this request, which was not replayed yet.
+    /// The member with the current request's changes, which are not in the group yet.
     pub updated: Option<&'a M>,
     /// The static member that `updated` replaces, and whose assignment it inherits.
     pub replaced: Option<&'a str>,
@@ -27,14 +27,13 @@ pub struct TargetAssignment<'a, M> {
 /// A target assignment and its difference from the previous one.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ComputedAssignment {
-    /// The members whose part is new or changed. Each of them needs a record.
+    /// The members whose target assignment is new or changed and must be written.
     pub changed: Vec<(String, TopicPartitions)>,
     pub all: BTreeMap<String, TopicPartitions>,
 }
 
 impl<M: ModernMember> TargetAssignment<'_, M> {
-    /// Computes the assignment. `topics_of` returns all topics that a member reads, including those
-    /// of its regular expression.
+    /// Computes the assignment. `topics_of` returns a member's topics, including regex matches.
     pub fn compute(&self, topics_of: impl Fn(&M) -> Cow<'_, BTreeSet<String>>) -> Result<ComputedAssignment, PartitionAssignorError> {
         let mut resolved: BTreeMap<BTreeSet<String>, Arc<BTreeSet<Uuid>>> = BTreeMap::new();
         let mut spec = |member: &M, assignment: TopicPartitions| {

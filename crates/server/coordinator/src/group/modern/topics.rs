@@ -1,9 +1,8 @@
-//! The topics of the cluster as groups need them: the newest metadata image, the groups that read
-//! each topic, and the hashes by which a group notices a change of its topics. Sources:
-//! `Utils.computeTopicHash`, `Utils.computeGroupHash`, `groupsByTopics` and `topicHashCache` of
-//! `GroupMetadataManager`.
+//! Topic metadata for the group coordinator: the latest metadata image, the groups subscribed to
+//! each topic, and the hashes used to detect topic changes. Sources: `Utils.computeTopicHash`,
+//! `Utils.computeGroupHash`, `groupsByTopics` and `topicHashCache` of `GroupMetadataManager`.
 //!
-//! Invariant: a cached hash belongs to the topic in `image`.
+//! Invariant: every cached topic hash is up to date with `image`.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -13,10 +12,10 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use twox_hash::XxHash3_64;
 
-/// The version of the hash, which is a part of the hashed bytes.
+/// The hash format version, included in the hash input.
 const TOPIC_HASH_MAGIC_BYTE: u8 = 0;
 
-/// The differences between two images that matter to groups.
+/// The topic changes between two metadata images.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicsDelta {
     /// The names of topics that are new, were deleted, or have changed partitions.
@@ -94,7 +93,7 @@ impl Topics {
 
     /// Returns the metadata hash of a group that reads these topics, or 0 if none of them exists.
     pub fn group_hash<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) -> i64 {
-        // Sorted by name, which is the order of the hash.
+        // Topics must be hashed in name order.
         let names: BTreeSet<&str> = names.into_iter().collect_set();
         let mut bytes = Vec::with_capacity(names.len() * 8);
         for name in names {
@@ -142,7 +141,7 @@ pub fn partition_racks<'a>(topic: &TopicImage, partition: i32, image: &'a Metada
     replicas.iter().filter_map(|&id| image.cluster.brokers.get(&id)?.rack.as_deref()).collect()
 }
 
-/// Adds a string in the format of hash4j's streams: the UTF-16 units, then their number.
+/// Appends a string as hash4j encodes it: the UTF-16 code units, then the length.
 fn put_string(bytes: &mut Vec<u8>, text: &str) {
     let mut units = 0i32;
     for unit in text.encode_utf16() {

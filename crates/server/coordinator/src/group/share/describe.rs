@@ -9,7 +9,6 @@ use crate::group::modern::assignor::{PartitionAssignor, SimpleAssignor};
 use crate::group::modern::topics::Topics;
 
 impl GroupShard {
-    /// Describes one group for ShareGroupDescribe.
     pub fn describe_share_group(&self, group_id: &str) -> DescribedGroup {
         match self.share_group(group_id) {
             Ok(group) => describe(group, &self.topics),

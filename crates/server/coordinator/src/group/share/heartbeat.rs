@@ -15,7 +15,7 @@ use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, MemberState, ModernMember, 
 use crate::group::{ClientContext, Effects, Group, GroupError, GroupShard, TimerAction, TimerKey};
 use crate::timers::Now;
 
-/// Validates a request without regard to the group's state.
+/// Performs the request validation that does not depend on group state.
 pub fn validate_share_group_heartbeat(request: &ShareGroupHeartbeatRequest) -> Result<(), GroupError> {
     let invalid = |message: &str| Err(GroupError::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim().is_empty();
@@ -79,7 +79,7 @@ impl GroupShard {
             }
             None => return Err(GroupError::not_found(format!("Share group {group_id} not found."))),
         }
-        // The group is taken out of the shard while other parts of the shard are used.
+        // Temporarily remove the group from the shard so that both can be borrowed.
         let Some(Group::Share(mut group)) = self.groups.remove(&group_id) else {
             return Err(GroupError::not_found(format!("Share group {group_id} not found.")));
         };
@@ -207,7 +207,6 @@ impl GroupShard {
         Ok((group_epoch, all.remove(&updated.member_id).unwrap_or_default()))
     }
 
-    /// Moves the member to its target.
     fn reconcile_share_member(
         &self,
         member: &ShareGroupMember,
@@ -242,7 +241,6 @@ impl GroupShard {
         Ok((response, self.remove_share_member(&request.group_id, &request.member_id)))
     }
 
-    /// Fences a member whose session has expired.
     pub(in crate::group) fn fence_share_member(&mut self, group_id: &str, member_id: &str, reason: &str) -> Effects {
         if self.share_group(group_id).is_ok_and(|group| group.member(member_id).is_some()) {
             tracing::info!(group = group_id, member = member_id, reason, "member is fenced");
@@ -261,14 +259,14 @@ impl GroupShard {
         let hash = self.topics.group_hash(topics.names());
         effects.records.push(records::group_epoch(group_id, epoch, hash));
         if is_last {
-            // With a time of 0, the next member does not wait for the assignment interval.
+            // Timestamp 0 lets the next member to join skip the assignment interval.
             effects.records.push(records::target_assignment_metadata(group_id, epoch, 0));
         }
         self.cancel_member_timers(group_id, member_id);
         effects
     }
 
-    /// Starts the sessions of the members in a loaded group.
+    /// Starts the members' session timers after the group is loaded from the log.
     pub(in crate::group) fn on_share_group_loaded(&mut self, now: Now, group_id: &str) {
         let timeout_ms = i64::from(self.share_session_timeout_ms(group_id));
         let Some(Group::Share(group)) = self.groups.get(group_id) else { return };

@@ -7,13 +7,13 @@ use ottla_wire::protocol::messages::{ShareGroupCurrentMemberAssignmentValue, Sha
 
 use crate::group::modern::{MemberState, ModernMember, TopicPartitions};
 
-/// A member, with the data from its records.
+/// A share group member's persisted state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareGroupMember {
     pub member_id: String,
     pub rack_id: Option<String>,
     pub client_id: String,
-    /// The address in Java's format: `/127.0.0.1`.
+    /// The client's IP address in Java's format: `/127.0.0.1`.
     pub client_host: String,
     pub subscribed_topic_names: BTreeSet<String>,
     pub member_epoch: i32,

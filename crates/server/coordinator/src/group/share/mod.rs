@@ -11,8 +11,9 @@
 //!
 //! Partitions need not be revoked first, so a member reaches its target in one step.
 //!
-//! An operation that involves the share coordinator has two steps: record the intent and return a
-//! request for it ([`StateInitialization`], [`StateDeletion`]), then record its result.
+//! Operations that involve the share coordinator have two phases. The first logs the intent and
+//! returns a request to send ([`StateInitialization`], [`StateDeletion`]). The second logs the
+//! result.
 
 mod describe;
 mod heartbeat;
@@ -60,7 +61,7 @@ impl ShareGroup {
         &self.common
     }
 
-    /// Returns the share partitions that have a state, or whose state is being created or deleted.
+    /// Returns the group's initializing, initialized and deleting share partitions.
     pub fn state_partitions(&self) -> Option<&StatePartitions> {
         self.state_partitions.as_ref()
     }
@@ -89,7 +90,7 @@ impl ShareGroup {
 }
 
 impl GroupShard {
-    /// Returns the share group with this id, or an error that says there is none.
+    /// Returns the share group with this id, or GROUP_ID_NOT_FOUND.
     pub fn share_group(&self, group_id: &str) -> Result<&ShareGroup, GroupError> {
         match self.group(group_id) {
             Some(Group::Share(group)) => Ok(group),

@@ -19,8 +19,7 @@ use crate::group::modern::TopicPartitions;
 use crate::group::{Effects, Group, GroupError, GroupShard};
 use crate::timers::Now;
 
-/// A deletion of offsets in progress: the states that the share coordinator must delete, and the
-/// part of the response that is already known.
+/// An in-progress DeleteShareGroupOffsets: the share state to delete, and the partial response.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct OffsetDeletion {
     pub deletion: Option<StateDeletion>,
@@ -87,7 +86,7 @@ impl GroupShard {
         Ok(((responses, initialization), effects))
     }
 
-    /// Begins to delete the offsets of topics.
+    /// Runs the first phase of DeleteShareGroupOffsets.
     pub fn begin_share_offset_deletion(
         &mut self,
         request: &DeleteShareGroupOffsetsRequest,
@@ -128,7 +127,7 @@ impl GroupShard {
         Ok((OffsetDeletion { deletion, errors }, effects))
     }
 
-    /// Notes that the share coordinator has deleted the states of these topics.
+    /// Records that the share coordinator has deleted the share state of `topics`.
     pub fn complete_share_offset_deletion(&mut self, group_id: &str, topics: &BTreeSet<Uuid>) -> Effects {
         let state = self.share_group(group_id).ok().and_then(|group| group.state_partitions.clone());
         let Some(mut state) = state else { return Effects::default() };

@@ -94,8 +94,8 @@ fn current_assignment_key(group_id: &str, member_id: &str) -> ShareGroupCurrentM
     ShareGroupCurrentMemberAssignmentKey { group_id: group_id.to_owned(), member_id: member_id.to_owned(), ..Default::default() }
 }
 
-/// Returns the record of a group's share partitions. `topic_name` returns the names of topics in
-/// deletion, of which only the ids are stored.
+/// Builds the ShareGroupStatePartitionMetadata record. `topic_name` resolves the names of topics
+/// being deleted, since `state` holds only their ids.
 pub(super) fn state_partition_metadata(group_id: &str, state: &StatePartitions, topic_name: impl Fn(Uuid) -> String) -> GroupRecord {
     use share_group_state_partition_metadata_value::{TopicInfo, TopicPartitionsInfo};
     let topic = |(&topic_id, topic): (&Uuid, &InitTopic)| TopicPartitionsInfo {

@@ -1,7 +1,7 @@
 //! Applies the records of share groups to the state. Source: the `replay` methods of
 //! `GroupMetadataManager`.
 //!
-//! Records that do not fit, which compaction can cause, are ignored and never cause a failure.
+//! Compaction can leave inconsistent records, so replay ignores them instead of failing.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,6 @@ use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType};
 
 impl GroupShard {
-    /// Applies a record of a share group, and ignores other records.
     pub(in crate::group) fn replay_share_group(&mut self, record: GroupRecord) {
         let (group_id, creates) = match &record {
             GroupRecord::ShareGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),

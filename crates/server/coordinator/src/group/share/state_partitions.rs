@@ -28,7 +28,7 @@ pub struct InitTopic {
 
 type PartitionsByTopic = BTreeMap<Uuid, InitTopic>;
 
-/// A group's share partitions by the state of their initialization.
+/// A group's share partitions, split into initializing, initialized and deleting.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StatePartitions {
     pub initializing: PartitionsByTopic,
@@ -43,7 +43,7 @@ impl StatePartitions {
     }
 }
 
-/// Combines the partitions; names in `added` take precedence.
+/// Merges `added` into `topics`. Topic names from `added` take precedence.
 fn merge_partitions(mut topics: PartitionsByTopic, added: &PartitionsByTopic) -> PartitionsByTopic {
     for (&id, topic) in added {
         let combined = topics.entry(id).or_default();
@@ -70,7 +70,7 @@ fn subtract_partitions(topics: &PartitionsByTopic, removed: &TopicPartitions) ->
 pub struct StateInitialization {
     pub group_id: String,
     pub state_epoch: i32,
-    /// Topic, partition and start offset. With -1 the group's `share.auto.offset.reset` decides.
+    /// (topic id, partition, start offset). An offset of -1 defers to `share.auto.offset.reset`.
     pub partitions: Vec<(Uuid, i32, i64)>,
 }
 
@@ -85,7 +85,7 @@ impl StateInitialization {
     }
 }
 
-/// A request to the share coordinator to delete states.
+/// A request to the share coordinator to delete share partition state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateDeletion {
     pub group_id: String,
@@ -96,7 +96,7 @@ impl ShareGroup {
     /// Returns the start offset of a new share partition. A partition added to a known topic starts
     /// at 0, so that the group gets the records written before it noticed the partition.
     ///
-    /// Differs: Kafka also begins at 0 if it only repeats the initialization of a new topic.
+    /// Differs: Kafka also starts at offset 0 when it retries the initialization of a new topic.
     fn first_start_offset(&self, topic_id: Uuid, partition: i32) -> i64 {
         let is_added = self.state_partitions.as_ref().is_some_and(|state| {
             state.initialized.contains_key(&topic_id)
@@ -164,7 +164,7 @@ impl GroupShard {
         Some(StateInitialization { group_id: group_id.to_owned(), state_epoch: group_epoch, partitions })
     }
 
-    /// Adds a record which says that these partitions are being initialized.
+    /// Adds a record that marks the partitions in `added` as initializing.
     pub(super) fn add_initializing(&mut self, now: Now, group: &ShareGroup, added: &PartitionsByTopic, effects: &mut Effects) {
         if added.is_empty() {
             return;
@@ -206,8 +206,8 @@ impl GroupShard {
         single_record_effects(self.state_partitions_record(group_id, &state))
     }
 
-    /// Returns the states that the share coordinator must delete before the group is deleted.
-    /// `None` if there are none, or if it is not a share group.
+    /// Returns the share state to delete before deleting the group, or `None` if the group has no
+    /// share state or is not a share group.
     pub fn begin_share_group_deletion(&mut self, group_id: &str) -> Result<(Option<StateDeletion>, Effects), ErrorCode> {
         let Ok(group) = self.share_group(group_id) else { return Ok((None, Effects::default())) };
         if !group.is_empty() {

@@ -37,7 +37,7 @@ fn image(topics: &[(&str, Uuid, i32)]) -> Arc<MetadataImage> {
     Arc::new(delta.apply(Provenance::default()))
 }
 
-/// A shard and its log. Records are encoded and decoded.
+/// A shard with an in-memory log. Records are round-tripped through serialization.
 struct Fixture {
     shard: GroupShard,
     log: Vec<(bytes::Bytes, Option<bytes::Bytes>)>,
@@ -86,7 +86,7 @@ impl Fixture {
         answer
     }
 
-    /// Lets a member join and send heartbeats until it has its part of the target assignment.
+    /// Joins a member and heartbeats until it reaches its target assignment.
     fn settle(&mut self, member: &str, topics: &[&str]) -> (i32, TopicPartitions) {
         let (mut response, mut initialization) = self.send_heartbeat(member, 0, Some(topics));
         let mut assigned = assignment(&response);

@@ -2,8 +2,8 @@
 //! promoted before a member without state takes over a task. The remaining tasks go to the process
 //! with the least work per member. Source: `StickyTaskAssignor`, `ProcessState`.
 //!
-//! A process never gets two copies of a task. Kafka breaks ties by the order of its hash maps; here
-//! the names decide.
+//! A process never gets two copies of a task. Ties are broken by name, whereas Kafka uses hash map
+//! iteration order.
 //!
 //! Differs: with `rack.aware.assignment.tags`, a standby goes to a process whose tags differ most
 //! from those of the task's other copies. Kafka 4.4 leaves that to custom assignors.
@@ -17,10 +17,10 @@ use super::internal_topics::ConfiguredSubtopology;
 use super::task_offsets::OffsetSums;
 use super::tasks::{TaskId, TaskSets, Tasks, contains, ids};
 
-/// The assignor's name in configs and descriptions.
+/// The assignor name used in configs and describe responses.
 pub(super) const NAME: &str = "sticky";
 
-/// The data of a member that the assignor needs.
+/// A member's state, as input to the task assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AssignmentMember {
     pub process_id: String,
@@ -28,12 +28,12 @@ pub struct AssignmentMember {
     pub previous: Tasks,
 }
 
-/// What a member has reported about its process.
+/// The task offsets and rack tags reported by a member, used to place tasks.
 #[derive(Debug)]
 pub(super) struct PlacementHints<'a> {
     /// The changelog offsets of the task state on the member's disk.
     pub(super) offsets: Option<&'a OffsetSums>,
-    /// Its value for each of the group's rack tags.
+    /// The member's value for each of the group's rack tags.
     pub(super) racks: Vec<Option<String>>,
 }
 
@@ -48,7 +48,7 @@ pub fn assign(
     assign_with_hints(members, &BTreeMap::new(), subtopologies, standby_replicas)
 }
 
-/// Works like [`assign`], with hints by member id.
+/// Like [`assign`], but also takes placement hints, keyed by member id.
 pub(super) fn assign_with_hints(
     members: &BTreeMap<String, AssignmentMember>,
     hints: &BTreeMap<&str, PlacementHints<'_>>,
@@ -143,7 +143,7 @@ impl TaskQuota {
         self.per_member = if self.members == 0 { 0 } else { self.tasks.div_ceil(self.members) };
     }
 
-    /// Notes that a member now has `count` tasks.
+    /// Updates the quota after a member's task count reaches `count`.
     fn record_task_count(&mut self, count: usize) {
         if count == self.per_member {
             self.members = self.members.saturating_sub(1);
@@ -167,7 +167,7 @@ struct Assignor {
     active_quota: TaskQuota,
     total_quota: TaskQuota,
     previous_active: HashMap<TaskId, usize>,
-    /// The members that have a task's state, the best first.
+    /// The members with local state for each task, best candidate first.
     copies: HashMap<TaskId, Vec<LocalTaskState>>,
     has_racks: bool,
 }
@@ -283,8 +283,7 @@ impl Assignor {
     }
 
     fn assign_active(&mut self, mut tasks: Vec<TaskId>) -> Option<()> {
-        // Assignments are made in ranges. With the tasks sorted by partition, each member can keep
-        // a part of its range.
+        // Sort by partition so that each member keeps part of its previously assigned range.
         tasks.shared_sort_by_cached_key(partition_sort_key);
         tasks.retain(|task| {
             let previous = self.previous_active.get(task).copied().filter(|&member| self.is_below_quota(member, &self.active_quota));
@@ -485,7 +484,7 @@ mod tests {
         }
     }
 
-    /// No member has more active tasks than the average, rounded up.
+    /// Asserts that no member has more active tasks than the average, rounded up.
     fn active_tasks_are_shared(assignment: &BTreeMap<String, Tasks>) {
         let counts: Vec<usize> = assignment.values().map(active_count).collect();
         let fair = counts.iter().sum::<usize>().div_ceil(counts.len());
@@ -520,7 +519,8 @@ mod tests {
                 let stateful = task_ids(&topology, true).len();
                 assert_eq!(unplaced, stateful * replicas.saturating_sub(processes - 1), "seed {seed}");
                 current = with_previous_tasks(&current, &assignment);
-                // Balancing processes may still move tasks within one. Then nothing moves.
+                // A reassignment may still move tasks within a process, but must be stable after
+                // that.
                 let settled = |current: &BTreeMap<String, AssignmentMember>| {
                     let next = assign(current, &topology, replicas).unwrap_or_else(|| panic!("seed {seed}")).0;
                     (next.values().map(|tasks| tasks.active.clone()).collect::<Vec<_>>(), with_previous_tasks(current, &next))

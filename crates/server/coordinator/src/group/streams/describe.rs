@@ -11,12 +11,11 @@ use super::{StreamsError, StreamsGroup, assignor};
 use crate::group::GroupShard;
 use crate::runtime::reads::View;
 
-// The statuses of a topology's description.
+// Topology description status codes.
 const DESCRIPTION_NOT_STORED: i8 = 1;
 const DESCRIPTION_AVAILABLE: i8 = 3;
 
 impl GroupShard {
-    /// Describes one group for StreamsGroupDescribe.
     pub fn describe_streams_group(&self, group_id: &str) -> DescribedGroup {
         describe_by_id(self, self, group_id, false)
     }
@@ -47,7 +46,7 @@ pub(super) fn describe_by_id(committed: &GroupShard, latest: &GroupShard, group_
     described
 }
 
-/// Stores the description that a member has sent.
+/// Stores a topology description uploaded by a member.
 pub fn update_topology_description(
     shard: &mut GroupShard,
     request: StreamsGroupTopologyDescriptionUpdateRequest,
@@ -62,7 +61,7 @@ pub fn update_topology_description(
     group.description.store(request.topology_description)
 }
 
-/// As in Kafka, this returns UNKNOWN_SERVER_ERROR until the log has provided the group's topology.
+/// Describes the group. As in Kafka, fails with UNKNOWN_SERVER_ERROR if it has no topology yet.
 fn describe(group: &StreamsGroup) -> Result<DescribedGroup, StreamsError> {
     let configured = group.configured.as_ref().filter(|configured| configured.ready().is_some()).map(ConfiguredTopology::describe);
     let topology = configured.or_else(|| group.topology().map(StreamsTopology::describe));

@@ -36,7 +36,7 @@ pub enum StreamsGroupState {
 }
 
 impl StreamsGroupState {
-    /// Returns the state's name in descriptions and filters.
+    /// Returns the state name used in describe responses and ListGroups filters.
     pub fn name(self) -> &'static str {
         match self {
             StreamsGroupState::Empty => "Empty",
@@ -53,7 +53,7 @@ pub struct StreamsGroup {
     pub group_id: String,
     pub group_epoch: i32,
     pub(super) metadata_hash: i64,
-    /// The epoch of the topology that is valid for the topics, or -1 if there is none.
+    /// The last topology epoch validated against the cluster's topics, or -1.
     pub(super) validated_topology_epoch: i32,
     pub(super) last_assignment_configs: BTreeMap<String, String>,
     /// The topology epochs whose descriptions Apache Kafka's plugin stored and rejected. Unused
@@ -68,7 +68,7 @@ pub struct StreamsGroup {
     pub(super) target_assignment: BTreeMap<String, Tasks>,
     topology: Option<StreamsTopology>,
     owners: TaskOwners,
-    // The following fields are soft state.
+    // The remaining fields are soft state: they are not written to the log.
     pub(super) configured: Option<ConfiguredTopology>,
     pub(super) metadata_deadline: MetadataDeadline,
     pub(super) shutdown_requested_by: Option<String>,
@@ -87,7 +87,7 @@ pub(super) struct MetadataDeadline {
     pub(super) group_epoch: i32,
 }
 
-/// The processes that have each task.
+/// The processes that currently own each task.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TaskOwners {
     active: HashMap<TaskId, String>,
@@ -153,7 +153,7 @@ impl StreamsGroup {
         self.members.values().find(|member| member.instance_id.as_deref() == Some(instance_id))
     }
 
-    /// Returns the members once `updated` has replaced the one with its member id or instance id.
+    /// Iterates over the members, substituting `updated` by member id or instance id.
     pub(super) fn members_after_update<'a>(&'a self, updated: Option<&'a StreamsGroupMember>) -> impl Iterator<Item = &'a StreamsGroupMember> {
         self.members.values().filter(move |old| updated.is_none_or(|new| !new.replaces(old))).chain(updated)
     }
@@ -181,7 +181,7 @@ impl StreamsGroup {
         now_ms >= self.metadata_deadline.at_ms || self.group_epoch < self.metadata_deadline.group_epoch
     }
 
-    /// Requests that the next heartbeat checks the topics again.
+    /// Forces a topic metadata refresh on the next heartbeat.
     pub fn request_metadata_refresh(&mut self) {
         self.metadata_deadline = MetadataDeadline::default();
     }
@@ -233,9 +233,8 @@ impl StreamsGroup {
         });
     }
 
-    /// Checks whether this member, with this epoch, may commit. A transactional commit need not
-    /// name a member. An older epoch is accepted for tasks that the member has had since then. The
-    /// checks have Kafka's order.
+    /// Validates an offset commit, in the same order as Kafka. Transactional commits may omit the
+    /// member id. A stale epoch is accepted for tasks the member has owned since that epoch.
     pub(in crate::group) fn validate_offset_commit(
         &self,
         member_id: &str,

@@ -1,9 +1,9 @@
-//! StreamsGroupHeartbeat: a member joins, reports its topology, gets tasks, returns them, and
+//! StreamsGroupHeartbeat: a member joins, reports its topology, receives and revokes tasks, and
 //! leaves. Source: `GroupMetadataManager.streamsGroupHeartbeat`, `GroupCoordinatorService`,
 //! `TargetAssignmentBuilder`.
 //!
-//! Differs: a member that reports other tasks than it was assigned gets its tasks again. Kafka
-//! sends them only once, so if that response is lost, the member never works on them.
+//! Differs: the assignment is resent if a member's reported tasks do not match it. Kafka sends it
+//! only once, so if that response is lost, the member never runs the tasks.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl From<ErrorCode> for StreamsHeartbeatAnswer {
     }
 }
 
-/// Validates a request without regard to the group's state.
+/// Performs the request validation that does not depend on group state.
 pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) -> Result<(), StreamsError> {
     let invalid = |message: &str| Err(StreamsError::new(ErrorCode::InvalidRequest, message));
     let is_blank = |text: &str| text.trim().is_empty();
@@ -105,14 +105,14 @@ pub fn validate_streams_group_heartbeat(request: &StreamsGroupHeartbeatRequest) 
     Ok(())
 }
 
-/// The group of a heartbeat, taken out of the shard during the operation.
+/// A streams group temporarily moved out of the shard while a heartbeat is handled.
 struct DetachedGroup {
     group: Box<StreamsGroup>,
-    /// Whether the group returns to the shard. A new group is created by its records.
+    /// Whether to put the group back afterwards. New groups are instead created by replay.
     is_persisted: bool,
 }
 
-/// The epoch of a target assignment, and the member's part of it.
+/// A member's target tasks and their assignment epoch.
 struct MemberTargetAssignment {
     epoch: i32,
     tasks: Tasks,
@@ -195,12 +195,11 @@ impl GroupShard {
         };
         check_epoch(&member, request.member_epoch, owned.as_ref())?;
 
-        // Update the member.
         let mut updated = updated_member(&member, client, &request);
         let mut bump = false;
         if updated != member {
             records.push(records::member_metadata(group_id, &updated));
-            // A static member that returns from another address causes no rebalance.
+            // A static member triggers a rebalance only if an assignor input has changed.
             bump = request.instance_id.is_none() || !updated.has_same_placement(&member);
         }
 
@@ -214,7 +213,7 @@ impl GroupShard {
             )));
         }
 
-        // Check its topics.
+        // Validate the topology's topics.
         let mut metadata_hash = group.metadata_hash;
         let mut configure = group.topology().is_none();
         if configure || group.configured.is_none() || group.has_metadata_expired(now.wall_ms) {
@@ -267,7 +266,6 @@ impl GroupShard {
             group.request_shutdown(&request.member_id);
         }
 
-        // Build the response.
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: updated.member_id.clone(),
             member_epoch: updated.member_epoch,
@@ -276,7 +274,7 @@ impl GroupShard {
             ..Default::default()
         };
         let has_changed = member.assigned != updated.assigned;
-        // The response with these tasks may have been lost.
+        // Resend the assignment on a mismatch, since an earlier response may have been lost.
         let is_other = owned.is_some_and(|owned| owned != updated.assigned.without_epochs());
         if is_joining || has_changed || is_other {
             response.active_tasks = Some(to_response(&updated.assigned.active_sets()));
@@ -373,7 +371,7 @@ impl GroupShard {
         Ok(MemberTargetAssignment { epoch: group_epoch, tasks })
     }
 
-    /// Runs the first rebalance of a group, after its members had time to arrive.
+    /// Runs a group's first rebalance when the initial rebalance delay expires.
     pub(in crate::group) fn initial_streams_rebalance(&mut self, now: Now, group_id: &str) -> Effects {
         let Some(Group::Streams(group)) = self.groups.get(group_id) else { return Effects::default() };
         let Some(configured) = &group.configured else { return Effects::default() };
@@ -391,7 +389,6 @@ impl GroupShard {
         }
     }
 
-    /// Moves the member one step towards its target.
     fn reconcile_streams_member(
         &mut self,
         now: Now,
@@ -412,7 +409,7 @@ impl GroupShard {
         Ok(next)
     }
 
-    /// Sets the rebalance timeout of a member that must return tasks.
+    /// Sets the rebalance timeout of a member that must revoke tasks.
     fn schedule_streams_rebalance_timeout(&mut self, now: Now, group_id: &str, member: &StreamsGroupMember) {
         let key = TimerKey::Rebalance { group_id: group_id.to_owned(), member_id: member.member_id.clone() };
         if member.state == MemberState::UnrevokedTasks {
@@ -447,7 +444,6 @@ impl GroupShard {
         Ok((StreamsHeartbeatAnswer { response, topics_to_create: Vec::new() }, records))
     }
 
-    /// Returns the streams group, or GROUP_ID_NOT_FOUND.
     pub(in crate::group) fn streams_group(&self, group_id: &str) -> Result<&StreamsGroup, StreamsError> {
         match self.groups.get(group_id) {
             Some(Group::Streams(group)) => Ok(group),
@@ -477,7 +473,7 @@ impl GroupShard {
             &group.last_assignment_configs,
         ));
         if group.members().len() == 1 {
-            // Without a timestamp, the next member need not wait for the assignment interval.
+            // Timestamp 0 lets the next member to join skip the assignment interval.
             records.push(records::target_assignment_metadata(group_id, group.group_epoch + 1, 0));
         }
         self.cancel_member_timers(group_id, member_id);
@@ -493,7 +489,7 @@ impl GroupShard {
         effects(records)
     }
 
-    /// Fences a member that did not return its tasks in time, if it is still in that epoch.
+    /// Handles a rebalance timeout: fences the member if it is still at `member_epoch`.
     pub(in crate::group) fn end_streams_rebalance(&mut self, group_id: &str, member_id: &str, member_epoch: i32) -> Effects {
         let epoch = self.streams_group(group_id).ok().and_then(|group| group.members().get(member_id)).map(|member| member.member_epoch);
         match epoch {
@@ -527,8 +523,8 @@ fn not_a_streams_group(group_id: &str, exists: bool) -> StreamsError {
     StreamsError::new(ErrorCode::GroupIdNotFound, &message)
 }
 
-/// Checks a member's epoch. It may be one epoch behind, because a response was lost, if it has only
-/// tasks that were assigned to it.
+/// Validates a member epoch. To tolerate a lost response, the previous epoch is also accepted if
+/// the member owns only tasks in its current assignment.
 fn check_epoch(member: &StreamsGroupMember, epoch: i32, owned: Option<&Tasks>) -> Result<(), StreamsError> {
     let comparison = match epoch {
         0 => return Ok(()),
@@ -544,7 +540,6 @@ fn check_epoch(member: &StreamsGroupMember, epoch: i32, owned: Option<&Tasks>) -
     )))
 }
 
-/// Returns the member with the changes from the request.
 fn updated_member(member: &StreamsGroupMember, client: &ClientContext, request: &StreamsGroupHeartbeatRequest) -> StreamsGroupMember {
     let mut updated = member.clone();
     updated.instance_id = request.instance_id.clone().or(updated.instance_id);
@@ -664,9 +659,8 @@ fn compute_target(
     Some(assignment)
 }
 
-/// The name of the number of standby replicas in the assignment's configs.
 pub(super) const NUM_STANDBY_REPLICAS: &str = "num.standby.replicas";
 const RACK_TAGS: &str = "rack.aware.assignment.tags";
 
-/// Not a variant of [`StatusCode`], because adding one would break exhaustive matches by users.
+/// A heartbeat status code. Adding it to [`StatusCode`] would break downstream exhaustive matches.
 const MISSING_CLIENT_TAGS: i8 = 6;

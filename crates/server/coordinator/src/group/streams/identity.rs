@@ -27,7 +27,7 @@ pub(super) fn existing_member<'a>(group: &'a StreamsGroup, request: &StreamsGrou
     })
 }
 
-/// Returns a member that joins. If it replaces a static member, this adds the records for that.
+/// Builds the joining member, adding replacement records if it takes over a static member.
 pub(super) fn joining_member(
     group: &StreamsGroup,
     request: &StreamsGroupHeartbeatRequest,
@@ -55,7 +55,7 @@ pub(super) fn joining_member(
         return Err(StreamsError::new(ErrorCode::InvalidRequest, &message));
     }
     let member = StreamsGroupMember { member_id: member_id.clone(), member_epoch: 0, previous_member_epoch: 0, ..old.clone() };
-    // The old member's deadlines stay set, in case these records do not reach the log.
+    // Keep the old member's timers in case this write fails.
     records.extend(records::remove_member(group_id, &old.member_id));
     records.push(records::member_metadata(group_id, &member));
     records.push(records::target_assignment(group_id, member_id, &group.target(&old.member_id)));
@@ -64,7 +64,7 @@ pub(super) fn joining_member(
     Ok(member)
 }
 
-/// Returns a static member that has stopped. It keeps its tasks until its session expires.
+/// Marks a static member as temporarily left. It keeps its tasks until its session expires.
 pub(super) fn mark_temporarily_left(member: &StreamsGroupMember) -> StreamsGroupMember {
     let mut away = member.clone();
     away.member_epoch = LEAVE_GROUP_STATIC_MEMBER_EPOCH;

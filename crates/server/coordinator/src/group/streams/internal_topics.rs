@@ -2,9 +2,8 @@
 //! missing internal topics, and the number of tasks of each subtopology. Source:
 //! `InternalTopicManager`, `RepartitionTopics`, `CopartitionedTopicsEnforcer`, `ChangelogTopics`.
 //!
-//! A repartition topic without its own number of partitions gets the largest number of the topics
-//! that flow into it. Topics that are joined must have the same number. A changelog has as many
-//! partitions as its subtopology has tasks.
+//! A repartition topic's partition count defaults to the maximum among its upstream topics. Joined
+//! topics must be co-partitioned. A changelog has one partition per task of its subtopology.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,13 +54,13 @@ pub struct ConfiguredSubtopology {
 }
 
 impl ConfiguredSubtopology {
-    /// Returns whether its tasks have state, of which other members can keep copies.
+    /// Returns whether the subtopology's tasks are stateful and so can have standbys.
     pub fn is_stateful(&self) -> bool {
         !self.state_changelog_topics.is_empty()
     }
 }
 
-/// A topology that was compared with the existing topics.
+/// A topology resolved against the cluster's current topics.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfiguredTopology {
     pub epoch: i32,
@@ -105,9 +104,9 @@ fn describe_topic(topic: &ConfiguredInternalTopic) -> describe_response::TopicIn
 
 /// Why a topology cannot be configured.
 enum ConfigureError {
-    /// The topics are wrong. The members get a status and wait.
+    /// Topics are missing or misconfigured. Reported to members as a heartbeat status.
     Topics(Status),
-    /// The topology itself is wrong, and the request fails.
+    /// The topology is invalid, which fails the request.
     Topology(StreamsError),
 }
 
@@ -117,8 +116,8 @@ impl From<StreamsError> for ConfigureError {
     }
 }
 
-/// Configures `topology`. `partitions` returns the number of partitions of an existing topic. Fails
-/// if the topology is wrong with any topics.
+/// Resolves `topology` against the cluster's topics, whose partition counts come from `partitions`.
+/// Fails only if the topology itself is invalid.
 pub fn configure(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> Option<i32>) -> Result<ConfiguredTopology, StreamsError> {
     let copartition_groups = copartition_groups(topology)?;
     match subtopologies_and_missing_topics(topology, partitions, &copartition_groups) {
@@ -159,7 +158,7 @@ fn subtopologies_and_missing_topics(
     Ok((subtopologies, topics_to_create))
 }
 
-/// The number of partitions of existing and future topics.
+/// The partition counts of existing topics and of internal topics yet to be created.
 struct PartitionCounts<'a> {
     existing: &'a dyn Fn(&str) -> Option<i32>,
     decided: BTreeMap<String, i32>,
@@ -255,7 +254,8 @@ fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>],
             }
             count
         } else if let Some(first) = fixed.first() {
-            // Kafka compares all fixed topics of the topology here, not only those of this group.
+            // Kafka compares all fixed-size topics in the topology, not just this copartition
+            // group.
             let count = counts.expect(first)?;
             for topic in &fixed {
                 if counts.expect(topic)? != count {
@@ -287,8 +287,7 @@ fn count_mismatch_message(counts: &BTreeMap<&str, i32>) -> String {
     format!("Following topics do not have the same number of partitions: [{{{}}}]", counts.join(", "))
 }
 
-/// Returns the number of a subtopology's tasks, which is the largest number of partitions among the
-/// topics that it reads.
+/// Returns a subtopology's task count: the maximum partition count of its input topics.
 fn number_of_tasks(subtopology: &Subtopology, counts: &PartitionCounts<'_>) -> Result<Option<i32>, StreamsError> {
     let mut most = None;
     for topic in source_topics(subtopology) {
@@ -371,7 +370,7 @@ fn to_creatable_topic(topic: &ConfiguredInternalTopic) -> CreatableTopic {
     }
 }
 
-/// Returns the first three names and the number of the others.
+/// Formats the first three names, followed by a count of the rest.
 fn summarize_names<'a>(names: impl Iterator<Item = &'a str>) -> String {
     const MAX_NAMES_SHOWN: usize = 3;
     let names: Vec<&str> = names.collect();
@@ -456,7 +455,7 @@ mod tests {
     fn counts_flow_through_repartition_topics_into_changelogs() {
         let subtopologies = || {
             vec![
-                // The later stage comes first, so that one pass is not enough.
+                // List the downstream subtopology first, to require more than one propagation pass.
                 SubBuilder::new("0", &[]).repartition_sources(&[("r2", 0)]).changelogs(&["c0"]),
                 SubBuilder::new("1", &[]).repartition_sources(&[("r1", 0)]).sinks(&["r2"]).changelogs(&["c1"]),
                 SubBuilder::new("2", &["a", "b"]).sinks(&["r1"]),

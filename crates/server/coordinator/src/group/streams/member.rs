@@ -10,16 +10,16 @@ use ottla_wire::protocol::messages::{StreamsGroupCurrentMemberAssignmentValue, S
 
 use super::tasks::{AssignedTasks, Tasks};
 
-/// A member's progress towards its target assignment, with the codes of the records.
+/// A member's reconciliation state, numbered as in the log records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberState {
-    /// The member has its assigned tasks.
+    /// The member is fully reconciled for its current epoch.
     Stable,
-    /// The member must return tasks first.
+    /// The member must revoke tasks before it can advance to the next epoch.
     UnrevokedTasks,
-    /// The member waits for tasks that others still have.
+    /// The member is waiting for other members to release its new tasks.
     UnreleasedTasks,
-    /// A state from a later version of Kafka.
+    /// An unrecognized state, written by a newer Kafka version.
     Unknown,
 }
 
@@ -43,7 +43,7 @@ impl MemberState {
     }
 }
 
-/// The address at which a member answers queries for its state.
+/// The address at which a member serves interactive queries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UserEndpoint {
     pub host: String,
@@ -63,7 +63,7 @@ pub struct StreamsGroupMember {
     pub client_host: String,
     pub rebalance_timeout_ms: i32,
     pub topology_epoch: i32,
-    /// The members of one process share its disk.
+    /// Identifies the Streams process. Members of the same process share a disk.
     pub process_id: String,
     pub user_endpoint: Option<UserEndpoint>,
     pub client_tags: BTreeMap<String, String>,
@@ -107,7 +107,6 @@ impl StreamsGroupMember {
             == (other.topology_epoch, &other.rack_id, &other.client_tags, &other.process_id)
     }
 
-    /// Returns the member with another state, epoch and tasks.
     pub(super) fn with_new_assignment(
         &self,
         state: MemberState,

@@ -41,12 +41,12 @@ pub use internal_topics::StatusCode;
 
 use ottla_wire::protocol::error_code::ErrorCode;
 
-/// Why a request of a streams group was refused.
+/// The error code and message for a rejected streams group request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {}", code.name(), message.as_deref().unwrap_or(code.message()))]
 pub struct StreamsError {
     pub code: ErrorCode,
-    /// The text for the client, or `None` where Kafka sends only the code.
+    /// The error message, or `None` where Kafka sends only the error code.
     pub message: Option<String>,
 }
 
@@ -63,7 +63,7 @@ impl StreamsError {
         StreamsError::new(ErrorCode::FencedMemberEpoch, message)
     }
 
-    /// Returns an error for which Kafka has only UNKNOWN_SERVER_ERROR. The reason is logged.
+    /// Logs `reason` and returns UNKNOWN_SERVER_ERROR, for cases without a specific Kafka error.
     fn unknown(reason: &str) -> StreamsError {
         tracing::debug!(reason, "refusing an invalid request of a streams group");
         StreamsError { code: ErrorCode::UnknownServerError, message: None }

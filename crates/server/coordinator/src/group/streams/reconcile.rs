@@ -1,9 +1,9 @@
-//! Moves a member one step towards its target assignment. It first returns the tasks that it loses,
-//! then moves to the target's epoch, and then gets the tasks that no other member has. Source:
+//! Reconciles a member with its target assignment. The member revokes the tasks it is losing, moves
+//! to the target epoch, and then receives new tasks once they are unowned. Source:
 //! `CurrentAssignmentBuilder`.
 //!
-//! A task that only changes its role stays with its member, so that the state stays open: a copy is
-//! kept until the active task arrives, and an active task becomes a standby in one step.
+//! A task that only changes role stays on its member, so its state stores remain open: a standby is
+//! kept until it is promoted, and an active task is demoted in one step.
 //!
 //! Invariant: an active task is never assigned while another member has it, and a member never gets
 //! a task that another member of its process has in any role.
@@ -16,15 +16,15 @@ use super::StreamsError;
 use super::member::{MemberState, StreamsGroupMember};
 use super::tasks::{AssignedTasks, TaskSets, Tasks, contains, ids, insert, take};
 
-/// The processes that currently have each task.
+/// Looks up which processes currently own a task.
 pub trait CurrentTasks {
     fn active_process(&self, subtopology_id: &str, partition: i32) -> Option<&str>;
     fn is_standby_in(&self, subtopology_id: &str, partition: i32, process_id: &str) -> bool;
     fn is_warmup_in(&self, subtopology_id: &str, partition: i32, process_id: &str) -> bool;
 }
 
-/// Returns `member` after one step towards `target`, the assignment of `target_epoch`. `owned`
-/// contains the tasks that the member reports, if it does.
+/// Performs one reconciliation step towards `target` and returns the updated member. `owned` holds
+/// the tasks listed in the heartbeat, if any.
 pub fn reconcile(
     member: &StreamsGroupMember,
     target_epoch: i32,
@@ -52,7 +52,7 @@ pub fn reconcile(
 /// Returns whether a member that reports `owned` may still have some of the `revoked` tasks.
 ///
 /// Differs: a member that has missed a promotion still reports the standby. Kafka counts that task
-/// as returned, and may give it to another thread with the same state directory.
+/// as revoked, and may give it to another thread with the same state directory.
 fn may_own_revoked_tasks(owned: Option<&Tasks>, revoked: &AssignedTasks, kept: &AssignedTasks) -> bool {
     let Some(owned) = owned else { return true };
     let must_go = |id: &str, partition| revoked.active_epoch(id, partition).is_some() && !contains(&kept.standby, id, partition);
@@ -84,7 +84,8 @@ fn next_assignment(
     let mut warmup = difference(&has.warmup, &target.warmup, &warmup_is_taken);
     let has_unreleased = active.unreleased || standby.unreleased || warmup.unreleased;
 
-    // A demoted task stays revoked as well, because its next owner must wait for the last commit.
+    // A demoted task is also pending revocation, since its next owner must wait for the last
+    // commit.
     standby.assign_role_changes(&has_active);
     take(&mut warmup.revoked, &standby.assign_role_changes(&has.warmup));
     take(&mut standby.revoked, &warmup.assign_role_changes(&has.standby));
@@ -126,7 +127,7 @@ struct TaskDiff {
     kept: TaskSets,
     revoked: TaskSets,
     given: TaskSets,
-    /// Another member still has a task of the target.
+    /// Whether another member still owns one of the target tasks.
     unreleased: bool,
 }
 
@@ -165,7 +166,7 @@ mod tests {
     use super::*;
     use ottla_wire::protocol::error_code::ErrorCode;
 
-    /// The active tasks and copies of subtopology 0 by partition, with their processes.
+    /// The processes that own the active and standby tasks of subtopology 0, by partition.
     #[derive(Default)]
     struct TestOwners {
         active: BTreeMap<i32, &'static str>,
@@ -214,7 +215,6 @@ mod tests {
         reconcile(member, target_epoch, target, owned, held).expect("not fenced")
     }
 
-    /// Partitions with their epochs.
     type PartitionEpochs = Vec<(i32, i32)>;
 
     fn shows(member: &StreamsGroupMember) -> (MemberState, i32, PartitionEpochs, PartitionEpochs) {

@@ -79,7 +79,6 @@ fn current_key(group_id: &str, member_id: &str) -> StreamsGroupCurrentMemberAssi
     StreamsGroupCurrentMemberAssignmentKey { group_id: group_id.to_owned(), member_id: member_id.to_owned(), ..Default::default() }
 }
 
-/// Returns the tombstones of a member.
 pub(super) fn remove_member(group_id: &str, member_id: &str) -> [GroupRecord; 3] {
     [
         GroupRecord::StreamsGroupCurrentMemberAssignment(current_key(group_id, member_id), None),
@@ -88,7 +87,6 @@ pub(super) fn remove_member(group_id: &str, member_id: &str) -> [GroupRecord; 3]
     ]
 }
 
-/// Returns the tombstones of a group.
 pub(in crate::group) fn remove_group(group: &StreamsGroup) -> Vec<GroupRecord> {
     let id = group.group_id.as_str();
     let members = || group.members().keys();

@@ -1,8 +1,8 @@
 //! Applies the records of streams groups to the state. Source: the `replay` methods of
 //! `GroupMetadataManager`.
 //!
-//! A compacted log may contain tombstones for things that never appear, and a member's records in
-//! any order. Records that do not fit are ignored and never cause a failure.
+//! A compacted log may contain tombstones for unknown keys, and a member's records may appear out
+//! of order. Replay therefore ignores inconsistent records instead of failing.
 
 use std::collections::BTreeSet;
 
@@ -16,7 +16,6 @@ use crate::group::records::GroupRecord;
 use crate::group::{Group, GroupShard, GroupType};
 
 impl GroupShard {
-    /// Applies a record of a streams group, and ignores other records.
     pub(in crate::group) fn replay_streams_group(&mut self, record: GroupRecord) {
         let (group_id, creates) = match &record {
             GroupRecord::StreamsGroupMetadata(key, value) => (key.group_id.clone(), value.is_some()),

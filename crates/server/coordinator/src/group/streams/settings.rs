@@ -7,10 +7,10 @@ use super::assignor;
 use crate::group::GroupShard;
 use crate::group::config::Bounded;
 
-/// The broker's values, which never change while it runs.
+/// Static broker-level settings for streams groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsSettings {
-    /// `group.streams.task.offset.interval.ms`, with the limit for a group's own value.
+    /// `group.streams.task.offset.interval.ms`, with the bound for per-group overrides.
     pub task_offset_interval_ms: Bounded,
     /// `group.streams.acceptable.recovery.lag`
     pub acceptable_recovery_lag: i64,

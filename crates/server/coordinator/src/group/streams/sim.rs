@@ -1,7 +1,7 @@
-//! A seeded simulation of streams groups. Processes with several threads start, stop, fall silent,
-//! return, lose responses and return tasks slowly. Some are static members, and all report task
-//! offsets. Topics disappear, settings change, and the coordinator restarts from its log. Every
-//! invariant is checked after each step, and a failure names its seed.
+//! A seeded simulation of streams groups. Processes with several threads start, stop, hang, rejoin,
+//! lose responses and revoke tasks slowly. Some are static members, and all report task offsets.
+//! Topics disappear, settings change, and the coordinator restarts from its log. Every invariant is
+//! checked after each step, and a failure names its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
 
 const RUN_COUNT: u64 = 120;
-/// One in this many random runs is long. Many short runs find more bugs than a few long ones.
+/// Every Nth random run is long. Many short runs find more bugs than a few long ones.
 const LONG_RUN_INTERVAL: u64 = 20;
 const STEPS_PER_RUN: [usize; 2] = [50, 200];
 
@@ -79,7 +79,7 @@ impl Sim {
                     14 => drop(self.clients.remove(at)),
                     // The response is lost, and the member repeats the request in its old epoch.
                     15..=17 => drop(self.beat(at)),
-                    // The member keeps the tasks that it must return for a while.
+                    // The member is slow to revoke its tasks.
                     18..=20 => {
                         let response = self.beat(at);
                         if response.error_code == 0 {
@@ -118,7 +118,7 @@ impl Sim {
 
     fn beat(&mut self, at: usize) -> ottla_wire::protocol::messages::StreamsGroupHeartbeatResponse {
         let mut request = self.clients[at].request();
-        // The disk may also have a task that no longer exists.
+        // Sometimes report leftover state for a task that no longer exists.
         let (partition, offset) = (self.random.below(TASKS as u64 + 1) as i32, self.random.below(100) as i64);
         request.task_offsets = Some(vec![TaskOffset { subtopology_id: "0".to_owned(), partition, offset, ..Default::default() }]);
         let answer = send(&mut self.h, request);
@@ -145,7 +145,6 @@ impl Sim {
         self.h.shard.streams_group("g").ok()
     }
 
-    // The invariants.
 
     fn check(&mut self) {
         self.checks += 1;
@@ -157,7 +156,7 @@ impl Sim {
         replaced_members_leave_nothing_behind(group, self.seed);
         self.members_of_the_group_own_only_what_they_were_given(group);
         self.no_two_members_work_on_one_task(group);
-        // Replaying the whole log takes long.
+        // Replaying the whole log is slow, so only do it occasionally.
         if self.checks.is_multiple_of(50) {
             self.replay_equals_live(group);
         }
@@ -209,7 +208,7 @@ fn owned_tasks(member: &member::StreamsGroupMember) -> AssignedTasks {
     member.assigned.clone().merged(member.pending_revocation.clone())
 }
 
-/// An active task belongs to one member, since one epoch, even while the member must return it.
+/// Invariant: an active task has one owner and assignment epoch, even while pending revocation.
 fn each_active_task_has_one_owner(group: &StreamsGroup, seed: u64) {
     let mut owners: BTreeMap<TaskId, &str> = BTreeMap::new();
     for member in group.members().values() {
@@ -220,7 +219,7 @@ fn each_active_task_has_one_owner(group: &StreamsGroup, seed: u64) {
     }
 }
 
-/// Two copies of a task, active or standby, would use the same directory.
+/// Invariant: no process has two copies of a task, since they would share a state directory.
 fn no_process_has_a_task_twice(group: &StreamsGroup, seed: u64) {
     let mut seen = BTreeSet::new();
     for member in group.members().values() {
@@ -253,7 +252,7 @@ fn assert_converges(sim: &mut Sim) {
         sim.start_thread();
     }
     for _ in 0..25 {
-        // Silent members lose their session meanwhile, and the others keep theirs.
+        // Advance time so that only the sessions of unresponsive members expire.
         sim.h.advance(3_000);
         for at in 0..sim.clients.len() {
             let response = sim.beat(at);

@@ -25,7 +25,7 @@ pub(super) struct TaskOffsets {
 }
 
 impl TaskOffsets {
-    /// Returns the offsets after a heartbeat, which leaves out a list that has not changed.
+    /// Returns the offsets updated from a heartbeat. An omitted list means no change.
     pub(super) fn after(&self, request: &StreamsGroupHeartbeatRequest, topology: &StreamsTopology) -> Result<TaskOffsets, StreamsError> {
         let newest = |reported: Option<&[TaskOffset]>, known: &OffsetSums| match reported {
             Some(reported) => to_offset_sums(reported, topology),

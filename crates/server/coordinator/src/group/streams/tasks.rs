@@ -48,7 +48,7 @@ pub(super) fn take(tasks: &mut TaskSets, wanted: &TaskSets) -> TaskSets {
     taken
 }
 
-/// The tasks that a member is supposed to have, or reports to have.
+/// A member's target tasks or reported tasks, by role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tasks {
     pub active: TaskSets,
@@ -61,7 +61,7 @@ impl Tasks {
         self.active.is_empty() && self.standby.is_empty() && self.warmup.is_empty()
     }
 
-    /// Returns whether this contains any of `other`'s tasks in the same role.
+    /// Returns whether `self` and `other` share a task in the same role.
     pub fn contains_any(&self, other: &AssignedTasks) -> bool {
         let active = self.active.iter().any(|(subtopology, partitions)| {
             other.active.get(subtopology).is_some_and(|others| others.keys().any(|partition| partitions.contains(partition)))
@@ -131,7 +131,7 @@ impl AssignedTasks {
         self
     }
 
-    /// Returns whether this contains all of `tasks` in the same roles.
+    /// Returns whether `self` contains all of `tasks` in the same roles.
     pub fn contains_all(&self, tasks: &Tasks) -> bool {
         let active = tasks.active.iter().all(|(subtopology, partitions)| {
             self.active.get(subtopology).is_some_and(|mine| partitions.iter().all(|partition| mine.contains_key(partition)))
@@ -152,7 +152,7 @@ impl AssignedTasks {
         Tasks { active: self.active_sets(), standby: self.standby.clone(), warmup: self.warmup.clone() }
     }
 
-    /// Returns the epoch since which the member has an active task.
+    /// Returns the assignment epoch of an active task.
     pub fn active_epoch(&self, subtopology_id: &str, partition: i32) -> Option<i32> {
         self.active.get(subtopology_id)?.get(&partition).copied()
     }
@@ -204,7 +204,6 @@ impl AssignedTasks {
     }
 }
 
-/// Converts tasks for the response to a heartbeat.
 pub(super) fn to_response(tasks: &TaskSets) -> Vec<heartbeat_response::TaskIds> {
     let id = |(subtopology_id, partitions)| heartbeat_response::TaskIds { subtopology_id, partitions, ..Default::default() };
     to_partition_lists(tasks).map(id).collect()

@@ -16,9 +16,9 @@ use super::StreamsError;
 /// The topology of a group.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StreamsTopology {
-    /// Never negative.
+    /// The topology epoch, which is never negative.
     pub epoch: i32,
-    /// By subtopology id.
+    /// The subtopologies, keyed by id.
     pub subtopologies: BTreeMap<String, Subtopology>,
     /// For each topic name the subtopology that reads it.
     subtopology_of: BTreeMap<String, String>,

@@ -2,9 +2,9 @@
 //! show them (KIP-1331). Source: `StreamsGroupTopologyDescriptionManager`,
 //! `InMemoryTopologyDescriptionPlugin`.
 //!
-//! Differs: Kafka writes to the log that its plug-in has a description, so it never asks again
-//! after a restart has emptied that plug-in. Here the description is part of the group's soft
-//! state: nothing is written, and every new coordinator asks.
+//! Differs: Kafka logs that its plugin has stored a description, and so never requests it again
+//! even if a restart clears the plugin. Here the description is only in memory, and every new
+//! coordinator requests it.
 
 use std::collections::HashSet;
 
@@ -23,7 +23,7 @@ const SINK: i8 = 3;
 
 const INITIAL_BACKOFF_MS: u64 = 30_000;
 const MAX_BACKOFF_MS: u64 = 3_600_000;
-/// The memory for one group's description, which is enough for about 10,000 processors.
+/// The memory limit for a group's topology description, enough for about 10,000 processors.
 const MAX_BYTES: usize = 4 << 20;
 
 /// A group's topology description, or when to request it again.
@@ -70,7 +70,7 @@ fn invalid(message: &str) -> StreamsError {
     StreamsError::new(ErrorCode::InvalidRequest, message)
 }
 
-/// Keeps the fields that belong to the node's type.
+/// Converts a topology node, dropping fields that do not apply to its type.
 fn normalize_node(sent: sent::TopologyDescriptionNode) -> Result<TopologyDescriptionNode, StreamsError> {
     let successors = distinct(&sent.successors);
     let mut node = TopologyDescriptionNode { name: sent.name, node_type: sent.node_type, successors, ..Default::default() };

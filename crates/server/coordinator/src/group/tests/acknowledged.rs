@@ -8,7 +8,7 @@ use crate::group::GroupShard;
 
 type Partition = (String, i32);
 
-/// A member and its instance. A static member's successor counts as the same member.
+/// Identifies a committing member. Static members with the same instance id count as one.
 #[derive(Clone, Debug)]
 struct Committer {
     member_id: String,
@@ -59,7 +59,7 @@ impl Acknowledged {
         self.in_transactions.keys().copied().collect()
     }
 
-    /// Notes the end of a transaction. Either all of its commits count or none.
+    /// Commits or discards all pending offsets of the producer's transaction.
     pub(in crate::group) fn transaction_ended(&mut self, producer_id: i64, commit: bool) {
         let commits = self.in_transactions.remove(&producer_id).unwrap_or_default();
         commits.into_iter().filter(|_| commit).for_each(|(partition, offset)| self.counts(partition, offset));
@@ -81,7 +81,7 @@ impl Acknowledged {
         self.in_transactions.values_mut().for_each(|commits| commits.retain(|((name, _), _)| name != topic));
     }
 
-    /// Epochs may start again, because an empty group that changes its type is a new one.
+    /// Resets epoch tracking, since an empty group can be recreated with another type.
     pub(in crate::group) fn group_is_empty(&mut self) {
         self.committers.clear();
     }
@@ -100,8 +100,7 @@ impl Acknowledged {
         committers.insert(generation, who);
     }
 
-    /// Invariant: an offset stays until a later commit, whatever else happens. The commits of a
-    /// transaction do not count before its end.
+    /// Invariant: only a later commit changes an offset, and open transactions have no effect.
     pub(in crate::group) fn committed_offsets_never_go_back(&self, shard: &GroupShard, seed: u64) {
         for ((topic, partition), offset) in &self.offsets {
             let found = shard.offsets().get("g", topic, *partition).map(|found| found.committed_offset);

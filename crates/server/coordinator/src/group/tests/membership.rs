@@ -61,7 +61,7 @@ fn group_is_removed_if_its_first_write_fails() {
     h.release(Err(ErrorCode::NotLeaderOrFollower));
     assert_eq!(h.joined(waiter).error_code, ErrorCode::NotCoordinator.code());
     assert!(h.shard.group("g").is_none());
-    // Only the check for expired offsets could remain, and it was never started here.
+    // No timer remains, since this test never starts the offset expiration timer.
     assert_eq!(h.shard.next_deadline(), None);
 }
 
@@ -152,7 +152,6 @@ fn a_rebalance_waits_for_pending_members() {
     assert_eq!(h.joined(joins).generation_id, 2);
 }
 
-// The initial delay.
 
 #[test]
 fn the_first_rebalance_waits_for_the_initial_delay() {
@@ -205,7 +204,6 @@ fn without_a_delay_the_first_member_is_alone_in_its_generation() {
     assert_eq!(h.joined(waiter).generation_id, 1);
 }
 
-// Rebalances.
 
 #[test]
 fn a_second_member_makes_the_group_rebalance() {
@@ -283,7 +281,7 @@ fn a_member_that_missed_its_join_response_gets_it_again() {
     let again = h.send_join(h.join_request(&id));
     let response = h.joined(again);
     assert_eq!((response.generation_id, response.members.len()), (1, 1));
-    // Different metadata lead to a new rebalance.
+    // Changed protocol metadata triggers a rebalance.
     let changed = h.send_join(with_protocols(h.join_request(&id), &["sticky", "range"]));
     assert_eq!(h.joined(changed).generation_id, 2);
 }
@@ -347,7 +345,6 @@ fn a_loaded_group_over_its_limit_rebalances_down_to_it() {
     assert_eq!(h.group().members().count(), 2);
 }
 
-// Sync and heartbeat.
 
 #[test]
 fn members_wait_for_the_leaders_assignment() {
@@ -503,7 +500,6 @@ fn heartbeat_error_precedence_matches_kafka() {
     assert_eq!(h.heartbeat(&ids[0], 1), Ok(()));
 }
 
-// Leaving.
 
 #[test]
 fn a_member_that_leaves_makes_the_others_rebalance() {

@@ -44,7 +44,7 @@ pub(super) fn subscription(topics: &[&str]) -> Bytes {
     writer.into_bytes()
 }
 
-/// Returns metadata of this version with these topics, given as name, id and number of partitions.
+/// Builds a metadata image from (topic name, topic id, partition count) tuples.
 pub(super) fn image_with_topics(version: i64, topics: &[(&str, Uuid, i32)]) -> Arc<MetadataImage> {
     let mut delta = MetadataDelta::new(Arc::default());
     let mut replay = |record: MetadataRecord| delta.replay(&record).expect("a record that fits");
@@ -169,13 +169,12 @@ impl Harness {
         }
     }
 
-    /// Writes a transaction's marker.
     pub(super) fn end_transaction(&mut self, producer_id: i64, commit: bool) {
         self.transaction_ends.push((self.log.len(), producer_id, commit));
         self.shard.replay_end_transaction(producer_id, commit);
     }
 
-    /// Removes the log after `len` records, which were never committed.
+    /// Truncates the log to `len` records, dropping an uncommitted tail.
     pub(super) fn truncate_log(&mut self, len: usize) {
         self.log.truncate(len);
         self.batch_ends.retain(|end| *end <= len);
@@ -417,7 +416,6 @@ impl Harness {
         Ok(response.topics[0].partitions[0].error_code)
     }
 
-    /// Returns a new shard that was loaded from the log.
     pub(super) fn restarted(&self) -> Harness {
         let mut next = Harness::with_image(self.shard.config().clone(), Arc::clone(self.shard.topics().image()));
         next.now = self.now;

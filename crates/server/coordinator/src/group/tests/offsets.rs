@@ -39,7 +39,7 @@ fn commit_error_precedence_matches_kafka() {
     assert_eq!(h.commit(&request), Err(ErrorCode::IllegalGeneration));
     let request = h.commit_request("", -1, "t", 0, 1);
     assert_eq!(h.commit(&request), Err(ErrorCode::UnknownMemberId), "an outsider, while there are members");
-    // During a rebalance members may commit their progress so far.
+    // Members may still commit offsets during a rebalance.
     let join = h.send_join(h.join_request(&ids[0]));
     let request = h.commit_request(&ids[1], 1, "t", 0, 1);
     assert_eq!(h.commit(&request), Ok(0));
@@ -189,7 +189,6 @@ fn offsets_of_a_live_group_of_another_kind_are_not_deleted() {
     assert_eq!(h.delete_offset("t"), Err(ErrorCode::NonEmptyGroup));
 }
 
-// Expiry.
 
 const WEEK_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 

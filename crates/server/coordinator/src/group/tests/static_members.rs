@@ -29,7 +29,7 @@ fn a_static_member_that_returns_keeps_its_assignment_without_a_rebalance() {
     assert_eq!(h.state(), ClassicGroupState::Stable);
     let sync = h.send_sync(&response.member_id, 1, &[]);
     assert_eq!(h.synced(sync).assignment, format!("of {}", ids[1]).as_bytes());
-    // The new id is in the log.
+    // The new member id survives a coordinator restart.
     let mut restarted = h.restarted();
     assert_eq!(restarted.heartbeat(&response.member_id, 1), Ok(()));
     assert_eq!(restarted.heartbeat(&ids[1], 1), Err(ErrorCode::UnknownMemberId));

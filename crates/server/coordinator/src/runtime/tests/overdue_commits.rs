@@ -8,7 +8,7 @@ fn offset_of(shard: &GroupShard, group_id: &str) -> Option<i64> {
 }
 
 impl Fixture {
-    /// Appends a commit as the next record, and does not wait for its answer.
+    /// Appends an offset commit without waiting for the response.
     async fn append(&self, group_id: &str, offset: i64) {
         let (count, request) = (self.log.batches().len(), OffsetCommitRequest { group_id: group_id.to_owned(), ..commit_request(offset) });
         self.runtime.tell_all(move |shard, now| shard.commit_offsets(now, &client(), &request).expect("allowed").1);
@@ -30,8 +30,8 @@ impl Fixture {
     }
 }
 
-/// Returns a log in which `g` and `idle` have committed 1. A later offset of `g` and the first one
-/// of `new` are not committed.
+/// Returns a fixture in which groups `g` and `idle` are at offset 1, and later offset commits by
+/// `g` and `new` are stuck above the high watermark.
 async fn stalled_fixture() -> Fixture {
     let fixture = Fixture::loaded().await;
     for (group_id, offset) in [("g", 1), ("idle", 1), ("g", 2), ("new", 1)] {

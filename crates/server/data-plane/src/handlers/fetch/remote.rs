@@ -1,8 +1,8 @@
-//! The part of a Fetch that lies below the local start of tiered partitions. A follower is told to
-//! rebuild its log, and any other reader gets records from the bucket. Source: `DelayedRemoteFetch`.
+//! Handles fetch offsets below the local log start offset of tiered partitions. Followers must
+//! rebuild their log; other readers get records from remote storage. Source: `DelayedRemoteFetch`.
 //!
-//! Differs: local records wait for a pending remote read only after two responses were sent without
-//! its records. Kafka always waits.
+//! Differs: up to two responses return local records without waiting for a pending remote read.
+//! Kafka always waits.
 
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::request_context::RequestContext;
@@ -82,7 +82,7 @@ fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
 /// Adds the remote records that have arrived, and returns whether to respond now. Both tiers share the
 /// limit in the order of the request, so neither starves the other.
 ///
-/// A failed remote read does not end the wait, because the consumer would ask again at once.
+/// A failed remote read does not complete the fetch, because the consumer would retry in a loop.
 fn add_remote_records(round: &mut RequestReads, context: &FetchContext, partitions: &[PartitionLookup], limits: &FetchLimits, pass: &mut ReadPass) -> bool {
     let mut is_due = pass.bytes >= limits.min_bytes.max(1);
     let (mut bytes, mut has_remote_records) = (0, false);

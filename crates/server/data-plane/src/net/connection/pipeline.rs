@@ -1,10 +1,9 @@
-//! Appends the next produce requests of a connection while an earlier one waits, so that one
-//! producer's requests share their syncs and the fetches of the followers.
+//! Pipelines produce requests: later requests on a connection are appended while an earlier one
+//! awaits acknowledgement, so that they share fsyncs and follower fetches.
 //!
-//! Invariant: a request begins only when all earlier ones have appended their records, and the
-//! responses leave in the order of the requests. So neither the log nor the client sees another order
-//! than if the requests were served one at a time.
-//! Invariant: any other request waits until all responses are sent.
+//! Invariant: a request starts only after all earlier requests have appended, and responses are
+//! sent in request order. So ordering is the same as without pipelining.
+//! Invariant: a non-produce request waits until all pending responses are sent.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,11 +24,9 @@ use crate::net::socket::Socket;
 const MAX_PIPELINED_REQUESTS: usize = 8;
 
 type RequestOutcome = Result<ThrottledReply, DispatchError>;
-/// A request in progress.
 pub(super) type RequestFuture<'a> = Pin<Box<dyn Future<Output = RequestOutcome> + Send + 'a>>;
 
-/// Runs a request until it has its outcome. Returns `None` earlier if it is a produce request that
-/// has appended its records and waits.
+/// Polls a request to completion, or returns `None` once a produce request only awaits acks.
 pub(super) fn run_until_done_or_waiting<F: Future<Output = RequestOutcome> + ?Sized>(mut work: Pin<&mut F>, peer: &Peer) -> impl Future<Output = Option<RequestOutcome>> {
     peer.connection.set_produce_waits(false);
     poll_fn(move |context| match work.as_mut().poll(context) {
@@ -39,8 +36,8 @@ pub(super) fn run_until_done_or_waiting<F: Future<Output = RequestOutcome> + ?Si
     })
 }
 
-/// Answers `first`, which waits, and the produce requests that arrive before all are answered.
-/// Returns the throttle time in milliseconds, or `None` if the connection must end.
+/// Completes the waiting request `first`, and pipelines produce requests that arrive meanwhile.
+/// Returns the throttle time in milliseconds, or `None` to close the connection.
 pub(super) async fn serve<'a>(
     role: &'a Role,
     socket: &mut Socket,
@@ -69,7 +66,8 @@ pub(super) async fn serve<'a>(
         if let Some(session) = &mut session {
             let admitted = session.admit(role, socket, peer, frame).await;
             let Ok(Some(admitted)) = admitted.map_err(|failure| reject_connection(role.node(), peer, failure)) else {
-                // The earlier requests are appended. Without their responses the client would repeat them.
+                // Stop reading, but still respond to the appended requests, or the client would
+                // resend them.
                 (reads_ahead, is_admitted) = (false, false);
                 continue;
             };
@@ -78,11 +76,12 @@ pub(super) async fn serve<'a>(
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let mut work: RequestFuture<'a> = Box::pin(dispatch::handle(role, peer, frame));
-        // No response is written meanwhile. A client that does not read could otherwise stall a
-        // request that holds a permit in the append queue.
+        // Do not write responses during this call: a client that stops reading could otherwise
+        // stall a request that holds an append queue permit.
         let outcome = run_until_done_or_waiting(work.as_mut(), peer).await;
         if let Some(outcome) = outcome {
-            // The next requests must not be appended if this one ends the connection.
+            // Stop pipelining if this request closes the connection, so that no later request is
+            // appended.
             reads_ahead = outcome.as_ref().is_ok_and(ThrottledReply::allows_pipelining);
             work = Box::pin(std::future::ready(outcome));
         }

@@ -12,13 +12,13 @@ use ottla_wire::protocol::compression::Compression;
 use crate::share::in_flight::DeadLetterCause;
 use crate::share::share_partition::DeadRecord;
 
-/// The bytes that are read, copied and sent at once, unless one batch or record is larger.
+/// The maximum bytes to read, copy and send at a time. A single batch or record may exceed it.
 pub(super) const CHUNK_BYTES: usize = 1 << 20;
 const NO_RECORD: &str = "the topic has no record at this offset";
 
 /// How much of the original record a dead-letter record carries.
 pub(super) enum CopiedContent {
-    /// The group does not ask for copies.
+    /// The group has record copying disabled.
     HeadersOnly,
     Copied {
         key: Option<Bytes>,
@@ -94,7 +94,7 @@ pub(super) fn copy_records(log: &Log, remote: Option<&Bytes>, records: &[DeadRec
         None if first.offset < log.log_end_offset() => {
             log.read_verified(first.offset, CHUNK_BYTES).map_err(|error| format!("offset {} cannot be read: {error}", first.offset))?
         }
-        // An unclean election has shortened the log.
+        // The log was truncated by an unclean leader election.
         None => Bytes::new(),
     };
     if bytes.is_empty() {

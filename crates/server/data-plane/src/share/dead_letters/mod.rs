@@ -4,10 +4,10 @@
 //! appends a dead-letter record to the group's [`queue`], then archives the original. Both states
 //! are persisted, so the next leader continues, and may write a duplicate.
 //!
-//! Invariant: while its group names a queue, an archiving record is archived only after the ISR has
-//! its dead-letter record. Differs: Kafka archives it also if the queue fails.
+//! Invariant: while the group has a dead letter queue, an archiving record is archived only after
+//! the ISR has its dead-letter record. Differs: Kafka archives it also if the queue fails.
 //!
-//! This file has the configs and counters of groups.
+//! This file holds the per-group dead letter configs and counters.
 
 mod letter;
 mod queue;
@@ -26,7 +26,7 @@ use tokio::sync::Semaphore;
 /// The maximum concurrent writes per group, so that one slow queue cannot take all permits.
 const MAX_WRITES_PER_GROUP: usize = 4;
 
-/// Returns whether the group's undeliverable records go to a queue.
+/// Returns whether the group has a dead letter queue enabled.
 pub(super) fn is_enabled(image: &MetadataImage, group: &ConfigResource) -> bool {
     queue_name(image, group).is_some() && image.features.level("share.version") >= 2
 }
@@ -48,7 +48,7 @@ struct GroupDlqState {
     failed_requests: AtomicU64,
 }
 
-/// The groups that name a queue and have had a dead letter on this broker.
+/// The state of each group that has a dead letter queue and has used it on this broker.
 #[derive(Default)]
 pub(super) struct GroupDlqStates(Mutex<BTreeMap<String, Arc<GroupDlqState>>>);
 

@@ -1,8 +1,8 @@
 //! The topic of a dead letter queue: checks it, creates it, and appends to it with `acks=all`.
 //! Source: `ShareGroupDLQStateManager.ProduceRequestHandler`.
 //!
-//! Differs: Kafka sends a request also to itself. This broker appends directly, because a node in
-//! a container often cannot reach the address that it advertises.
+//! Differs: Kafka sends a Produce request even to itself. This broker appends directly, because a
+//! containerized node often cannot reach its own advertised address.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use crate::share::ShareError;
 const DLQ_ENABLE_CONFIG: &str = "errors.deadletterqueue.group.enable";
 const NAME_PREFIX_CONFIG: &str = "errors.deadletterqueue.topic.name.prefix";
 const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
-/// How long an append waits for the replicas.
+/// The replication timeout for an append.
 const TIMEOUT_MS: u16 = 30_000;
 
 /// The queue partition that receives the dead-letter records of one share partition.
@@ -44,7 +44,6 @@ pub(super) struct Queue<'a> {
 }
 
 impl<'a> Queue<'a> {
-    /// Returns the queue, or why it cannot be used.
     pub(super) async fn open(broker: &Arc<Broker>, name: &'a str, source_partition: i32) -> Result<Queue<'a>, String> {
         let config = broker.config();
         let prefix = config.value(NAME_PREFIX_CONFIG).as_str().unwrap_or_default();
@@ -68,7 +67,7 @@ impl<'a> Queue<'a> {
         })
     }
 
-    /// Appends a batch, and returns when all replicas in sync have it.
+    /// Appends a batch, and waits until the ISR has replicated it.
     pub(super) async fn append(&self, broker: &Broker, batch: Bytes) -> Result<(), ShareError> {
         match broker.inter_broker.leader(self.name, self.partition).ok_or(ErrorCode::LeaderNotAvailable)? {
             LeaderLocation::ThisBroker => self.append_local(broker, &batch).await,

@@ -1,8 +1,8 @@
-//! Moves archiving records to their queue, with one task for each share partition that has some.
-//! Source: `SharePartition.initiateDLQAndArchive`.
+//! Writes records in the Archiving state to the dead letter queue, with one task per share
+//! partition. Source: `SharePartition.initiateDLQAndArchive`.
 //!
-//! Invariant: a task holds copies of records only while it has a permit. Records that wait are
-//! ranges of offsets in their share partition, which `share.partition.max.record.locks` limits.
+//! Invariant: a task holds record data only while it has a permit. Pending records are stored only
+//! as offset ranges, bounded by `share.partition.max.record.locks`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -28,7 +28,6 @@ use crate::context::Broker;
 use crate::share::share_partition::DeadRecord;
 use crate::share::{LoadedShare, ShareError, State, StateWrite, log_batches};
 
-/// The maximum number of share partitions that write concurrently.
 const MAX_CONCURRENT_WRITES: usize = 16;
 const RECORDS_PER_WRITE: usize = 1000;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
@@ -44,7 +43,7 @@ struct Writer {
     uncopied: WarningLimiter,
 }
 
-/// Starts a task for each share partition that asks for one. The tasks end with this future.
+/// Spawns a dead-letter task per share partition on demand. Dropping this future cancels them.
 pub async fn run(broker: Arc<Broker>) {
     let writer = Arc::new(Writer { broker, permits: Semaphore::new(MAX_CONCURRENT_WRITES), uncopied: WarningLimiter::default() });
     let mut requests = writer.broker.shares.archiving_requests.lock().await;
@@ -56,7 +55,7 @@ pub async fn run(broker: Arc<Broker>) {
 }
 
 impl Writer {
-    /// Works until the share partition has no archiving records, or has ended.
+    /// Writes dead letters until no archiving records remain or the share partition is closed.
     async fn drain(self: Arc<Self>, loaded: Arc<LoadedShare>) {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
@@ -81,7 +80,7 @@ impl Writer {
         }
     }
 
-    /// Fails unless the coordinator still has the state that was loaded, and drops an outdated copy.
+    /// Fails and unloads the share partition if its state was reset at the coordinator.
     async fn check_not_reset(&self, loaded: &Arc<LoadedShare>) -> Result<(), String> {
         let was_reset = self.was_reset(loaded).await.map_err(ShareError::from);
         if !was_reset.map_err(|error| format!("failed to read the share partition state: {error}"))? {
@@ -110,13 +109,14 @@ impl Writer {
         Ok(loaded.lock().dead_record_count() > 0 && stored.state_batches.iter().all(|batch| batch.delivery_state != ARCHIVING))
     }
 
-    /// Archives some records, or returns why they must wait.
+    /// Archives the next chunk of records, or returns the reason to retry later.
     async fn archive_next(&self, loaded: &Arc<LoadedShare>, has_waited: bool) -> Result<(), String> {
         if has_waited {
             self.check_not_reset(loaded).await?;
         }
         let (broker, group_id) = (&self.broker, loaded.key.group_id.as_str());
-        // The replicas' image is the one that made the records archiving. The node's may be older.
+        // Use the replica manager's image, which triggered the archiving. The node's image may be
+        // older.
         let (image, resource) = (broker.replicas.image(), ConfigResource::group(group_id));
         let Some(name) = queue_name(&image, &resource) else {
             let records = self.dead_records(loaded);
@@ -135,7 +135,8 @@ impl Writer {
         } else {
             records.into_iter().map(|record| DeadLetter { record, content: CopiedContent::HeadersOnly }).collect()
         };
-        // Members acquire markers like records, and one that crashes never reports them as gaps.
+        // Find transaction markers: members acquire their offsets too, and may crash before
+        // reporting gaps.
         let markers = broker.append_queue.run_heavy(|| {
             let is_marker = |offset| match &remote {
                 Some(bytes) => {
@@ -232,7 +233,7 @@ impl Writer {
     }
 }
 
-/// Returns whether there is more to do. If not, the next archiving record starts another task.
+/// Returns whether archiving records remain. If not, the next such record starts a new task.
 fn has_more_work(loaded: &LoadedShare) -> bool {
     let mut inner = loaded.lock();
     let has_more = inner.dead_record_count() > 0;

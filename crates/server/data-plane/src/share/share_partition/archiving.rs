@@ -1,4 +1,4 @@
-//! The records of a share partition that wait for their dead letters (KIP-1191).
+//! Tracks records that are waiting to be written to the dead letter queue (KIP-1191).
 
 use ottla_coordinator::share::batches::StateBatch;
 
@@ -17,7 +17,7 @@ impl SharePartition {
         self.in_flight.runs().filter(|(_, run)| run.is_dead()).map(|(first, run)| run.last_offset - first + 1).sum()
     }
 
-    /// Returns the first `limit` records that need a dead letter.
+    /// Returns up to `limit` records that must be written to the dead letter queue.
     pub(crate) fn dead_records(&self, settings: &ShareSettings, limit: usize) -> Vec<DeadRecord> {
         let records = self.in_flight.runs().filter(|(_, run)| run.is_dead()).flat_map(|(first, run)| {
             let delivery_count = run.delivery_count;
@@ -31,8 +31,7 @@ impl SharePartition {
         records.take(limit).collect()
     }
 
-    /// Archives records of [`SharePartition::dead_records`]. The new states are in effect at once,
-    /// and the caller should persist them.
+    /// Archives dead-lettered records immediately. Returns the states for the caller to persist.
     pub(crate) fn archive_dead(&mut self, records: &[DeadRecord]) -> Vec<StateBatch> {
         let mut state_batches = Vec::new();
         for adjacent in records.chunk_by(|left, right| left.offset + 1 == right.offset) {
@@ -45,7 +44,7 @@ impl SharePartition {
         state_batches
     }
 
-    /// Ends delivery below the log start offset, but keeps records that may need a dead letter.
+    /// Archives records below the log start offset, except any that may still be dead-lettered.
     pub(super) fn archive_before(&mut self, log_start_offset: i64) {
         let last_offset = log_start_offset - 1;
         self.in_flight.update(self.start_offset, last_offset, |_, run| {

@@ -58,7 +58,7 @@ pub(super) const BROKER_CONFIGS: &[Definition] = &[
     define("remote.log.manager.fetch.quota.window.size.seconds", Int, "1", AtLeast(1), Medium),
     define("remote.fetch.max.wait.ms", Int, "500", AtLeast(1), Medium).cluster_wide(),
     define("remote.list.offsets.request.timeout.ms", Long, "30000", AtLeast(1), Medium).cluster_wide(),
-    // Kafka does not have the next six. They count as internal, so they are described only if set.
+    // The next six configs are ottla-only. As internal configs, they are described only if set.
     define("log.remote.storage.enable", Boolean, "false", Any, Medium).cluster_wide().internal(),
     define("log.remote.upload.interval.ms", Long, "-1", AtLeast(-1), Medium).cluster_wide().internal(),
     define("remote.log.delete.delay.ms", Long, "300000", AtLeast(0), Medium).cluster_wide().internal(),
@@ -413,7 +413,7 @@ pub(super) const BROKER_CONFIGS: &[Definition] = &[
     define("add.partitions.to.txn.retry.backoff.ms", Int, "20", AtLeast(1), High),
 ];
 
-/// The replication quotas. They cannot be set in a properties file, only while the node runs.
+/// The replication quota configs, which can only be set dynamically.
 #[rustfmt::skip]
 pub(super) const REPLICATION_QUOTAS: &[Definition] = &[
     define("leader.replication.throttled.rate", Long, "9223372036854775807", AtLeast(0), Medium).cluster_wide(),

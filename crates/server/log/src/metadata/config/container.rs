@@ -1,6 +1,5 @@
-//! The variables of a container that are not properties: the first voters, and the users of
-//! `bitnami/kafka`. Both the program that writes a container's properties and the one that formats
-//! its directories read them.
+//! Container environment variables that do not map to properties: the initial voters and the
+//! `bitnami/kafka` users. They are used both to generate properties and to format directories.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -11,9 +10,9 @@ use crate::storage::fs;
 pub const IN_CONTAINER_ENV: &str = "OTTLA_CONTAINER";
 /// The voters of a new dynamic quorum, as `kafka-storage format --initial-controllers` takes them.
 pub const INITIAL_CONTROLLERS_ENV: &str = "KAFKA_INITIAL_CONTROLLERS";
-/// Forbids formatting.
+/// The environment variable that disables storage formatting.
 pub const SKIP_FORMAT_ENV: &str = "KAFKA_SKIP_KRAFT_STORAGE_INIT";
-/// The variables of [`Accounts`].
+/// The environment variables that define [`Accounts`].
 pub const ACCOUNT_ENV_VARS: [&str; 6] = [
     "KAFKA_CLIENT_USERS",
     "KAFKA_CLIENT_PASSWORDS",
@@ -55,7 +54,7 @@ impl ContainerEnv<'_> {
 /// Returns the number of brokers that the replication factors in `properties` imply, if any.
 pub fn requested_broker_count(properties: &BTreeMap<String, String>) -> Option<usize> {
     let number = |name: &str| properties.get(name)?.trim().parse::<usize>().ok();
-    // One replica for new topics is Kafka's default, so it says nothing about the cluster.
+    // A default replication factor of 1 is Kafka's default, so it implies no cluster size.
     number("offsets.topic.replication.factor").or_else(|| number("default.replication.factor").filter(|&replicas| replicas > 1))
 }
 
@@ -65,8 +64,8 @@ pub struct Account {
     pub password: String,
 }
 
-/// The users that the variables of `bitnami/kafka` describe. Differs: that image has a default
-/// password, which everybody knows. Here a user without a password does not exist.
+/// The users defined by `bitnami/kafka` environment variables. Differs: that image falls back to a
+/// well-known default password, whereas ottla skips a user that has no password.
 pub struct Accounts {
     pub clients: Vec<Account>,
     pub inter_broker: Option<Account>,

@@ -14,7 +14,7 @@ use crate::storage::fs;
 /// The configs that name a node's directories.
 pub const DIRECTORY_CONFIGS: [&str; 3] = ["log.dirs", "log.dir", "metadata.log.dir"];
 
-/// Returns the directories that the properties name, each with its config.
+/// Returns the configured directories as (config name, path) pairs.
 pub fn named(properties: &BTreeMap<String, String>) -> Vec<(&'static str, &str)> {
     let [dirs, dir, metadata] = DIRECTORY_CONFIGS;
     let data = if properties.contains_key(dirs) { dirs } else { dir };
@@ -22,8 +22,7 @@ pub fn named(properties: &BTreeMap<String, String>) -> Vec<(&'static str, &str)>
     listed.chain(properties.get(metadata).map(|name| (metadata, name.trim()))).collect()
 }
 
-/// Checks the names, after references have been resolved. Returns a warning for each odd name of a
-/// directory that exists.
+/// Validates the resolved directory names. An existing directory only causes a warning.
 pub fn check(properties: &BTreeMap<String, String>) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     for (config, name) in named(properties) {

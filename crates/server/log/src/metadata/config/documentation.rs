@@ -1,5 +1,4 @@
-//! A sentence of documentation for each config that users set. Clients that ask for documentation
-//! get it.
+//! One-sentence documentation for user-facing configs, returned to clients on request.
 
 /// Returns the documentation of a topic, group, client metrics or broker config, or None for
 /// configs that users do not set.
@@ -11,7 +10,7 @@ pub fn of(name: &str) -> Option<&'static str> {
     })
 }
 
-/// Names and texts, sorted by name.
+/// (config name, documentation) pairs, sorted by name.
 #[rustfmt::skip]
 const DOCUMENTATION: &[(&str, &str)] = &[
     ("advertised.listeners", "The addresses that clients connect to, if they differ from `listeners`: `NAME://host:port`, separated by commas."),

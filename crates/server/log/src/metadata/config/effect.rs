@@ -1,22 +1,21 @@
-//! What setting a config does here. The node applies the value, reports that it has no effect, or
-//! refuses to start with it. It never ignores a config silently if that could matter.
+//! Classifies how ottla supports each config: a value is applied, ignored with a warning, or
+//! rejected at startup. Only harmless configs are ignored silently.
 
 use ottla_wire::common::suggest;
 
 use super::{ConfigDef, ConfigError, DefaultValue, Definition};
 
-/// The effect of setting a config on a node of this program.
+/// The effect that setting a config has on an ottla node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// The node does what the value says.
+    /// The config is supported and takes effect.
     Applied,
-    /// Setting it changes nothing, and nothing depends on it, for this reason.
+    /// The config can safely be ignored. Holds the reason.
     Harmless(&'static str),
-    /// Setting it changes nothing although a user may rely on it, so the node reports that once,
-    /// with this reason.
+    /// The config has no effect, but users may rely on it, so the node logs this reason once.
     Ignored(&'static str),
-    /// The node accepts only the default and these values. Any other would silently lack what
-    /// `reason` describes.
+    /// Only the default and the `accepted` values are allowed. `reason` describes the unsupported
+    /// feature that other values need.
     Refused { accepted: &'static [&'static str], reason: &'static str },
 }
 
@@ -53,7 +52,6 @@ impl Definition {
     }
 }
 
-/// Returns the values of a list, or the single value of any other type.
 fn split_list_items(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
@@ -101,7 +99,7 @@ mod tests {
         }
     }
 
-    /// A broker serves its clients equally well without these, so it starts.
+    /// These plugins do not affect how clients are served, so the broker still starts.
     #[test]
     fn non_enforcing_plugins_only_cause_a_warning() {
         let no_effect = |name: &str, text: &str| {
@@ -145,7 +143,7 @@ mod tests {
                 collect_source_files(&path, found);
             } else if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = std::fs::read_to_string(&path).expect("a readable file");
-                // Code that only tests read does not count.
+                // Exclude test modules from the search.
                 let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned();
                 found.push((path, text));
             }
@@ -187,8 +185,7 @@ mod tests {
             let field = || Regex::new(&format!(r"(?-u)(config|config\(\)|current)\s*\.{}\b", name.replace('.', "_"))).expect("a pattern");
             is_quoted(name) || made_of_parts.iter().any(is_made) || field().is_match(&code)
         };
-        // The broker configs that supply a topic config's default, in any unit, are read together
-        // with it, and the old name of node.id together with node.id.
+        // Synonyms are read implicitly: a topic config's broker defaults and node.id's old name.
         let applied = topic().iter().filter(|definition| definition.effect == Effect::Applied);
         let mut with_others: Vec<&str> =
             applied.flat_map(|definition| synonyms::of_topic_config(definition.name)).map(|(name, _)| name).collect();

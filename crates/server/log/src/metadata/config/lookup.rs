@@ -2,7 +2,7 @@
 
 use super::{Definition, broker, dynamic_broker, synonyms, variables};
 
-/// The name may have the prefix of a listener, and that of a mechanism.
+/// Looks up a broker config, whose name may have a listener prefix and a SASL mechanism prefix.
 pub fn broker_definition(name: &str) -> Option<&'static Definition> {
     let known = |name: &str| broker().get(name).or_else(|| dynamic_broker().get(name));
     known(name).or_else(|| {

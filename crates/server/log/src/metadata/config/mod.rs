@@ -52,11 +52,11 @@ pub enum Importance {
 /// Whether and how a broker config can be changed while the node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UpdateMode {
-    /// Only by a restart.
+    /// Changing the config requires a restart.
     ReadOnly,
-    /// For one broker at a time.
+    /// Can be updated dynamically for each broker.
     PerBroker,
-    /// For one broker, or as the default of all brokers.
+    /// Can be updated dynamically for each broker or as a cluster-wide default.
     ClusterWide,
 }
 
@@ -67,7 +67,7 @@ pub enum DefaultValue {
     Required,
     /// Java's null: unset.
     Null,
-    /// This text, parsed as the config's type.
+    /// The default as a string, parsed according to the config's type.
     Text(&'static str),
 }
 
@@ -85,7 +85,7 @@ pub struct Definition {
     pub update_mode: UpdateMode,
     /// The broker config that supplies the default of this topic or group config.
     pub synonym: Option<&'static str>,
-    /// The effect of setting it here.
+    /// Whether ottla applies, ignores or rejects the config.
     pub effect: Effect,
 }
 
@@ -95,7 +95,7 @@ impl Definition {
         self.config_type == ConfigType::Password
     }
 
-    /// Parses and validates the text of a value.
+    /// Parses and validates a config value.
     pub fn parse(&self, text: &str) -> Result<ConfigValue, ConfigError> {
         self.validated(ConfigValue::parse(self.name, self.config_type, text)?)
     }
@@ -188,8 +188,8 @@ const fn definition(
     Definition { name, config_type, default, validator, importance, internal: false, update_mode, synonym: None, effect }
 }
 
-/// Why a config was refused, with Kafka's text. The variants are Kafka's exception classes, because
-/// the error code that a client gets depends on the class and on where it was thrown.
+/// A config validation error with Kafka's message. The variants are Kafka's exception classes,
+/// because the error code that a client gets depends on the class and on where it was thrown.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
     /// `ConfigException`: a value of the wrong type or out of bounds.
@@ -244,7 +244,7 @@ impl ConfigDef {
     fn new(definitions: impl IntoIterator<Item = &'static Definition>) -> ConfigDef {
         let definitions: Vec<_> = definitions.into_iter().collect();
         let by_name = definitions.iter().map(|definition| (definition.name, *definition)).collect();
-        // Kafka's map lacks the internal configs, so they must not affect this one's capacity.
+        // Exclude internal configs as Kafka does, since map capacity affects iteration order.
         let public: Vec<&'static Definition> = definitions.iter().copied().filter(|definition| !definition.internal).collect();
         let order = java_hash::map_order(public.iter().map(|definition| definition.name), 16);
         let described = order.into_iter().map(|index| public[index]).collect();
@@ -261,8 +261,7 @@ impl ConfigDef {
         self.definitions.iter().copied()
     }
 
-    /// Returns the definitions that are described even if they are not set, in the order of Kafka's
-    /// response.
+    /// Returns the non-internal definitions, in the order of Kafka's DescribeConfigs response.
     pub fn described(&self) -> impl Iterator<Item = &'static Definition> + '_ {
         self.described.iter().copied()
     }
@@ -302,8 +301,7 @@ pub fn client_metrics() -> &'static ConfigDef {
     &DEF
 }
 
-/// Returns the broker configs that can be changed while the node runs, including the replication
-/// quotas, which exist only there.
+/// Returns the dynamically updatable broker configs, including the replication quotas.
 pub fn dynamic_broker() -> &'static ConfigDef {
     static DEF: LazyLock<ConfigDef> = LazyLock::new(|| {
         let dynamic = broker::BROKER_CONFIGS.iter().filter(|definition| definition.update_mode != UpdateMode::ReadOnly);

@@ -12,10 +12,10 @@ use super::{ConfigError, ConfigValues, client_metrics, group, topic};
 /// Unparsed config values by name.
 pub type Properties = BTreeMap<String, String>;
 
-/// Checks the configs that a topic will have.
+/// Validates a topic's proposed configs.
 ///
-/// `existing` holds its current configs, and `broker_defaults` the node's texts for topics that do
-/// not set a config. Returns the effective values.
+/// `existing` holds the topic's current configs, and `broker_defaults` the broker-level defaults.
+/// Returns the effective values.
 pub fn validate_topic(
     existing: &Properties,
     configs: &Properties,
@@ -46,7 +46,7 @@ pub fn validate_topic(
     Ok(values)
 }
 
-/// Checks that a record does not become due for compaction before it may be compacted.
+/// Checks that `min.compaction.lag.ms` does not exceed `max.compaction.lag.ms`.
 pub fn compaction_lags(values: &ConfigValues) -> Result<(), ConfigError> {
     let (min, max) = (get_long(values, "min.compaction.lag.ms"), get_long(values, "max.compaction.lag.ms"));
     if min > max {
@@ -129,7 +129,7 @@ const GROUP_BOUNDS: [(&str, &str, &str, bool); 12] = [
     ("streams.assignment.interval.ms", "group.streams.min.assignment.interval.ms", "group.streams.max.assignment.interval.ms", true),
 ];
 
-/// Checks the configs that a group will have, on a node with the values `broker`.
+/// Validates a group's proposed configs against the broker's config values.
 pub fn validate_group(configs: &Properties, broker: &ConfigValues) -> Result<(), ConfigError> {
     if let Some(unknown) = configs.keys().find(|name| group().get(name).is_none()) {
         return Err(ConfigError::InvalidConfiguration(format!("Unknown group config name: {unknown}")));
@@ -190,7 +190,7 @@ fn validate_streams_group(configs: &Properties, values: &ConfigValues, broker: &
 const MATCH_PARAMETERS: [&str; 6] =
     ["client_id", "client_instance_id", "client_software_name", "client_software_version", "client_source_address", "client_source_port"];
 
-/// Checks the configs that a client metrics subscription will have.
+/// Validates the proposed configs of a client metrics subscription.
 pub fn validate_client_metrics(subscription: &str, configs: &Properties) -> Result<(), ConfigError> {
     if subscription.is_empty() {
         return Err(ConfigError::InvalidRequest("Subscription name can't be empty".to_owned()));

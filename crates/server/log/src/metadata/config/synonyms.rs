@@ -18,8 +18,7 @@ const PER_MECHANISM_CONFIGS: [&str; 5] = [
     "connections.max.reauth.ms",
 ];
 
-/// Returns the names under which the broker config `name` can be set, the first of which takes
-/// precedence.
+/// Returns the synonyms of the broker config `name`, in order of precedence.
 pub fn of_broker_config(name: &str) -> Vec<&str> {
     if name == "log.flush.interval.ms" {
         return vec![name, "log.flush.scheduler.interval.ms"];
@@ -46,8 +45,7 @@ pub fn without_listener_prefix(name: &str) -> Option<&str> {
 /// unit to milliseconds (1 if it is not a time).
 pub type TopicSynonym = (&'static str, i64);
 
-/// Returns the broker configs that supply the default of the topic config `name`, the first of
-/// which takes precedence.
+/// Returns the broker-level synonyms of the topic config `name`, in order of precedence.
 pub fn of_topic_config(name: &str) -> Vec<TopicSynonym> {
     match name {
         "segment.ms" => vec![("log.roll.ms", 1), ("log.roll.hours", 3_600_000)],

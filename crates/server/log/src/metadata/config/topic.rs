@@ -2,8 +2,8 @@
 //!
 //! Source: `LogConfig`, `ServerTopicConfigSynonyms`.
 //!
-//! Differs: Kafka does not have `remote.upload.interval.ms` and the configs of schema validation.
-//! They count as internal, so that only a topic that sets them is described with them.
+//! Differs: Kafka lacks `remote.upload.interval.ms` and the schema validation configs. They are
+//! marked internal, so DescribeConfigs lists them only for topics that set them.
 
 use super::ConfigType::{Boolean, Double, Int, List, Long, String};
 use super::Importance::Medium;

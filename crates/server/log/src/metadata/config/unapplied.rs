@@ -1,8 +1,8 @@
 //! Dynamic broker configs that a cluster accepts, but that some of its nodes may not apply. The
 //! node, `ottla check` and `kafka-configs` warn of them.
 //!
-//! Apache Kafka is stricter with providers in many small ways, such as a space in their list, and it drops
-//! the configs beside one that fails. So each use that can fail there gets a warning.
+//! Apache Kafka is stricter about config providers (a space in the provider list fails), and one
+//! failing config makes it drop the others. Every use that could fail on Kafka gets a warning.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,17 @@ const MIN_ISR: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 pub const DROPPED_CONFIGS_WARNING: &str = "and then drop other dynamic configs too, such as a retention";
 
-/// Returns whether the value of a config that takes no free text is like `${env:NAME}`.
+/// Returns whether a value is a reference like `${env:NAME}`. Not for free-form string configs.
 pub fn is_provider_reference(text: &str) -> bool {
     text.contains("${")
 }
 
-/// Returns the id of the broker that applies this resource's configs. No broker reads `01`.
+/// Parses a config resource name as a broker id. A non-canonical form like `01` matches no broker.
 pub fn target_broker_id(name: &str) -> Option<i32> {
     name.parse().ok().filter(|id: &i32| *id >= 0 && id.to_string() == name)
 }
 
-/// Returns the warnings for a config of `broker`, which is empty for all brokers.
+/// Returns the warnings for a dynamic config. An empty `broker` means the cluster-wide default.
 pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
     if let Some(id) = broker.parse::<i32>().ok().filter(|id| *id >= 0 && target_broker_id(broker).is_none()) {
         return vec![format!("{name} has no effect, because no broker reads the configs of '{broker}'; set it for broker {id}")];
@@ -31,8 +31,8 @@ pub fn warnings(broker: &str, name: &str, text: &str) -> Vec<String> {
     controller_warning(broker, name, text).into_iter().chain(kafka_compatibility_warning(name, text)).collect()
 }
 
-/// Returns the warning for free text, such as a password, that uses a provider in a node's `properties`. That
-/// is common and mostly works, so only the node mentions it.
+/// Returns a warning if a free-form value, such as a password, references a config provider from
+/// `properties`. This is common and usually works, so only the node logs the warning.
 pub fn secret_reference_warning(name: &str, text: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let is_used = |provider: &str| text.contains(&format!("${{{}:", provider.trim()));
     (properties.get(PROVIDERS)?.split(',').any(is_used) && kafka_compatibility_warning(name, text).is_none()).then(|| {
@@ -57,7 +57,7 @@ fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
     }
 }
 
-/// A reference in free text is left to [`secret_reference_warning`].
+/// References in free-form values are handled by [`secret_reference_warning`] instead.
 fn kafka_compatibility_warning(name: &str, text: &str) -> Option<String> {
     if name.starts_with(PROVIDERS) {
         return Some(format!(

@@ -11,7 +11,7 @@ use super::{ConfigError, ConfigValue};
 pub enum Validator {
     /// Any value.
     Any,
-    /// A number that is at least this one.
+    /// A number with this inclusive minimum.
     AtLeast(i64),
     /// A number within these bounds.
     Between(i64, i64),
@@ -29,15 +29,15 @@ pub enum Validator {
     NonNull,
     /// A list of distinct values from this set.
     SubsetOf(&'static [&'static str]),
-    /// A list of distinct values from this set that is not empty.
+    /// A non-empty list of distinct values from this set.
     NonEmptySubsetOf(&'static [&'static str]),
     /// A list of distinct values.
     AnyDistinct,
     /// A list of distinct values, or null.
     AnyDistinctOrNull,
-    /// A list of distinct values that is not empty.
+    /// A non-empty list of distinct values.
     NonEmptyDistinct,
-    /// A list of distinct values that is not empty, or null.
+    /// A non-empty list of distinct values, or null.
     NonEmptyDistinctOrNull,
     /// `*`, or a list of `partition:broker`.
     ThrottledReplicas,
@@ -50,13 +50,12 @@ pub enum Validator {
 }
 
 impl Validator {
-    /// Returns whether repeated values are removed before the check, as Kafka does for such a list.
+    /// Returns whether the list is deduplicated before validation, matching Kafka.
     pub(super) fn wants_distinct_values(self) -> bool {
         self.list_rules().is_some()
     }
 
-    /// Returns the rules for a list: whether it may be empty, whether it may be null, and which
-    /// values it may contain (any if there are none).
+    /// Returns a list's rules: (may be empty, may be null, allowed values or empty for any).
     fn list_rules(self) -> Option<(bool, bool, &'static [&'static str])> {
         match self {
             Validator::SubsetOf(values) => Some((true, false, values)),

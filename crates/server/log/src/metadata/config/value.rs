@@ -43,8 +43,7 @@ impl ConfigValue {
         })
     }
 
-    /// Returns the value's text as DescribeConfigs shows it, with secrets in clear, or None for
-    /// null.
+    /// Formats the value for DescribeConfigs without redacting secrets. Returns None for null.
     pub fn to_text(&self) -> Option<String> {
         Some(match self {
             ConfigValue::Null => return None,
@@ -128,7 +127,6 @@ impl ConfigValue {
         }
     }
 
-    /// Removes repeated values from a list and keeps the first of each.
     pub(super) fn remove_duplicates(&mut self) {
         if let ConfigValue::List(values) = self {
             let mut seen = std::collections::HashSet::new();

@@ -8,7 +8,7 @@ use ottla_wire::common::properties::EXTRA_SECURITY_PROPERTIES;
 
 use super::{broker, dynamic_broker, synonyms};
 
-/// Variables with the same prefix that set no property: those of Apache's scripts, then our own.
+/// `KAFKA_` variables that are not properties. They belong to Apache's scripts or to ottla.
 const NON_PROPERTY_VARIABLES: [&str; 25] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
@@ -40,10 +40,10 @@ const NON_PROPERTY_VARIABLES: [&str; 25] = [
 /// The SASL mechanisms, as they are written in the name of a property.
 const MECHANISMS: [&str; 5] = ["gssapi", "oauthbearer", "plain", "scram-sha-256", "scram-sha-512"];
 
-/// The variables for the cluster id, which is not a property. The first that is set counts.
+/// The environment variables that set the cluster id, in order of precedence.
 pub const CLUSTER_ID: [&str; 3] = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"];
 
-/// Returns the property that images set from this variable, known to Kafka or not.
+/// Maps an environment variable to a property name, without checking that the property exists.
 pub fn property(variable: &str) -> Option<String> {
     if NON_PROPERTY_VARIABLES.contains(&variable) {
         return None;

@@ -29,7 +29,7 @@ fn vote(epoch: i32, leader_id: Option<i32>, granted: bool) -> VoteAnswer {
     VoteAnswer { error: ErrorCode::None, epoch, leader_id, granted }
 }
 
-/// Node 1, elected by node 2 at the returned time, with its first batch in a log.
+/// Elects node 1 with node 2's vote. Returns its engine, its one-batch log and the election time.
 fn leader_of_three() -> (Engine, MemoryLog, u64) {
     elect(engine(1, &[1, 2, 3], None, EMPTY_LOG_END))
 }
@@ -375,7 +375,7 @@ fn a_snapshot_fetch_counts_as_contact_with_the_leader() {
     assert_eq!(follower.next_deadline_ms(), Some(3500));
 }
 
-/// Writes the control batches that a leader asks for, and has them synced here and on node 2.
+/// Appends the control batches in `commands` and syncs them on the leader and on node 2.
 fn commit_with_node_2(engine: &mut Engine, log: &mut MemoryLog, commands: Vec<Command>, now: u64) {
     for command in commands {
         let Command::AppendControl { epoch, records } = command else { panic!("{command:?}") };
@@ -414,7 +414,7 @@ fn voter_at(key: ReplicaKey, host: &str) -> Voter {
     Voter { key, endpoints: vec![endpoint], kraft_versions: (0, 1) }
 }
 
-/// As [`leader_of_three`], with kraft.version 0 and a report of node 2.
+/// Like [`leader_of_three`], but at kraft.version 0 and after node 2 has reported its voter info.
 fn static_leader_of_three() -> (Engine, MemoryLog, u64) {
     let configured = [1, 2, 3].map(|id| voter_at(ReplicaKey { id, directory_id: Uuid::ZERO }, &format!("kafka-{id}")));
     let mut voters = VoterHistory::default();

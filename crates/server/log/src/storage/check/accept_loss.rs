@@ -38,7 +38,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         segment.set_end_offset(bases.get(n + 1).copied().unwrap_or(base_offset.saturating_add(i64::from(i32::MAX))));
         segment.has_lost_records()?;
         if n + 1 == bases.len() && segment.has_bad_blocks() {
-            // Recovery cannot pass the block, so the end is still as the crash left it.
+            // A bad block prevents recovery, so the log may still have a torn tail.
             segment.survey_unclosed_end()?;
         }
         let mut damage = segment.damage();
@@ -56,7 +56,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         damage.iter().try_for_each(|damage| damage::quarantine(segment.path(), damage.bytes.clone(), &aside))?;
         let new = fs::with_suffix(segment.path(), CLEANED_SUFFIX);
         write_without_damage(&segment, &damage, &markers, &epochs, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
-        // Their positions are wrong for the new file, and the next start rebuilds them.
+        // Delete the indexes, whose positions are now stale. Startup rebuilds them.
         [INDEX_SUFFIX, TIME_INDEX_SUFFIX]
             .iter()
             .try_for_each(|suffix| fs::remove_file(&segment_path(&log.dir, base_offset, suffix, "")))?;
@@ -65,7 +65,7 @@ pub fn accept_loss(log: &CheckedLog) -> Result<Vec<Damage>, StorageError> {
         lost.extend(damage);
     }
     if !lost.is_empty() {
-        // Recovery begins at the last segment, so the earlier snapshots of the producers stay.
+        // Recover only the last segment, to preserve the earlier producer snapshots.
         let options = LogOptions::new(&log.dir, log.topic_partition.clone(), config, SystemClock::shared());
         let (log_start_offset, recovery_point) = (log.checkpointed_start, bases.last().copied().unwrap_or(0));
         let log = Log::open(LogOptions { log_start_offset, recovery_point, was_compacted: true, ..options })?;

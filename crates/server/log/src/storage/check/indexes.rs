@@ -8,7 +8,7 @@ use crate::storage::fs;
 use crate::storage::inspect::{IndexEntry, IndexFile, InspectError, LogBatch, OffsetIndexFile, TimeIndexFile, TxnIndexFile};
 use crate::storage::segment::{INDEX_SUFFIX, TIME_INDEX_SUFFIX, segment_path};
 
-/// Compares an offset index with the batches of its segment, in step with them.
+/// Validates an offset index during a scan of its segment's batches.
 pub(super) struct IndexChecker {
     index: Result<OffsetIndexFile, String>,
     next: u64,
@@ -59,7 +59,7 @@ impl IndexChecker {
         Ok(())
     }
 
-    /// Returns the problem, once all batches of the segment have passed.
+    /// Returns the index error, if any. Call it after scanning the whole segment.
     pub(super) fn problem(mut self, size: u64) -> Option<(Option<u64>, String)> {
         let left = match &mut self.index {
             Err(problem) => return Some((None, problem.clone())),
@@ -73,7 +73,7 @@ impl IndexChecker {
     }
 }
 
-/// Compares a time index with the batches of its segment, in step with them.
+/// Validates a time index during a scan of its segment's batches.
 pub(super) struct TimeIndexChecker {
     index: Result<TimeIndexFile, String>,
     next: u64,
@@ -194,8 +194,7 @@ pub(super) fn txn_index_problem(
                 );
                 return Ok(Some((at, problem)));
             }
-            // If the transaction began before the log does, its facts are unknown here; others may
-            // have been open too.
+            // Entries that may depend on transactions from before the log start cannot be verified.
             let is_known = |marker: &AbortMarker| entry.last_stable_offset >= first_base && !is_compacted && marker.first_offset.is_some();
             if let Some(marker) = marker.filter(is_known)
                 && marker.last_stable_offset != entry.last_stable_offset
@@ -208,7 +207,7 @@ pub(super) fn txn_index_problem(
             }
         }
     }
-    // If the transaction began in deleted records, the log need not remember it.
+    // A transaction that began before the log start does not need an index entry.
     let missing = markers.into_iter().find_map(|(offset, marker)| {
         Some((offset, marker.producer_id, marker.first_offset.filter(|first_offset| *first_offset >= log_start_offset)?))
     });

@@ -1,4 +1,4 @@
-//! Repairs what a check has found. These functions change files as recovery would.
+//! Repairs the problems found by `ottla check`, in the same way as log recovery.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
 
-/// Recovers a whole log as after a crash, whatever its checkpoints say.
+/// Runs crash recovery on the whole log, ignoring its checkpoints.
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
     let epochs = log.dir.join(checkpoint::LEADER_EPOCH_CHECKPOINT);
     if !log.remote_epochs.is_empty() {
@@ -33,7 +33,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
     }
     let options = LogOptions {
         log_start_offset: log.checkpointed_start,
-        // The check has reported the gaps already.
+        // Suppress gap warnings, which the check has already reported.
         was_compacted: true,
         ..LogOptions::new(&log.dir, log.topic_partition.clone(), Arc::new(LogConfig::default()), Arc::new(SystemClock::new()))
     };
@@ -42,8 +42,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
     log.close()
 }
 
-/// Renames a replica that the cluster does not have, as a broker does at its start. Returns the new
-/// path.
+/// Renames a stray replica's directory, as broker startup does. Returns the new path.
 pub fn set_aside(log: &CheckedLog) -> Result<PathBuf, StorageError> {
     let aside = log.dir.with_file_name(stray_dir_name(&log.topic_partition));
     fs::rename(&log.dir, &aside)?;

@@ -12,7 +12,7 @@
 //!   different epochs the newest stays, and followers truncate the others. That is a fault only if
 //!   the others were committed.
 //!
-//! Only the first difference of each replica is reported. The others are compared to their end.
+//! Only each replica's first difference is reported. The comparison continues with the rest.
 //!
 //! Invariant: memory is limited to a number of headers for each replica, and two batches.
 
@@ -39,7 +39,7 @@ pub struct Replica<'a> {
     pub log: &'a CheckedLog,
 }
 
-/// Compares the replicas of one partition, each of which is on another node.
+/// Compares one partition's replicas from different nodes.
 pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError> {
     let is_metadata = replicas.iter().any(|replica| replica.log.dir.ends_with(CLUSTER_METADATA_DIR));
     let was_compacted = !is_metadata && replicas.iter().any(|replica| replica.log.was_compacted);
@@ -49,7 +49,7 @@ pub fn compare(replicas: &[Replica<'_>]) -> Result<Vec<Difference>, StorageError
         comparison.rest.push(ReplicaBatches::open(*replica, compacted_to)?);
     }
     while comparison.rest.len() > 1 && comparison.step()? {}
-    // The nodes that stop last add records to the metadata log, so its ends always differ.
+    // Metadata log end offsets always differ, because the last nodes to stop keep appending.
     if !is_metadata {
         comparison.compare_ends();
     }
@@ -81,7 +81,7 @@ impl ReplicaComparison<'_> {
             copies.for_each(|replica| replica.may_have_copied_compacted(last));
         }
         let mut groups = self.groups(last)?;
-        // If only one replica of an epoch is different, it is more likely to be the damaged one.
+        // Prefer the newest epoch, then the majority: an outlier is more likely to be corrupt.
         groups.shared_sort_by_key(|group| Reverse((self.rest[group[0]].epoch(), group.len())));
         let winners = groups.remove(0);
         let mut differing = Vec::new();
@@ -104,7 +104,7 @@ impl ReplicaComparison<'_> {
         Ok(true)
     }
 
-    /// Returns the replicas that have a batch up to offset `last`, grouped by what it contains.
+    /// Groups the replicas by the content of their current batch, up to offset `last`.
     fn groups(&self, last: i64) -> Result<Vec<Vec<usize>>, StorageError> {
         let mut groups: Vec<Vec<usize>> = Vec::new();
         for (n, replica) in self.rest.iter().enumerate() {
@@ -113,7 +113,7 @@ impl ReplicaComparison<'_> {
             }
             let mut found = None;
             for (at, group) in groups.iter().enumerate() {
-                // Compacted batches may agree with a third one but not with each other.
+                // Compare with every member, because matching is not transitive after compaction.
                 let mut others = group.iter().map(|&other| replica.is_consistent_with(&self.rest[other]));
                 if others.try_fold(true, |all, agrees| agrees.map(|agrees| all && agrees))? {
                     found = Some(at);
@@ -128,7 +128,7 @@ impl ReplicaComparison<'_> {
         Ok(groups)
     }
 
-    /// Notes the replicas that end before others. They have everything that they know as committed.
+    /// Reports shorter replicas. Each still has all records below its own high watermark.
     fn compare_ends(&mut self) {
         let end = |replica: &ReplicaBatches<'_>| replica.log().end_offset;
         let Some(last) = self.rest.iter().map(end).max() else { return };

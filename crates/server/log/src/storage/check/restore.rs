@@ -25,7 +25,7 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
     let named = TruncatedRecords::partition_of(stray).ok_or_else(|| refusal("the directory contains no records truncated by a follower".to_owned()))?;
     let cut = TruncatedRecords::read(stray)?;
-    // The name of the directory can be a shortened one.
+    // The topic name in the directory name may be truncated.
     let is_its = |log: &&CheckedLog| {
         log.topic_partition.partition == named.partition
             && partition_metadata::read(&log.dir).is_ok_and(|id| id.is_some() && id == cut.topic_id)
@@ -115,7 +115,7 @@ mod tests {
         Log::open(LogOptions { topic_id: Some(Uuid::from_u128(5)), ..options }).expect("opened")
     }
 
-    /// Appends and commits a record for each letter, and rolls at each space.
+    /// Appends and commits one record per character. A space rolls the segment instead.
     fn append(log: &Log, epoch: i32, letters: &str) {
         for letter in letters.chars() {
             match letter {
@@ -133,7 +133,7 @@ mod tests {
         records.iter().map(|record| char::from(record.value.as_ref().expect("a value")[0])).collect()
     }
 
-    /// Returns the logs, and the truncated records that a check finds, by their first offsets.
+    /// Runs a check. Returns the logs and the truncated-record directories, ordered by offset.
     fn check(dir: &Path) -> (Vec<CheckedLog>, Vec<PathBuf>) {
         let mut strays = Vec::new();
         let mut found =

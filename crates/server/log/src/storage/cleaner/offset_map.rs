@@ -1,8 +1,8 @@
 //! The last offset of each key, in bounded memory. Source: `SkimpyOffsetMap`.
 //!
-//! A key is represented by 128 bits of two secret hashes, so an entry takes 24 bytes whatever the
-//! key's length. The table consists of parts that grow separately: a small log uses little memory,
-//! and growth never needs a second copy of the whole table.
+//! Each key is stored as a 128-bit keyed hash, so an entry takes 24 bytes. The table is split into
+//! shards that grow independently, so small logs use little memory and resizing never copies the
+//! whole table.
 //!
 //! Invariant: an entry is never evicted.
 
@@ -22,7 +22,7 @@ struct Shard {
 }
 
 impl Shard {
-    /// Returns the index of the entry, or of the free slot for it. The part must have a free slot.
+    /// Returns the slot index for `hash`, occupied or free. The shard must have a free slot.
     fn place(&self, hash: (u64, u64)) -> usize {
         let mut n = ((u128::from(hash.1) * self.slots.len() as u128) >> 64) as usize;
         while self.slots[n][2] != 0 && (self.slots[n][0], self.slots[n][1]) != hash {
@@ -33,7 +33,7 @@ impl Shard {
 
     /// Inserts or updates an entry. Returns whether the key is new.
     fn put(&mut self, hash: (u64, u64), offset: i64, limit: usize) -> bool {
-        // At most nine of ten slots are used.
+        // Keep the load factor at or below 90%.
         if (self.len + 1) * 10 > self.slots.len() * 9 {
             self.grow(limit);
         }
@@ -71,7 +71,7 @@ pub(super) struct OffsetMap {
     part_limit: usize,
     len: usize,
     max_len: usize,
-    /// Every record up to this offset has been read, and none beyond it. Initially -1.
+    /// The last offset that has been scanned into the map. Initially -1.
     latest_offset: i64,
 }
 
@@ -121,7 +121,7 @@ impl OffsetMap {
         self.latest_offset = self.latest_offset.max(offset);
     }
 
-    /// Returns the used share of the permitted entries, from 0 to 1.
+    /// Returns the fraction of the capacity in use, from 0 to 1.
     pub(super) fn utilization(&self) -> f64 {
         self.len as f64 / self.max_len as f64
     }

@@ -1,4 +1,4 @@
-//! Which part of a log could be compacted now, and how much it needs it. Sources: `LogToClean`,
+//! Computes a log's cleanable range and dirty ratio. Sources: `LogToClean`,
 //! `LogCleanerManager.cleanableOffsets`, KIP-354.
 
 use crate::storage::errors::StorageError;
@@ -23,13 +23,12 @@ impl Cleanable {
         self.dirty_bytes as f64 / (self.clean_bytes + self.dirty_bytes).max(1) as f64
     }
 
-    /// Returns whether a round is worth its cost.
+    /// Returns whether the log is due for compaction.
     pub(in crate::storage) fn is_wanted(&self, min_cleanable_dirty_ratio: f64) -> bool {
         self.dirty_bytes > 0 && (self.overdue_ms > 0 || self.dirty_ratio() > min_cleanable_dirty_ratio)
     }
 }
 
-/// Returns the part of a log that could be compacted now, without changing the log.
 pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable, StorageError> {
     let config = log.config();
     let segments = log.all_segments();
@@ -39,7 +38,7 @@ pub(in crate::storage) fn cleanable(log: &Log, now_ms: i64) -> Result<Cleanable,
         None => (log_start_offset, &[][..]),
     };
     let checkpointed = log.cleaning().cleaned_to();
-    // A checkpoint outside the log is older than a truncation or deletion.
+    // Ignore a checkpoint outside the log, which predates a truncation or deletion.
     let valid = checkpointed.filter(|offset| (log_start_offset..=log.log_end_offset()).contains(offset));
     let first_dirty_offset = valid.unwrap_or(log_start_offset);
 

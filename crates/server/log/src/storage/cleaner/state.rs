@@ -1,5 +1,5 @@
-//! The state of one log's compaction: how far the log is clean, and whether its cleaning is
-//! running, paused or given up. Sources: `LogCleanerManager`, `LogCleaningState`.
+//! One log's compaction state: its cleaned offset, and whether it is being cleaned, paused or
+//! uncleanable. Sources: `LogCleanerManager`, `LogCleaningState`.
 //!
 //! ```text
 //!   idle --begin--> running --end--> idle
@@ -9,7 +9,7 @@
 //! ```
 //!
 //! Invariant: at most one thread cleans a log, and none while it is paused.
-//! Invariant: `cleaned_to` never lies beyond a truncation.
+//! Invariant: truncation lowers `cleaned_to` to at most the new log end.
 
 use std::sync::{Condvar, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -26,7 +26,7 @@ struct CleaningState {
     uncleanable: bool,
 }
 
-/// The compaction state of a log, which owns it.
+/// The compaction state of one log.
 #[derive(Default)]
 pub(in crate::storage) struct Cleaning {
     state: Mutex<CleaningState>,
@@ -65,7 +65,7 @@ impl Cleaning {
         self.state().abort
     }
 
-    /// Asks the running cleaning to stop, without waiting for it.
+    /// Signals the running compaction to abort, without waiting.
     pub(in crate::storage) fn abort(&self) {
         self.state().abort = true;
         self.changed.notify_all();
@@ -88,7 +88,7 @@ impl Cleaning {
         Paused(self)
     }
 
-    /// As [`Cleaning::abort_and_pause`], until [`Cleaning::resume`].
+    /// Like [`Cleaning::abort_and_pause`], but stays paused until [`Cleaning::resume`].
     pub(in crate::storage) fn pause(&self) {
         std::mem::forget(self.abort_and_pause());
     }
@@ -102,8 +102,7 @@ impl Cleaning {
         self.state().cleaned_to
     }
 
-    /// Notes that a round finished. The log is clean up to `end_offset`, unless it was truncated
-    /// meanwhile.
+    /// Marks the log as clean up to `end_offset`, unless it was truncated during the round.
     pub(in crate::storage) fn on_cleaned(&self, end_offset: i64) {
         let mut state = self.state();
         if !state.abort {
@@ -116,8 +115,7 @@ impl Cleaning {
         self.state().cleaned_to = offset;
     }
 
-    /// Notes a truncation. A running cleaning must start again, and new records from `offset` on
-    /// are not compacted yet.
+    /// Handles a truncation: aborts any running compaction and marks offsets from `offset` dirty.
     pub(in crate::storage) fn on_truncated(&self, offset: i64) {
         let mut state = self.state();
         state.abort = true;

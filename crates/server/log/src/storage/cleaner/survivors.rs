@@ -1,14 +1,14 @@
 //! Decides which records of a batch survive compaction, and rewrites the batch. Sources:
 //! `Cleaner.shouldRetainRecord`, `MemoryRecords.filterTo`, KIP-534.
 //!
-//! It is pure: a batch goes in, and the remaining batch comes out.
+//! This module does no I/O: it maps an input batch to a filtered batch.
 //!
 //! Invariant: the record with the largest offset of a key survives, unless it is a tombstone that
 //! is past its delete horizon or belongs to an aborted transaction.
 //! Invariant: offsets never change. The remaining batch keeps its first and last offset.
 //! Invariant: for each producer that the log knows, the batch with its last sequence number stays,
-//! even if it becomes empty. Differs: outside transactions so do the four before it, by which a
-//! repeated batch is recognised after a restart.
+//! even if it becomes empty. Differs: a non-transactional producer's previous four batches are kept
+//! too, to detect duplicates after a restart.
 //! Invariant: tombstones, and markers of transactions without remaining data, get a delete horizon
 //! the first time they are seen, and stay until then.
 
@@ -27,7 +27,7 @@ pub(super) struct LastProducerRecord {
     pub(super) data_offset: Option<i64>,
 }
 
-/// How much was read and how much was kept.
+/// Statistics on the data read and retained by compaction.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::storage) struct Counts {
     pub(in crate::storage) records_read: u64,
@@ -53,9 +53,8 @@ pub(super) struct CompactionFilter<'a> {
     pub(super) counts: Counts,
 }
 
-/// The records of a batch that stay.
 struct RetainedRecords {
-    /// One flag for each record.
+    /// For each record of the batch, whether compaction retains it.
     kept: Vec<bool>,
     kept_count: usize,
     has_tombstones: bool,
@@ -80,7 +79,7 @@ impl CompactionFilter<'_> {
         let is_useless =
             if header.is_control() { self.transactions.is_discardable_marker(batch) } else { self.transactions.is_aborted(header) };
         if header.base_offset > self.map.latest_offset() {
-            // The round does not reach this far.
+            // The batch is beyond the range that this round compacts.
             self.retain_whole_batch(batch, out);
             return Ok(());
         }
@@ -138,7 +137,7 @@ impl CompactionFilter<'_> {
         }
         self.last_records.get(&header.producer_id).is_some_and(|last| match last.data_offset {
             Some(offset) => header.last_offset() == offset,
-            // The marker has the last epoch, which fences older ones.
+            // Keep the marker with the producer's latest epoch, which fences older epochs.
             None => header.is_control() && header.producer_epoch == last.producer_epoch,
         })
     }

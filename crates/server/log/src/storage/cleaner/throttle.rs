@@ -3,12 +3,11 @@
 
 use ottla_wire::internal::sync::Mutex;
 
-/// Shorter waits are added up until they reach this length.
+/// The minimum throttle delay. Shorter delays accumulate until they reach it.
 const SHORTEST_WAIT_MS: f64 = 50.0;
 
-/// The I/O budget, shared by all threads.
 pub(in crate::storage) struct Throttle {
-    /// The monotonic time (ms) by which the bytes so far are within the budget.
+    /// The monotonic time (ms) at which the I/O done so far no longer exceeds the rate limit.
     paid_until_ms: Mutex<f64>,
 }
 
@@ -17,8 +16,7 @@ impl Throttle {
         Throttle { paid_until_ms: Mutex::new(0.0) }
     }
 
-    /// Notes that `bytes` were read or written at `now_ms`. Returns how long to wait (ms) to keep
-    /// the rate at `bytes_per_second`.
+    /// Records `bytes` of I/O, and returns the delay (ms) needed to stay at `bytes_per_second`.
     pub(in crate::storage) fn observe(&self, bytes: u64, bytes_per_second: f64, now_ms: u64) -> u64 {
         let cost_ms = bytes as f64 / bytes_per_second * 1000.0;
         if cost_ms.is_nan() || cost_ms <= 0.0 {
@@ -42,7 +40,7 @@ mod tests {
         for _ in 0..1000 {
             now_ms += throttle.observe(1000, 100_000.0, now_ms);
         }
-        // A million bytes at a hundred thousand per second.
+        // 1 MB at 100 KB/s takes 10 seconds.
         assert!((9_900..=10_100).contains(&(now_ms - 1000)), "{now_ms}");
     }
 

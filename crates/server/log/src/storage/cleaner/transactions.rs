@@ -1,9 +1,9 @@
 //! Tracks which transactions were aborted, and whether any of their data is left, while the cleaner
 //! reads a log. Source: `CleanedTransactionMetadata`.
 //!
-//! It is pure, and must be given all batches in their order.
+//! The tracker does no I/O, and must be given all batches in log order.
 //!
-//! Invariant: a marker is removed only if no data batch of its transaction came before it.
+//! Invariant: a marker is removed only after all data batches of its transaction are gone.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -17,10 +17,9 @@ struct OngoingAbortedTxn {
     has_data: bool,
 }
 
-/// The transactions around the current position.
 #[derive(Default)]
 pub(super) struct AbortedTxnTracker {
-    /// Producers whose current transaction is not among the aborted ones.
+    /// The producers whose current transaction is not aborted.
     committed: HashSet<i64>,
     /// Aborted transactions that have begun and whose marker has not been reached, by producer.
     aborted: HashMap<i64, OngoingAbortedTxn>,
@@ -32,8 +31,7 @@ pub(super) struct AbortedTxnTracker {
 }
 
 impl AbortedTxnTracker {
-    /// Returns the state before the first batch. `aborted` must hold every aborted transaction that
-    /// overlaps the batches to come.
+    /// Creates a tracker. `aborted` must list every aborted transaction in the range to clean.
     pub(super) fn new(aborted: Vec<AbortedTxn>) -> AbortedTxnTracker {
         let upcoming = aborted.into_iter().map(|txn| ((txn.first_offset, txn.producer_id), txn)).collect();
         AbortedTxnTracker { upcoming, ..AbortedTxnTracker::default() }
@@ -42,13 +40,12 @@ impl AbortedTxnTracker {
     fn open_txns_up_to(&mut self, offset: i64) {
         while let Some(entry) = self.upcoming.first_entry().filter(|entry| entry.key().0 <= offset) {
             let txn = entry.remove();
-            // If the producer still has an entry, that transaction's data and later its marker were
-            // removed earlier.
+            // An existing entry is stale: earlier rounds removed its data and its marker.
             self.aborted.insert(txn.producer_id, OngoingAbortedTxn { txn, has_data: false });
         }
     }
 
-    /// Notes a data batch. Returns whether it belongs to an aborted transaction.
+    /// Tracks a data batch, and returns whether it belongs to an aborted transaction.
     pub(super) fn is_aborted(&mut self, header: &BatchHeader) -> bool {
         self.open_txns_up_to(header.last_offset());
         if !header.is_transactional() {
@@ -66,9 +63,8 @@ impl AbortedTxnTracker {
         }
     }
 
-    /// Notes a control batch. Returns whether it is useless, because it is empty or none of its
-    /// transaction's data is left. Control records other than transaction markers are never
-    /// useless.
+    /// Tracks a control batch, and returns whether it can be discarded: it is empty, or it is a
+    /// transaction marker with no remaining data. Other control records are always kept.
     pub(super) fn is_discardable_marker(&mut self, batch: &BatchView<'_>) -> bool {
         let header = batch.header();
         self.open_txns_up_to(header.last_offset());

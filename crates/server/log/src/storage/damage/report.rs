@@ -36,7 +36,7 @@ pub struct DamagedRange {
     pub partition: String,
     /// The file, the position, and which offsets cannot be read.
     pub description: String,
-    /// Why the last repair has failed, and what to do. `None` while the first one runs.
+    /// The last repair's error and the suggested fix. `None` during the first repair attempt.
     pub advice: Option<String>,
 }
 
@@ -75,7 +75,7 @@ impl DamageReport {
         to_tagged_fields(report.to_string().into())
     }
 
-    /// Returns `None` for the response of a broker that makes no such report.
+    /// Parses the report from a response. Returns `None` if the broker sent no report.
     pub fn from_fields(fields: &TaggedFields) -> Option<DamageReport> {
         let report: Value = serde_json::from_slice(find_report_bytes(fields)?).ok()?;
         let text = |of: &Value, name| of.get(name)?.as_str().map(str::to_owned);

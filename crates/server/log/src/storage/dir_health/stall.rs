@@ -11,7 +11,7 @@ pub enum StallLevel {
     None,
     /// Reads are rejected, writes wait, and multi-partition work defers this directory.
     Short,
-    /// Writes of clients are refused too.
+    /// Client writes are rejected as well as reads.
     Long,
 }
 

@@ -1,8 +1,8 @@
 //! Publishes each thread's current file system call, so that a watchdog can detect hangs.
 //!
 //! Each thread has two counters that are odd while it is busy: one for its calls, and one for its
-//! steps. A step is a piece of work that others wait for, such as one poll of a task. No clock is read
-//! here: `storage::hangs` looks at the counters, and sees which of them stand still.
+//! steps. A step is a piece of work that others wait for, such as one poll of a task. No clock is
+//! read here: `storage::hangs` samples the counters and detects any that stop advancing.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -30,7 +30,7 @@ thread_local! {
     };
 }
 
-/// What one thread is doing. Only that thread changes it.
+/// A thread's current activity, written only by that thread.
 #[derive(Default)]
 pub(in crate::storage) struct Thread {
     pub(in crate::storage) calls: Counter,
@@ -42,7 +42,7 @@ pub(in crate::storage) struct Thread {
 #[derive(Default)]
 struct CallTarget {
     path: Vec<u8>,
-    /// Replaces `path` if the caller has none.
+    /// The file descriptor, used if the caller does not know the path.
     descriptor: Option<RawFd>,
     is_bulk: bool,
 }
@@ -53,7 +53,7 @@ impl Thread {
     pub(in crate::storage) fn target(&self, call: u64) -> Option<(PathBuf, bool)> {
         let target = self.target.lock();
         let path = match target.descriptor {
-            // The kernel knows the name without asking the disk.
+            // Resolving the path through `/proc` does not touch the disk.
             Some(descriptor) => std::fs::read_link(format!("/proc/self/fd/{descriptor}")).unwrap_or_default(),
             None => OsStr::from_bytes(&target.path).into(),
         };
@@ -69,7 +69,7 @@ impl Thread {
 pub(in crate::storage) struct Counter(AtomicU64);
 
 impl Counter {
-    /// Returns the number of the call or step that is under way.
+    /// Returns the sequence number of the call or step in progress.
     pub(in crate::storage) fn current(&self) -> Option<u64> {
         Some(self.0.load(Ordering::Acquire)).filter(|count| count & 1 == 1)
     }
@@ -85,7 +85,7 @@ impl Counter {
     }
 }
 
-/// Returns the threads that have ever made a call or a step, and still run.
+/// Returns the live threads that have registered a call or a step.
 pub(in crate::storage) fn threads() -> Vec<Arc<Thread>> {
     THREADS.lock().iter().filter_map(Weak::upgrade).collect()
 }
@@ -93,7 +93,7 @@ pub(in crate::storage) fn threads() -> Vec<Arc<Thread>> {
 /// A hung directory in which new file calls fail.
 pub(in crate::storage) struct BlockedDir {
     pub(in crate::storage) dir: PathBuf,
-    /// Directories inside it that may be other disks.
+    /// Subdirectories that are exempt, because they may be on other disks.
     pub(in crate::storage) except: Vec<PathBuf>,
     pub(in crate::storage) error: StorageError,
 }
@@ -110,7 +110,7 @@ pub(in crate::storage) fn block_dir(barred: BlockedDir) {
     IS_ANY_BLOCKED.store(true, Ordering::Release);
 }
 
-/// A file call of this thread. It lasts until this is dropped.
+/// A guard that marks a file system call as in progress on this thread.
 #[must_use]
 pub struct Call(PhantomData<*const ()>);
 
@@ -125,14 +125,14 @@ impl Call {
         Call::begin(path, true)
     }
 
-    /// As [`Call::begin_fast`], for a call that changes nothing and has no way to fail.
+    /// Like [`Call::begin_fast`], but for a read-only call that cannot return an error.
     pub(super) fn begin_infallible(path: &Path) -> Call {
         Call::track_path(path, false)
     }
 
     /// Begins a read of a file whose name the caller does not know.
     pub fn begin_read(file: &File) -> Call {
-        // Without `/proc`, safe code in another thread cannot find the name by the descriptor.
+        // Resolve the path now: without `/proc`, the watchdog thread cannot do so safely.
         #[cfg(target_os = "macos")]
         if let Ok(path) = rustix::fs::getpath(file) {
             return Call::track_path(Path::new(OsStr::from_bytes(path.as_bytes())), false);
@@ -158,7 +158,7 @@ impl Call {
     }
 
     fn track_target(aim: impl FnOnce(&mut CallTarget)) -> Call {
-        // This fails only while the thread ends.
+        // `try_with` fails only during thread exit.
         let _ = THREAD.try_with(|thread| {
             aim(&mut thread.target.lock());
             thread.calls.begin();

@@ -1,8 +1,8 @@
 //! Handles file descriptor exhaustion, so that it is not mistaken for a disk failure.
 //!
-//! The system always hands out the lowest free number. So the highest numbers stay free for files if
-//! nothing that lasts, such as a connection, may keep one. When they run out too, the logs close the
-//! files that they are not using.
+//! The OS always allocates the lowest free descriptor, so the highest numbers can be reserved for
+//! files by denying them to long-lived users such as connections. If the reserve runs out too, logs
+//! close their idle files.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -36,9 +36,8 @@ pub fn close_idle_files() -> bool {
     CLOSE_IDLE_FILES_HOOK.get().is_some_and(|close_idle| close_idle())
 }
 
-/// Runs an operation that opens a file, and retries it while descriptors are exhausted.
 pub(super) fn retry_on_fd_exhaustion<T>(mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    /// Other threads may hold the last descriptors for the length of a sync.
+    /// Retries must outlast an fsync, during which other threads may hold the last descriptors.
     const MAX_RETRY_PAUSES: u32 = 100;
     let mut pauses = 0;
     loop {

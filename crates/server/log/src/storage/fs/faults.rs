@@ -29,7 +29,7 @@ use ottla_wire::internal::sync::Mutex;
 use super::StorageError;
 use crate::storage::bad_blocks::{block_at, ranges_overlap};
 
-/// The number of bytes that reach a disk together.
+/// The unit of atomic disk writes.
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,9 +41,9 @@ pub(crate) enum Fault {
     ShortRead,
     /// A power cut lost all unsynced changes of a file.
     LostWrite,
-    /// A power cut kept a part of them.
+    /// A power cut lost some of a file's unsynced changes.
     TornWrite,
-    /// A power cut lost a new name and kept a later one.
+    /// A power cut lost a directory entry but kept a later entry.
     Reordered,
     FlippedBit,
 }
@@ -61,7 +61,6 @@ thread_local! {
     static INJECTED_COUNTS: Cell<[u64; Fault::ALL.len()]> = const { Cell::new([0; Fault::ALL.len()]) };
 }
 
-/// Returns how often this fault was injected on this thread.
 pub(crate) fn injection_count(fault: Fault) -> u64 {
     INJECTED_COUNTS.get()[fault as usize]
 }
@@ -72,8 +71,7 @@ fn inject(fault: Fault) {
     INJECTED_COUNTS.set(injected);
 }
 
-/// Limits this thread to `bytes` more bytes. After that the disk is full, and everything that needs
-/// no space succeeds.
+/// Simulates a full disk after this thread has written `bytes` more bytes.
 pub(crate) fn set_free_space(bytes: u64) {
     FREE_BYTES.set(bytes);
 }
@@ -97,7 +95,7 @@ pub(crate) fn fail_after(operations: u64) {
     fail_with(operations, ErrorKind::StorageFull);
 }
 
-/// As [`fail_after`], with another error.
+/// Like [`fail_after`], but fails with `error`.
 pub(crate) fn fail_with(operations: u64, error: ErrorKind) {
     FAILURE_COUNTDOWN.set(Some((operations, error)));
 }
@@ -113,7 +111,6 @@ pub(crate) fn clear() {
     FREE_BYTES.set(u64::MAX);
 }
 
-/// Inverts a bit in a closed file.
 pub(crate) fn flip_bit(path: &Path, byte: usize, bit: u32) {
     let mut content = fs::read(path).expect("read");
     content[byte] ^= 1 << bit;
@@ -233,7 +230,7 @@ pub(super) fn has_synced(path: &Path) {
     }
 }
 
-/// The existing disks, by their directories. They are global because a log may use its own threads.
+/// All simulated disks, by directory. Global, because logs may use background threads.
 static DISKS: Mutex<Vec<(PathBuf, Arc<Mutex<UnsyncedChanges>>)>> = Mutex::new(Vec::new());
 static DISK_COUNT: AtomicUsize = AtomicUsize::new(0);
 
@@ -261,15 +258,14 @@ pub(crate) fn dir_in_memory() -> tempfile::TempDir {
     tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("temporary directory")
 }
 
-/// A directory that can lose its power.
+/// A directory in which power failures can be simulated.
 pub(crate) struct SimulatedDisk {
     root: tempfile::TempDir,
     unsynced: Arc<Mutex<UnsyncedChanges>>,
 }
 
 impl SimulatedDisk {
-    /// Returns a new disk, in memory if the system supports it, because the real cost of a sync
-    /// does not matter here.
+    /// Creates a simulated disk, backed by memory if possible so that syncs are fast.
     pub(crate) fn new() -> SimulatedDisk {
         let root = dir_in_memory();
         let unsynced = UnsyncedChanges { aside: root.path().join("aside"), ..UnsyncedChanges::default() };
@@ -286,7 +282,7 @@ impl SimulatedDisk {
         self.root.path().join("disk")
     }
 
-    /// Makes all changes durable, as the system does in time.
+    /// Makes all changes durable, simulating OS writeback.
     pub(crate) fn sync(&self) {
         let mut unsynced = self.unsynced.lock();
         unsynced.files.clear();
@@ -310,7 +306,7 @@ impl Drop for SimulatedDisk {
 /// An unsynced change of a directory.
 enum DirChange {
     Created(PathBuf),
-    /// The file that was called `to` before is kept aside.
+    /// A rename. Any overwritten file is preserved, so that the rename can be undone.
     Renamed {
         from: PathBuf,
         to: PathBuf,
@@ -347,7 +343,7 @@ struct UnsyncedChanges {
     /// The inode, the file, and its content at the last sync. The order follows from the
     /// operations, so that a seed reproduces a run.
     files: Vec<(u64, File, Vec<u8>)>,
-    /// The known names of such files. Most writes go to files that are already in `files`.
+    /// The paths already tracked in `files`, as a fast path for repeated writes.
     known: HashSet<PathBuf>,
     changes: Vec<DirChange>,
     /// Holds removed files that a power cut may restore.
@@ -408,7 +404,7 @@ impl UnsyncedChanges {
         self.changes.append(&mut inside);
     }
 
-    /// Removes a file by a rename. The caller then finds the file gone, which counts as success.
+    /// Simulates a removal with a reversible rename. The caller's own unlink is then a no-op.
     fn record_remove(&mut self, path: &Path) {
         if path.exists() {
             self.known.retain(|known| !known.starts_with(path));
@@ -467,8 +463,7 @@ fn undo(change: DirChange) {
     .expect("undone");
 }
 
-/// Changes a file to a content that a power cut may leave, between its current content and that of
-/// its last sync.
+/// Rewrites a file as a random mix of its current content and its last synced content.
 fn simulate_torn_write(file: &File, synced: &[u8], how: u64, random: &mut Random) {
     use std::os::unix::fs::FileExt;
 

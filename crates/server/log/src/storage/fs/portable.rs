@@ -1,4 +1,4 @@
-//! What systems other than Linux do instead of `syncfs` and `getdents`. Tests run it on Linux too.
+//! Non-Linux fallbacks for `syncfs` and `getdents`. They are also tested on Linux.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -44,7 +44,6 @@ fn fsync_path(path: &Path) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Returns the wanted paths in a directory, sorted by name.
 pub(super) fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {
     faults::check(dir)?;
     let _call = Call::begin_fast(dir)?;
@@ -98,8 +97,8 @@ mod tests {
             create_dir(&folder).expect("created");
             let files = [disk.dir().join("checkpoint"), folder.join("segment")];
             files.iter().for_each(|file| write(file, b"content").expect("written"));
-            // A link that leads nowhere stands for a file that is deleted meanwhile. One that leads to
-            // itself fails if it is opened.
+            // The dangling symlink simulates a concurrently deleted file. The symlink loop makes
+            // any attempt to open the lock file fail.
             symlink("none", folder.join("deleted")).and_then(|()| symlink(&lock, &lock)).expect("linked");
             sync_below(&disk.dir()).expect("synced");
             disk.cut_power(&mut Random::new(seed));

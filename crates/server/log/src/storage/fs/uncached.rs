@@ -24,7 +24,7 @@ fn open_uncached(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(path)
 }
 
-/// These reads add nothing to the cache, but macOS still answers from it what it has there.
+/// On macOS, uncached reads do not fill the page cache but may still be served from it.
 #[cfg(target_os = "macos")]
 fn open_uncached(path: &Path) -> io::Result<File> {
     let file = File::open(path)?;
@@ -39,7 +39,7 @@ pub(in crate::storage) fn read_at(file: &File, path: &Path, buffer: &mut [u8], p
     faults::check_read(path, position, buffer.len())?;
     let _call = Call::begin_fast(path)?;
     let mut done = 0;
-    // Only the end of the file leaves a part of a block.
+    // A partial block means end of file.
     while done < buffer.len() && done % BLOCK_BYTES == 0 {
         match file.read_at(&mut buffer[done..], position + done as u64) {
             Ok(0) => break,

@@ -45,7 +45,6 @@ impl<const SIZE: usize> EntryReader<SIZE> {
         Ok(self.buffer[at..at + SIZE].try_into().expect("a whole entry"))
     }
 
-    /// Excludes the zeroes after the last entry, if the file ends with them.
     fn trim_padding(&mut self) -> Result<(), StorageError> {
         let is_padding = |entry: &[u8; SIZE]| *entry == [0; SIZE];
         if let Some(last) = self.len().checked_sub(1)
@@ -108,8 +107,7 @@ impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
         Ok(IndexFile { base_offset, entries: EntryReader::open(path)?, entry: PhantomData })
     }
 
-    /// Excludes the zeroes that Kafka keeps after the last entry while it writes an index. They
-    /// remain if it is killed.
+    /// Ignores the trailing zeroes of a preallocated index, which remain if Kafka is killed.
     pub fn trim_padding(&mut self) -> Result<(), StorageError> {
         self.entries.trim_padding()
     }
@@ -127,8 +125,7 @@ impl<E: IndexEntry<SIZE>, const SIZE: usize> IndexFile<E, SIZE> {
         Ok(E::parse(&self.entries.entry(n)?, self.base_offset))
     }
 
-    /// Makes the checks that a broker makes before it uses an index. Fails with
-    /// [`InspectError::Corrupt`].
+    /// Runs the broker's index sanity checks. Fails with [`InspectError::Corrupt`].
     pub fn sanity_check(&mut self) -> Result<(), InspectError> {
         let path = absolute_path(&self.entries.path);
         if let Some(last) = self.len().checked_sub(1) {
@@ -224,7 +221,7 @@ pub struct AbortedTransaction {
     pub version: i16,
     pub producer_id: i64,
     pub first_offset: i64,
-    /// The offset of its marker.
+    /// The offset of the abort marker.
     pub last_offset: i64,
     /// The log's last stable offset when the marker was appended.
     pub last_stable_offset: i64,

@@ -47,8 +47,8 @@ pub struct AppendTransaction {
     pub version: i16,
 }
 
-/// The source of an append by the leader, and its part in a transaction. An [`AppendOrigin`] alone
-/// becomes an append outside of transactions.
+/// The origin and transaction parameters of a leader append. Converting from an [`AppendOrigin`]
+/// gives a non-transactional append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderAppend {
     pub origin: AppendOrigin,
@@ -117,7 +117,7 @@ impl Log {
         self.append_inspected(records, BatchInspection::Unknown, None, leader_epoch, append.into())
     }
 
-    /// As [`Log::append_as_leader`], for a client's batch whose content the caller knows.
+    /// Like [`Log::append_as_leader`], for a client batch that was already inspected.
     #[doc(hidden)]
     pub fn append_inspected(
         &self,

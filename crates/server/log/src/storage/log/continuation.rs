@@ -16,7 +16,7 @@ use crate::storage::errors::StorageError;
 use crate::storage::producer_state::snapshot_producers;
 use crate::storage::{dir_checkpoints, fs};
 
-/// The state of a log at the end of a remote segment, in the files that were uploaded with it.
+/// The leader epochs and producer snapshot that were uploaded with a remote segment.
 #[derive(Clone, Debug)]
 pub struct RemoteEndState {
     /// The offset after the segment.
@@ -26,7 +26,7 @@ pub struct RemoteEndState {
 }
 
 impl RemoteEndState {
-    /// Checks both files, and returns the epochs that have records, or what is wrong.
+    /// Validates the epoch checkpoint and producer snapshot. Returns the non-empty epochs.
     pub fn epochs(&self) -> Result<Vec<(i32, i64)>, String> {
         let wrong = |file: &str, problem: &str| format!("the remote {file} for offset {} is unusable: {problem}", self.next_offset);
         snapshot_producers(&self.producer_snapshot).map_err(|problem| wrong("producer snapshot", &problem.to_string()))?;
@@ -51,7 +51,7 @@ pub fn parse_remote_epochs(content: &[u8]) -> Result<Vec<(i32, i64)>, String> {
     if epochs_ascend(&epochs) { Ok(epochs) } else { Err("leader epochs are out of order".to_owned()) }
 }
 
-/// Returns whether the epochs rise, and their first offsets do not fall.
+/// Returns whether epochs strictly increase and start offsets never decrease.
 pub fn epochs_ascend(epochs: &[(i32, i64)]) -> bool {
     epochs.windows(2).all(|pair| pair[0].0 < pair[1].0 && pair[0].1 <= pair[1].1)
 }
@@ -92,7 +92,7 @@ impl Log {
         }
         tracing::info!(topic_partition = %self.topic_partition, start, offset, "continuing the log after its remote segments");
         let (checkpoints, dir) = (&self.dir_health.checkpoints, self.dir());
-        // Readers must not look for remote records by the old epochs.
+        // Clear the epochs, so that readers do not use stale epochs for remote lookups.
         self.epochs().replace(&[]);
         let (segment, old) = self.reset_segments_in_memory(start, offset);
         checkpoints.lower_offsets(&dir_checkpoints::CHECKPOINT_FILES, &self.topic_partition, start)?;
@@ -115,8 +115,8 @@ impl Log {
         dir.ancestors().take(2).filter(|dir| !dir.as_os_str().is_empty()).try_for_each(fs::sync_dir)
     }
 
-    /// Adds the epochs of remote records that were lost with their file. `earlier` is the history of a
-    /// remote segment that reaches the first epoch here.
+    /// Restores lost epoch entries for remote records. `earlier` is a remote segment's epoch
+    /// history, which must extend to the first local epoch.
     #[doc(hidden)]
     pub fn complete_epochs(&self, earlier: &[(i32, i64)]) -> Result<(), StorageError> {
         let (_writer, start) = (self.lock_writer_if_open()?, self.log_start_offset());

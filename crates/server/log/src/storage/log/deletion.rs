@@ -1,10 +1,9 @@
-//! Removes the files of segments that have left the log. Source: `LocalLog.deleteSegmentFiles`.
+//! Removes the files of deleted segments. Source: `LocalLog.deleteSegmentFiles`.
 //!
-//! Invariant: files are first renamed to `.deleted`. They are unlinked after `file.delete.delay.ms`,
-//! and not before their last reader has finished, who may have to open them again.
-//! Invariant: segments leave the disk one by one from the end of the log that shrinks, and a `.log`
-//! file before its indexes. So a crash leaves neither a hole nor a segment without its aborted
-//! transactions.
+//! Invariant: files are first renamed to `.deleted`. They are unlinked after
+//! `file.delete.delay.ms`, once all readers (which may reopen them) have finished.
+//! Invariant: segments are deleted one at a time, outermost first, and each `.log` file before its
+//! indexes. So a crash leaves neither a hole nor a segment without its transaction index.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -26,7 +25,7 @@ pub(super) struct DeletedFiles {
 }
 
 impl DeletedFiles {
-    /// Notes that the log's directory is now called `dir`. The files go with that directory.
+    /// Handles a rename of the log's directory, which also moves these files.
     pub(super) fn on_dir_renamed(self, dir: &Path) {
         if let Some(segment) = self.segment.upgrade() {
             segment.on_dir_renamed(dir);
@@ -98,8 +97,8 @@ impl Log {
             }
             let Some(at) = writer.deleted.iter().position(is_due) else { return Ok(()) };
             let paths = writer.deleted.swap_remove(at).paths;
-            // The lock keeps another segment from taking the names meanwhile. Freeing the blocks
-            // takes long, and the open files put that off until the lock is released.
+            // Unlink under the lock, so that no new segment can reuse the names. Holding the files
+            // open defers the slow block deallocation until the lock is released.
             let open: Vec<_> = paths.iter().map(|path| fs::open(path)).collect();
             let removed = paths.iter().try_for_each(|path| fs::remove_file(path));
             drop((writer, open));

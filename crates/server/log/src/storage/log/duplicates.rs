@@ -12,7 +12,7 @@ use crate::storage::errors::StorageError;
 use crate::storage::producer_state::{BatchMetadata, ProducerBatch};
 use crate::storage::segment::Segment;
 
-/// A search gives up after this many bytes, because appends wait for it.
+/// The byte limit of a duplicate search, which blocks appends.
 const MAX_SEARCHED_BYTES: usize = 32 << 20;
 
 impl Log {

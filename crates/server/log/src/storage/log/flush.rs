@@ -15,8 +15,8 @@ use crate::storage::segment::Segment;
 
 impl Log {
     /// Makes `partition.metadata` and the leader epochs durable if they have changed. Both must be
-    /// durable before a record counts: the id so that records are never attributed to another
-    /// topic, the epoch so that a follower finds where it diverged.
+    /// durable before a record is acknowledged: the id so that records are never attributed to
+    /// another topic, the epoch so that a follower finds where it diverged.
     pub(super) fn sync_topic_id_and_epochs(&self) -> Result<(), StorageError> {
         let mut epochs = self.epochs();
         let mut id_is_unsynced = self.topic_id_is_unsynced();
@@ -44,7 +44,7 @@ impl Log {
         self.dir().join(partition_metadata::PARTITION_METADATA)
     }
 
-    /// Returns the path of `partition.metadata` if it is written but not synced.
+    /// Returns the path of `partition.metadata` if it has not been synced yet.
     pub(in crate::storage) fn unsynced_topic_id(&self) -> Option<PathBuf> {
         self.topic_id_is_unsynced().then(|| self.topic_id_path())
     }
@@ -98,7 +98,7 @@ impl Log {
         })
     }
 
-    /// `has_new_names` says that the directory must be synced in any case.
+    /// Syncs the segments below `limit`. `has_new_names` forces a directory sync.
     pub(super) fn sync_segments(&self, limit: i64, mut has_new_names: bool) -> Result<(), StorageError> {
         let before = *self.offsets();
         let end = before.log_end.offset.min(limit);
@@ -127,7 +127,7 @@ impl Log {
             fs::sync_dir(&self.dir())?;
         }
         if let (0, Some(parent)) = (before.recovery_point, self.dir().parent().filter(|parent| !parent.as_os_str().is_empty())) {
-            // Nothing has synced the name of the log's own directory yet.
+            // The log directory's own entry in its parent has not been synced yet.
             fs::sync_dir(parent)?;
         }
         let now_ms = self.clock.monotonic_ms();
@@ -135,7 +135,7 @@ impl Log {
             let mut offsets = self.offsets();
             offsets.last_flush_time_ms = now_ms;
             if limit > end && offsets.log_end.segment_base_offset != before.log_end.segment_base_offset {
-                // A roll has finished the last segment meanwhile, perhaps after its sync.
+                // The last segment was rolled concurrently, possibly after it was synced.
                 drop(offsets);
                 return self.sync_segments(end, has_new_names);
             }
@@ -175,7 +175,7 @@ impl Log {
         self.close_files(true)
     }
 
-    /// As flush and close, but without syncs: the caller syncs the whole file system and then calls
+    /// Closes the log without syncing. The caller must sync the whole file system and then call
     /// [`Log::is_synced`].
     pub(in crate::storage) fn close_unsynced(&self) -> Result<(), StorageError> {
         if self.has_unsynced_id_or_epochs() {
@@ -191,8 +191,8 @@ impl Log {
             let active = self.active();
             active.on_become_inactive()?;
             self.list_txn_indexes()?;
-            // Nothing is verified after a clean stop, so every index entry and every file name must
-            // be durable.
+            // A clean shutdown skips recovery, so all indexes and directory entries must be
+            // durable.
             if sync && active.is_created() {
                 active.flush()?;
                 fs::sync_dir(&self.dir())?;
@@ -202,13 +202,12 @@ impl Log {
         self.dir_health.note(closed.map(|_| ()))
     }
 
-    /// Notes that a closed log is synced up to its end.
+    /// Marks a closed log as fully synced.
     pub(in crate::storage) fn is_synced(&self) {
         let mut offsets = self.offsets();
         offsets.recovery_point = offsets.log_end.offset;
     }
 
-    /// Returns whether the log has records that are not synced.
     pub(in crate::storage) fn is_dirty(&self) -> bool {
         self.recovery_point() < self.log_end_offset()
     }

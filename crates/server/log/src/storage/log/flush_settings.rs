@@ -1,15 +1,15 @@
 //! Implements `flush.messages` and `flush.ms`. Sources: `UnifiedLog.append`,
 //! `LogManager.flushDirtyLogs`.
 //!
-//! A sync is *due* while at least `flush.messages` records are not synced. A log without a
-//! [`Syncer`] then syncs inside the append, as Kafka does. A log with one only asks it, so that the
-//! appends that arrive during one sync share the next.
+//! A sync is *due* while at least `flush.messages` records are unsynced. Without a [`Syncer`], the
+//! append syncs inline, as in Kafka. With a syncer, the sync runs in the background, so concurrent
+//! appends share one fsync (group commit).
 //!
 //! Invariant: while a sync is due, no record after the last sync is acknowledged or committed
 //! ([`Log::settled_end_offset`]).
 //!
-//! Differs: such a sync leaves out the indexes and the producer state, and so does not move the
-//! recovery point. Recovery builds both again from the records.
+//! Differs: a `flush.messages` sync skips the indexes and producer state, so it does not advance
+//! the recovery point. Recovery rebuilds both from the records.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, MutexGuard};
@@ -23,7 +23,7 @@ use crate::storage::fs;
 use crate::storage::partition_metadata::PARTITION_METADATA;
 use crate::storage::segment::Segment;
 
-/// The value of `flush.messages` and `flush.ms` that stands for never.
+/// The `flush.messages` and `flush.ms` value that disables flushing.
 const NEVER_FLUSH: i64 = i64::MAX;
 
 /// Syncs a log on another thread. The log calls it while it holds locks, so it must not wait.
@@ -37,7 +37,7 @@ pub trait Syncer: Send + Sync {
 
 /// A log's synced offset and its background syncer.
 pub(super) struct SyncTracker {
-    /// A copy of the config, which every move of the high watermark reads.
+    /// `flush.messages`, cached because every high watermark update reads it.
     flush_messages: AtomicI64,
     state: Mutex<SyncState>,
 }
@@ -79,7 +79,7 @@ impl Log {
         requires_syncs(&self.config())
     }
 
-    /// Leaves the syncs that the flush settings ask for to `syncer`.
+    /// Delegates the syncs required by `flush.messages` and `flush.ms` to `syncer`.
     #[doc(hidden)]
     pub fn set_syncer(&self, syncer: Arc<dyn Syncer>) {
         // The lock excludes appends that are syncing inline.
@@ -88,7 +88,7 @@ impl Log {
         self.request_sync(&*syncer, &self.config());
     }
 
-    /// Applies new settings to the records that are there already.
+    /// Applies changed flush settings, including to already appended records.
     pub(super) fn update_flush_settings(&self, config: &LogConfig) {
         self.syncs.flush_messages.store(config.flush_messages, Ordering::Release);
         if let Some(syncer) = self.syncs.syncer() {
@@ -120,11 +120,10 @@ impl Log {
         self.synced_end_if_due().is_some()
     }
 
-    /// Returns where the synced records end, if a sync is due.
     fn synced_end_if_due(&self) -> Option<i64> {
         let offsets = *self.offsets();
         let state = self.syncs.state();
-        // After a truncation, other records may have the offsets that were synced.
+        // A truncation invalidates the synced offset, because offsets are reused.
         let end_offset = if state.truncations == offsets.truncations { state.end_offset } else { 0 };
         (offsets.log_end.offset - end_offset >= self.syncs.flush_messages.load(Ordering::Acquire)).then_some(end_offset)
     }
@@ -132,13 +131,12 @@ impl Log {
     /// Returns the offset below which `flush.messages` lets the leader acknowledge records.
     #[doc(hidden)]
     pub fn settled_end_offset(&self) -> i64 {
-        // Read first, because it must not include an append that comes after the check.
+        // Read the end offset first, to exclude appends that race with the check below.
         let log_end_offset = self.log_end_offset();
         self.synced_end_if_due().unwrap_or(log_end_offset)
     }
 
-    /// As [`Log::maybe_increment_high_watermark`] for the leader, whose high watermark does not pass
-    /// records that wait for a sync.
+    /// Like [`Log::maybe_increment_high_watermark`], but stops at records that await a sync.
     #[doc(hidden)]
     #[inline]
     pub fn maybe_commit(&self, offset: i64) -> bool {
@@ -157,7 +155,7 @@ impl Log {
         }
     }
 
-    /// Syncs the records if `flush.messages` asks for it now. Appends continue meanwhile. After an
+    /// Syncs the records if `flush.messages` requires it. Appends continue meanwhile. After an
     /// error the log is closed or its directory is offline.
     #[doc(hidden)]
     pub fn sync_if_due(&self) -> Result<(), StorageError> {
@@ -167,7 +165,7 @@ impl Log {
     /// Syncs the records and everything that startup needs to find them.
     pub(super) fn sync_records(&self) -> Result<(), StorageError> {
         let (known, segments, end_offset) = {
-            // Under this lock no truncation and no roll is half done.
+            // The writer lock excludes concurrent truncations and rolls.
             let _writer = self.lock_writer_if_open()?;
             let offsets = *self.offsets();
             let mut known = self.syncs.state().clone();
@@ -181,14 +179,14 @@ impl Log {
             (known, filled.cloned().collect::<Vec<_>>(), offsets.log_end.offset)
         };
         let named_to = self.note(self.sync_files(&segments, known.named_to))?;
-        // Another thread may have met a failure of the disk meanwhile.
+        // Another thread may have hit a disk error in the meantime.
         self.dir_health.check()?;
         let mut state = self.syncs.state();
         (state.truncations, state.end_offset, state.named_to) = (known.truncations, end_offset, Some(named_to));
         Ok(())
     }
 
-    /// Returns the base offset up to which the names of segments are synced now.
+    /// Syncs the segments. Returns the base offset up to which directory entries are durable.
     fn sync_files(&self, segments: &[Arc<Segment>], named_to: Option<i64>) -> Result<i64, StorageError> {
         segments.iter().try_for_each(|segment| self.dir_health.flushes.time(|| segment.flush_records()))?;
         let newest = segments.last().map_or(-1, |segment| segment.base_offset());

@@ -6,9 +6,9 @@ use super::Log;
 use crate::storage::errors::StorageError;
 
 impl Log {
-    /// Returns the gap before the last batch of a log that was recovered. Nothing vouches for that
-    /// batch's base offset, so only the leader can tell such a gap from damage. It cannot if the replicas
-    /// compact, because their gaps differ.
+    /// Returns the offset gap before the last batch of a recovered log. The CRC does not cover the
+    /// base offset, so only a comparison with the leader can rule out corruption. That does not
+    /// work for compacted logs, whose gaps differ between replicas.
     #[doc(hidden)]
     pub fn gap_before_last_batch(&self) -> Option<Range<i64>> {
         let gap = self.all_segments().iter().rfind(|segment| segment.size_bytes() > 0)?.gap_before_last()?;
@@ -33,8 +33,8 @@ impl Log {
         self.config().cleanup_policy.compact || self.cleaning.cleaned_to().is_some()
     }
 
-    /// Returns the gaps between segments that no compaction of this replica explains, in their
-    /// order. Each is a hole, or was copied from a leader that had compacted its log.
+    /// Returns the gaps between segments that local compaction did not cause, in offset order. Each
+    /// is either lost data or was replicated from a compacted leader.
     #[doc(hidden)]
     pub fn unexplained_gaps(&self) -> Result<Vec<Range<i64>>, StorageError> {
         if self.config().cleanup_policy.compact {

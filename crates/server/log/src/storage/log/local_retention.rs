@@ -20,7 +20,7 @@ impl Log {
         let count = due.min(self.count_uploaded(&segments, self.confirmed_offset()));
         self.delete_locally(writer, &segments, count)?;
         if due == segments.len() && self.active().size_bytes() > 0 && self.high_watermark() == self.log_end_offset() {
-            // Only a closed segment is uploaded.
+            // Roll, because only closed segments can be uploaded.
             self.roll_at(writer, &self.config(), self.log_end_offset())?;
         }
         Ok(count)
@@ -30,7 +30,7 @@ impl Log {
     #[doc(hidden)]
     pub fn offset_awaiting_confirmation(&self) -> Option<i64> {
         let (tier, segments) = (self.tier_config()?, self.all_segments());
-        // The next deletion meets the same error, and reports it.
+        // Ignore errors here. The next deletion will hit and report them.
         let count = self.count_expired_segments(&segments, &tier).ok()?.min(self.count_uploaded(&segments, i64::MAX));
         Some(segments[count].base_offset() - 1).filter(|&last| count > 0 && last > self.confirmed_offset())
     }
@@ -43,7 +43,7 @@ impl Log {
         let is_uploaded = segments[..self.count_uploaded(&segments, i64::MAX)].iter().any(|segment| segment.is_damaged());
         if is_uploaded {
             self.tier.set_deletes_damaged_segments(true);
-            // A failure has taken the directory offline.
+            // The error can be ignored, because it has already taken the directory offline.
             let _ = self.delete_old_segments();
             self.wake_tier();
         }
@@ -59,7 +59,7 @@ impl Log {
         self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
     }
 
-    /// Counts the leading segments past local retention, among the uploaded ones plus one.
+    /// Counts the oldest segments past local retention, up to the first non-uploaded segment.
     fn count_expired_segments(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
         let uploaded = self.count_uploaded(segments, i64::MAX);
         let mut surplus = u64::try_from(tier.local_retention_bytes).map_or(0, |limit| self.size_bytes().saturating_sub(limit));
@@ -97,7 +97,7 @@ impl Log {
         if count == 0 {
             return Ok(());
         }
-        // A crash can end the deletion after any segment.
+        // Sync each snapshot, because a crash could make any of these segments the first.
         for next in &segments[1..=count] {
             self.snapshot_at(writer, next.base_offset())?;
             fs::sync_path(&writer.producers.snapshot_path(next.base_offset()))?;

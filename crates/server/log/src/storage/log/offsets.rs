@@ -18,8 +18,7 @@ pub(super) struct Offsets {
     pub(super) log_start_offset: i64,
     pub(super) log_end: OffsetMetadata,
     pub(super) high_watermark: OffsetMetadata,
-    /// From the producer state. While it is below the high watermark, it limits the last stable
-    /// offset.
+    /// The producer state's first unstable offset, which caps the last stable offset.
     pub(super) first_unstable: Option<OffsetMetadata>,
     pub(super) recovery_point: i64,
     pub(super) last_flush_time_ms: u64,
@@ -89,8 +88,7 @@ impl Log {
         self.set_high_watermark(&mut writer, offset)
     }
 
-    /// Sets the high watermark within the log, also backwards: a new follower starts from the
-    /// checkpoint.
+    /// Sets the high watermark, clamped to the log. It may decrease, as for a new follower.
     pub fn update_high_watermark(&self, offset: i64) {
         let mut writer = self.writer();
         // Records before the first local segment are committed.

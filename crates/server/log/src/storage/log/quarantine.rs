@@ -26,14 +26,14 @@ impl Log {
         let offset = self.note(self.gap_start_offset(offset))?;
         match self.quarantine_committed(offset) {
             Ok(()) => self.truncate_to(offset),
-            // The disk may well have space for appends, so it does not count as full.
+            // Do not mark the disk as full: the copy did not fit, but appends still may.
             Err(error) if error.is_full() => Err(error),
             Err(error) => self.note(Err(error)),
         }
     }
 
-    /// Returns where the gap begins that `offset` lies in, unless compaction can have left it. A last
-    /// batch whose base offset is damaged makes such a gap, and its records must be fetched again.
+    /// Returns the start of the gap that contains `offset`, unless compaction may explain the gap.
+    /// A corrupt base offset in the last batch causes such a gap, and requires a refetch.
     fn gap_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
         let segment = self.floor_segment(offset).filter(|_| !self.may_be_compacted() && offset < self.log_end_offset());
         Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
@@ -79,7 +79,7 @@ fn write_quarantine_dir(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRec
     fs::create_dir(&dir)?;
     for SegmentTail { segment, position, is_linked } in pieces {
         let path = segment_path(&dir, segment.base_offset(), LOG_SUFFIX, "");
-        // Some file systems have no links.
+        // Fall back to copying if the file system does not support hard links.
         if !is_linked || fs::hard_link(segment.path(), &path).is_err() {
             fs::copy_range(&*segment.file()?, segment.path(), *position..segment.size_bytes(), &path)?;
         }

@@ -4,9 +4,9 @@
 //! Invariant: reads of an open log take no writer lock, so they run concurrently with appends.
 //! Invariant: a read never skips corrupt data, and never returns data known to be corrupt.
 //!
-//! Differs: Kafka sends what the file holds. Here a read verifies its batches first, unless they are
-//! fresh: in the active segment, and written by this process in the last minutes. Those were verified
-//! on their way in and are almost always still in memory, so readers that keep up pay nothing.
+//! Differs: Kafka sends file contents unverified. ottla verifies batches on read, except for those
+//! that this process appended to the active segment in the last few minutes. They were verified on
+//! append and are usually still cached, so tailing consumers have no overhead.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,9 +40,8 @@ pub struct AbortedTransaction {
     pub first_offset: i64,
 }
 
-/// The result of a read: batches from the one that holds the fetch offset on, and the log's offsets
-/// at that moment. As in Kafka, the last batch may be cut at `max_bytes`; readers drop an
-/// incomplete batch.
+/// The fetched batches and the log's offsets at the time of the read. As in Kafka, the last batch
+/// may be truncated at `max_bytes`, and readers discard it.
 #[derive(Clone, Debug)]
 pub struct ReadInfo {
     pub records: Records,
@@ -98,9 +97,9 @@ fn verified_length(segment: &Segment, start: BatchPosition, fetch_offset: i64, l
 }
 
 impl Log {
-    /// Returns batches from the one that holds `fetch_offset` on, at most `max_bytes`. If
-    /// `min_one_message` is set, the first batch is returned whole even if it is larger. An offset that
-    /// only the remote store has is out of range too, but lies within the range that the error names.
+    /// Reads up to `max_bytes`, starting with the batch that contains `fetch_offset`. With
+    /// `min_one_message`, an oversized first batch is returned in full. An offset that is only in
+    /// remote storage gives an out-of-range error, whose reported range includes that offset.
     pub fn read(
         &self,
         fetch_offset: i64,
@@ -111,8 +110,8 @@ impl Log {
         self.read_with_params(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::skips_verifying_recent_writes() }, isolation)
     }
 
-    /// Returns the whole, verified batches from the one that holds `offset` on: at least one, and else
-    /// at most `max_bytes`. Returns none only if no batch follows. It is for the node's own readers.
+    /// Reads complete, verified batches from `offset` for internal readers. Returns up to
+    /// `max_bytes`, but always at least one batch if there is any.
     #[doc(hidden)]
     pub fn read_verified(&self, offset: i64, max_bytes: usize) -> Result<Bytes, ReadError> {
         self.read_verified_up_to(offset, max_bytes, FetchIsolation::LogEnd)
@@ -141,8 +140,8 @@ impl Log {
         loop {
             let offsets = *self.offsets();
             let info = self.read_at(offsets, wanted, isolation)?;
-            // If segments were swapped meanwhile, positions in the old segments may have been
-            // applied to the new ones, which could return batches that the reader must not see yet.
+            // Retry after a concurrent segment swap: stale positions could expose batches beyond
+            // the reader's isolation level.
             if self.offsets().swaps == offsets.swaps {
                 return Ok(info);
             }
@@ -172,7 +171,7 @@ impl Log {
             return Ok(info);
         }
         self.dir_health.check()?;
-        // A replica that fetches committed records is rebuilding, or has rejected these batches.
+        // Always verify if a follower fetches committed data: it is rebuilding or rejected it.
         wanted.trusts_fresh &= isolation != FetchIsolation::LogEnd || fetch_offset >= offsets.high_watermark.offset;
         let is_on_disk = self.reading(|| self.read_below(wanted, max, offsets.log_end.segment_base_offset, &mut info))?;
         if !is_on_disk && fetch_offset >= self.log_start_offset() {
@@ -185,7 +184,7 @@ impl Log {
     pub(super) fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
         match read() {
             Err(_) if self.closed.load(Ordering::Acquire) => {
-                // The rename holds this lock.
+                // Wait for the rename, which holds the writer lock.
                 drop(self.writer());
                 read()
             }
@@ -272,9 +271,8 @@ impl Log {
         Ok(found)
     }
 
-    /// For ListOffsets: returns the first offset whose timestamp is at least `timestamp`, or the
-    /// offset that a special timestamp stands for. None if there is none. Isolation is the caller's
-    /// concern: it limits LATEST and the offset that was found.
+    /// For ListOffsets: returns the first offset whose timestamp is at least `timestamp`, if any,
+    /// or resolves a special timestamp. The caller must apply the isolation level.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampAndOffset>, StorageError> {
         self.dir_health.check()?;
         self.reading(|| self.find_offset_for_timestamp(timestamp))

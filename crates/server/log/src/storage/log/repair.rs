@@ -17,9 +17,9 @@ use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::Segment;
 
-/// The batches for a repair in place are held in memory.
+/// The size limit of an in-place repair, whose batches are buffered in memory.
 const MAX_REPAIR_BYTES: u64 = 64 << 20;
-/// Loading removes files whose names end with `.deleted`, in Apache Kafka too.
+/// The temporary file suffix. Both ottla and Kafka remove `.deleted` files at startup.
 const NEW_FILE_SUFFIX: &str = ".repair.deleted";
 const WRITE_TEST_FILE: &str = "write-test.deleted";
 
@@ -28,14 +28,14 @@ pub trait Source: std::fmt::Display {
     /// Returns the replica's committed batches from `offset` on, unverified.
     fn read(&self, offset: i64) -> Result<Bytes, String>;
     fn is_in_sync(&self) -> bool;
-    /// Returns whether its last read has failed because of its own disk.
+    /// Returns whether the last read failed because of a storage error on that replica.
     fn is_damaged(&self) -> bool;
 }
 
 /// Why a repair failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RepairError {
-    /// Only a new copy of the whole log can repair it.
+    /// The corruption can be repaired only by rebuilding the whole log.
     #[error("the other replicas' batches do not fit the corrupt byte range")]
     NeedsRebuild,
     /// No other replica can supply the batches now.
@@ -69,7 +69,7 @@ pub(in crate::storage) fn intact_batches(
             if is_in_order && !is_wanted(&header) {
                 return Ok(sound);
             }
-            // Records with the same offset and epoch are the same. So are the committed ones of the ISR.
+            // A batch belongs to this log if its epoch matches, or if it is committed in the ISR.
             let is_ours = log.epoch_of(header.base_offset) == Some(header.partition_leader_epoch)
                 || (source.is_in_sync() && header.next_offset() <= log.high_watermark());
             if !is_in_order || !is_ours {
@@ -99,7 +99,7 @@ impl Log {
         damaged.iter().flat_map(|segment| segment.damage()).filter(|damage| damage.offsets.end > start).collect()
     }
 
-    /// Returns whether [`Log::damage`] may return some. It does not wait for the disk.
+    /// Returns whether [`Log::damage`] may be non-empty, without blocking on the disk.
     #[doc(hidden)]
     pub fn has_damage(&self) -> bool {
         self.segments().values().any(|segment| segment.is_damaged())
@@ -132,7 +132,7 @@ impl Log {
     }
 
     pub(in crate::storage) fn retry_bad_blocks_of(&self, segment: &Segment) {
-        // After an error the blocks stay bad, or their next reader finds what is wrong.
+        // Ignore errors: the blocks stay marked as bad, or the next read reports the problem.
         if segment.has_bad_blocks() && segment.retry_bad_blocks().unwrap_or(false) {
             self.cleaning.mark_cleanable();
         }
@@ -147,9 +147,8 @@ impl Log {
         }
     }
 
-    /// Quarantines the damaged bytes, and writes the batches of `sources` in their place. Returns
-    /// the damage that it has repaired: all in a segment with bad blocks, and none if `damage` is
-    /// gone already.
+    /// Quarantines the corrupt bytes and replaces them with batches from `sources`. Returns the
+    /// repaired ranges: all of a segment with bad blocks, or none if `damage` was already fixed.
     #[doc(hidden)]
     pub fn repair(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<Damage>, RepairError> {
         let segment = self.segments().get(&damage.segment_base_offset).cloned().ok_or_else(log_changed_error)?;
@@ -174,9 +173,8 @@ impl Log {
         Ok(repaired)
     }
 
-    /// Writes the segment's intact batches and those of `sources` to `path`, and makes that its
-    /// file. It needs a source for every damaged range, because the old file's errors may be
-    /// transient.
+    /// Rebuilds the segment at `path` from intact local batches and `sources`, then swaps it in.
+    /// Every corrupt range needs a source, because the old file's errors may be transient.
     fn repair_in_new_file(&self, segment: &Arc<Segment>, sources: &[&dyn Source], path: &Path) -> Result<Vec<Damage>, RepairError> {
         let replacements = |damage: &[Damage]| match damage.iter().map(Damage::len).sum::<u64>() {
             ..=MAX_REPAIR_BYTES => damage.iter().map(|damage| self.fetch_replacement(damage, sources)).collect::<Result<Vec<_>, _>>(),

@@ -27,7 +27,8 @@ impl Log {
         let mut deleted = self.delete_while(writer, &config, "log start offset", before_start)?;
         if let Some(tier) = self.tier_config() {
             deleted += self.delete_uploaded(writer, &tier)?;
-            // Without uploads the disk follows `retention.*`, once the older, remote records have expired.
+            // With uploads disabled, `retention.*` applies locally once all remote data has
+            // expired.
             if !tier.copy_disable || log_start_offset < self.first_segment_base_offset() {
                 return Ok(deleted);
             }
@@ -55,8 +56,8 @@ impl Log {
         Ok(deleted)
     }
 
-    /// Deletes segments from the oldest on while `breached` returns true, but none that reaches
-    /// beyond the high watermark. `breached` also gets the base offset of the next segment.
+    /// Deletes the oldest segments below the high watermark while `breached` returns true.
+    /// `breached` also receives the next segment's base offset.
     fn delete_while(
         &self,
         writer: &mut WriterState,
@@ -78,14 +79,14 @@ impl Log {
         }
         if deletable.len() == segments.len() {
             match self.roll_at(writer, config, self.log_end_offset()) {
-                // Deleting the other segments makes the space for a roll.
+                // No space to roll: keep the active segment, and delete the others to free space.
                 Err(error) if error.is_full() && deletable.len() > 1 => drop(deletable.pop()),
                 rolled => rolled?,
             }
         }
         let count = deletable.len();
         let Some(last) = deletable.last() else { return Ok(0) };
-        // The name of the next segment is about to be the only record of where the log starts.
+        // Sync, because the next segment's file name will be the only record of the log start.
         fs::sync_dir(&self.dir())?;
         let new_start = self.higher_segment(last.base_offset()).map_or(self.log_end_offset(), |next| next.base_offset());
         tracing::info!(topic_partition = %self.topic_partition, count, reason, new_start, "deleting old segments");
@@ -103,7 +104,7 @@ impl Log {
                 map.remove(&segment.base_offset());
             }
         }
-        // Even a full disk is a failure here, because a segment that stays would precede a hole.
+        // A full disk is fatal here too, because a leftover segment would create a hole.
         self.note(self.delete_files(writer, deletable))
     }
 }

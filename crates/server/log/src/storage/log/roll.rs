@@ -1,7 +1,7 @@
-//! Begins a new segment. Sources: `UnifiedLog.roll`, `LocalLog.roll`.
+//! Segment rolling. Sources: `UnifiedLog.roll`, `LocalLog.roll`.
 //!
-//! Invariant: a roll does not sync unsynced records, unless it must leave a gap between the two
-//! segments. It asks for the sync, which runs beside the appends.
+//! Invariant: a roll only schedules a background sync, unless it must leave an offset gap between
+//! the two segments.
 //!
 //! Differs: Kafka begins a follower's segment at its first batch. Here it begins where the log ends,
 //! so that recovery can find holes; see [`crate::storage::unsynced_tail`].
@@ -14,7 +14,7 @@ use crate::storage::errors::StorageError;
 use crate::storage::segment::Segment;
 
 impl Log {
-    /// Begins a new segment at the log end offset, unless the active one is empty.
+    /// Rolls a new segment at the log end offset, unless the active segment is empty.
     pub fn roll(&self) -> Result<(), StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         let rolled = self.roll_at(&mut writer, &self.config(), self.log_end_offset());
@@ -37,10 +37,10 @@ impl Log {
         if active.base_offset() == base_offset {
             return Ok(());
         }
-        // Even an empty segment needs its files, because its name says where the log starts.
+        // Even an empty segment needs files, because its file name records the log start offset.
         active.create_files()?;
         active.on_become_inactive()?;
-        // Neither a flush nor recovery will return to a segment below the recovery point.
+        // Later flushes and recovery both skip segments below the recovery point.
         let was_synced = self.recovery_point() >= log_end_offset;
         if was_synced {
             active.flush()?;

@@ -1,5 +1,4 @@
-//! Replaces segments by the compacted one that was made from them. Source:
-//! `LocalLog.replaceSegments`.
+//! Swaps a compacted segment in for its source segments. Source: `LocalLog.replaceSegments`.
 //!
 //! ```text
 //!   x.log.cleaned --1--> x.log.swap --3--> x.log
@@ -22,8 +21,7 @@ use crate::storage::loader::{CLEANED_SUFFIX, SWAP_SUFFIX, finish_swap, segment_f
 use crate::storage::segment::Segment;
 
 impl Log {
-    /// As
-    /// [`ProducerState::last_data_offsets`](crate::storage::producer_state::ProducerState::last_data_offsets).
+    /// Returns the epoch and offset of each producer's last data batch.
     pub(in crate::storage) fn last_data_offsets(&self) -> BTreeMap<i64, (i16, i64)> {
         self.writer().producers.last_data_offsets()
     }
@@ -47,8 +45,8 @@ impl Log {
 
     fn replace(&self, writer: &mut WriterState, old: &[Arc<Segment>], new: &Segment) -> Result<(), StorageError> {
         let (dir, base_offset) = (self.dir(), new.base_offset());
-        // While one file still ends with `.cleaned`, loading undoes the swap. So all of these names
-        // must be durable before the first one changes.
+        // The loader rolls back the swap if any `.cleaned` file remains, so all of these files must
+        // be durable before the first rename.
         fs::sync_dir(&dir)?;
         let swapped = |path: &Path| fs::with_suffix(&path.with_extension(""), SWAP_SUFFIX);
         for path in segment_files(&dir, base_offset, CLEANED_SUFFIX).iter().rev() {

@@ -24,9 +24,9 @@ use crate::storage::tier_markers::{self, TierMarkers};
 /// The configs of a tiered topic. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TierConfig {
-    /// `local.retention.ms`, or `retention.ms` in place of -2. Negative for no limit.
+    /// `local.retention.ms`, with -2 resolved to `retention.ms`. Negative for no limit.
     pub local_retention_ms: i64,
-    /// `local.retention.bytes`, or `retention.bytes` in place of -2. Negative for no limit.
+    /// `local.retention.bytes`, with -2 resolved to `retention.bytes`. Negative for no limit.
     pub local_retention_bytes: i64,
     /// `remote.log.copy.disable`.
     pub copy_disable: bool,
@@ -83,7 +83,7 @@ pub(super) struct LazyTierState(OnceLock<Box<Mutex<TierState>>>);
 #[derive(Clone, Copy, Default)]
 struct TierState {
     config: Option<TierConfig>,
-    /// Where a loaded log starts if it turns out to be tiered.
+    /// The log start offset to use if the topic config later shows that the log is tiered.
     earlier_start: Option<i64>,
     signs: TierMarkers,
     /// The highest remote offset, and the truncation count at which it is valid.
@@ -93,7 +93,7 @@ struct TierState {
     /// No replica can repair the log, so corrupt segments are deleted locally once uploaded.
     sheds_damage: bool,
     is_frozen: bool,
-    /// The gaps between the local segments were compared with the store.
+    /// Whether the gaps between local segments have been checked against remote storage.
     has_checked_gaps: bool,
 }
 
@@ -141,8 +141,8 @@ impl Log {
         self.tier_config().is_some()
     }
 
-    /// Sets whether and how the log is tiered. With `None` the log start moves to the local start for
-    /// good, so the caller's metadata must be current.
+    /// Sets whether and how the log is tiered. With `None` the log start moves to the local start
+    /// permanently, so the caller's metadata must be current.
     #[doc(hidden)]
     pub fn set_tier_config(&self, config: Option<TierConfig>) -> Result<(), StorageError> {
         if config.is_none() {
@@ -192,7 +192,7 @@ impl Log {
         self.tier.get().is_frozen
     }
 
-    /// Returns whether the store may have records beyond this log's end. It outlasts restarts.
+    /// Returns whether remote storage may have records past the log end. The flag is persisted.
     #[doc(hidden)]
     pub fn has_lost_end(&self) -> bool {
         self.tier.get().signs.has_lost_end
@@ -214,7 +214,7 @@ impl Log {
         Ok(())
     }
 
-    /// Returns whether the log starts before its first segment, or does if it turns out to be tiered.
+    /// Returns whether the log has, or may have, records that exist only in remote storage.
     #[doc(hidden)]
     pub fn relies_on_store(&self) -> bool {
         self.earliest_start() < self.local_log_start_offset()
@@ -226,7 +226,7 @@ impl Log {
         self.first_segment_base_offset().max(self.log_start_offset())
     }
 
-    /// Returns the log start offset, or the earlier one that holds if the log turns out to be tiered.
+    /// Returns the log start offset, assuming that a log with an unknown config is tiered.
     pub(in crate::storage) fn earliest_start(&self) -> i64 {
         self.tier.get().earlier_start.unwrap_or_else(|| self.log_start_offset())
     }
@@ -252,7 +252,7 @@ impl Log {
     pub fn history(&self) -> ReplicaHistory {
         let (segments, epochs, offsets) = (self.segments(), self.epochs(), self.offsets());
         ReplicaHistory {
-            // A truncation removes its epochs a moment after it has moved the end.
+            // Skip epochs past the log end, which a concurrent truncation has not removed yet.
             epochs: epochs.entries().iter().copied().take_while(|&(_, start)| start <= offsets.log_end.offset).collect(),
             log_start_offset: offsets.log_start_offset,
             local_log_start_offset: segments.keys().next().copied().unwrap_or(0).max(offsets.log_start_offset),
@@ -269,8 +269,8 @@ impl Log {
         self.tier.get().highest_remote.filter(|&(_, truncations)| truncations == self.truncations()).map(|(offset, _)| offset)
     }
 
-    /// Notes that every record of this history from the local start up to `offset` is uploaded.
-    /// Returns false if the log was truncated since, or is not tiered.
+    /// Marks all records up to `offset` as uploaded. Returns false if the log is not tiered, or was
+    /// truncated after `of` was captured.
     #[doc(hidden)]
     pub fn set_highest_remote_offset(&self, of: &ReplicaHistory, offset: Option<i64>) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());
@@ -282,9 +282,9 @@ impl Log {
         holds
     }
 
-    /// Notes that the uploads up to the offset `through` were found in this node's store, which
-    /// lets local retention delete them. Returns false if the log was truncated since, or is not
-    /// tiered.
+    /// Confirms that the uploads up to `through` exist in remote storage, so local retention may
+    /// delete them. Returns false if the log is not tiered, or was truncated after `of` was
+    /// captured.
     #[doc(hidden)]
     pub fn confirm_remote(&self, of: &ReplicaHistory, through: i64) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());
@@ -299,7 +299,7 @@ impl Log {
         self.tier.get().confirmed.filter(|&(_, truncations)| truncations == self.truncations()).map_or(-1, |(offset, _)| offset)
     }
 
-    /// Wakes the tiering task for this log, as a roll does.
+    /// Wakes the tiering task for this log.
     pub(in crate::storage) fn wake_tier(&self) {
         if self.is_tiered() {
             self.chores.mark_rolled(&self.topic_partition);

@@ -36,19 +36,19 @@ impl Log {
         let offset = offset.min(self.high_watermark());
         let moved = self.increment_log_start_offset(&mut writer, offset);
         if matches!(moved, Ok(true)) {
-            // The leader's retention can move thousands of logs at once, so they share one write.
+            // Defer the checkpoint write, because retention can advance thousands of logs at once.
             self.dir_health.checkpoints.starts_are_due.store(true, Ordering::Release);
         }
         self.note_unless_full(moved)
     }
 
-    /// Differs: Kafka leaves the entry to the next checkpoint, so a crash brings the records back.
+    /// Differs: Kafka waits for the periodic checkpoint, so deleted records reappear after a crash.
     pub(super) fn increment_log_start_offset_durably(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
         if !self.increment_log_start_offset(writer, offset)? {
             return Ok(false);
         }
         match self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset) {
-            // Deleting records must work on a full disk. The next checkpoint has the entry.
+            // Tolerate a full disk. The next periodic checkpoint persists the offset.
             Err(error) if !error.is_full() => Err(error),
             _ => Ok(true),
         }
@@ -84,7 +84,7 @@ impl Log {
     pub(super) fn truncate(&self, writer: &mut WriterState, offset: i64) -> Result<bool, StorageError> {
         let log_end_offset = self.log_end_offset();
         if offset >= log_end_offset {
-            // An epoch may have begun at the log's end without a record.
+            // Still remove any empty epoch that starts at the log end.
             self.epochs().truncate_from_end(log_end_offset)?;
             return Ok(false);
         }
@@ -127,8 +127,7 @@ impl Log {
         loader::rebuild_producer_state(&mut writer.producers, &segments, self.log_start_offset(), offset, self.clock.now_ms(), false)?;
         // A stale producer snapshot must not survive a crash, or recovery would apply it.
         fs::sync_dir(&self.dir())?;
-        // The scan also found markers that had been replicated before; they need not wait for the
-        // high watermark again.
+        // Reapply the high watermark, so that replayed markers below it count as replicated.
         writer.producers.on_high_watermark_updated(self.high_watermark());
         self.offsets().first_unstable = None;
         self.update_first_unstable(writer)?;
@@ -141,7 +140,7 @@ impl Log {
         Ok(if let Some(OffsetLookup::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })
     }
 
-    /// Empties the log, which continues at `offset`.
+    /// Deletes all records and restarts the log at `offset`.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), StorageError> {
         let mut writer = self.lock_writer_if_open()?;
         self.check_not_negative(offset)?;
@@ -158,15 +157,15 @@ impl Log {
         self.epochs().clear()?;
         writer.producers.truncate_fully_and_start_at(offset)?;
         if self.is_tiered() {
-            // The old entry would claim remote records before the new segment.
+            // The old checkpoint entry would imply remote records before the new segment.
             self.dir_health.checkpoints.set(LOG_START_OFFSET_CHECKPOINT, &self.topic_partition, offset)?;
         }
         segment.create_files()?;
         fs::sync_dir(&self.dir())
     }
 
-    /// Replaces the segments by an empty one at `offset`, and returns that and the old ones. Remote
-    /// records before it are unstable until the caller knows the producers.
+    /// Replaces all segments with an empty segment at `offset`. Returns the new and old segments.
+    /// Earlier remote records count as unstable until the caller restores the producer state.
     pub(super) fn reset_segments_in_memory(&self, log_start_offset: i64, offset: i64) -> (Arc<Segment>, loader::Segments) {
         self.tier.forget_earlier_start();
         self.cleaning.on_truncated(offset);

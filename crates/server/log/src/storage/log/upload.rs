@@ -1,8 +1,8 @@
 //! Prepares a segment for upload. Source: `RemoteLogManager.copyLogSegment`.
 //!
-//! Differs: Kafka uploads the files as they are. The store's copy will be the only one, so here the
-//! batches and the producer snapshot are verified first. The segment is also synced, so that a power
-//! cut cannot leave this log shorter than what it has uploaded.
+//! Differs: Kafka uploads the files as they are. The remote copy will become the only copy, so in
+//! ottla the batches and the producer snapshot are verified first. The segment is also synced, so
+//! that a power cut cannot leave this log shorter than what it has uploaded.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -32,19 +32,19 @@ pub struct LocalSegment {
 #[derive(Debug)]
 pub struct SegmentUpload {
     pub base_offset: i64,
-    /// The offset before the next segment.
+    /// The segment's inclusive end offset: the next segment's base offset minus 1.
     pub end_offset: i64,
     pub largest_timestamp: i64,
     /// A shared handle (use positional reads) that survives deletion or a move.
     pub file: Arc<File>,
     pub path: PathBuf,
     pub size_bytes: u64,
-    /// The leader epochs of the segment, each with its first offset in it.
+    /// The segment's (leader epoch, start offset) pairs.
     pub epochs: Vec<(i32, i64)>,
     pub offset_index: Bytes,
     pub time_index: Bytes,
     pub txn_index: Option<Bytes>,
-    /// The state of the producers after the segment.
+    /// The producer state snapshot at the end of the segment.
     pub producer_snapshot: Bytes,
     /// All epochs from the log start to the segment's end.
     pub leader_epoch_checkpoint: Bytes,
@@ -124,8 +124,8 @@ impl Log {
         })
     }
 
-    /// Returns the producer snapshot at the base offset of a segment. One that is missing or damaged
-    /// is made again from the batches before it.
+    /// Returns the producer snapshot at a segment's base offset, rebuilding it if missing or
+    /// corrupt.
     pub(super) fn snapshot_at(&self, writer: &mut WriterState, offset: i64) -> Result<Vec<u8>, StorageError> {
         if let Some(snapshot) = writer.producers.read_snapshot(offset)? {
             return Ok(snapshot);
@@ -140,12 +140,12 @@ impl Log {
             }
         }
         loader::advance_producer_state(&mut state, &segments, 0, offset, &[])?;
-        // Without an earlier snapshot the batches do not show a transaction that began in the store.
+        // Without an earlier snapshot, replay misses transactions that began in remote storage.
         let aborted = self.aborted_between(offset, offset)?.into_iter().map(|txn| (txn.producer_id, txn.first_offset));
         let open = writer.producers.active_producers().into_iter().map(|it| (it.producer_id, it.current_txn_start_offset));
         let snapshot = state.into_snapshot(aborted.chain(open).filter(|(_, first_offset)| (0..offset).contains(first_offset)));
         match writer.producers.store_snapshot(offset, &snapshot) {
-            // Uploads and local deletion are what frees a full disk.
+            // Tolerate a full disk, because uploading is needed to free space.
             Err(error) if !error.is_full() => Err(error),
             _ => Ok(snapshot),
         }

@@ -23,8 +23,8 @@ fn append(replica: &Replica, n: i64, value: &str) {
     produce(&replica.log(), &plain_batch(START_MS + n, &[value]));
 }
 
-/// Returns a replica with three segments of 13 blocks. The values are zeroes, so that a reader that took
-/// a bad block for zeroes would find the checksum right.
+/// Creates a replica with three segments of 13 blocks. The values are all zeroes, so the CRC would
+/// not catch a reader that wrongly treats a bad block as zeroes.
 fn filled_replica() -> Replica {
     let replica = Replica::empty(false);
     replica.log().update_config(Arc::new(LogConfig { index_interval_bytes: 100, ..LogConfig::default() }));
@@ -50,7 +50,7 @@ fn damaged_offsets(replica: &Replica) -> BTreeSet<i64> {
     replica.log().damage().into_iter().flat_map(|damage| damage.offsets).collect()
 }
 
-/// Returns the offsets of the batches that have a byte in these blocks of a segment.
+/// Returns the offsets of the batches that overlap the given blocks of a segment.
 fn offsets_in_blocks(sound: &Replica, segment: usize, blocks: &[u64]) -> BTreeSet<i64> {
     let segment = sound.log().all_segments().swap_remove(segment);
     let is_hit = |offset: &i64| {
@@ -167,7 +167,7 @@ fn replicas_with_different_bad_blocks_repair_each_other() {
     let _bad = (inject_bad_blocks(&first.segment(1), &[1, 9]), inject_bad_blocks(&second.segment(1), &[3]));
     overwrite(&first.segment(1), 11 * BLOCK_BYTES as usize, b"corrupt too");
     for (replica, source) in [(&first, &second), (&second, &first)] {
-        // This finds only the first damage.
+        // This read detects only the first corrupt range.
         replica.log().read_verified(50, 5 * BLOCK_BYTES as usize).expect("read");
         assert!(!replica.repair_from(source).expect("repaired") && replica.content() == sound.content());
     }
@@ -262,7 +262,7 @@ fn a_repair_that_fails_at_any_step_loses_nothing() {
     }
 }
 
-/// A source in memory, which faults of the disk do not reach.
+/// An in-memory repair source, unaffected by injected disk faults.
 struct MemorySource(Bytes);
 
 impl std::fmt::Display for MemorySource {

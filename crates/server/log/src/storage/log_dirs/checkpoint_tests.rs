@@ -4,8 +4,7 @@ use super::tests::{Node, tp};
 use super::*;
 use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
-/// Returns a node whose four checkpoints name partition 0: it starts at 5, and is synced, replicated
-/// and compacted up to 10.
+/// Creates a node with partition 0 in all four checkpoints: log start offset 5, and 10 in the rest.
 fn node_with_checkpoints() -> (Node, LogDirs) {
     let node = Node::new(1);
     let dirs = node.start();

@@ -1,10 +1,9 @@
 //! The clean-shutdown file. Source: `CleanShutdownFileHandler`.
 //!
-//! It says two things: that the logs need no recovery, and that the broker still has all that it had
-//! under the epoch in the file, so that the controller may elect its replicas (KIP-966). The first
-//! ends when loading begins, which may repair files. The second ends when the broker begins to use
-//! the logs. So the file has another name while the logs are loaded, and a start that never reaches
-//! the cluster leaves it as it was.
+//! The file guarantees that (1) the logs need no recovery, and (2) the broker has lost no data
+//! since the stored broker epoch, so its replicas are electable (KIP-966). Loading may repair files
+//! and invalidates (1), whereas only using the logs invalidates (2). The file is therefore renamed
+//! during loading, and a startup that never joins the cluster leaves it unchanged.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -18,7 +17,7 @@ use crate::storage::fs;
 pub(super) const CLEAN_SHUTDOWN_FILE: &str = ".kafka_cleanshutdown";
 const LOADING_MARKER_FILE: &str = ".kafka_cleanshutdown.loading";
 
-/// Returns whether the logs in `dir` need no recovery, and the broker's epoch or -1.
+/// Returns whether the last shutdown was clean, and its broker epoch or -1.
 pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
     let (is_clean, content) = match fs::read_if_exists(&dir.join(CLEAN_SHUTDOWN_FILE))? {
         Some(content) => (true, Some(content)),
@@ -34,7 +33,7 @@ pub(super) fn write(dir: &Path, broker_epoch: i64) -> Result<(), StorageError> {
     fs::write_atomically(&dir.join(CLEAN_SHUTDOWN_FILE), content.as_bytes())
 }
 
-/// Removes the file under both names, durably.
+/// Durably removes the clean-shutdown file and the loading marker.
 pub(in crate::storage) fn remove(dir: &Path) -> Result<(), StorageError> {
     let paths = [CLEAN_SHUTDOWN_FILE, LOADING_MARKER_FILE].map(|name| dir.join(name));
     if paths.iter().all(|path| matches!(fs::size(path), Ok(None))) {
@@ -44,7 +43,7 @@ pub(in crate::storage) fn remove(dir: &Path) -> Result<(), StorageError> {
     fs::sync_dir(dir)
 }
 
-/// Makes the next start recover the logs if this one ends while it loads them (KAFKA-10471).
+/// Renames the clean-shutdown file, so that a crash during loading forces recovery (KAFKA-10471).
 pub(super) fn begin_loading(dir: &Dir) -> Result<(), StorageError> {
     if dir.had_clean_shutdown { fs::rename(&dir.path.join(CLEAN_SHUTDOWN_FILE), &dir.path.join(LOADING_MARKER_FILE)) } else { Ok(()) }
 }
@@ -69,13 +68,13 @@ impl LogDirs {
                 "{topic_partition} ends at offset {end_offset} but its recovery point is {recovery_point}, so the last stop does not \
                  count as clean"
             );
-            // Loading has lowered the recovery point, so a later start could not tell.
+            // Persist this now: loading lowered the recovery point, which hides the loss.
             self.forget_clean_shutdown();
         }
     }
 
-    /// Removes the files for good, before the first log changes: from now on a crash is an unclean
-    /// stop. A directory in which that fails goes offline.
+    /// Deletes the clean-shutdown files before any log is modified. A directory goes offline on
+    /// error.
     pub(super) fn forget_clean_shutdown(&self) {
         for dir in self.dirs.iter().filter(|dir| dir.health.is_online()) {
             let _ = dir.health.note(remove(&dir.path));

@@ -1,4 +1,4 @@
-//! Chooses the log to compact next, and records the progress of each. Source: `LogCleanerManager`.
+//! Selects the next log to compact and checkpoints its progress. Source: `LogCleanerManager`.
 //!
 //! Invariant: two threads never choose the same log; only one thread chooses at a time.
 //! Invariant: `cleaner-offset-checkpoint` never names an offset beyond what is compacted and
@@ -21,7 +21,7 @@ use crate::storage::log::Log;
 pub struct CleanerMetrics {
     /// `max-dirty-percent`, for the dirtiest log.
     pub max_dirty_percent: f64,
-    /// The wall-clock time of the last choice in ms; 0 before the first.
+    /// The wall-clock time (ms) of the cleaner's last log selection, or 0 if it has not run.
     pub last_run_ms: i64,
     /// The bytes written in the last round, as a percentage of the bytes read.
     pub recopy_percent: f64,
@@ -45,7 +45,7 @@ pub(super) struct SharedCleanerState {
     metrics: Mutex<CleanerMetrics>,
 }
 
-/// The partitions with compaction, so that the cleaners need not ask every log in every round.
+/// A cache of the compacted partitions, so that cleaners need not scan all logs every round.
 #[derive(Default)]
 struct CompactedPartitions {
     /// The log insertion count and config change count at which the list was built.
@@ -126,7 +126,8 @@ impl LogDirs {
     fn filthiest(&self) -> Option<(HostedLog, Cleanable)> {
         let now_ms = self.options.clock.now_ms();
         let mut compacted = self.compacted();
-        // A tiered topic can inherit compaction from a changed default, but its older values are remote.
+        // Skip tiered logs, which can inherit compaction from a changed default but have remote
+        // data.
         compacted.retain(|hosted| hosted.log.cleaning().is_idle() && !hosted.log.is_tiered() && !hosted.log.is_uncleanable());
         let (mut filthiest, mut max_ratio, mut max_overdue_ms) = (None::<(f64, HostedLog, Cleanable)>, 0.0f64, 0);
         for hosted in compacted {
@@ -151,7 +152,7 @@ impl LogDirs {
         filthiest.map(|(_, hosted, found)| (hosted, found))
     }
 
-    /// Returns whether more of the log is clean than before.
+    /// Compacts a log, and returns whether its cleaned offset advanced.
     fn clean_log(&self, hosted: &HostedLog, cleanable: &Cleanable) -> bool {
         let (log, clock) = (&hosted.log, &self.options.clock);
         let topic_partition = log.topic_partition();
@@ -214,7 +215,7 @@ impl LogDirs {
             }
             log.delete_old_segments().ok()
         };
-        // A failure has taken the directory offline, and nothing else can be done about it.
+        // Ignore errors, which have already taken the directory offline.
         self.logs().iter().filter(mine).filter_map(delete).sum()
     }
 
@@ -226,7 +227,7 @@ impl LogDirs {
                 return;
             }
             if let Some(_running) = log.cleaning().begin() {
-                // A failure has already taken the directory offline.
+                // Ignore the error, which has already taken the directory offline.
                 let _ = log.delete_old_segments();
             }
         }

@@ -125,8 +125,8 @@ fn is_damage<T>(result: &Result<T, ReadError>) -> bool {
     matches!(result, Err(ReadError::Storage(error)) if error.is_damage())
 }
 
-/// Reads at every offset, in an order of its own. Each read must fail, or return the sound replica's
-/// batches but for their leader epochs, which nothing covers. Returns the offsets that failed.
+/// Reads every offset in random order, and returns the offsets that failed. Successful reads must
+/// match the intact replica, except for leader epochs, which the CRC does not cover.
 pub(super) fn find_unreadable_offsets(log: &Log, sound: &Log, random: &mut Random) -> BTreeSet<i64> {
     let batches = |bytes: Vec<u8>| -> Vec<Vec<u8>> {
         Batches::new(&bytes).map_while(Result::ok).map(|batch| [&batch.bytes()[..12], &batch.bytes()[16..]].concat()).collect()
@@ -140,7 +140,7 @@ pub(super) fn find_unreadable_offsets(log: &Log, sound: &Log, random: &mut Rando
         }
         let got = batches(bytes_of(&read.expect("read").records));
         let right = batches(bytes_of(&sound.read(*offset, max_bytes, true, FetchIsolation::HighWatermark).expect("read").records));
-        // A rebuilt log has other segments, so either read may be the longer one.
+        // Compare only the common prefix, because a rebuilt log has different segment boundaries.
         assert!(!got.is_empty() && got.iter().zip(&right).all(|(got, right)| got == right), "offset {offset}: {:?}", log.damage());
         false
     };
@@ -185,7 +185,7 @@ fn random_histories_with_a_corrupt_old_segment() {
         }
         let failed = find_unreadable_offsets(&log, &sound.log(), &mut random);
         let named: BTreeSet<i64> = log.damage().into_iter().flat_map(|damage| damage.offsets).collect();
-        // The read that finds the damage can fail for an offset that a damaged header claims.
+        // Allow one extra failure: the first read may fail at an offset from a corrupt header.
         assert!(failed.difference(&named).count() <= 1 && named.len() <= 24, "{failed:?} {:?}", log.damage());
         assert_eq!(find_unreadable_offsets(&log, &sound.log(), &mut random), named);
         replica.repair_from(&sound).expect("repaired");
@@ -577,7 +577,7 @@ fn a_wrong_offset_in_the_last_batch_leaves_no_gap() {
             replica.log().update_config(config(true));
             assert_eq!(replica.log().gap_before_last_batch(), None, "compaction can have left it");
             replica.log().update_config(config(false));
-            // The leader says where its log ends.
+            // Truncate to the leader's log end offset.
             replica.log().quarantine_and_truncate(BATCH_COUNT * 2).expect("cut");
             assert_eq!(replica.log().log_end_offset(), BATCH_COUNT * 2 - 2);
         }

@@ -1,7 +1,7 @@
 //! Opens all logs of all directories at a start: the directories in parallel, and several logs of
 //! each (`num.recovery.threads.per.data.dir`). Source: `LogManager.loadLogs`.
 //!
-//! Invariant: an error ends the loading of its own directory, which goes offline, and of no other.
+//! Invariant: a load error takes only its own directory offline. The others keep loading.
 
 use std::collections::BTreeMap;
 use std::panic::resume_unwind;
@@ -24,10 +24,9 @@ use crate::storage::fs;
 use crate::storage::load_progress::LoadProgress;
 use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
 
-/// The time between two progress messages in the program's log.
+/// The interval between progress log messages.
 const PROGRESS_INTERVAL_MS: u64 = 1000;
 
-/// Returns the config of a topic.
 pub(super) type TopicConfigLookup<'a> = &'a (dyn Fn(&str) -> Arc<LogConfig> + Sync);
 
 struct Checkpoints {
@@ -61,8 +60,8 @@ impl LogDirs {
         self.pause_cleaning_of_moves();
     }
 
-    /// As [`LogDirs::load`], for a broker that does not know yet which logs the cluster expects here.
-    /// It calls [`LogDirs::settle`] when it does.
+    /// Like [`LogDirs::load`], before the broker has the cluster metadata. Call [`LogDirs::settle`]
+    /// once the replica assignments are known.
     #[doc(hidden)]
     pub fn load_before_metadata(&self, config: TopicConfigLookup<'_>) {
         let recovery_points = Mutex::new(Vec::new());
@@ -71,8 +70,8 @@ impl LogDirs {
                 let recovery_points = &recovery_points;
                 scope.spawn(move || {
                     let dir = &self.dirs[index];
-                    // A full disk counts as any other error here, because nothing may be written to
-                    // a partly loaded directory.
+                    // A full disk is fatal here too, because a partly loaded directory must not be
+                    // written.
                     if let Ok(checkpoints) = dir.health.check().and_then(|()| dir.health.note(self.load_dir(index, config))) {
                         dir.loaded.store(true, Ordering::Release);
                         recovery_points.lock().push(checkpoints.recovery_points);

@@ -7,8 +7,7 @@ use super::*;
 use crate::storage::cleaner::tests::batch;
 use crate::storage::log::tests::{START_MS, plain_batch, produce};
 
-/// Returns a node with a replica of five records, which is copied to the second disk but not
-/// replaced yet.
+/// Creates a five-record replica whose future log on the second disk is not yet promoted.
 fn node_with_future_replica() -> (Node, LogDirs) {
     let node = Node::new(2);
     let dirs = node.start();
@@ -25,7 +24,6 @@ fn fail_directory(dirs: &LogDirs, dir: &Path) {
     dirs.fail(dir, &StorageError::new(dir, ErrorKind::Other.into()));
 }
 
-/// Returns the number of directories with this suffix that hold records.
 fn count_dirs_with_records(dir: &Path, suffix: &str) -> usize {
     let has_records = |path: &Path| fs::size(&path.join(format!("{:020}.log", 0))).expect("read").is_some_and(|size| size > 0);
     fs::list_dirs(dir).expect("listed").iter().filter(|path| path.to_string_lossy().ends_with(suffix) && has_records(path)).count()

@@ -14,7 +14,7 @@
 //! Invariant: a crash between the two renames leaves two current logs; loading keeps the one with
 //! the larger end offset.
 //! Invariant: a copy is deleted only if its move is cancelled or its partition deleted. If the
-//! current log is lost, the copy may be all that is left, so it stays or is set aside.
+//! current log is lost, the copy may be all that is left, so it is kept, possibly as a stray.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -69,7 +69,7 @@ pub struct FutureReplica {
 pub(super) struct MoveState {
     /// Held while a move begins, copies, ends or is cancelled. Locked before the maps of logs.
     turn: Mutex<()>,
-    /// The partitions whose new directory the controller may know already.
+    /// The partitions whose destination directory may have been reported to the controller.
     announced: Mutex<BTreeSet<TopicPartition>>,
 }
 
@@ -111,13 +111,12 @@ impl LogDirs {
             .collect()
     }
 
-    /// Begins to move a replica to the log directory at `path`. Returns whether there is anything
-    /// to copy. If the replica is there already, this cancels a move to another directory. If the
-    /// replica does not exist here yet, it will be created in that directory when it is assigned;
-    /// the function then fails, because there is no replica to move.
+    /// Starts moving a replica to the log directory at `path`, and returns whether copying is
+    /// needed. If the replica is already there, cancels any pending move. If the replica does not
+    /// exist, records `path` as its preferred directory and returns an error.
     pub fn begin_move(&self, topic_partition: &TopicPartition, path: &Path) -> Result<bool, MoveError> {
         const MAX_UNIQUE_SUFFIX_LEN: usize = 1 + 32;
-        // A limit, because these replicas may never be assigned here.
+        // Bound the map, because these replicas may never be assigned to this broker.
         const MAX_PREFERRED_DIR_ENTRIES: usize = 100_000;
         let name_len = topic_partition.to_string().len() + MAX_UNIQUE_SUFFIX_LEN + FUTURE_DIR_SUFFIX.len();
         if name_len > 255 {
@@ -157,7 +156,7 @@ impl LogDirs {
         if current.dir == wanted {
             return Ok(false);
         }
-        // An offline directory may hold another future log, which would come back with it.
+        // An offline directory may hold another future log, which could reappear later.
         if self.dirs.iter().any(|dir| !dir.health.is_online()) {
             return Err(MoveError::Offline);
         }
@@ -182,7 +181,7 @@ impl LogDirs {
         self.futures().get(topic_partition).cloned()
     }
 
-    /// Forgets a move and returns its copy, which stays on the disk.
+    /// Unregisters a move and returns its future log, without deleting it.
     fn end_move(&self, topic_partition: &TopicPartition) -> Option<HostedLog> {
         let future = self.futures().remove(topic_partition)?;
         self.moves.announced().remove(topic_partition);
@@ -194,12 +193,12 @@ impl LogDirs {
 
     /// Cancels an unfinished move and deletes the copy.
     pub fn cancel_move(&self, topic_partition: &TopicPartition) -> Result<(), MoveError> {
-        // Other partitions must not wait for a move's disk.
+        // Lock only if this partition is moving, to avoid blocking on another move's I/O.
         let Some(_turn) = self.future(topic_partition).map(|_| self.moves.turn()) else { return Ok(()) };
         Ok(self.end_move(topic_partition).map_or(Ok(()), |future| self.discard(topic_partition, &future))?)
     }
 
-    /// Ends a move whose copy does not belong to the current log, and keeps the copy as a stray.
+    /// Aborts a move whose future log does not match the current log, and marks it as stray.
     fn mark_future_stray(&self, topic_partition: &TopicPartition) -> Result<(), StorageError> {
         let Some(future) = self.end_move(topic_partition) else { return Ok(()) };
         let dir = &self.dirs[future.dir];
@@ -214,16 +213,15 @@ impl LogDirs {
         let _turn = self.moves.turn();
         for FutureReplica { topic_partition, log, .. } in self.future_replicas() {
             if self.directory_of(&topic_partition).is_none() && !log.topic_id().is_some_and(|id| is_assigned(&topic_partition, id)) {
-                // A failure has taken the directory offline.
+                // Ignore the error, which has already taken the directory offline.
                 let _ = self.mark_future_stray(&topic_partition);
             }
         }
     }
 
-    /// Deals with the copy of a log that is missing and about to be created. If the controller
-    /// knows the copy's `directory`, the copy had caught up, and it becomes the log. Otherwise it
-    /// is marked as stray, because it would be truncated to the length of the new log. Source:
-    /// `LogManager.recoverAbandonedFutureLogs`.
+    /// Handles a future log whose current log is missing. If the controller has assigned the
+    /// replica to its `directory`, it had caught up and is promoted. Otherwise it is marked as
+    /// stray, to save it from truncation. Source: `LogManager.recoverAbandonedFutureLogs`.
     pub(super) fn recover_future(
         &self,
         topic_partition: &TopicPartition,
@@ -240,7 +238,7 @@ impl LogDirs {
         self.install(topic_partition, &future, None).map(drop)
     }
 
-    /// Returns the current log and its copy, if the move can continue. Ends a move that never can.
+    /// Returns both logs if the move can proceed. Aborts a move that can never complete.
     fn current_and_future_logs(&self, topic_partition: &TopicPartition) -> Result<Option<(HostedLog, HostedLog)>, StorageError> {
         let Some(future) = self.future(topic_partition) else { return Ok(None) };
         let Some(current) = self.hosted().get(topic_partition).filter(|hosted| self.is_online(hosted)).cloned() else { return Ok(None) };
@@ -319,8 +317,8 @@ impl LogDirs {
         Ok(Some(self.dirs[future.dir].id))
     }
 
-    /// Returns the directory that the controller should know for a partition: that of an announced
-    /// copy while its move can end, and otherwise that of the log.
+    /// Returns the directory to report to the controller: the destination of an announced move that
+    /// can still complete, or else the current log's directory.
     #[doc(hidden)]
     pub fn announced_directory_of(&self, topic_partition: &TopicPartition) -> Option<Uuid> {
         let is_announced = self.moves.announced().contains(topic_partition);
@@ -348,7 +346,7 @@ impl LogDirs {
         Ok(Some(log))
     }
 
-    /// Gives a copy the partition's name, and makes it the partition's log in place of `current`.
+    /// Renames a future log to the partition's directory name, replacing `current`.
     fn install(&self, topic_partition: &TopicPartition, future: &HostedLog, current: Option<&Log>) -> Result<Arc<Log>, StorageError> {
         let source: &Log = current.unwrap_or(&future.log);
         let log = self.promote_copy(topic_partition, future, source.earliest_start(), source, current, |copy| Ok(copy.to_owned()))?;
@@ -357,9 +355,9 @@ impl LogDirs {
         Ok(log)
     }
 
-    /// As `install`. The copy gets the high watermark of `source`, and the producers of `current`.
-    /// `make_room` gets the closed copy's directory, frees the partition's name and returns where the
-    /// copy is then.
+    /// Like `install`, and copies the high watermark from `source` and the producer state from
+    /// `current`. `make_room` takes the closed copy's path, frees the partition's directory name
+    /// and returns the copy's new path.
     pub(super) fn promote_copy(
         &self,
         topic_partition: &TopicPartition,
@@ -376,7 +374,7 @@ impl LogDirs {
             dir.health.note_unless_full(dir.health.checkpoints.set(name, topic_partition, offset))?;
         }
         let continue_producers = |log: &Log| current.map_or(Ok(()), |current| log.copy_producer_state_from(current));
-        // Once for the snapshot, and once more below for what a snapshot does not hold.
+        // Copy the producer state now for the snapshot, and again below for the in-memory part.
         continue_producers(&future.log)?;
         future.log.close()?;
         let (from, path) = (make_room(&future.log.dir())?, dir.path.join(topic_partition.to_string()));
@@ -392,13 +390,12 @@ impl LogDirs {
             log.update_high_watermark(high_watermark);
             continue_producers(&log).map(|()| log)
         });
-        // After a failure the current log stays in use, so the copy must not compete with it.
+        // On failure, undo the rename so that the copy does not conflict with the current log.
         let log = Arc::new(dir.health.note(opened).inspect_err(|_| drop(fs::rename(&path, &from)))?);
         log.cleaning().set_cleaned_to(source.cleaning().cleaned_to());
         self.hosted_logs_mut().insert(topic_partition.clone(), HostedLog { dir: future.dir, log: log.clone() });
         log.wake_tier();
-        // Listed so that the next checkpoints of this directory, which name the partition, are
-        // written soon.
+        // Adding the partition to `gone` triggers an early rewrite of the checkpoints.
         dir.gone().insert(topic_partition.clone());
         Ok(log)
     }

@@ -77,7 +77,7 @@ impl LogDirs {
         directory: Option<Uuid>,
         config: Arc<LogConfig>,
     ) -> Result<Arc<Log>, LogDirsError> {
-        // `logs` is not held while a disk is used, because one that hangs would stop all readers.
+        // Do not hold the `logs` lock during I/O, or a hung disk would block all readers.
         let claim = CreationGuard::new(self, topic_partition);
         self.recover_future(topic_partition, topic_id, directory)?;
         let known = self.hosted().get(topic_partition).cloned();
@@ -92,7 +92,7 @@ impl LogDirs {
                         hosted.log.adopt_topic_id(topic_id)?;
                         self.new_logs.lock().push(hosted.log.clone());
                     }
-                    // The log was loaded with the config in the metadata from before the start.
+                    // The log was loaded with a possibly stale config from before the restart.
                     hosted.log.update_config(config);
                     Ok(hosted.log.clone())
                 }
@@ -104,7 +104,7 @@ impl LogDirs {
         let emptiest = || {
             let logs = self.hosted();
             let futures = self.futures();
-            // If all directories are cordoned, the controller did not know it yet.
+            // All directories may be cordoned if the controller's view was stale. Pick one anyway.
             online().min_by_key(|&index| (self.dirs[index].placement_penalty(), logs.count_in(index) + futures.count_in(index)))
         };
         let index = preferred.or_else(wanted).or_else(emptiest).ok_or(LogDirsError::AllOffline)?;
@@ -129,16 +129,15 @@ impl LogDirs {
         Ok(log)
     }
 
-    /// Returns whether a missing log may be created. It may not if the log may exist in an offline
-    /// directory.
+    /// Returns whether a missing log can be created: false if it may be in an offline directory.
     pub fn can_create(&self, topic_partition: &TopicPartition, directory: Option<Uuid>) -> bool {
         self.hosted().get(topic_partition).is_none()
             && !self.may_be_offline(directory)
             && self.dirs.iter().any(|dir| dir.health.is_online())
     }
 
-    /// Returns whether the directory with this id may be one of those that are offline. The id of a
-    /// directory that could not be opened is unknown, so this holds for every id that is not online.
+    /// Returns whether this directory id may belong to an offline directory. Any id that is not
+    /// online qualifies, because the id of a directory that failed to open is unknown.
     /// Source: `Partition.createLogInAssignedDirectoryId`.
     #[doc(hidden)]
     pub fn may_be_offline(&self, directory: Option<Uuid>) -> bool {
@@ -161,8 +160,7 @@ impl LogDirs {
         Ok(())
     }
 
-    /// Sets aside a log whose topic or replica the cluster does not know (renames its directory to
-    /// `…-stray`).
+    /// Renames a log's directory to `…-stray`, because it is not in the cluster metadata.
     pub fn mark_stray(&self, topic_partition: &TopicPartition) -> Result<(), LogDirsError> {
         self.set_aside(topic_partition, STRAY_DIR_SUFFIX).map(|_| ())
     }
@@ -190,8 +188,8 @@ impl LogDirs {
         Ok(path)
     }
 
-    /// Removes deleted segments and partitions whose delay has passed, and syncs what new and
-    /// deleted partitions left unsynced. Called about once a second.
+    /// Removes deleted segments and partitions after their delay, and syncs recent partition
+    /// creations and deletions. Called about once a second.
     pub fn remove_deleted(&self) {
         let now_ms = self.options.clock.monotonic_ms();
         if self.chores.take_due_deletion(now_ms) {

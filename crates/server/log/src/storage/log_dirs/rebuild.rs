@@ -1,18 +1,18 @@
-//! Replaces a damaged log by a new copy, where a repair in place is impossible. The log stays in use
-//! until the copy has caught up, as in a move.
+//! Rebuilds a corrupt log that cannot be repaired in place. Like a directory move, the old log
+//! stays in use until the new copy has caught up.
 //!
 //! | The log | The copy gets |
 //! |---|---|
 //! | was never compacted | the log's own sound batches, and the damaged offsets from any other replica, without a gap |
 //! | is compacted | everything before the active segment from one in-sync replica |
 //!
-//! Replicas compact on their own. A mixture of two could have a value without the tombstone that one of
-//! them has dropped, or an aborted record without its marker. So the log's own batches take over early
-//! only as a last resort, where the other replica is damaged too, and between transactions. That is as
-//! safe as a replica that was away for longer than `delete.retention.ms`.
+//! Replicas compact independently, so mixing two could keep a value without its tombstone, or an
+//! aborted record without its marker. The rebuild therefore switches to local batches early only if
+//! the source is corrupt too, and only between transactions. The risk is the same as for a replica
+//! that was offline for longer than `delete.retention.ms`.
 //!
-//! Invariant: a start after a crash deletes an unfinished copy. A finished one has the name of a future
-//! log before the old log goes, so a start takes it if that is gone already.
+//! Invariant: startup deletes an unfinished copy. A finished copy is renamed to a future log before
+//! the old log is removed, so startup can promote it after a crash.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -41,11 +41,11 @@ pub struct LogRebuild<'a> {
     current: HostedLog,
     copy: HostedLog,
     truncations: u64,
-    /// The offsets before the log that the copy gets too.
+    /// The offset range to backfill before the start of the local log.
     backfill: Option<Range<i64>>,
-    /// If the log is compacted or backfilled: the offset from which on its own batches are copied.
+    /// For a compacted or backfilled log, the offset at which copying switches to local batches.
     own_from: Cell<Option<i64>>,
-    /// Lets a compacted log's own batches take over where its source is damaged.
+    /// Allows a compacted log to fall back to local batches if its source is corrupt.
     pub mixes: bool,
 }
 
@@ -74,12 +74,12 @@ impl LogDirs {
             intact_batches(log, sources, damage.offsets.start.max(start), |_| true)?;
         }
         let dir = &self.dirs[current.dir].path;
-        // The copy must not take the last space from the other logs.
+        // Require 25% headroom, so that the copy does not fill the disk.
         let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
         if needed > available {
             return Err(repair_error(format_args!("rebuilding the log needs {needed} bytes in {}, but only {available} are free", dir.display())));
         }
-        // It does not get the directory's checkpoints, whose entries for the partition are the log's.
+        // The copy must not use the directory's checkpoints, which belong to the current log.
         let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));
         let options = LogOptions::new(&path, topic_partition.clone(), log.config(), self.options.clock.clone());
         let copy = Log::open(LogOptions { topic_id: log.topic_id(), log_start_offset: start, had_clean_shutdown: true, ..options });
@@ -87,7 +87,8 @@ impl LogDirs {
         Ok(LogRebuild { dirs: self, sources, current, copy, truncations, own_from: Cell::new(own_from), backfill: None, mixes: false })
     }
 
-    /// As [`LogDirs::begin_rebuild`], for a copy that begins at `start`, before the log.
+    /// Like [`LogDirs::begin_rebuild`], but also backfills the offsets from `start` to the log
+    /// start.
     #[doc(hidden)]
     pub fn begin_backfill<'a>(&'a self, log: &Arc<Log>, sources: &'a [&'a dyn Source], start: i64) -> Result<LogRebuild<'a>, RepairError> {
         let (mut rebuild, own_start) = (self.begin_rebuild(log, sources)?, log.local_log_start_offset());
@@ -119,7 +120,7 @@ impl LogRebuild<'_> {
             let end = current.log_end_offset();
             return match self.fetch(own_from, |header| header.next_offset() <= end) {
                 Ok(true) => Ok(true),
-                // The source has compacted the rest away, and this log's own batches there must go too.
+                // The source compacted away the rest of the range, so skip it locally too.
                 Ok(false) => self.copy_local_batches(own_from),
                 Err(error @ RepairError::NoSource(_)) if self.mixes && self.sources.iter().any(|it| it.is_damaged()) => {
                     if self.switch_to_local_log()? { Ok(true) } else { Err(error) }
@@ -161,7 +162,7 @@ impl LogRebuild<'_> {
         }
     }
 
-    /// Appends the sources' next batches that begin below `end` and `fit`. Returns whether there were any.
+    /// Appends the next source batches below `end` that satisfy `fit`. Returns false if none.
     fn fetch(&self, end: i64, fit: impl Fn(&BatchHeader) -> bool) -> Result<bool, RepairError> {
         let copy = &self.copy.log;
         let batches = intact_batches(&self.current.log, self.sources, copy.log_end_offset(), |it| it.base_offset < end && fit(it))?;
@@ -187,7 +188,7 @@ impl LogRebuild<'_> {
         Ok(())
     }
 
-    /// Syncs the copy, so that [`LogRebuild::finish`] has little to wait for.
+    /// Syncs the copy in advance, to shorten [`LogRebuild::finish`].
     pub fn flush(&self) -> Result<(), RepairError> {
         Ok(self.copy.log.flush()?)
     }
@@ -226,7 +227,7 @@ impl LogRebuild<'_> {
         };
         let knows_producers = damage.iter().all(|damage| damage.taints == TaintedState::Nothing);
         let start = match &self.backfill {
-            // A tiered log has a start among the copied records, which may have moved meanwhile.
+            // A tiered log's start offset may have advanced into the backfilled range.
             Some(backfill) if current.is_tiered() => backfill.start.max(current.log_start_offset()),
             Some(backfill) => backfill.start,
             None => current.earliest_start(),
@@ -242,7 +243,7 @@ impl LogRebuild<'_> {
         }
         if let Some(future) = dirs.future(topic_partition) {
             log.cleaning().pause();
-            // A failure has taken that directory offline, which ends the move.
+            // Ignore the error, which takes that directory offline and aborts the move.
             let _ = future.log.truncate_fully_and_start_at(log.log_start_offset());
         }
         Ok(log)
@@ -255,7 +256,7 @@ fn missing_offset_error(offset: i64) -> RepairError {
 
 impl Drop for LogRebuild<'_> {
     fn drop(&mut self) {
-        // A finished copy has another name. If this fails, the next start deletes the copy.
+        // A no-op if the copy was finished and renamed. On error, the next startup deletes it.
         let _ = fs::remove_dir_all(&self.copy.log.dir());
     }
 }

@@ -19,7 +19,7 @@ impl LogDirs {
     #[doc(hidden)]
     pub fn flush_rolled(&self, topic_partition: &TopicPartition) {
         let future = self.futures().get(topic_partition).map(|hosted| hosted.log.clone());
-        // A failure has already taken the directory offline.
+        // Ignore errors, which have already taken the directory offline.
         self.log(topic_partition).into_iter().chain(future).for_each(|log| drop(log.flush_rolled()));
     }
 }

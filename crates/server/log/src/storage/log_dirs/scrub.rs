@@ -3,8 +3,8 @@
 //!
 //! Invariant: a read that fails here never takes the directory offline.
 //!
-//! `scrub-checkpoint` lets a scrub outlast restarts. It is not synced, and Apache Kafka ignores it. If
-//! it cannot be read, a scrub is due.
+//! `scrub-checkpoint` lets a scrub resume after a restart. It is not synced, and Apache Kafka
+//! ignores it. If it is unreadable, a new scrub is due.
 //!
 //! ```text
 //!   1767225600000        when the last scrub began
@@ -32,17 +32,17 @@ pub struct Scrub {
     dirs: Arc<LogDirs>,
     dir: usize,
     began_ms: i64,
-    /// The partitions that are left. The first is being read.
+    /// The partitions still to scrub, starting with the current partition.
     left: BTreeSet<TopicPartition>,
     /// The offset at which the scrub of the current partition resumes.
     offset: i64,
-    /// The segment that is being read, and how far.
+    /// The segment being scrubbed and the position reached in it.
     within: Option<(Weak<Segment>, Boundary)>,
 }
 
 impl Scrub {
-    /// Returns the scrub of the directory with this index in [`LogDirs::directories`], where the last
-    /// process left it. A directory that has had none counts as scrubbed when it was formatted.
+    /// Loads the scrub progress for index `dir` of [`LogDirs::directories`]. If the directory was
+    /// never scrubbed, its format time counts as the last scrub.
     pub fn resume(dirs: Arc<LogDirs>, dir: usize) -> Scrub {
         let mut scrub = Scrub { dirs, dir, began_ms: 0, left: BTreeSet::new(), offset: 0, within: None };
         let Ok(Some(content)) = fs::read_if_exists(&scrub.path()) else {
@@ -58,7 +58,7 @@ impl Scrub {
             }
             _ => (None, None),
         };
-        // A time in the future would put the scrub off.
+        // Ignore a timestamp in the future, which would delay the next scrub.
         scrub.began_ms = began_ms.filter(|&began_ms| began_ms <= scrub.now_ms()).unwrap_or(0);
         if let Some((first, offset)) = place {
             scrub.left = scrub.partitions().split_off(&first);
@@ -88,15 +88,15 @@ impl Scrub {
         !self.left.is_empty()
     }
 
-    /// Begins a scrub, in place of one that is running.
+    /// Starts a new scrub, abandoning any scrub in progress.
     pub fn begin(&mut self) {
         (self.began_ms, self.left, self.offset, self.within) = (self.now_ms(), self.partitions(), 0, None);
     }
 
-    /// Verifies about `bytes` more, and returns how many.
+    /// Verifies about `bytes` more bytes, and returns the number verified.
     pub fn step(&mut self, bytes: u64) -> u64 {
         let Some(log) = self.left.first().map(|first| self.dirs.log(first)) else { return 0 };
-        // Compaction may have joined the next segment to an earlier one.
+        // Compaction may have merged the next segment into an earlier segment.
         let segments = log.iter().flat_map(|log| log.all_segments());
         let segment = segments.into_iter().find(|segment| segment.end().offset > self.offset && segment.size_bytes() > 0);
         let Some(segment) = segment else {
@@ -107,8 +107,8 @@ impl Scrub {
         let within = self.within.take().filter(|(known, _)| known.as_ptr() == Arc::as_ptr(&segment));
         let (from, end) = (within.map_or(segment.start(), |(_, at)| at), segment.end());
         let is_listed = |log: &Arc<Log>| log.is_open() && log.all_segments().iter().any(|it| Arc::ptr_eq(it, &segment));
-        // The files of a log that was moved or deleted meanwhile are gone, and nothing is wrong. A swap
-        // holds the writer lock until the list has changed.
+        // Missing files are expected if the log was moved or deleted concurrently. Waiting for the
+        // writer lock lets a running segment swap update the segment list first.
         let in_use = || log.as_ref().filter(|log| log.is_open_after_pending_write() && is_listed(log));
         if from.position == 0 {
             if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
@@ -123,7 +123,7 @@ impl Scrub {
             Ok(next)
         });
         let next = scrubbed.unwrap_or_else(|error| {
-            // No client has asked for these bytes, so only a failing write takes the directory offline.
+            // A scrub read error takes the directory offline only if a test write fails too.
             if let Some(log) = in_use() {
                 let position = if error.path == segment.path() { from.position } else { 0 };
                 damage::report_damage(&error.path, position, format_args!("or later ({}): the scrub skips the rest of this file", error.reason));
@@ -136,14 +136,14 @@ impl Scrub {
         } else {
             self.offset = end.offset;
             if log.is_some_and(|log| log.all_segments().last().is_some_and(|it| Arc::ptr_eq(it, &segment))) {
-                // What is appended from now on is for the next scrub.
+                // Leave later appends to the next scrub.
                 self.offset = i64::MAX;
             }
         }
         next.position.saturating_sub(from.position)
     }
 
-    /// Writes the checkpoint. If that fails, the next process reads more than it had to.
+    /// Saves the scrub progress. A failure only causes some rescanning after a restart.
     pub fn checkpoint(&self) {
         let place = self.left.first().map(|first| format!("{} {} {}\n", first.topic, first.partition, self.offset));
         if self.dirs.dirs[self.dir].health.is_online() {

@@ -26,12 +26,12 @@ impl LogDirs {
         }
     }
 
-    /// Puts the logs into service. Keeps at most one per replica whose topic id `expected` returns,
-    /// and marks the others as stray. A directory goes offline if that fails.
+    /// Reconciles the loaded logs with the metadata. Keeps at most one log per partition, with the
+    /// `expected` topic id, and marks the rest as stray. A directory goes offline on error.
     #[doc(hidden)]
     pub fn settle(&self, expected: &dyn Fn(&TopicPartition) -> Option<Uuid>) {
         self.forget_clean_shutdown();
-        // A log without an id is given that of the topic with its name.
+        // A log without a topic id is matched by topic name.
         let is_expected =
             |log: &Log| expected(log.topic_partition()).is_some_and(|expected| log.topic_id().is_none_or(|id| id == expected));
         self.resolve_duplicates(&is_expected);
@@ -48,7 +48,7 @@ impl LogDirs {
     pub(super) fn resolve_duplicates(&self, is_expected: &dyn Fn(&Log) -> bool) {
         let rank = |log: &Log| {
             let end_offset = log.log_end_offset();
-            // A longer log with an older epoch has records that a later leader has replaced.
+            // Compare epochs before lengths: a longer log with an older epoch has diverged.
             (is_expected(log), log.topic_id().is_some(), log.epoch_of(end_offset - 1), end_offset)
         };
         let duplicates = std::mem::take(&mut *self.duplicates());
@@ -67,7 +67,6 @@ impl LogDirs {
         }
     }
 
-    /// Keeps the cleaner away from the logs that are being copied to another directory.
     pub(super) fn pause_cleaning_of_moves(&self) {
         for future in self.future_replicas() {
             if let Some(current) = self.log(&future.topic_partition) {

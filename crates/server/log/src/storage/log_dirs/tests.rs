@@ -140,7 +140,7 @@ fn many_logs_are_closed_with_one_sync() {
         let log = dirs.log(&tp(partition)).expect("loaded");
         assert_eq!((log.log_end_offset(), log.high_watermark(), log.recovery_point()), (2, 2, 2));
     }
-    // And many logs are recovered after a crash, twice.
+    // Also run crash recovery on many logs, twice.
     for partition in 0..count {
         produce(&dirs.log(&tp(partition)).expect("loaded"), &plain_batch(START_MS, &["c"]));
     }
@@ -171,7 +171,7 @@ fn a_new_partition_is_a_directory_with_its_topic_id() {
     let node = Node::new(1);
     let dirs = node.start();
     let log = node.create(&dirs, 0);
-    // The id is written at once, whatever happens to the process next.
+    // The topic id is written immediately, so it survives a process crash.
     let dir = node.dirs[0].path().join("t-0");
     let found = || fs::list(&dir).expect("listed");
     assert_eq!(found(), [dir.join("partition.metadata")]);
@@ -225,7 +225,7 @@ fn a_replica_is_created_in_its_preferred_directory() {
     let config = || Arc::new(LogConfig::default());
     dirs.create(&tp(0), Uuid::from_u128(5), Some(first), config()).expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(second));
-    // The preference applies once.
+    // The preferred directory is used only once.
     dirs.delete(&tp(0)).expect("deleted");
     dirs.create(&tp(0), Uuid::from_u128(6), Some(first), config()).expect("created");
     assert_eq!(dirs.directory_of(&tp(0)), Some(first));
@@ -456,7 +456,7 @@ fn an_aborted_startup_keeps_the_clean_shutdown_marker() {
 fn topics_whose_names_differ_in_case_never_share_a_directory() {
     let node = Node::new(2);
     let [first, second] = [0, 1].map(|index| node.dirs[index].path());
-    // Links imitate a file system that ignores case, unless this is one.
+    // Simulate case insensitivity with symlinks, unless the file system already ignores case.
     let alias = |name: &str| drop(std::os::unix::fs::symlink(name, first.join(name.to_uppercase())));
     alias("meta.properties");
     let dirs = node.start();

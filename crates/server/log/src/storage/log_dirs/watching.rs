@@ -19,14 +19,14 @@ impl LogDirs {
         self.dirs.iter().chain(&self.metadata_only_dir)
     }
 
-    /// Returns every directory with its health, also one that holds only the metadata log.
+    /// Returns the health of every directory, including a metadata-only directory.
     #[doc(hidden)]
     pub fn health_by_dir(&self) -> Vec<(PathBuf, Arc<DirHealth>)> {
         self.all_dirs().map(|dir| (dir.path.clone(), dir.health.clone())).collect()
     }
 
-    /// Takes the directories offline that were removed or unmounted. Files that are open would go on
-    /// taking records, which no later start finds.
+    /// Takes removed or unmounted directories offline. Otherwise appends to open files would
+    /// succeed but be lost at the next restart.
     #[doc(hidden)]
     pub fn fail_missing_dirs(&self) {
         for dir in self.all_dirs().filter(|dir| dir.health.is_online()) {
@@ -35,7 +35,7 @@ impl LogDirs {
         }
     }
 
-    /// Returns whether a directory is stalled, and may still answer again.
+    /// Returns whether any directory is stalled but may still recover.
     #[doc(hidden)]
     pub fn has_stalled_directory(&self) -> bool {
         self.dirs.iter().any(|dir| dir.health.is_stalled())

@@ -46,7 +46,7 @@ impl BitFlip {
         self.path.extension().is_some_and(|it| it == extension)
     }
 
-    /// Returns whether a finding names the file and a position at or before the bit.
+    /// Returns whether a finding reports this file at or before the flipped bit.
     fn is_reported_in(&self, findings: &[Finding]) -> bool {
         findings.iter().any(|finding| finding.path == self.path && finding.position.is_none_or(|position| position <= self.byte as u64))
     }
@@ -142,8 +142,8 @@ impl Model {
             _ => {
                 let cut = found.iter().any(|finding| finding.path == flip.path && finding.position == Some(batch.position as u64));
                 assert!(cut, "byte {field} of the batch at {}: {found:#?}", batch.position);
-                // A clean start may cut this segment to rebuild its indexes, and keep the segments
-                // after it.
+                // A clean startup may truncate this segment during reindexing, but keep later
+                // segments.
                 if self.random.one_in(2) {
                     let log = self.open(self.expected.log_end_offset, true).expect("opened");
                     return assert_only_this_batch_is_corrupt(self, &log, field, &batch.header);
@@ -164,7 +164,7 @@ impl Model {
             log.update_high_watermark(self.high_watermark);
             self.reloaded_to = end;
             self.expected.log_start_offset = log.log_start_offset().max(self.expected.log_start_offset);
-            // Compaction may have removed records because of later ones that are now cut off.
+            // Compaction may have removed records whose newer values have now been truncated.
             if !self.is_compacted() {
                 self.check(&log, self.expected);
             }
@@ -175,7 +175,7 @@ impl Model {
         }
     }
 
-    /// Flips a bit in a file that can be rebuilt from the log. No answer may be wrong.
+    /// Checks that a bit flip in a rebuildable file never causes a wrong result.
     fn check_flip_in_other_file(&mut self, flip: &BitFlip) {
         let found = check_findings(self);
         let is_epochs = flip.path.ends_with(checkpoint::LEADER_EPOCH_CHECKPOINT);
@@ -219,7 +219,6 @@ impl Model {
     }
 }
 
-/// Returns whether nothing was deleted from `offset` on.
 fn log_holds_offset(log: &Log, offset: i64) -> bool {
     log.first_segment_base_offset() <= offset
 }
@@ -276,7 +275,7 @@ fn histories_with_a_flipped_bit() {
     }
 }
 
-/// The checkpoints of a log directory are plain text as well.
+/// Flips bits in a log directory's checkpoints, which have no checksum.
 #[test]
 fn histories_of_a_flipped_checkpoint() {
     histories::play("histories_of_a_flipped_checkpoint", SIMULATION_RUNS / 20, |seed| {
@@ -295,7 +294,7 @@ fn histories_of_a_flipped_checkpoint() {
         faults::flip_bit(&path, byte, bit);
         model.event_log.push(format!("bit {bit} of byte {byte} of {}", path.display()));
         let found = check_dir(&dir);
-        // A number that became another plausible one is accepted.
+        // A flip that produces another plausible number goes undetected.
         let is_possible =
             checkpoint::read_offsets(&path).is_ok_and(|offsets| offsets.get(&tp).is_some_and(|offset| (0..=end).contains(offset)));
         assert!(is_possible || found.iter().any(|finding| finding.path == path || finding.path == model.dir()), "{found:?}");
@@ -307,7 +306,7 @@ fn check_dir(dir: &Path) -> Vec<Finding> {
     let mut report = |finding: Finding| found.push(finding);
     let mut checker = Checker::new(&mut report, &|_| {});
     checker.check_dir(dir).expect("read");
-    // Only the metadata know whether such a topic ever existed, and this directory has none.
+    // Without a metadata log, the checker cannot tell whether the topic ever existed.
     let unknown: Vec<Finding> = checker.without_log.iter().map(|(path, partition)| Finding::without_log(path, partition)).collect();
     found.extend(unknown);
     found

@@ -46,7 +46,7 @@ fn a_power_cut_after_rolls_leaves_a_prefix() {
             let log = Log::open(options()).expect("opened");
             let found = offsets(&log);
             assert!(written.starts_with(&found), "seed {seed}: {found:?}");
-            // The replica fetches from here, so it must not skip a record.
+            // The replica resumes fetching at the log end, which must not be past a lost record.
             assert!(written.get(found.len()).is_none_or(|next| log.log_end_offset() <= *next), "seed {seed}: {log:?}");
         }
     }
@@ -83,7 +83,7 @@ fn gaps_that_another_program_left_between_segments_stay() {
     replicate_offsets(&log, &[0, 1, 2]);
     let dir = log.dir();
     drop(log);
-    // Both programs begin with this step.
+    // Kafka and older releases both remove `.deleted` files at startup.
     for path in fs::list(&dir).expect("listed").iter().filter(|path| path.extension().is_some_and(|it| it == "deleted")) {
         fs::remove_file(path).expect("removed");
     }

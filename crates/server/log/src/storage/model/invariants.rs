@@ -17,7 +17,6 @@ use crate::storage::log::{FetchIsolation, Log};
 use crate::storage::padding::ALIGNMENT_BYTES;
 use crate::storage::partition_metadata::PARTITION_METADATA;
 
-/// The content of the log from its start on.
 #[derive(Default)]
 pub(super) struct LogContent {
     pub(super) batches: Vec<BatchHeader>,
@@ -102,7 +101,7 @@ impl Model {
 fn offsets_are_between_what_was_synced_and_what_was_written(expected: &ExpectedBounds, log: &Log) {
     let (start, end) = (log.log_start_offset(), log.log_end_offset());
     assert!(start <= end);
-    // If the log starts too late, nothing may have been synced before its start.
+    // A later log start is allowed only if no synced record precedes it.
     let starts = (expected.checkpointed_start..=expected.log_start_offset).contains(&start) || start > expected.synced_end;
     assert!(starts, "starts at {start}: {expected:?}");
     let at_least = expected.synced_end.max(expected.checkpointed_start);
@@ -139,7 +138,7 @@ fn removed_records_stay_removed(model: &mut Model, log: &Log, found: &LogContent
     model.gone = gone;
 }
 
-/// Some random offsets and timestamps are found where a scan finds them.
+/// Checks that index lookups of random offsets and timestamps match a full scan.
 fn indexes_agree_with_the_log(model: &mut Model, log: &Log, found: &LogContent) {
     for _ in 0..found.records.len().min(3) {
         let record = &found.records[model.random.below(found.records.len() as u64) as usize];
@@ -181,7 +180,7 @@ fn epochs_agree_with_the_log(model: &Model, log: &Log, found: &LogContent) {
         let offset = header.base_offset.max(log.log_start_offset()).max(model.began_at);
         assert_eq!(log.epoch_of(offset), Some(header.partition_leader_epoch), "offset {offset}");
     }
-    // No epoch may have begun in the part that was cut off.
+    // No epoch may start in the truncated range.
     if let Some(last) = found.batches.last().filter(|header| header.last_offset() >= model.began_at) {
         let epoch = last.partition_leader_epoch;
         assert_eq!(log.end_offset_for_epoch(epoch), Some((epoch, log.log_end_offset())), "wrong end offset for the last leader epoch");
@@ -198,8 +197,8 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
     }
     for (producer_id, sequence) in active.iter().filter(|(_, sequence)| **sequence >= 0) {
         if let Some((offset, expected)) = last.get(producer_id).filter(|(offset, _)| *offset >= start) {
-            // Compaction keeps a producer's newest batch, as in Kafka. If a truncation then takes that
-            // one, a recovery finds only what compaction has left of the earlier ones.
+            // Compaction keeps only a producer's newest batch, as in Kafka. If that batch is
+            // truncated, recovery sees only the earlier batches that survived compaction.
             let is_in_log = found.batches.iter().any(|header| (header.base_offset..=header.last_offset()).contains(offset));
             let left = found.batches.iter().rfind(|header| header.producer_id == *producer_id && !header.is_control());
             let has_lost_newest = model.is_compacted() && model.written.ever_wrote_after(*producer_id, *offset);
@@ -207,7 +206,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
             assert!(sequence == expected || is_replayed, "producer {producer_id} has sequence {sequence}, expected {expected}");
         }
     }
-    // The log may have forgotten batches that were deleted and came back with a crash.
+    // The producer state may omit deleted batches that reappeared after a crash.
     let data = found.batches.iter().filter(|header| !header.is_control() && header.base_offset >= model.began_at);
     let last_batches: BTreeMap<i64, i32> = data.map(|header| (header.producer_id, header.last_sequence())).collect_map();
     for (producer_id, sequence) in last_batches {
@@ -224,8 +223,7 @@ fn last_stable_offset_precedes_open_transactions(model: &Model, log: &Log, trans
         if ends >= high_watermark {
             lowest = lowest.min(transaction.offsets[0].max(start));
         }
-        // A transaction known only from deleted records may be forgotten, even if a crash brings
-        // them back.
+        // A transaction with only deleted records may be unknown, even if a crash restores them.
         if let Some(first) = transaction.offsets.iter().find(|offset| **offset >= start.max(model.began_at))
             && ends >= high_watermark.max(model.reloaded_to)
         {
@@ -276,7 +274,7 @@ fn a_deleted_key_stays_deleted(model: &Model, log: &Log, transactions: &Transact
     assert_eq!(values.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
 }
 
-/// A consumer that reads within `delete.retention.ms` must learn of a deletion.
+/// Checks that tombstones are retained for `delete.retention.ms`.
 fn assert_recent_tombstones_retained(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions) {
     let since_ms = model.now_ms() - model.config.delete_retention_ms;
     for (key, (offset, value, at_ms)) in latest_value_by_key(model, log, log.log_end_offset(), transactions) {

@@ -24,11 +24,11 @@
 //! rare for that and has its own test in [`regressions`]: a removed producer snapshot that comes back
 //! with a power cut.
 //!
-//! The list knows nothing of files. After a stop that may have lost records, the model looks up the
-//! log's remaining records in the list and continues from them. So a log may lose unsynced records,
-//! but must not contain anything that was never written.
+//! The reference list does not model files. After a crash, the model looks up the surviving records
+//! in the list and continues from there. A log may lose unsynced records, but must never contain a
+//! record that was not written.
 //!
-//! Invariant: a history depends on its seed alone.
+//! Invariant: a run is fully determined by its seed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -60,17 +60,17 @@ mod written;
 
 use written::{RecordKind, WriteHistory, WrittenRecord};
 
-/// The number of histories of each kind of log in a normal run.
+/// The default number of simulation runs for each kind of log.
 const SIMULATION_RUNS: u64 = 1_000;
 const COMPACTED_RUNS: u64 = 800;
 const STEPS_PER_RUN: usize = 14;
 
-/// The limits within which the log must be when it is opened.
+/// The bounds that a reopened log's offsets must satisfy.
 #[derive(Clone, Copy, Debug)]
 struct ExpectedBounds {
-    /// Everything below this offset was synced, so it must be there as it was last written.
+    /// All records below this offset were synced, and must survive unchanged.
     synced_end: i64,
-    /// Nothing was written from this offset on.
+    /// The upper bound of the log end offset.
     log_end_offset: i64,
     /// From `log-start-offset-checkpoint`.
     checkpointed_start: i64,
@@ -91,7 +91,7 @@ struct Model {
     leader_epoch: i32,
     /// The next sequence number of each producer.
     sequences: BTreeMap<i64, i32>,
-    /// The offsets that compaction has removed, as far as they were checked.
+    /// The offsets that earlier checks found removed by compaction.
     gone: BTreeSet<i64>,
     /// Markers below this offset may count as replicated although they are not: the log was
     /// reloaded since, and a producer snapshot does not hold that fact
@@ -100,7 +100,7 @@ struct Model {
     /// The highest log start offset so far. A crash may move the start back, but the leader epochs
     /// of earlier records are then unknown.
     began_at: i64,
-    /// The end of the log before a failed truncation; a power cut may bring it back.
+    /// The log end offset before a failed truncation, which a power cut may restore.
     may_end_at: i64,
     /// The target of a failed truncation. Records above it may be lost even if synced.
     cutting_at: Option<i64>,
@@ -254,7 +254,7 @@ impl Model {
 
     fn append(&mut self, transactional: bool) -> Result<(), StorageError> {
         let producer_id = self.random.below(3) as i64 + if transactional { 100 } else { 0 };
-        // The codecs do not affect the disk, and starting one is expensive.
+        // Compress rarely: codecs do not affect disk behaviour and are slow to initialize.
         let compression = if self.random.one_in(12) { Compression::ALL[self.random.below(5) as usize] } else { Compression::None };
         let mut sequence = self.sequences.get(&producer_id).copied().unwrap_or(0);
         let mut builder = BatchBuilder::new(compression).producer(producer_id, 0, sequence).transactional(transactional);
@@ -320,9 +320,9 @@ impl Model {
         Ok(())
     }
 
-    /// Truncates at the beginning of some batch, as real truncations do. Compacted records and the
-    /// markers that justified their removal stay, because compaction does not pass the last stable
-    /// offset, which is not above the high watermark. After a reload it may be above, as in Kafka.
+    /// Truncates at a random batch boundary. Compacted records and their markers are never
+    /// truncated, because compaction stops at the last stable offset. That is at most the high
+    /// watermark, except after a reload (as in Kafka).
     fn truncate(&mut self) -> Result<(), StorageError> {
         let end = self.expected.log_end_offset;
         let lowest = if self.is_compacted() { self.high_watermark } else { self.expected.log_start_offset };
@@ -342,7 +342,7 @@ impl Model {
         Ok(())
     }
 
-    /// The producers continue from the state that the log remembers.
+    /// Resets each producer's sequence number from the log's producer state.
     fn resume_producer_sequences(&mut self) {
         let producers = self.log().active_producers();
         self.sequences = producers.iter().map(|producer| (producer.producer_id, producer.last_sequence + 1)).collect();
@@ -390,7 +390,7 @@ impl Model {
     }
 }
 
-/// Fails if a fault never happened, because the test then shows nothing about it.
+/// Asserts that each kind of fault was injected at least once.
 fn assert_injected(faults: &[Fault]) {
     for fault in faults {
         assert!(injection_count(*fault) > 0, "{fault:?} was never injected");
@@ -428,7 +428,6 @@ fn histories_of_a_compacted_log_on_a_failing_disk() {
     }
 }
 
-/// A seed must be enough to reproduce a failure.
 #[test]
 fn runs_are_deterministic_per_seed() {
     for seed in 0..20 {

@@ -125,7 +125,7 @@ fn interrupted_local_retention_keeps_log_start_and_end() {
 fn interrupted_retention_leaves_a_suffix_and_keeps_the_log_end() {
     let fixture = Fixture::new(LogConfig { retention_bytes: 0, ..LogConfig::default() });
     let check = |log: &Log| assert_eq!(log.log_end_offset(), 3 * i64::from(SEGMENT_COUNT));
-    // The last segment goes alone, right after the roll that replaces it.
+    // The last segment is deleted separately, right after a roll.
     crash_at_each_step(&fixture, true, |log| log.delete_records_before(9).is_ok() && log.delete_old_segments().is_ok(), check);
 }
 

@@ -38,8 +38,7 @@ fn a_truncated_producer_snapshot_does_not_reappear() {
     }
 }
 
-/// The file for a segment's first aborted transaction is created long after the segment's other
-/// files.
+/// A segment's transaction index is created lazily, so it needs its own directory sync.
 #[test]
 fn a_transaction_that_was_aborted_before_a_power_cut_stays_aborted() {
     for seed in 0..20 {
@@ -76,8 +75,8 @@ fn producer_state_survives_an_index_rebuild() {
     assert_eq!(last, [(1, 1), (2, 2)]);
 }
 
-/// Recovery must cut the later segments even if rebuilding an index has already cut this one,
-/// because in a compacted log a gap alone proves nothing.
+/// Recovery must delete the later segments even if an index rebuild has already truncated the
+/// corrupt segment, because a gap in a compacted log is no evidence of loss.
 #[test]
 fn recovery_truncates_at_corruption_after_an_index_rebuild() {
     let fixture = compacted(1 << 20);

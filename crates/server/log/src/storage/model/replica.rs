@@ -4,7 +4,7 @@
 //! deleted and made again, and moved between the disks. The node is stopped, killed or loses its
 //! power, also in the middle of a step, and an operator may remove the partition's directory.
 //!
-//! Invariant: after a start the log is a prefix of what the replica had, with all that was synced.
+//! Invariant: a restarted log is a prefix of its previous content, with all synced records.
 //! Invariant: no checkpoint covers offsets that the log is about to write again.
 
 use std::io::ErrorKind;
@@ -31,7 +31,6 @@ const STEPS_PER_RUN: usize = 40;
 
 type StepResult = Result<(), Box<dyn std::error::Error>>;
 
-/// What the log must hold.
 #[derive(Clone, Debug, Default)]
 struct ExpectedLog {
     /// The offsets and values of the records.
@@ -108,7 +107,7 @@ impl Replica {
             let error = dirs.health(&disk.dir()).and_then(|health| health.error());
             assert!(error.is_none(), "{}\n{error:?}", self.event_log.join("\n"));
         }
-        // The model is about logs, so it does not let a power cut undo the start itself.
+        // Sync the startup's own changes, because this model tests only log durability.
         self.disks.iter().for_each(|disk| fs::sync_dir(&disk.dir()).expect("synced"));
         self.dirs = Some(dirs);
     }
@@ -226,7 +225,7 @@ impl Replica {
         self.start_and_check(&[&expected], (expected.start, expected.start));
     }
 
-    /// The step may have taken effect, or not, or in part.
+    /// Restarts after a failed step, which may have been applied fully, partly or not at all.
     fn restart_after_a_failure(&mut self, before: ExpectedLog) {
         self.dirs = None;
         match self.random.one_in(3) {
@@ -247,7 +246,7 @@ impl Replica {
         let found = ExpectedLog { records: records.collect(), start, synced_end: log.recovery_point() };
         let is_allowed = allowed.iter().any(|expected| expected.allows(&found, end, starts));
         assert!(is_allowed, "{}\nfound {found:?} up to {end}\nallowed {allowed:?}", self.event_log.join("\n"));
-        // Another leader may write other records in the place of those that were lost.
+        // A new leader may reuse the lost offsets for different records.
         self.leader_epoch += 1;
         self.expected = found;
     }

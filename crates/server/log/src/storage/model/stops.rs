@@ -26,7 +26,7 @@ impl Model {
         self.reopen(recovery_point, cleaned_to, true, true);
     }
 
-    /// Kills the process. The system still has everything that was written.
+    /// Simulates a process kill. Unsynced writes survive in the page cache.
     pub(super) fn kill(&mut self) {
         let (recovery_point, cleaned_to) = self.close_abruptly();
         match self.random.below(4) {
@@ -133,7 +133,6 @@ impl Model {
         }
     }
 
-    /// Appends a write that was cut short.
     fn append_torn_write(&mut self) {
         let paths = fs::list(&self.dir()).expect("listed");
         let Some(active) = paths.iter().rfind(|path| path.extension().is_some_and(|it| it == "log")) else { return };
@@ -175,7 +174,7 @@ impl Model {
         self.resume_from(log, &found);
     }
 
-    /// Continues from the records that the log still holds.
+    /// Resynchronizes the model with the records that survived in the log.
     fn resume_from(&mut self, log: Log, found: &LogContent) {
         found.records.iter().for_each(|record| self.written.settle(record));
         self.expected = ExpectedBounds {
@@ -189,7 +188,7 @@ impl Model {
         self.resume_producer_sequences();
     }
 
-    /// Checks a log that was not stopped.
+    /// Checks the invariants on the running log, without a restart.
     pub(super) fn look(&mut self) {
         let log = self.log.take().expect("open");
         let expected =

@@ -50,7 +50,7 @@ impl FoundRecord {
 
 #[derive(Default)]
 pub(super) struct WriteHistory {
-    /// All records ever written at an offset, oldest first. The last one is valid.
+    /// All records ever written at each offset, oldest first. The last is the current record.
     records: BTreeMap<i64, Vec<WrittenRecord>>,
 }
 
@@ -68,7 +68,7 @@ impl WriteHistory {
         self.records.range(from..end.max(from)).filter_map(|(offset, all)| Some((*offset, all.last()?)))
     }
 
-    /// Returns whether the producer ever wrote data after `offset`, even if that is gone.
+    /// Returns whether the producer ever wrote data after `offset`, including lost data.
     pub(super) fn ever_wrote_after(&self, producer_id: i64, offset: i64) -> bool {
         self.records.range(offset + 1..).flat_map(|(_, all)| all).any(|record| record.producer_id == producer_id && record.sequence >= 0)
     }
@@ -142,7 +142,7 @@ impl Transactions {
         self.all.iter().filter(|transaction| transaction.marker.is_none()).map(|transaction| transaction.producer_id).collect()
     }
 
-    /// Returns whether a record is valid: it belongs to no transaction, or to a committed one.
+    /// Returns whether the record is non-transactional or in a committed transaction.
     pub(super) fn is_committed(&self, offset: i64) -> bool {
         self.undecided_or_aborted.binary_search(&offset).is_err()
     }

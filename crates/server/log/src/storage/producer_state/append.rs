@@ -32,7 +32,7 @@ impl ProducerAppend {
         self
     }
 
-    /// Checks one more batch and collects its changes.
+    /// Validates the next batch and accumulates its state changes.
     pub(in crate::storage) fn append(
         &mut self,
         batch: &ProducerBatch,
@@ -113,10 +113,9 @@ impl ProducerAppend {
         )))
     }
 
-    /// Refuses late markers. From transaction.version 2 on the coordinator raises the epoch before
-    /// it writes a marker, so a marker with the epoch of the data is late and would end the next
-    /// transaction. The exception is a marker that the coordinator repeats because it did not get
-    /// the response: it has the log's epoch and finds no open transaction.
+    /// Rejects late markers. Since transaction.version 2 the coordinator bumps the epoch before
+    /// writing a marker, so a marker with the data's epoch is late and would end the next
+    /// transaction. A retried marker is allowed: it has the current epoch and no open transaction.
     fn check_marker_epoch(&self, batch: &ProducerBatch, origin: AppendOrigin, tp: &TopicPartition) -> Result<(), AppendError> {
         let current = self.updated.producer_epoch;
         let is_open = self.updated.current_txn_first_offset.is_some();

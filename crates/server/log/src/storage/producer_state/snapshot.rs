@@ -31,7 +31,7 @@ pub(super) fn snapshot_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8
 
 /// Why a snapshot cannot be read.
 ///
-/// Source of the texts: `ProducerStateManager.readSnapshot`.
+/// The messages match `ProducerStateManager.readSnapshot`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotProblem {
     #[error("Snapshot failed schema validation: Snapshot contained an unknown file version {0}")]

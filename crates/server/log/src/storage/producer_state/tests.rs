@@ -1,4 +1,4 @@
-//! Tests of the checks of appends, and of snapshots.
+//! Tests of append validation and producer snapshots.
 
 use super::*;
 use crate::storage::errors::AppendError;
@@ -39,7 +39,7 @@ fn append(state: &mut ProducerState, batch: ProducerBatch, origin: AppendOrigin)
 fn sequences_must_be_consecutive_and_wrap_around() {
     let dir = tempfile::tempdir().expect("temporary directory");
     let mut state = state(dir.path());
-    // Nothing is known of the producer, so any sequence will do.
+    // An unknown producer may start with any sequence number.
     append(&mut state, batch(0, i32::MAX - 1, 0, 2), AppendOrigin::Client).expect("appended");
     append(&mut state, batch(0, 0, 2, 3), AppendOrigin::Client).expect("wraps to 0");
     let gap = append(&mut state, batch(0, 4, 5, 1), AppendOrigin::Client);

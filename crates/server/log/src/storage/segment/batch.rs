@@ -14,13 +14,12 @@ pub(in crate::storage) struct StampedBatch<'a> {
 }
 
 impl<'a> StampedBatch<'a> {
-    /// Wraps a batch unchanged.
     pub(in crate::storage) fn from_view(batch: &BatchView<'a>) -> StampedBatch<'a> {
         let header_bytes = batch.bytes()[..BATCH_OVERHEAD].try_into().expect("a parsed batch has a whole header");
         StampedBatch { header: *batch.header(), header_bytes, payload: Cow::Borrowed(batch.payload()) }
     }
 
-    /// Sets both fields. They lie outside the checksum, which stays valid.
+    /// Sets the base offset and leader epoch. The CRC does not cover them, so it stays valid.
     pub(in crate::storage) fn set_offset_and_epoch(&mut self, base_offset: i64, leader_epoch: i32) {
         self.header.base_offset = base_offset;
         self.header.partition_leader_epoch = leader_epoch;

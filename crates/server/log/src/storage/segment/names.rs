@@ -30,7 +30,7 @@ impl Segment {
         self.inner().files().iter().for_each(|file| file.on_dir_renamed(dir));
     }
 
-    /// Opens the files and keeps them open, because other files are about to take their names.
+    /// Keeps the files open for readers, because their paths are about to be overwritten.
     pub(in crate::storage) fn pin_files(&self) -> Result<(), StorageError> {
         let inner = self.inner();
         inner.files().into_iter().chain([&self.file]).filter(|file| fs::exists(&file.current_path())).try_for_each(LazyFile::pin)

@@ -19,8 +19,8 @@ use crate::storage::txn_index::AbortedTxn;
 pub(in crate::storage) struct RecoveryResult {
     /// Whether bytes after the last valid batch were truncated.
     pub(in crate::storage) is_cut: bool,
-    /// False if a batch that was accepted turned out to be wrong and was cut off too. The rebuilt
-    /// state is then wrong, and the caller must repeat the recovery with the original `producers`.
+    /// False if an already replayed batch had to be truncated too. The caller must then repeat the
+    /// recovery with the original `producers`.
     pub(in crate::storage) is_state_valid: bool,
 }
 
@@ -29,8 +29,8 @@ impl Segment {
     /// updates `producers` and `epochs`. Calls `read` with each batch's size, and `before_cut` with
     /// the truncation point.
     ///
-    /// No checksum covers a batch's base offset. If a batch leaves a gap before it and overlaps the
-    /// next batch, it is the wrong one of the two.
+    /// The CRC does not cover the base offset. A batch that follows a gap and overlaps the next
+    /// batch is assumed to have a corrupt base offset.
     pub(in crate::storage) fn recover(
         &self,
         producers: &mut ProducerState,
@@ -153,8 +153,7 @@ impl Segment {
         }
     }
 
-    /// Returns whether only padding follows `end`, where the last batch ends, and removes that
-    /// padding.
+    /// Trims the file to `end` if only padding follows, and returns whether that was the case.
     pub(in crate::storage) fn cut_padding_at(&self, end: u64) -> Result<bool, StorageError> {
         let size = self.size_bytes();
         if end >= size {
@@ -179,8 +178,7 @@ impl Segment {
         let index_size = fs::size(inner.offset_index.file.path())?;
         let time_index_size = fs::size(inner.time_index.file.path())?;
         let (Some(index_size), Some(time_index_size)) = (index_size, time_index_size) else { return Ok(false) };
-        // A preallocated index ends with entries of zeroes, which compare as lying before its first
-        // entry.
+        // The trailing zeroes of a preallocated index sort before its first entry, failing this.
         let sane = index_size % 8 == 0
             && time_index_size % 12 == 0
             && (index_size == 0 || inner.offset_index.last()?.0 > self.base_offset)

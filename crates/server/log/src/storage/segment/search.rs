@@ -14,7 +14,6 @@ use crate::storage::fs;
 use crate::storage::scan::{HeaderScanner, LocatedHeader, NextHeader, BatchScanner};
 use crate::storage::time_index::TimestampOffset;
 
-/// The result of searching a segment for an offset.
 pub(in crate::storage) enum OffsetLookup {
     Batch(BatchPosition),
     Damage(Box<Damage>),
@@ -28,8 +27,8 @@ impl From<LocatedHeader> for OffsetLookup {
 }
 
 impl Segment {
-    /// Returns the first batch whose last offset is at least `offset`, or None if it does not lie
-    /// below byte `end`. Fails if it may be among damaged bytes.
+    /// Returns the first batch before byte `end` whose last offset is at least `offset`. Fails if
+    /// that batch may be in a corrupt range.
     pub(in crate::storage) fn translate_offset(&self, offset: i64, end: u64) -> Result<Option<BatchPosition>, StorageError> {
         match self.find(offset, end)? {
             OffsetLookup::Batch(batch) => Ok(Some(batch)),
@@ -118,7 +117,8 @@ impl Segment {
         Ok(None)
     }
 
-    /// Returns the first batch whose last offset is at least `offset`, or what comes instead.
+    /// Scans to the first batch that ends at or after `offset`. Stops at unreadable bytes or the
+    /// end.
     pub(super) fn find_batch_at_or_after(&self, mut headers: HeaderScanner<'_>, offset: i64) -> Result<NextHeader, StorageError> {
         loop {
             match headers.next()? {
@@ -128,8 +128,8 @@ impl Segment {
         }
     }
 
-    /// Calls `visit` with every header from an index entry on that can be read. It is for callers
-    /// that hold `inner` or load a torn log, and so cannot call [`Segment::survey`].
+    /// Calls `visit` for each readable header, starting at an index entry. For callers that cannot
+    /// use [`Segment::survey`], because they hold `inner` or are loading a torn log.
     fn visit_readable_headers(&self, entry: (i64, u64), mut visit: impl FnMut(&BatchHeader)) -> Result<(), StorageError> {
         self.visit_located_headers(entry, |located| {
             visit(&located.header);
@@ -160,8 +160,7 @@ impl Segment {
         }
     }
 
-    /// Returns `max`, or the largest timestamp from an index entry on if it is larger, with the first
-    /// batch that has it.
+    /// Scans from an index entry for timestamps above `max`. Returns the maximum and its offset.
     pub(super) fn scan_max_timestamp(&self, mut max: TimestampOffset, entry: (i64, u64)) -> Result<TimestampOffset, StorageError> {
         self.visit_readable_headers(entry, |header| {
             if header.max_timestamp > max.timestamp {
@@ -218,7 +217,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Returns whether the segment would end at `end_offset` if its last batch followed the one before.
+    /// Returns whether the segment would end at `end_offset` without the gap before its last batch.
     pub(in crate::storage) fn would_end_at(&self, end_offset: i64) -> Result<bool, StorageError> {
         let entry = {
             let mut inner = self.inner();
@@ -244,8 +243,7 @@ impl Segment {
         Ok(end)
     }
 
-    /// Returns the offset of the first index entry at or after a byte, or None beyond the last
-    /// entry.
+    /// Returns the offset of the first index entry at or after byte `position`, if any.
     pub(in crate::storage) fn offset_after_position(&self, position: u64) -> Result<Option<i64>, StorageError> {
         self.inner().offset_index.upper_bound(position)
     }
@@ -275,8 +273,8 @@ impl Segment {
         }
     }
 
-    /// Returns the offset and the byte at which the headers after the last index entry end. Unless that
-    /// byte is the segment's size, something follows that is not a batch.
+    /// Scans from the last index entry, and returns the end offset and position of the valid
+    /// headers. A position below the segment's size indicates trailing garbage.
     pub(in crate::storage) fn read_end(&self) -> Result<(i64, u64), StorageError> {
         let size = self.size_bytes();
         if size == 0 {
@@ -308,8 +306,7 @@ impl Segment {
         self.find_record(floor.max(starting_offset), |header| header.max_timestamp >= timestamp, is_it)
     }
 
-    /// Returns the first record with the segment's largest timestamp, as
-    /// [`Segment::find_offset_by_timestamp`] does.
+    /// Returns the timestamp, offset and epoch of the first record with the largest timestamp.
     pub(in crate::storage) fn find_max_timestamp(&self) -> Result<Option<(i64, i64, i32)>, StorageError> {
         let max = {
             let mut inner = self.inner();
@@ -319,8 +316,8 @@ impl Segment {
         self.find_record(max.offset, |header| header.max_timestamp == max.timestamp, |at, _| at == max.timestamp)
     }
 
-    /// Returns the first record that `is_it`, from the batch with the offset `from` on. Fails if damage
-    /// comes before that record, because an earlier one may lie there.
+    /// Returns the first record that matches `is_it`, starting with the batch at offset `from`.
+    /// Fails at a corrupt range, which might hide an earlier match.
     fn find_record(
         &self,
         from: i64,
@@ -419,7 +416,7 @@ impl Segment {
         }
     }
 
-    /// Adds to `epochs` where each leader epoch in this segment begins.
+    /// Adds the start offset of each leader epoch in this segment to `epochs`.
     pub(in crate::storage) fn collect_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
         self.visit_readable_headers((self.base_offset, 0), |header| epochs.assign_if_later(header.partition_leader_epoch, header.base_offset))
     }

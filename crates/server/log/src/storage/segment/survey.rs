@@ -3,7 +3,7 @@
 //! Readers hold no lock, so a concurrent truncation can look like corruption. A *survey* confirms
 //! it by rereading the bytes under a lock that excludes truncation.
 //!
-//! Locks: the list of damage, then the segment's `inner`.
+//! Lock order: the corrupt range list, then the segment's `inner`.
 
 use std::fs::File;
 use std::ops::Range;
@@ -62,7 +62,7 @@ impl Segment {
         Boundary { position: self.size_bytes(), offset: inner.end_offset }
     }
 
-    /// Notes where the next segment begins, or the log ends.
+    /// Sets the exclusive end offset: the next segment's base offset or the log end offset.
     pub(in crate::storage) fn set_end_offset(&self, end_offset: i64) {
         self.inner().end_offset = end_offset;
     }
@@ -71,7 +71,7 @@ impl Segment {
         if self.damage.is_present() { self.damage.list().clone() } else { Vec::new() }
     }
 
-    /// Returns the first known damage that does not end at or before `position`.
+    /// Returns the first known corrupt range that ends after `position`.
     pub(in crate::storage) fn damage_from(&self, position: u64) -> Option<Damage> {
         self.damage().into_iter().find(|damage| damage.bytes.end > position || damage.bytes.start == position)
     }
@@ -105,11 +105,12 @@ impl Segment {
             // The offset may come from a corrupt header, so rescan from the start.
             self.survey(self.base_offset, reached + 1)?;
         }
-        // Without damage, the segment was truncated meanwhile, or the caller's boundary was wrong.
+        // Finding no corruption means a concurrent truncation or a wrong `from` boundary.
         Ok(self.damage_from(from.position).map_or(fault.at, |damage| start_boundary(&damage)))
     }
 
-    /// Like [`Segment::verify`], but uncached and past corruption. Returns where to resume.
+    /// Like [`Segment::verify`], but uses direct I/O and skips corruption. Returns the resume
+    /// point.
     pub(in crate::storage) fn scrub(&self, from: Boundary, until: u64) -> Result<Boundary, StorageError> {
         let (path, end, next) = (self.file.current_path(), self.end(), self.damage_from(from.position));
         if let Some(damage) = next.as_ref().filter(|damage| damage.bytes.start <= from.position) {
@@ -148,8 +149,7 @@ impl Segment {
         self.flush_records()
     }
 
-    /// Verifies the batches from one before `offset` up to the one that holds the byte before `until`,
-    /// and notes the damage among them.
+    /// Verifies the batches from just before `offset` to byte `until`, and records any corruption.
     #[cold]
     pub(in crate::storage) fn survey(&self, offset: i64, until: u64) -> Result<(), StorageError> {
         let mut known = self.damage.list();
@@ -190,8 +190,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Narrows the damage at the end of a log that was not closed, and ignores its padding from now on.
-    /// A survey takes the last batches for damage if no index has them and they do not end with the file.
+    /// Narrows the corrupt range at the end of an unclosed log, and excludes its padding. A normal
+    /// survey reports trailing batches as corrupt if they are unindexed and followed by more bytes.
     pub(in crate::storage) fn survey_unclosed_end(&self) -> Result<(), StorageError> {
         let (mut known, end) = (self.damage.list(), self.end());
         let Some(last) = known.last().filter(|damage| damage.bytes.end == end.position && !damage.bytes.is_empty()).cloned() else {
@@ -251,22 +251,22 @@ impl Segment {
         }
     }
 
-    /// Returns whether the segment ends with a whole batch, and its indexes have later ones.
+    /// Returns whether the file ends at a batch boundary but its indexes refer to later batches.
     pub(in crate::storage) fn lacks_last_batches(&self) -> Result<bool, StorageError> {
         let (next_offset, position) = self.read_end()?;
         Ok(position == self.size_bytes() && (self.is_shorter_than_index()? || self.lacks_latest_timestamp(next_offset)?))
     }
 
-    /// Returns whether the time index ends with a batch from `next_offset` on. No batch that is there
-    /// may have that entry's timestamp, or the entry is the wrong one.
+    /// Returns whether the last time index entry refers to a lost batch at or after `next_offset`.
+    /// If an existing batch has that timestamp, the entry itself is considered corrupt instead.
     fn lacks_latest_timestamp(&self, next_offset: i64) -> Result<bool, StorageError> {
         let (last, none) = (self.inner().time_index.last()?, TimestampOffset { timestamp: -1, offset: self.base_offset });
         let is_beyond = last.timestamp > 0 && (next_offset..self.end().offset).contains(&last.offset);
         Ok(is_beyond && self.scan_max_timestamp(none, (self.base_offset, 0))?.timestamp < last.timestamp)
     }
 
-    /// Looks for lost batches if a walk has reached the end of the file before the end of the offsets,
-    /// and returns `verified`. Mostly compaction has left that gap.
+    /// Checks for lost batches if the file ends before the expected end offset, although compaction
+    /// usually explains that gap. Returns `verified`.
     fn check_for_missing_tail(&self, verified: Boundary, end: Boundary) -> Result<Boundary, StorageError> {
         let is_short = verified.position == end.position && verified.offset < end.offset;
         let is_indexed = is_short && self.inner().time_index.last()?.offset >= verified.offset;
@@ -303,8 +303,8 @@ impl Segment {
         Ok(known.iter().any(|damage| !damage.offsets.is_empty()))
     }
 
-    /// Writes `batches`, which are as long as the damage, in its place, without a sync. Returns false
-    /// if the damage is no longer known.
+    /// Overwrites a corrupt range with `batches` of the same length, without syncing. Returns false
+    /// if the range is no longer marked as corrupt.
     pub(in crate::storage) fn overwrite(&self, damage: &Damage, batches: &[u8]) -> Result<bool, StorageError> {
         let mut known = self.damage.list();
         if !known.contains(damage) {

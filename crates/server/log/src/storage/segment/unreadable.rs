@@ -1,5 +1,5 @@
-//! Handles the blocks of a segment's files that the disk cannot read; see [`crate::storage::bad_blocks`].
-//! In the `.log` file they are damage. An offset or time index does without them until it is rebuilt.
+//! Handles bad blocks in a segment's files; see [`crate::storage::bad_blocks`]. In the `.log` file
+//! they count as corruption. Offset and time indexes skip them until they are rebuilt.
 
 use std::fs::File;
 use std::ops::Range;
@@ -23,8 +23,8 @@ impl Segment {
         !self.bad_blocks.is_empty()
     }
 
-    /// Looks for a bad block in the part of a batch from `from` up to byte `until`. A response may end
-    /// with such a part, which no checksum is compared with, and could then not be sent.
+    /// Checks the partial batch between `from` and byte `until` for bad blocks. A response may end
+    /// with a partial batch, which is not CRC-checked and would otherwise fail during the send.
     pub(in crate::storage) fn verify_readable(&self, from: Boundary, until: u64) -> Result<(), StorageError> {
         if from.position >= until {
             return Ok(());
@@ -36,8 +36,7 @@ impl Segment {
         }
     }
 
-    /// Reads the bad blocks again, and forgets those that are readable now, with their damage. Returns
-    /// whether there were any.
+    /// Rereads the bad blocks and unmarks any that have recovered. Returns true if any did.
     pub(in crate::storage) fn retry_bad_blocks(&self) -> Result<bool, StorageError> {
         let (file, size) = (self.file()?, self.size_bytes());
         let mut readable = self.bad_blocks.all();
@@ -73,8 +72,8 @@ impl Segment {
         Ok(())
     }
 
-    /// Reads the index files, and rebuilds the offset and time indexes if one has a bad block. That
-    /// waits until the batches have no damage. Fails if the transaction index is unreadable.
+    /// Rebuilds the offset and time indexes if either has a bad block, provided that the batches
+    /// are intact. Fails if the transaction index is unreadable.
     pub(in crate::storage) fn scrub_indexes(&self) -> Result<(), StorageError> {
         let mut inner = self.inner();
         inner.offset_index.file.find_bad_blocks()?;

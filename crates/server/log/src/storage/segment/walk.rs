@@ -12,16 +12,14 @@ use crate::storage::scan::ReadWindow;
 
 /// A batch's checksum covers everything from this byte on.
 const CRC_START_POSITION: u64 = 21;
-/// The most bytes that are looked at in one piece.
 const READ_CHUNK_BYTES: usize = 64 << 10;
-/// After a gap in the offsets, this many more bytes must be in order. Valid batches from a later
-/// place look like a gap until the right ones follow.
+/// How far to keep verifying after an offset gap. Misplaced copies of later batches look like a gap
+/// until the original batches resume.
 const LOOK_AHEAD_BYTES: u64 = 128 << 10;
 /// A run of batches this long is assumed not to be embedded in a record's value.
 const MIN_VALID_RUN_BYTES: u64 = 4 << 20;
 
-/// The boundary between two batches. The one before it ends below `offset`, and the one after it does
-/// not begin below.
+/// A position between two batches. Earlier batches end below `offset`, and later ones do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::storage) struct Boundary {
     pub(in crate::storage) position: u64,
@@ -39,7 +37,7 @@ pub(super) struct BatchWalker<'w, 'f> {
     window: &'w mut ReadWindow<'f>,
     pub(super) at: Boundary,
     end: Boundary,
-    /// Where the latest gap in the offsets is.
+    /// The location of the most recent offset gap.
     pub(super) gap: Option<Boundary>,
     /// Set by [`BatchWalker::verify`] if a gap follows the first batch. Its base offset may then be too low,
     /// which only the batch before it can show.
@@ -51,7 +49,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
         BatchWalker { window, at, end, gap: None, first_unverified: false }
     }
 
-    /// Passes one batch, and verifies its checksum if it does not reach beyond byte `verified_to`.
+    /// Advances by one batch, verifying its CRC if it ends at or before byte `verified_to`.
     pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
         match self.step_readable(verified_to) {
             Err(error) if error.is_unreadable() => Ok(Err(InvalidBatch { at: self.at, problem: error.reason.to_string(), is_unreadable: true })),
@@ -77,7 +75,7 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
             return fault(at, "the batch's checksum is wrong");
         }
         if header.base_offset < at.offset {
-            // If the batch would fit without those after the gap, they are the wrong ones.
+            // If this batch fits at the start of the gap, the batches after the gap are misplaced.
             let gap = self.gap.filter(|gap| header.base_offset >= gap.offset);
             return fault(gap.unwrap_or(at), "the offsets are out of order");
         }
@@ -151,7 +149,7 @@ pub(super) fn find_trailing_batches(
         if !is_passed || walk.step(u64::MAX)?.is_ok() {
             return Ok(false);
         }
-        // A batch in a record's value is followed by a zero too, the count of the record's headers.
+        // One zero is not enough: a batch embedded in a value is followed by a zero header count.
         let is_padding = may_be_padding(next.position, end.position) || end.position - next.position >= BATCH_OVERHEAD as u64;
         let is_zeroes = next.position >= zeroes_from && is_padding;
         let (bytes, _) = ahead.readable_bytes(next.position, LOG_OVERHEAD)?;

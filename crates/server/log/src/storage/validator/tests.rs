@@ -28,8 +28,7 @@ fn validate_as<'a>(records: &'a [u8], config: &LogConfig, content: BatchInspecti
     .validate(records)
 }
 
-/// Validates as a stream. A compressed batch is also validated as a broker does it, after an
-/// inspection, which must have the same result.
+/// Validates with the streaming path. For a compressed batch, asserts that the fast path agrees.
 fn validate<'a>(records: &'a [u8], config: &LogConfig) -> Result<ValidatedBatches<'a>, AppendError> {
     let streamed = validate_as(records, config, BatchInspection::Unknown);
     if let Some(view) = BatchView::parse(records).ok().filter(|view| view.header().compression() != Ok(Compression::None)) {
@@ -170,7 +169,7 @@ fn a_batch_is_recompressed_with_the_topics_codec() {
     }
 }
 
-/// A batch whose payload is `records` in this codec, with a count and a whole checksum.
+/// Builds a batch from raw `records`, with the given codec and count and a valid CRC.
 fn forge_batch(compression: Compression, records: &[u8], count: i32) -> Vec<u8> {
     let mut bytes = batch(compression, &[(NOW_MS, None)]);
     bytes.truncate(BATCH_OVERHEAD);
@@ -255,7 +254,7 @@ fn a_trusted_batch_is_decompressed_only_if_its_header_is_insufficient() {
 
 #[test]
 fn a_decompression_bomb_is_rejected_as_too_large() {
-    // One record of 300 MB, in some tens of kilobytes.
+    // A 300 MB record that compresses to tens of kilobytes.
     let mut records = Vec::new();
     let body = 300_000_000_u32;
     let mut zigzag = body * 2;

@@ -1,4 +1,4 @@
-//! Metrics about logins and certificates. Sources: `Selector.SelectorMetrics`, `SocketServer`.
+//! Authentication and certificate metrics. Sources: `Selector.SelectorMetrics`, `SocketServer`.
 
 use ottla_control_plane::authentication::AuthOutcome;
 use ottla_control_plane::config::METRICS_LISTENER;

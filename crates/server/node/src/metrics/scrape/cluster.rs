@@ -10,7 +10,7 @@ use ottla_service::exposition::{Exposition, Labels};
 
 use super::bool_to_gauge;
 
-/// Kafka's numbers for the states of a broker. Source: `BrokerState`.
+/// Kafka's numeric `BrokerState` values.
 const STARTING: f64 = 1.0;
 const RUNNING: f64 = 3.0;
 const PENDING_CONTROLLED_SHUTDOWN: f64 = 6.0;
@@ -20,7 +20,7 @@ const SHUTTING_DOWN: f64 = 7.0;
 const METADATA_GROUPS: [&str; 2] = ["broker_metadata_metrics", "brokermetadatametrics"];
 const RAFT_GROUPS: [&str; 2] = ["raft_metrics", "raftmetrics"];
 
-/// Writes the state of a node with the broker's role, which `serves` clients or still starts.
+/// Writes the broker state metric. `serves` is false while the broker is starting.
 pub(super) fn broker_state(out: &mut Exposition, node: &Node, image: &MetadataImage, serves: bool) {
     let state = if node.is_stopping() {
         SHUTTING_DOWN
@@ -89,8 +89,8 @@ pub(super) fn write_cluster(out: &mut Exposition, node: &Node, image: &MetadataI
 /// Writes the metadata offset and lag metrics. The image must not be empty.
 pub(super) fn write_metadata_lag(out: &mut Exposition, node: &Node, image: &MetadataImage, quorum: Option<&QuorumDescription>) {
     let applied = image.provenance;
-    // A leader writes an empty record twice a second, but only while others follow it. So the age of
-    // the last record tells of a node that is cut off, and says nothing about the leader itself.
+    // The quorum leader writes a no-op record twice a second, but only while it has followers. So
+    // the last record's age reveals a disconnected follower, but is meaningless on the leader.
     let is_source = quorum.is_some_and(|quorum| quorum.state == "leader" && applied.offset + 1 >= quorum.high_watermark);
     let lag_ms = if is_source { 0.0 } else { node.clock.now_ms().saturating_sub(applied.timestamp_ms).max(0) as f64 };
     let lag_help = "The age of the last applied metadata record; 0 on a leader that has applied all.";
@@ -114,7 +114,7 @@ pub(super) fn write_metadata_lag(out: &mut Exposition, node: &Node, image: &Meta
 }
 
 pub(super) fn write_quorum(out: &mut Exposition, quorum: &QuorumDescription, now: &CounterSnapshot, earlier: &CounterSnapshot) {
-    // A leader that has resigned stays the leader of its epoch, but serves nobody.
+    // Check the state, not the leader id, which still points to a leader that has resigned.
     let leads = quorum.state == "leader";
     out.value("kafka_controller_kafkacontroller_activecontrollercount", "1 on the node that is the active controller.", bool_to_gauge(leads));
     if quorum.high_watermark >= 0 {
@@ -143,7 +143,7 @@ pub(super) fn write_quorum(out: &mut Exposition, quorum: &QuorumDescription, now
         }
         for (name, recent) in latencies.iter().filter(|(_, recent)| recent.count() > 0) {
             gauge(&format!("{name}_latency_avg"), &format!("Milliseconds that a recent {name} took on average."), recent.mean());
-            // The highest bucket has no upper bound, so the average can be above it.
+            // The top histogram bucket is unbounded, so the mean can exceed the estimated maximum.
             let longest = recent.quantile(1.0).max(recent.mean());
             gauge(&format!("{name}_latency_max"), &format!("Milliseconds that the longest recent {name} took, rounded up."), longest);
         }
@@ -153,7 +153,8 @@ pub(super) fn write_quorum(out: &mut Exposition, quorum: &QuorumDescription, now
         out.gauge(&format!("kafka_server_{name}"), "Always 1; the label has this node's role in the metadata quorum.", state);
     }
     if leads {
-        // A voter that has not fetched in this epoch has no known end, so it lacks the whole log.
+        // A voter that has not fetched in this epoch has no known end offset, so its lag is the
+        // whole log.
         let lags = quorum.voter_states.iter().map(|voter| {
             let lag = quorum.log_end_offset - voter.log_end_offset.max(0);
             (Labels::one("voter", &voter.key.id.to_string()), lag.max(0) as f64)

@@ -1,5 +1,4 @@
-//! Metrics about groups and the offsets that they have committed. Sources:
-//! `GroupCoordinatorMetrics`, and kafka_exporter for the lag.
+//! Group and consumer lag metrics. Sources: `GroupCoordinatorMetrics`, kafka_exporter.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +12,7 @@ use ottla_wire::common::topic_name;
 
 use super::{log_offsets, next_records};
 
-/// For each gauge: the end of its name, the state that it counts, and its help text.
+/// (metric name suffix, group state, help text) for each classic group gauge.
 const CLASSIC_GROUPS_BY_STATE: [(&str, &str, &str); 4] = [
     ("preparingrebalance", "PreparingRebalance", "Classic groups that wait for their members."),
     ("completingrebalance", "CompletingRebalance", "Classic groups that wait for their leader's assignment."),
@@ -29,10 +28,9 @@ const GROUPS_BY_STATE: [(GroupType, &str, &[&str]); 4] = [
     (GroupType::Streams, "Streams groups, by state.", &["Empty", "NotReady", "Assigning", "Reconciling", "Stable"]),
 ];
 
-/// The positions of each group in each topic.
+/// Per-partition consumer positions, keyed by (group, topic).
 type GroupPositions<'a> = BTreeMap<(&'a str, &'a str), Vec<(TopicPartition, Position)>>;
 
-/// Writes the group metrics, with per-partition series if `per_partition` is set.
 pub(super) async fn write_groups(out: &mut Exposition, broker: &Broker, per_partition: bool) {
     let groups = broker.groups.group_sizes().await;
     write_group_counts(out, &groups);
@@ -101,7 +99,7 @@ fn offset_lag(position: &Position) -> Option<i64> {
 fn write_topic_lag(out: &mut Exposition, readers: &GroupPositions<'_>, now_ms: i64) {
     let labels: Vec<Labels> = readers.keys().map(|&(group, topic)| Labels::new([("consumergroup", group), ("topic", topic)])).collect();
     let mut sum = |name: &str, help: &str, figure: fn(&Position) -> Option<i64>| {
-        // Omit a sum with an unknown term, which would look as if the group had caught up.
+        // Omit the total if any partition's value is unknown, because it would understate the lag.
         let sums = readers.values().map(|positions| positions.iter().map(|(_, it)| Some(figure(it)? as f64)).sum::<Option<f64>>());
         out.gauge(&format!("kafka_consumergroup_{name}"), help, labels.iter().zip(sums).filter_map(|(labels, sum)| Some((labels, sum?))));
     };

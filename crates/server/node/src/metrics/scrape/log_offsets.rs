@@ -1,5 +1,4 @@
-//! Gets the offsets of partitions, for the lag of groups. Only a group's coordinator knows its commits,
-//! and only a partition's leader knows its log, so the coordinator asks the leaders.
+//! Fetches log offsets from partition leaders, so that the group coordinator can compute lag.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,15 +15,15 @@ use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition,
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-/// How long a scrape waits for the leaders, which it asks all at once.
+/// The timeout for a scrape's concurrent ListOffsets requests to partition leaders.
 const TIMEOUT: Duration = Duration::from_secs(1);
 const CONSUMER: i32 = -1;
-/// The timestamps and isolation levels that request the end, the last stable offset and the start.
+/// The ListOffsets parameters for the high watermark, last stable offset and log start offset.
 const LOOKUPS: [(i64, IsolationLevel); 3] =
     [(-1, IsolationLevel::ReadUncommitted), (-1, IsolationLevel::ReadCommitted), (-2, IsolationLevel::ReadUncommitted)];
 
-/// Returns the offsets of those partitions for which they are known. If a leader does not respond, or
-/// does not let this broker describe the topic, they come from an in-sync replica on this broker.
+/// Fetches partitions' log offsets, omitting unavailable ones. Falls back to a local in-sync
+/// replica if the leader does not respond or denies DESCRIBE.
 pub(super) async fn fetch_log_offsets<'a>(broker: &Broker, wanted: &BTreeSet<(&'a str, i32)>) -> BTreeMap<(&'a str, i32), LogOffsets> {
     let listed = ask_other_leaders(broker, wanted).await;
     let image = broker.image();

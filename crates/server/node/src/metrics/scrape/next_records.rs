@@ -1,7 +1,6 @@
-//! Looks up the next unread records of groups for a scrape, which gives their lag in seconds and
-//! tells records from transaction markers.
+//! Looks up each group's next unread record, to compute time lag and skip transaction markers.
 //!
-//! A record is read once and remembered until the group commits another offset.
+//! Each lookup is cached until the group commits a new offset.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -34,7 +33,7 @@ pub(super) async fn look_up(broker: &Broker, readers: Vec<&mut Vec<(TopicPartiti
     if cache.denied_since.is_none_or(|since| since.elapsed() > DENIAL_RETRY) {
         (cache.denied, cache.denied_since) = (BTreeSet::new(), Some(Instant::now()));
     }
-    // Each reader's largest lag comes first, in case the limits do not suffice for all.
+    // Look up each group's most lagging partition per topic first, in case a scrape limit is hit.
     let (mut largest, mut others) = (Vec::new(), Vec::new());
     for positions in readers {
         positions.shared_sort_by_key(|(_, position)| std::cmp::Reverse(position.unread()));

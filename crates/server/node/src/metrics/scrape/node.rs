@@ -9,7 +9,7 @@ use ottla_data_plane::metrics::recent::CounterSnapshot;
 use ottla_data_plane::metrics::telemetry::TelemetryCounters;
 use ottla_service::exposition::{Exposition, Labels};
 
-/// Confluent uses the first name, Strimzi the second.
+/// The socket server metric group, as named by Confluent and by Strimzi.
 pub(super) const SOCKET_SERVER_GROUPS: [&str; 2] = ["socketservermetrics", "socket_server_metrics"];
 
 pub(super) fn telemetry(out: &mut Exposition, broker: &Broker) {
@@ -54,8 +54,7 @@ pub(super) fn fetch_sessions(out: &mut Exposition, broker: &Broker) {
     );
 }
 
-/// Kafka has separate threads for the network and for requests. Here the same threads do both, so
-/// all the names have one value.
+/// Writes the network and request handler idle ratios. They are equal, as threads are shared.
 pub(super) fn write_idle_ratio(out: &mut Exposition, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     let spare = usize::from(ottla_log::internal::Workers::current().is_some());
     let threads = (tokio::runtime::Handle::current().metrics().num_workers() - spare) as f64;
@@ -107,7 +106,7 @@ pub(super) fn write_process_stats(out: &mut Exposition) {
     }
 }
 
-/// Returns the number after `start` in the line of a file that begins with `start`.
+/// Parses the number that follows the line prefix `start` in a file.
 fn number_after(path: &str, start: &str) -> Option<f64> {
     let text = std::fs::read_to_string(path).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(start))?;

@@ -17,16 +17,15 @@ use super::bool_to_gauge;
 /// late. Source: `ProducerStateManager.LATE_TRANSACTION_BUFFER_MS`.
 const LATE_TRANSACTION_BUFFER_MS: i64 = 5 * 60 * 1000;
 
-/// The current state of a replica on this broker.
 struct Replica {
     /// Empty if per-partition series are disabled.
     labels: Labels,
     registration: Arc<PartitionRegistration>,
-    /// `None` while its directory is offline.
+    /// The replica's log, or `None` while its directory is offline.
     log: Option<Arc<Log>>,
     /// The effective `min.insync.replicas`, or `None` if this broker is not the leader.
     min_isr: Option<i64>,
-    /// 0 while its disk is stalled.
+    /// The number of producer ids in the log, or 0 while its disk is stalled.
     producer_id_count: usize,
     /// Empty unless a transaction is open.
     active_producers: Vec<ActiveProducer>,
@@ -49,7 +48,6 @@ impl Replica {
         self.min_isr.is_some_and(|min| self.isr() == min)
     }
 
-    /// Returns whether the partition's oldest transaction has been open for too long.
     fn has_late_transaction(&self, now_ms: i64, max_timeout_ms: i64) -> bool {
         let producers = &self.active_producers;
         let oldest = producers.iter().filter(|it| it.current_txn_start_offset >= 0).min_by_key(|it| it.current_txn_start_offset);
@@ -57,8 +55,8 @@ impl Replica {
     }
 }
 
-/// Returns whether a partition has fewer replicas in sync than it is meant to have. Those that a
-/// reassignment is still adding do not count. Source: `OngoingReassignmentState.replicationFactor`.
+/// Returns whether the ISR is smaller than the replication factor, excluding replicas being added
+/// by a reassignment. Source: `OngoingReassignmentState.replicationFactor`.
 fn is_under_replicated(registration: &PartitionRegistration) -> bool {
     registration.isr.len() + registration.adding_replicas.len() < registration.replicas.len()
 }
@@ -90,13 +88,12 @@ fn replicas(broker: &Broker, per_partition: bool) -> Vec<Replica> {
     partitions.iter().map(replica).collect()
 }
 
-/// Writes the partition metrics, with per-partition series if `per_partition` is set.
 pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &MetadataImage, per_partition: bool) {
     let replicas = replicas(broker, per_partition);
     write_replica_counts(out, broker, &replicas);
     if per_partition {
         write_log_metrics(out, &replicas);
-        // Only the leader reports on a partition as a whole, so that sums over the brokers are right.
+        // Only the leader reports partition metrics, so cluster-wide sums do not double count.
         let led: Vec<&Replica> = replicas.iter().filter(|replica| replica.is_led()).collect();
         write_partition_states(out, &led);
         write_kafka_exporter_metrics(out, &led, &leaderless(image, broker));
@@ -105,8 +102,8 @@ pub(super) fn partitions(out: &mut Exposition, broker: &Broker, image: &Metadata
     out.gauge("kafka_topic_partitions", "Partitions of a topic.", topics);
 }
 
-/// Returns the partitions without a leader if this broker reports on them. The unfenced broker with
-/// the lowest id does, because all their replicas may be dead.
+/// Returns the leaderless partitions if this is the unfenced broker with the lowest id. That broker
+/// reports them, because all their replicas may be down.
 fn leaderless<'a>(image: &'a MetadataImage, broker: &Broker) -> Vec<(Labels, &'a PartitionRegistration)> {
     // Local replicas see an election before the image does, so avoid duplicate series.
     let is_led = |topic: &str, index: i32| broker.replicas.partition(topic, index).is_ok_and(|partition| partition.is_leader());
@@ -121,7 +118,6 @@ fn leaderless<'a>(image: &'a MetadataImage, broker: &Broker) -> Vec<(Labels, &'a
     found
 }
 
-/// Writes numbers of replicas, which alerts use.
 fn write_replica_counts(out: &mut Exposition, broker: &Broker, replicas: &[Replica]) {
     let (now_ms, max_timeout_ms) = (broker.clock.now_ms(), i64::from(broker.config().transaction_max_timeout_ms));
     let mut count = |name: &str, help: &str, counts: &dyn Fn(&Replica) -> bool| {
@@ -164,7 +160,7 @@ fn write_log_metrics(out: &mut Exposition, replicas: &[Replica]) {
     });
 }
 
-/// Writes the state of each led partition under Kafka's names.
+/// Writes per-partition state metrics for the partitions this broker leads, with Kafka's names.
 fn write_partition_states(out: &mut Exposition, led: &[&Replica]) {
     let mut gauge = |name: &str, help: &str, value: fn(&Replica) -> f64| {
         out.gauge(&format!("kafka_cluster_partition_{name}"), help, led.iter().map(|&replica| (&replica.labels, value(replica))));
@@ -182,7 +178,6 @@ fn write_partition_states(out: &mut Exposition, led: &[&Replica]) {
     });
 }
 
-/// Writes the offsets and the state of partitions under the names of kafka_exporter.
 fn write_kafka_exporter_metrics(out: &mut Exposition, led: &[&Replica], leaderless: &[(Labels, &PartitionRegistration)]) {
     let mut offset = |name: &str, help: &str, value: fn(&Log) -> i64| {
         out.gauge(name, help, led.iter().filter_map(|replica| Some((&replica.labels, value(replica.log.as_deref()?) as f64))));

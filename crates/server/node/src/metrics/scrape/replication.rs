@@ -1,5 +1,4 @@
-//! Metrics about the copying of partitions between brokers. Sources: `ReplicaManager`,
-//! `BrokerTopicStats`, `AbstractFetcherManager`.
+//! Replication metrics. Sources: `ReplicaManager`, `BrokerTopicStats`, `AbstractFetcherManager`.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

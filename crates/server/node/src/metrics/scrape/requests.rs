@@ -1,5 +1,4 @@
-//! Metrics about requests by API, and about the records that they transferred by topic. Sources:
-//! `RequestMetrics`, `BrokerTopicMetrics`.
+//! Per-API request and per-topic traffic metrics. Sources: `RequestMetrics`, `BrokerTopicMetrics`.
 
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::metrics::recent::CounterSnapshot;

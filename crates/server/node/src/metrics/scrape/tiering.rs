@@ -70,7 +70,7 @@ fn write_upload_counters(out: &mut Exposition, status: &Status) {
     counter("ottla_remote_", "copy_throttle_ms", "The time that uploads have waited for the quota.", |it| it.copy_throttle_ms);
 }
 
-/// Only the leader counts a partition, so that sums over the brokers are right.
+/// Writes the tiered storage size metrics. Only leaders report, so that sums do not double count.
 fn write_sizes(out: &mut Exposition, status: &Status) {
     let mut gauge = |name: &str, help: &str, value: fn(&PartitionStatus) -> u64| {
         let mut sums = BTreeMap::<&str, u64>::new();
@@ -89,7 +89,7 @@ fn write_sizes(out: &mut Exposition, status: &Status) {
 
 fn write_fetch_counters(out: &mut Exposition, reads: &RemoteReads, status: &Status, image: &MetadataImage) {
     let mut topics = reads.account.topics(image);
-    // A series must begin at 0, or `increase` misses its first error.
+    // Emit a zero for each series, or PromQL's `increase` misses the first error.
     for it in &status.partitions {
         topics.entry(it.topic_partition.topic.clone()).or_default();
     }

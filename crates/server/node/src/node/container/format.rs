@@ -1,8 +1,7 @@
-//! Decides how the new directories of a container are formatted, and has `kafka-storage` do it.
+//! Formats a container's new log directories by running `kafka-storage` with the right options.
 //!
-//! Invariant: a node whose settings name any other node joins it or refuses to start. It never
-//! bootstraps a cluster of its own, because clients would see a different part of the records on
-//! each node.
+//! Invariant: a node whose config refers to other nodes joins them or fails to start. It never
+//! bootstraps its own cluster, which would cause a split brain.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -25,11 +24,11 @@ use crate::node::{bootstrap_check, missing_disk};
 /// The default cluster id of the `apache/kafka` image.
 const DEFAULT_CLUSTER_ID: &str = "5L6g3nShT-eMCtK--X86sw";
 
-/// The properties that `kafka-storage` requires, as a single node without roles defaults them.
+/// The default role properties of a standalone node, which `kafka-storage` needs spelled out.
 const ROLES_OF_SOLE_NODE: &str = "process.roles=broker,controller\ncontroller.listener.names=CONTROLLER\n\
     listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093\ncontroller.quorum.bootstrap.servers=localhost:9093\n";
 
-/// Returns the setting or the variable that names other nodes, if there is one.
+/// Returns the config or environment variable that refers to other nodes, if any.
 pub(super) fn find_multi_node_setting(config: &BrokerConfig, variables: ContainerEnv<'_>) -> anyhow::Result<Option<String>> {
     let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?.unwrap_or_default();
     let own = format!("{}@", config.node_id);
@@ -42,7 +41,7 @@ pub(super) fn find_multi_node_setting(config: &BrokerConfig, variables: Containe
     Ok(found)
 }
 
-/// Formats the directories unless one of them is formatted. `others` is from [`find_multi_node_setting`].
+/// Formats the directories if all are unformatted. `others` comes from [`find_multi_node_setting`].
 pub(super) fn format_if_new(
     program: &Path,
     file: &Path,
@@ -50,7 +49,7 @@ pub(super) fn format_if_new(
     variables: ContainerEnv<'_>,
     others: Option<&str>,
 ) -> anyhow::Result<()> {
-    // A directory that cannot be read may be formatted. The node says what is wrong with it.
+    // Treat an unreadable directory as already formatted. Node startup will report the error.
     if config.log_dirs.iter().chain([&config.metadata_log_dir]).any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {
         return Ok(());
     }
@@ -65,7 +64,7 @@ pub(super) fn format_if_new(
     let mut storage = Command::new(program);
     storage.args(["storage", "format"]).arg(format!("--cluster-id={cluster_id}")).args(quorum_option(config, variables, others)?);
 
-    // Every user of the machine can read a command line, so passwords go through files.
+    // Pass passwords in files, because command lines are visible to all local users.
     let mut files = Vec::new();
     let mut keep = |text: &str| -> anyhow::Result<String> {
         let beside = file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -75,7 +74,8 @@ pub(super) fn format_if_new(
         files.push(kept);
         Ok(path)
     };
-    // `ottla environment` has refused incomplete users if a listener of this node needs them.
+    // Ignore errors: `ottla environment` already rejected incomplete accounts if a listener needs
+    // them.
     let accounts = Accounts::read(variables).ok();
     for (mechanism, Account { name, password }) in accounts.iter().flat_map(|accounts| scram_users(config, accounts)) {
         let password = resolved_password(config, name, password)?;
@@ -105,7 +105,7 @@ fn resolved_password(config: &BrokerConfig, user: &str, text: &str) -> anyhow::R
     values.remove(&key).context("a password is missing")
 }
 
-/// Returns the option of `kafka-storage format` that says where the first voters come from.
+/// Returns the `kafka-storage format` option that selects the initial quorum voters.
 fn quorum_option(config: &BrokerConfig, variables: ContainerEnv<'_>, others: Option<&str>) -> anyhow::Result<Option<String>> {
     let initial = variables.get(INITIAL_CONTROLLERS_ENV).map_err(Error::msg)?;
     let voters: Vec<i32> = config.quorum_voters().map(|(id, _)| id).collect();
@@ -137,7 +137,7 @@ fn quorum_option(config: &BrokerConfig, variables: ContainerEnv<'_>, others: Opt
     }))
 }
 
-/// Returns the users with which a new cluster starts, each with a mechanism that it may use.
+/// Returns the (SCRAM mechanism, account) pairs to bootstrap a new cluster with.
 fn scram_users<'a>(config: &BrokerConfig, accounts: &'a Accounts) -> Vec<(&'static str, &'a Account)> {
     let mut users = Vec::new();
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512"] {

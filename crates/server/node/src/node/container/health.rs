@@ -1,8 +1,7 @@
 //! The container health check. It contacts only the node's own ports, without credentials.
 //!
-//! Invariant: the check needs no other node and no advertised name. Docker Swarm puts a container's
-//! name into its DNS only when the container is healthy, so controllers would wait for each other for
-//! ever.
+//! Invariant: the check depends on no other node or advertised host name. Docker Swarm adds a
+//! container to DNS only once it is healthy, so controllers would otherwise deadlock.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
@@ -15,7 +14,7 @@ use ottla_control_plane::config::endpoint::is_wildcard;
 use ottla_control_plane::config::{BrokerConfig, Endpoint, SecurityProtocol};
 use ottla_wire::common::config_providers;
 
-/// The properties that say where a node listens.
+/// The properties that determine a node's listener addresses.
 const ADDRESS_PROPERTIES: [&str; 11] = [
     "advertised.listeners",
     "broker.id",
@@ -30,21 +29,21 @@ const ADDRESS_PROPERTIES: [&str; 11] = [
     "security.inter.broker.protocol",
 ];
 
-/// How long the check waits for a broker whose controller runs. Nodes that start together usually
-/// have their quorum by then, so what waits for their health finds them serving.
+/// How long the check waits for the broker once its controller is up. Nodes started together
+/// usually form a quorum by then, so dependent containers find them ready.
 const QUORUM_TIMEOUT: Duration = Duration::from_millis(2500);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// ApiVersions of version 0 with its length, the correlation id 0 and no client id.
+/// A length-prefixed ApiVersions v0 request with correlation id 0 and a null client id.
 const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
 fn addresses_file(file: &Path) -> PathBuf {
     file.with_extension("addresses")
 }
 
-/// Writes the resolved addresses beside the node's file. The check does not get the variables that
-/// a script has set for the node, so it could not resolve them itself.
+/// Writes the resolved listener addresses next to the properties file. The health check cannot
+/// resolve them, because it lacks the environment variables set by startup scripts.
 pub(super) fn write_addresses_file(file: &Path, config: &BrokerConfig) -> io::Result<()> {
     let is_address = |name: &str| ADDRESS_PROPERTIES.contains(&name) && (name != "process.roles" || config.roles_are_given());
     let addresses = config.originals().iter().filter(|(name, _)| is_address(name));
@@ -52,12 +51,12 @@ pub(super) fn write_addresses_file(file: &Path, config: &BrokerConfig) -> io::Re
     std::fs::write(addresses_file(file), lines.concat())
 }
 
-/// Returns the file that says where the node with the properties in `file` listens.
+/// Returns the file from which to read listener addresses, given the node's properties `file`.
 pub(super) fn properties_file(file: &Path) -> PathBuf {
     Some(addresses_file(file)).filter(|noted| noted.exists()).unwrap_or_else(|| file.to_owned())
 }
 
-/// Succeeds if the node serves clients, or if it is a controller that waits for the others.
+/// Succeeds if the node is serving clients, or is a controller waiting for a quorum.
 pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<()> {
     properties.retain(|name, _| ADDRESS_PROPERTIES.contains(&name.as_str()) || name.starts_with("config.providers"));
     config_providers::resolve(&mut properties)?;
@@ -83,7 +82,7 @@ pub(super) fn check(mut properties: BTreeMap<String, String>) -> anyhow::Result<
     }
 }
 
-/// Connects to a listener, and waits for an answer unless that would need TLS or a login.
+/// Connects to a listener. On PLAINTEXT listeners, also waits for an ApiVersions response.
 fn probe_listener(endpoint: &Endpoint) -> io::Result<()> {
     let host = endpoint.host.as_deref().filter(|host| !is_wildcard(host)).unwrap_or("127.0.0.1");
     let mut failure = io::Error::from(ErrorKind::AddrNotAvailable);
@@ -93,12 +92,12 @@ fn probe_listener(endpoint: &Endpoint) -> io::Result<()> {
             Ok(mut stream) => {
                 stream.set_read_timeout(Some(RESPONSE_TIMEOUT))?;
                 stream.write_all(&API_VERSIONS)?;
-                // The whole response is read, because the node would get a reset otherwise.
+                // Read the whole response, so that closing the socket does not cause a TCP reset.
                 let mut length = [0; 4];
                 stream.read_exact(&mut length)?;
                 return io::copy(&mut stream.take(u32::from_be_bytes(length).into()), &mut io::sink()).map(drop);
             }
-            // A name may have an IPv6 address although IPv6 is off.
+            // Keep "connection refused" over later errors, which may only mean that IPv6 is off.
             Err(_) if failure.kind() == ErrorKind::ConnectionRefused => {}
             Err(error) => failure = error,
         }

@@ -1,5 +1,5 @@
-//! `ottla container` starts the node of our container image, and tells whether it is healthy. Both
-//! read the file that `ottla environment` has written, with the parser and the checks of the node.
+//! `ottla container`: the container image's launcher and health check. Both read the properties
+//! file written by `ottla environment`, using the node's own parser and validation.
 
 mod format;
 mod health;
@@ -23,7 +23,7 @@ use ottla_wire::internal::Collect;
 
 use super::serve::advice;
 
-/// Returns the command line. It is hidden, because only the scripts of the image use it.
+/// Returns the subcommand definition. Hidden, because only the container image's scripts use it.
 pub fn command() -> Command {
     Command::new("container")
         .about("Format and run the node of a container, or check its health")
@@ -91,8 +91,8 @@ fn launch(file: &Path) -> anyhow::Result<()> {
     Err(node.exec()).context("cannot run the node")
 }
 
-/// Returns the defaults for a cluster whose settings show fewer than three brokers. With Kafka's three
-/// replicas, no group and no transaction could work there.
+/// Returns config defaults for clusters with fewer than three brokers, where Kafka's replication
+/// factor of 3 for internal topics would break groups and transactions.
 fn small_cluster_defaults(config: &BrokerConfig, variables: ContainerEnv<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
     let initial = variables.get(INITIAL_CONTROLLERS_ENV)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
     let voters = config.quorum_voters().count().max(initial);
@@ -107,9 +107,9 @@ fn small_cluster_defaults(config: &BrokerConfig, variables: ContainerEnv<'_>, is
     Ok(replicas.chain((is_alone && brokers == 1).then_some(("group.initial.rebalance.delay.ms", 0))).collect())
 }
 
-/// Returns the value for `KAFKA_LOG`: its own, or else what the variables for log4j say.
+/// Returns the log filter from `KAFKA_LOG`, or else from the log4j environment variables.
 fn log_filter(variables: ContainerEnv<'_>) -> Result<String, String> {
-    // In a list of a compose file, quotes become a part of the value.
+    // Strip quotes, which Docker Compose's list syntax passes through as part of the value.
     let text = |name: &str| variables.0.get(name).map_or("", |text| text.trim().trim_matches(['"', '\'']));
     let checked = |name: &str, text: &str| checked_filter(text).map_err(|problem| format!("{name}: {problem}"));
     let own = checked("KAFKA_LOG", text("KAFKA_LOG"))?;

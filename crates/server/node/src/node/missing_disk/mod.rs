@@ -1,11 +1,10 @@
 //! Distinguishes a missing disk from a new, empty one.
 //!
-//! Apache Kafka never formats a directory itself, so it cannot start without its disk. A
-//! single-node ottla does, on first start and after a wipe. An empty directory looks the same in
-//! all three cases, so the evidence comes from `/etc/fstab` ([`mounts`]) or from the location that
-//! an earlier start recorded ([`notes`]).
+//! Kafka never formats a directory itself, so it cannot start without its disk. A single ottla node
+//! formats empty directories, which could also be unmounted disks. These are detected from
+//! `/etc/fstab` ([`mounts`]) or from the location recorded by an earlier startup ([`notes`]).
 //!
-//! Invariant: without evidence the node starts, so an I/O error here never stops it.
+//! Invariant: only positive evidence of a missing disk prevents startup, never an I/O error here.
 
 mod mounts;
 mod notes;
@@ -31,7 +30,7 @@ pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
     check(&directories(config), advice)
 }
 
-/// As [`check_node`], for these directories. `on_purpose` is the hint for starting empty.
+/// Fails if `dirs` appear to be on a missing disk. `on_purpose` explains how to start empty anyway.
 pub(super) fn check(dirs: &[PathBuf], on_purpose: &str) -> anyhow::Result<()> {
     // Normal startup already fails if only some are formatted, or one is unreadable.
     if dirs.iter().any(|dir| dir.join(META_PROPERTIES).try_exists().unwrap_or(true)) {

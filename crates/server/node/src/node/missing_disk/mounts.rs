@@ -1,4 +1,4 @@
-//! What should be mounted on this machine, and what is. Sources: fstab(5), proc_pid_mountinfo(5).
+//! Parses the configured and the actual mounts. Sources: fstab(5), proc_pid_mountinfo(5).
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -9,21 +9,20 @@ pub(super) const FSTAB: &str = "/etc/fstab";
 /// The maximum number of symbolic links in one path, as in Linux.
 const MAX_LINKS: usize = 40;
 
-/// The types of file system whose id comes from their UUID. That of others, such as XFS, comes from
-/// a device number or from chance, and can change at a reboot.
+/// File systems whose id derives from their UUID. Other ids, such as XFS's, can change on reboot.
 const STABLE_ID_FILE_SYSTEMS: [&str; 5] = ["ext2", "ext3", "ext4", "btrfs", "zfs"];
 
 struct Mount {
     point: PathBuf,
-    /// The directory of the file system that appears at `point`. It is `/` except for bind mounts.
+    /// The mount's root within its file system: `/`, except for bind mounts.
     root: PathBuf,
     kind: String,
 }
 
 pub(super) struct Mounts {
-    /// The mount points of [`FSTAB`], as they are written there.
+    /// The mount points listed in [`FSTAB`], with symlinks unresolved.
     wanted: Vec<PathBuf>,
-    /// In the order of mounting. It is empty if the system does not tell.
+    /// The active mounts, in mount order. Empty if the OS does not report them.
     present: Vec<Mount>,
 }
 
@@ -32,7 +31,7 @@ pub(super) struct Mounts {
 pub(super) struct DiskLocation {
     /// The file system type, and its id if that is stable across reboots.
     pub(super) file_system: String,
-    /// The path from the root of that file system.
+    /// The directory's path relative to the root of its file system.
     pub(super) inside: String,
 }
 
@@ -61,7 +60,7 @@ impl Mounts {
         Mounts { wanted: wanted.collect(), present: present.collect() }
     }
 
-    /// Returns a mount point of [`FSTAB`] that is not mounted, and that `path` is or leads through.
+    /// Returns an unmounted [`FSTAB`] mount point that is `path` or one of its ancestors.
     pub(super) fn find_unmounted_ancestor(&self, path: &Path) -> Option<&Path> {
         if self.present.is_empty() {
             return None;
@@ -72,25 +71,25 @@ impl Mounts {
         absent.peek()?;
         let path = resolve(path);
         let holder = self.holder(&path).map_or(Path::new("/"), |mount| &mount.point);
-        // A disk that is mounted further down has the data, whatever is missing above it.
+        // An unmounted ancestor does not matter if a deeper mount holds the path.
         let is_missing = |point: &Path| path.starts_with(point) && !is_mounted(point) && point.starts_with(holder);
         absent.find(|point| is_missing(&resolve(point))).map(PathBuf::as_path)
     }
 
-    /// Returns where `dir` lies, or would lie if it were created.
+    /// Returns the file system location of `dir`, which need not exist yet.
     pub(super) fn place(&self, dir: &Path) -> Option<DiskLocation> {
         let dir = resolve(dir);
         let mount = self.holder(&dir)?;
         let mut file_system = mount.kind.clone();
         if STABLE_ID_FILE_SYSTEMS.contains(&mount.kind.as_str()) {
-            // Below the mount point, btrfs has another id for each subvolume.
+            // Use the mount point's id, because btrfs gives each subvolume a different one.
             file_system = format!("{file_system} {:x}", rustix::fs::statvfs(&mount.point).ok()?.f_fsid);
         }
         let inside: PathBuf = mount.root.components().chain(dir.strip_prefix(&mount.point).ok()?.components()).collect();
         Some(DiskLocation { file_system, inside: inside.to_string_lossy().escape_debug().to_string() })
     }
 
-    /// Returns the mount that holds a resolved path: the deepest, and of those the last.
+    /// Returns the deepest mount that contains a resolved path. On a tie, the latest mount wins.
     fn holder(&self, path: &Path) -> Option<&Mount> {
         self.present.iter().filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.components().count())
     }
@@ -100,7 +99,7 @@ fn lines(table: &[u8]) -> impl Iterator<Item = Vec<&[u8]>> {
     table.split(|&byte| byte == b'\n').map(|line| line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty()).collect())
 }
 
-/// Decodes the octal escapes of both tables, such as `\040` for a space.
+/// Decodes the octal escapes in fstab and mountinfo, such as `\040` for a space.
 fn unescape(mut field: &[u8]) -> PathBuf {
     let mut bytes = Vec::new();
     loop {
@@ -118,8 +117,7 @@ fn unescape(mut field: &[u8]) -> PathBuf {
     }
 }
 
-/// Returns the absolute path without symbolic links. Unlike `canonicalize` it takes a path that does
-/// not exist, and follows a link that leads nowhere, as one to a missing disk does.
+/// Resolves symlinks like `canonicalize`, but also accepts missing paths and dangling links.
 pub(super) fn resolve(path: &Path) -> PathBuf {
     fn follow(resolved: &mut PathBuf, path: &Path, links: &mut usize) {
         for component in path.components() {

@@ -15,10 +15,9 @@ use ottla_wire::common::escape::shell_word;
 
 use super::mounts::{Mounts, DiskLocation, resolve};
 
-/// The file extension of the hard link.
 const LINK_EXTENSION: &str = "link";
 
-/// The folder with the notes of all of a user's directories.
+/// The per-user directory that holds the location note of each data directory.
 pub(super) struct LocationNotes(PathBuf);
 
 pub(super) struct LocationNote {
@@ -44,15 +43,15 @@ impl LocationNotes {
         let dirs: Vec<PathBuf> = dirs.iter().map(|dir| resolve(dir)).collect();
         let temporary = [Some("/tmp".into()), variable("TMPDIR")].map(|dir| dir.as_deref().map(resolve));
         let is_temporary = |path: &PathBuf| temporary.iter().flatten().any(|dir| path.starts_with(dir));
-        // Kafka refuses a log directory with a foreign folder in it, and each test that runs a node
-        // would leave a note in its user's home.
+        // Kafka rejects unknown subdirectories in a log directory, and tests must not leave note
+        // files in the user's home directory.
         let is_fit =
             |folder: &PathBuf| !dirs.iter().any(|dir| folder.starts_with(dir)) && (is_temporary(folder) || !dirs.iter().all(is_temporary));
         folders.into_iter().flatten().map(|folder| resolve(&folder)).find(is_fit).map(LocationNotes)
     }
 
-    /// Returns the file of a directory's note, and the note's first line. Links in the path stay,
-    /// because one may lie on the missing disk.
+    /// Returns the path and first line of a directory's note file. Symlinks in `dir` are not
+    /// resolved, because they may be on the missing disk.
     fn file(&self, dir: &Path) -> (PathBuf, String) {
         let dir: PathBuf = std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).components().collect();
         (self.0.join(format!("{:08x}", crc32c::crc32c(dir.as_os_str().as_bytes()))), dir.to_string_lossy().escape_debug().to_string())
@@ -126,7 +125,7 @@ mod tests {
     #[test]
     fn only_a_changed_file_system_indicates_a_missing_disk() {
         let folder = tempfile::tempdir().expect("a directory");
-        // The directory does not exist, so it gets no link, like one on another disk.
+        // A nonexistent directory gets no hard link, which simulates a directory on another disk.
         let (notes, dir) = (LocationNotes(folder.path().join("notes")), Path::new("/disks/a/data"));
         let (disk, bound) = (("/", "/disks/a", "xfs"), ("/srv/kafka", "/disks/a", "xfs"));
         for (then, now, is_missing) in [
@@ -135,7 +134,7 @@ mod tests {
             (&[], &[disk], true),
             (&[bound], &[], true),
             (&[disk], &[disk, ("/", "/disks/a", "tmpfs")], true),
-            // The sandbox of systemd mounts a directory onto itself.
+            // systemd's sandboxing bind-mounts a directory onto itself.
             (&[disk], &[disk, ("/data", "/disks/a/data", "xfs")], false),
             (&[disk], &[("/disks/a/data", "/disks/a/data", "xfs")], true),
         ] {

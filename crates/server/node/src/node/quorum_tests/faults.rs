@@ -1,4 +1,4 @@
-//! Quorums whose operator makes a mistake, or whose nodes hang or go silent.
+//! Quorum tests with operator errors and hung or unresponsive nodes.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -19,7 +19,7 @@ impl Cluster {
         self.nodes[index].as_ref().expect("it runs")
     }
 
-    /// Gives a node a new disk, as `kafka-storage format --standalone` does.
+    /// Wipes and reformats a node's disk, like `kafka-storage format --standalone`.
     async fn format_standalone(&mut self, index: usize) {
         self.drop_node(index).await;
         std::fs::remove_dir_all(self.path(index)).expect("removed");
@@ -46,7 +46,7 @@ async fn a_voter_that_is_formatted_as_standalone_stops_and_the_others_go_on() {
     assert_eq!(users(&*cluster.settled().await), ["after", "before", "without"]);
 }
 
-/// Returns the registration of a broker that has no process, and listens on `port` if any.
+/// Builds a registration for a fake broker, optionally with a listener on `port`.
 fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRequest {
     let endpoint = |port| Endpoint { name: "INTERNAL".to_owned(), host: "127.0.0.1".to_owned(), port, security_protocol: 0 };
     let options = BrokerOptions {
@@ -60,7 +60,7 @@ fn registration(node: &Node, id: i32, port: Option<u16>) -> BrokerRegistrationRe
     options.registration_request(id)
 }
 
-/// Creates a topic on a cluster without brokers, by registering one that does not exist.
+/// Creates a topic on a controller-only cluster, after registering a fake broker.
 async fn create_topic(node: &Node) {
     let broker_epoch = node.controller.register_broker(registration(node, 9, None)).await.broker_epoch;
     let heartbeat = BrokerHeartbeatRequest { broker_id: 9, broker_epoch, current_metadata_offset: i64::MAX, ..Default::default() };
@@ -119,7 +119,7 @@ async fn a_broker_rejects_a_reformatted_quorum_and_keeps_its_metadata() {
             assert_eq!((broker.controller.refused_leaders(), files()), (1, before.clone()), "{has_snapshots}, {writes}");
         }
 
-        // The right controller comes back, in a lower epoch than the wrong one had.
+        // The original controller returns, with a lower epoch than its mistaken replacement.
         cluster.close(0).await;
         std::fs::remove_dir_all(cluster.path(0)).expect("removed");
         std::fs::rename(&copy, cluster.path(0)).expect("renamed");
@@ -171,8 +171,8 @@ impl Publisher for HangingPublisher {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nodes() {
-    // The leader writes nothing while it waits a second for its image, and holds each fetch for half
-    // a second. With the short timeout of the other tests, its followers would depose it meanwhile.
+    // Raise the fetch timeout: the leader writes nothing for a second while it waits for its image,
+    // and holds each fetch for 500 ms, so followers would otherwise start an election.
     let mut cluster = Cluster::format(3, 1, &[("controller.quorum.fetch.timeout.ms", "5000")]).await;
     let mut disks = Vec::new();
     for index in 0..3 {
@@ -187,7 +187,7 @@ async fn a_controller_whose_publisher_hangs_becomes_active_and_answers_other_nod
     eventually("topic everywhere", || cluster.running().all(|(_, node)| node.image().topics.topic("t").is_some()).then_some(())).await;
 }
 
-/// These need a port that refuses connections while it is bound. macOS leaves them unanswered.
+/// Tests that need a bound, non-listening port to refuse connections. On macOS they time out.
 #[cfg(target_os = "linux")]
 mod closed_ports {
     use tokio::net::TcpSocket;
@@ -198,13 +198,13 @@ mod closed_ports {
     struct FakeBroker {
         id: i32,
         epoch: i64,
-        /// Keeps the port while nobody listens there.
+        /// Keeps the port reserved while the broker is not listening.
         port: TcpSocket,
         listener: Option<TcpListener>,
         connection: Option<Connection>,
     }
 
-    /// The sessions outlast the tests, so only the death watch fences.
+    /// Sessions never expire during a test, so only crash detection can fence a broker.
     const LONG_SESSIONS: (&str, &str) = ("broker.session.timeout.ms", "600000");
 
     impl FakeBroker {
@@ -238,7 +238,7 @@ mod closed_ports {
             self.connection = Some(connection);
         }
 
-        /// Opens the port, and waits until this many controllers have found it.
+        /// Starts listening, and waits until `controllers` controllers have probed the port.
         async fn listen(&mut self, controllers: usize) {
             let listener = FakeBroker::socket(self.port.local_addr().expect("bound").port()).listen(16).expect("listening");
             for _ in 0..controllers {
@@ -247,7 +247,7 @@ mod closed_ports {
             self.listener = Some(listener);
         }
 
-        /// Ends the broker's process, and waits until it is fenced.
+        /// Simulates a broker crash, and waits until the broker is fenced.
         async fn die(&mut self, node: &Node) {
             (self.listener, self.connection) = (None, None);
             eventually("fencing", || (!node.image().cluster.is_active(self.id)).then_some(())).await;
@@ -293,7 +293,7 @@ mod closed_ports {
         witness.listen(1).await;
         cluster.write("seen").await;
         (witness.listener, broken.listener, broken.connection) = (None, None, None);
-        // The watch looks at a suspect several times meanwhile.
+        // Give crash detection time to probe the suspected broker several times.
         for _ in 0..20 {
             tokio::time::sleep(Duration::from_millis(10)).await;
             assert!(cluster.node(0).image().cluster.is_active(11));

@@ -1,4 +1,4 @@
-//! Static quorums whose kraft.version is upgraded.
+//! Tests of upgrading kraft.version on a static quorum.
 
 use ottla_log::raft::control::{RaftRecord, control_batch, read_batches};
 use ottla_wire::protocol::messages::UpdateFeaturesRequest;
@@ -9,7 +9,7 @@ use super::*;
 const KRAFT_VERSION: (&str, i16) = ("kraft.version", 1);
 
 impl Cluster {
-    /// Asks the active controller for these levels. The error is the message of its refusal.
+    /// Sends UpdateFeatures to the active controller. Returns the error message if it is rejected.
     async fn upgrade(&self, levels: &[(&str, i16)], validate_only: bool) -> Result<(), String> {
         let updates = levels.iter().map(|&(feature, max_version_level)| FeatureUpdateKey {
             feature: feature.to_owned(),
@@ -23,7 +23,7 @@ impl Cluster {
         if response.error_code == 0 { Ok(()) } else { Err(response.error_message.unwrap_or_default()) }
     }
 
-    /// Asks for the upgrade until all voters have reported.
+    /// Retries the upgrade until all voters have reported their supported kraft.version.
     async fn upgrade_with_retries(&self, validate_only: bool) {
         let upgraded = async {
             while self.upgrade(&[KRAFT_VERSION], validate_only).await.is_err() {
@@ -75,7 +75,7 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
     for index in [others[0], others[1], leader] {
         cluster.drop_node(index).await;
     }
-    // The leader has written the batch and died before anybody fetched it.
+    // Simulate a leader that wrote the upgrade batch and crashed before it was replicated.
     let files = std::fs::read_dir(cluster.path(leader).join("__cluster_metadata-0")).expect("listed");
     let segments = files.map(|file| file.expect("a file").path()).filter(|path| path.extension().is_some_and(|it| it == "log"));
     let segment = segments.max().expect("a segment");
@@ -94,7 +94,7 @@ async fn an_uncommitted_upgrade_of_a_dead_leader_is_discarded() {
     cluster.write("without").await;
     cluster.start_node(leader);
     cluster.all_have(0).await;
-    // Only a node that knows itself to be a voter reports.
+    // A node reports its supported versions only if it knows that it is a voter.
     cluster.upgrade_with_retries(false).await;
     cluster.all_have(1).await;
     assert_eq!(users(&*cluster.settled().await), ["before", "without"]);
@@ -105,7 +105,7 @@ async fn upgraded_voters_that_all_move_find_each_other_by_the_configuration() {
     let mut cluster = Cluster::start(3, 1, &[STATIC]).await;
     cluster.upgrade_with_retries(false).await;
     cluster.all_have(1).await;
-    // The old ports stay open, so that nothing else gets them.
+    // Keep the old ports bound, so that they are not reused.
     let mut old_ports = Vec::new();
     for index in 0..4 {
         cluster.drop_node(index).await;

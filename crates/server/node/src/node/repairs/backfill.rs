@@ -1,5 +1,5 @@
-//! Gives a replica the oldest records on another one's disk after tiering was switched off. It may have
-//! skipped them, because the store had them. Kafka leaves them on one replica.
+//! After tiering is disabled, backfills old records from another replica. This replica may have
+//! skipped them because they were in remote storage. Kafka leaves them under-replicated.
 
 use std::sync::Arc;
 
@@ -56,7 +56,7 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     let sources = [&source as &dyn Source];
     let mut rebuild = broker.replicas.log_dirs().begin_backfill(&log, &sources, start)?;
     rebuild.catch_up(|| broker.is_stopping())?;
-    // A non-tiered leader has already reported a later log start to its clients.
+    // A non-tiered leader must not backfill, as clients have already seen its log start offset.
     if !drains && partition.leader_to_follow().is_none() {
         return Err(repair_error("this replica is no longer a follower"));
     }
@@ -64,7 +64,8 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     broker.replicas.register_group_commit(partition);
     let Ok(log) = partition.log() else { return Err(repair_error("it is offline")) };
     if !drains {
-        // The old log has ignored a deletion of records before its own start.
+        // The records may have been deleted: the local log ignored any DeleteRecords below its own
+        // start.
         let has_none = source.read(own_start - 1).is_err() && source.is_out_of_range();
         log.maybe_increment_log_start_offset(if has_none { own_start } else { source.log_start_offset.get() })?;
     }
@@ -72,8 +73,8 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     Ok(())
 }
 
-/// Returns the follower whose disk goes furthest back from `own_start`, if any does. All must answer,
-/// because the one that is down may be the leader whose records were meant to stay.
+/// Returns the follower with the lowest local log start offset below `own_start`, if any. All peers
+/// must respond, because an offline one may be the former leader whose records must be kept.
 fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<Peer<'_>>, RepairError> {
     let (mut best, mut best_start) = (None, own_start);
     for peer in peers {
@@ -84,13 +85,13 @@ fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Opti
         }
     }
     match best {
-        // It may still have records that an unclean election has replaced.
+        // An out-of-sync peer may still have records that an unclean election replaced.
         Some(peer) if !peer.is_in_sync() => Err(repair_error(&format!("{peer} is not in sync yet"))),
         best => Ok(best),
     }
 }
 
-/// Replicas apply retention on their own. Returns whether that explains the lack of the first of `batches`.
+/// Returns whether local retention explains why this log lacks the first of `batches`.
 fn has_expired(log: &Log, batches: &[u8], now_ms: i64) -> bool {
     let config = log.config();
     let timestamp = Batches::new(batches).map_while(Result::ok).next().map_or(-1, |batch| batch.header().max_timestamp);

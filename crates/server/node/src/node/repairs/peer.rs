@@ -19,19 +19,19 @@ const FETCH_BYTES: i32 = 1 << 20;
 /// The timeout after which the next replica is tried.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A replica on another broker. Its reads block.
+/// A blocking client for a partition's replica on another broker.
 pub(super) struct Peer<'a> {
     broker: &'a Broker,
     partition: &'a Partition,
     pub(super) id: i32,
-    /// Its log start offset at the last read that succeeded.
+    /// The peer's log start offset as of the last successful read.
     pub(super) log_start_offset: Cell<i64>,
-    /// The error code of its last response, if any.
+    /// The error code in the peer's last response, if it has responded.
     last_answer: Cell<Option<ErrorCode>>,
 }
 
 impl<'a> Peer<'a> {
-    /// Returns the other replicas, those in sync first.
+    /// Returns the partition's other replicas, with ISR members first.
     pub(super) fn all(broker: &'a Broker, partition: &'a Partition) -> Vec<Peer<'a>> {
         let registration = partition.registration();
         let others = registration.replicas.iter().filter(|&&id| id != broker.node_id());
@@ -63,7 +63,8 @@ impl<'a> Peer<'a> {
         let mut shutdown = self.broker.shutdown_signal();
         Handle::current().block_on(async {
             tokio::select! {
-                // A repair that a disk has held up may get here when the runtime has no timers any more.
+                // Check for shutdown first: after a disk stall, the runtime's timers may already be
+                // gone.
                 biased;
                 _ = shutdown.wait_for(is_stopping) => None,
                 done = work => Some(done),

@@ -1,5 +1,4 @@
-//! Real servers that copy partitions from each other over the network. The metadata comes from the
-//! test instead of a controller, so that it can change at the worst moment.
+//! Replication tests with real brokers. The test publishes the metadata, to control its timing.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +28,6 @@ use crate::node::server::Server;
 const TOPIC: Uuid = Uuid::from_u128(0x7070);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Brokers 1, 2 and so on, each with a directory of its own.
 struct Cluster {
     servers: Vec<Server>,
     image: ottla_wire::internal::sync::Mutex<Arc<MetadataImage>>,
@@ -52,7 +50,7 @@ impl Cluster {
             properties.extend(configs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
             let config = Arc::new(BrokerConfig::from_properties(&properties).expect("valid"));
             let mut server = Server::start(config, SystemClock::shared(), Arc::default()).await.expect("started");
-            // The server's own controller does not know the topic, so it must not be asked.
+            // Stop the tasks that call the real controller, which does not know the test topic.
             server.broker_role().housekeeping.abort_all();
             servers.push(server);
             dirs.push(dir);
@@ -89,7 +87,7 @@ impl Cluster {
         self.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, leader, ..Default::default() }.into()]);
     }
 
-    /// Gives the partition replicas on these brokers.
+    /// Reassigns the test partition to `replicas`.
     fn assign(&self, replicas: &[i32]) {
         let (replicas, directories) = (Some(replicas.to_vec()), Some(vec![Uuid::ZERO; replicas.len()]));
         self.publish(&[PartitionChangeRecord { partition_id: 0, topic_id: TOPIC, replicas, directories, ..Default::default() }.into()]);
@@ -127,7 +125,6 @@ impl Cluster {
         self.partition(broker).log().expect("its log")
     }
 
-    /// Appends `count` batches at the leader.
     fn append(&self, leader: i32, count: i32, acks: i16) -> Result<i64, ErrorCode> {
         let mut last_offset = -1;
         for number in 0..count {
@@ -171,7 +168,7 @@ fn registration(server: &Server) -> MetadataRecord {
     .into()
 }
 
-/// Returns the records of a log without the space that is reserved after them.
+/// Returns a log's record bytes, excluding preallocated space.
 fn bytes(log: &Log) -> Vec<u8> {
     let paths = log.segment_paths();
     let files = paths.iter().map(|path| std::fs::read(path).expect("a readable file"));
@@ -271,7 +268,7 @@ async fn a_replaced_process_does_not_bring_its_successor_into_the_isr() {
     cluster.append(1, 1, 1).expect("appended");
     wait_until("broker 3 fetches on", || cluster.log(3).high_watermark() == 6).await;
     assert_eq!((cluster.registration().isr.as_slice(), cluster.log(2).log_end_offset()), (&[1, 3][..], 0));
-    // A consumer that still has its connection to the old process must look elsewhere, not reset.
+    // A consumer still connected to the old process must refresh metadata, not reset its offset.
     let isolation = FetchIsolation::HighWatermark;
     let params = FetchParams {
         fetch_offset: 6,
@@ -342,7 +339,7 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
         let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
         let config = ottla_log::storage::config::LogConfig { segment_bytes: 100, ..Default::default() };
         let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::new(config)).expect("created");
-        // Only a roll after a truncation into a gap leaves that gap between two segments.
+        // To get an offset gap between two segments, truncate into a gap and then roll.
         append_at(&own, &[0, 9]);
         own.truncate_to(5).and_then(|_| own.roll()).expect("rolled");
         append_at(&own, &[5, 6]);
@@ -353,7 +350,7 @@ async fn a_follower_fills_a_hole_before_it_joins_the_isr_and_keeps_a_gap_that_th
     }
 }
 
-/// Creates the log of broker 2, which is not a replica yet, with nothing below `start`.
+/// Creates a log with start offset `start` on broker 2, which is not a replica yet.
 fn log_that_starts_at(cluster: &Cluster, start: i64) -> Arc<Log> {
     let log_dirs = cluster.servers[1].broker().replicas.log_dirs();
     let own = log_dirs.create(cluster.partition(1).topic_partition(), TOPIC, None, Arc::default()).expect("created");
@@ -363,7 +360,8 @@ fn log_that_starts_at(cluster: &Cluster, start: i64) -> Arc<Log> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_empty_log_replicates_from_the_leaders_log_start() {
-    // Inside the leader's log, at its end, after its end, and truncated inside a gap.
+    // The empty log starts inside, at or past the end of the leader's log, or was truncated into a
+    // gap.
     for (start, end) in [(1, 1), (3, 3), (100, 100), (1, 2)] {
         let cluster = cluster_with_offsets(&[0, 1, 2]).await;
         let own = log_that_starts_at(&cluster, start);
@@ -391,7 +389,7 @@ async fn a_fully_truncated_log_replicates_from_the_leaders_log_start() {
 async fn a_replica_that_can_be_elected_never_moves_back_to_the_leaders_start() {
     for (isr, eligible) in [(vec![1, 2], vec![]), (vec![1], vec![2])] {
         let cluster = cluster_with_offsets(&[0, 1, 2]).await;
-        // Its retention was quicker than the leader's.
+        // Simulate a follower whose retention ran before the leader's.
         let own = log_that_starts_at(&cluster, 3);
         let (replicas, directories) = (Some(vec![1, 2]), Some(vec![Uuid::ZERO; 2]));
         let (isr, eligible_leader_replicas) = (Some(isr), Some(eligible));
@@ -425,7 +423,7 @@ async fn a_follower_refuses_a_gap_that_no_compaction_can_have_left() {
     assert_eq!(offer(0, &all, 1), Some(1), "the gap lies above the high watermark");
     assert_eq!(offer(1, second, 6), None, "the follower had all committed records");
     assert_eq!(bytes(&cluster.log(2)), first);
-    // Any change of the config may have been one to compaction and back.
+    // Any config change may have enabled compaction temporarily, so gaps must now be accepted.
     cluster.log(2).update_config(Arc::default());
     assert_eq!((offer(1, second, 1), offer(1, second, 6)), (None, Some(6)));
 }

@@ -18,7 +18,6 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use crate::node::server::StartError;
 
-/// Returns what to change in invalid `properties`.
 pub(crate) fn config_error_hint(error: &ConfigError, properties: &BTreeMap<String, String>) -> Option<String> {
     let text = error.to_string();
     let refused = properties.iter().find(|(key, _)| text.contains(&format!("for configuration {key}:")));
@@ -39,9 +38,9 @@ pub(crate) fn config_error_hint(error: &ConfigError, properties: &BTreeMap<Strin
     Some(format!("add {listener}:PLAINTEXT to listener.security.protocol.map"))
 }
 
-/// Returns what to do if the data is in a directory whose real name is, for example, `${env:DIR}`,
-/// because former releases did not resolve references. A start with a new, empty directory would
-/// look as if all data were lost.
+/// Returns a hint if the data is in a directory literally named like `${env:DIR}`, because older
+/// releases did not resolve references. Starting in the resolved directory would look like data
+/// loss.
 pub(super) fn data_dir_hint(properties: &BTreeMap<String, String>, log_dirs: &[PathBuf]) -> Option<String> {
     let written = properties.get("log.dirs").or_else(|| properties.get("log.dir"))?;
     let is_formatted = |dir: &Path| dir.join(META_PROPERTIES).exists();
@@ -52,7 +51,7 @@ pub(super) fn data_dir_hint(properties: &BTreeMap<String, String>, log_dirs: &[P
     Some(format!("log.dirs now means {new}, and the data is still in {old}; rename the directory: {command}"))
 }
 
-/// Returns the error of a node that did not start, with what the user can do.
+/// Adds a suggested fix to a startup error.
 pub(super) fn with_advice(error: StartError) -> anyhow::Error {
     let storage = match &error {
         StartError::Quorum(QuorumError::RegistrationRefused { code: ErrorCode::DuplicateBrokerRegistration }) => {

@@ -1,10 +1,9 @@
 //! A dry run of node startup for `ottla check --config`, which collects errors and warnings.
 //!
-//! It calls the functions that a start calls, in the same order, and leaves out those that write.
-//! Their errors are its problems, and the warnings that they log are its warnings. Unlike a start it
-//! goes on after a problem as far as it can, so that an operator learns of several at once.
+//! The check runs the read-only startup steps in their usual order. Unlike a real startup, it
+//! continues after an error where possible, to report several problems at once.
 //!
-//! Invariant: it changes no file and takes no lock, because another process may serve the node.
+//! Invariant: the check modifies no files and takes no locks, because the node may be running.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -45,7 +44,6 @@ use crate::node::{bootstrap_check, missing_disk};
 /// The read attempts for a running node's metadata log, whose files may be deleted meanwhile.
 const READ_ATTEMPTS: usize = 5;
 
-/// A part of the node that is checked.
 #[derive(Clone, Copy)]
 struct CheckCategory {
     name: &'static str,
@@ -75,7 +73,7 @@ const LISTENERS: CheckCategory = CheckCategory {
     after_warning: "make sure that this is intended",
 };
 
-/// Checks the start of `ottla serve --config FILE` with these values of `--override`.
+/// Checks whether `ottla serve --config FILE` would start with these `--override` values.
 pub fn check_start(file: &str, overrides: &[&str], open_validator: ValidatorFactory) -> StartCheck {
     let mut check = Check::default();
     check.node(file, overrides, open_validator);
@@ -142,7 +140,7 @@ impl Check {
         }
     }
 
-    /// Runs a step of the start, and notes its warnings and its error.
+    /// Runs one startup step, and collects its warnings and error.
     fn step<T>(&mut self, area: CheckCategory, mut work: impl FnMut() -> anyhow::Result<T>) -> Option<T> {
         let mut result = None;
         for warning in capture_warnings(&mut || result = Some(work())) {
@@ -159,7 +157,7 @@ impl Check {
     }
 }
 
-/// Returns the setting that `message` refuses, if the rest of the node can be checked without it.
+/// Returns the config that the error `message` rejects, if checking can continue without it.
 fn refused_setting(message: &str, properties: &BTreeMap<String, String>) -> Option<String> {
     let (name, _) = message.split_once('=')?;
     (properties.contains_key(name) && !directory_names::DIRECTORY_CONFIGS.contains(&name)).then(|| name.to_owned())
@@ -180,7 +178,8 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
     let format = format_options(config, clock);
     if needs_formatting(&format).map_err(|error| advice::with_advice(error.into()))? {
         missing_disk::check_node(config)?;
-        // Startup would succeed, but with a new node instead of the one that the operator means.
+        // Startup would succeed, but would create a new, empty node instead of using the existing
+        // data.
         bail!(
             "{} is not formatted, so a start would create a new, empty cluster; set log.dirs to the directories that have the node's \
              data",
@@ -200,8 +199,8 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
     Ok(())
 }
 
-/// Fails if the broker has registered a directory that may have replicas and is not in `log.dirs`.
-/// A start does not refuse this, because that is how a disk is given up, but it creates them empty.
+/// Fails if a registered directory that may hold replicas is missing from `log.dirs`. Startup
+/// allows this, so that disks can be retired, but recreates the replicas empty.
 fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     let Some(broker) = image.cluster.broker(config.node_id) else { return Ok(()) };
     let mut present = Vec::new();
@@ -223,8 +222,8 @@ fn check_all_dirs_listed(config: &BrokerConfig, image: &MetadataImage) -> anyhow
     Ok(())
 }
 
-/// Fails if the node has replicas and would no longer be a broker. A start does not refuse this,
-/// because the quorum may need the controller.
+/// Fails if the node has replicas and would no longer be a broker. Startup allows this, because the
+/// quorum may need the controller.
 fn check_broker_role_kept(config: &BrokerConfig, image: &MetadataImage) -> anyhow::Result<()> {
     let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
     if !config.is_broker() && partitions.any(|partition| partition.replicas.contains(&config.node_id)) {
@@ -242,7 +241,7 @@ fn check_metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, i
         }
     }
     let stored = stored.map_err(|error| advice::with_advice(error.into()))?;
-    // Without `--secure` and `--insecure` this only reads.
+    // This call is read-only here, because neither `--secure` nor `--insecure` is set.
     stays_secure::check_and_mark_node(options, config, &stored.image, None)?;
     parts.dynamic_config().update(&stored.image);
     parts.dynamic_config().log_config_warnings(&stored.image);
@@ -260,7 +259,7 @@ async fn check_listeners(config: &BrokerConfig, parts: &NodeParts, stored: Optio
     MetricsSources::new(config).map_err(StartError::Config)?;
     let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
     let _metrics = match endpoints::open_metrics(config).await {
-        // The running node may have this port too.
+        // The port may be in use by the running node itself.
         Err(StartError::Listen { address, source }) if is_running && source.kind() == ErrorKind::AddrInUse && !is_of_listener(&address) => {
             None
         }
@@ -276,15 +275,15 @@ async fn check_listeners(config: &BrokerConfig, parts: &NodeParts, stored: Optio
             warn!("listener {}, which kafka-configs has added, would stay closed: {error}", endpoint.listener);
         }
     }
-    // Port 0 is another port at every start.
+    // Skip the address comparison for port 0, which picks a different port on every start.
     if config.is_broker() && current.advertised_listeners.iter().all(|endpoint| endpoint.port != 0) {
         warn_of_lost_addresses(config.node_id, &stored.image, &endpoints::advertised(&current, &ports).await.brokers);
     }
     Ok(())
 }
 
-/// Warns of addresses that the broker has registered and would not advertise any more. That reveals
-/// a wrong file, or an `--override` of the running node that the operator has forgotten.
+/// Warns about registered addresses that would no longer be advertised. This usually means a wrong
+/// properties file or a forgotten `--override`.
 fn warn_of_lost_addresses(node_id: i32, image: &MetadataImage, advertised: &[image::Endpoint]) {
     for known in image.cluster.broker(node_id).into_iter().flat_map(|broker| &broker.listeners) {
         if !advertised.contains(known) {

@@ -1,4 +1,4 @@
-//! Parses the arguments of `ottla serve`, and makes the node's properties from them.
+//! Parses the arguments of `ottla serve` into node properties.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -19,7 +19,6 @@ use ottla_wire::internal::address::{BracketMode, split_host_port};
 use super::services::{self, ChosenService};
 use super::remote;
 
-/// The address on which the node listens if neither the command line nor a file sets one.
 const DEFAULT_LISTEN: &str = "localhost:9092";
 
 /// The maximum value of `--nodes`.
@@ -51,7 +50,7 @@ pub(super) struct Options {
     pub(super) services: Vec<ChosenService>,
 }
 
-/// Returns the command line of `ottla serve`, which completions and the manual use too.
+/// Returns the clap definition of `ottla serve`, also used for completions and the manual.
 pub fn command() -> Command {
     Command::new("serve")
         .about("Run a Kafka broker")
@@ -175,21 +174,19 @@ fn parse_override(text: &str) -> Result<(String, String), String> {
     }
 }
 
-/// Why a command line does not start a node.
+/// Why `ottla serve` exits after parsing its arguments, without starting a node.
 pub(super) enum EarlyExit {
-    /// The user requested the help text.
     Help(clap::Error),
-    /// The command line has a mistake, which is described in one line.
+    /// A usage error, with a one-line message.
     Mistake(String),
 }
 
 impl Options {
-    /// Parses the arguments after `ottla serve`.
     pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Options, EarlyExit> {
         Options::parse_with(args.into_iter().collect(), &[])
     }
 
-    /// As [`Options::parse`], in an executable that has these services.
+    /// Parses the arguments, accepting the `known` services for `--with`.
     pub(super) fn parse_with(args: Vec<OsString>, known: &[ColocatedService]) -> Result<Options, EarlyExit> {
         let words = std::iter::once(OsString::from("ottla serve")).chain(args);
         match services::add_option(command(), known).bin_name("ottla serve").try_get_matches_from(words) {
@@ -230,7 +227,7 @@ impl Options {
         self.config.is_some()
     }
 
-    /// Returns whether the user has said that the data directory is meant to be empty.
+    /// Returns whether the options declare that the data directory is intentionally empty.
     pub(super) fn expects_no_data(&self) -> bool {
         self.ephemeral || self.new_cluster
     }
@@ -240,12 +237,12 @@ impl Options {
         self.ephemeral.then(|| tempfile::Builder::new().prefix("ottla-").tempdir()).transpose().context("cannot make a temporary directory")
     }
 
-    /// Returns the name of the listener for clients, unless a file names one.
+    /// Returns the default name of the client listener.
     pub(super) fn listener_name(&self) -> &'static str {
         if self.secure { "SASL_SSL" } else { "PLAINTEXT" }
     }
 
-    /// Returns the directory of a cluster on this machine.
+    /// Returns the root directory of a local `--nodes` cluster.
     pub(super) fn cluster_dir(&self, ephemeral_dir: Option<&Path>) -> anyhow::Result<PathBuf> {
         match ephemeral_dir.or(self.data.as_deref()) {
             Some(dir) => Ok(std::path::absolute(dir)?),
@@ -253,7 +250,7 @@ impl Options {
         }
     }
 
-    /// Returns the host of a cluster on this machine, and the port of its first node.
+    /// Returns the host and first port of a local `--nodes` cluster.
     pub(super) fn cluster_address(&self) -> anyhow::Result<(String, u16)> {
         let address = listen_address(self.listen.as_deref().unwrap_or(DEFAULT_LISTEN))?;
         match address.rsplit_once(':').map(|(host, port)| (host, port.parse())) {
@@ -262,7 +259,6 @@ impl Options {
         }
     }
 
-    /// Returns the arguments that are passed on to each node of a local cluster.
     pub(super) fn args_for_nodes(&self) -> Vec<String> {
         let mut words: Vec<String> =
             self.overrides.iter().flat_map(|(key, value)| ["--override".to_owned(), format!("{key}={value}")]).collect();
@@ -281,8 +277,7 @@ impl Options {
         self.overrides.iter().any(|(name, _)| name.ends_with(key))
     }
 
-    /// Returns the node's properties, with warnings about the file. `--override` has the highest
-    /// priority, then the other options, and then the file.
+    /// Returns the properties and warnings. Precedence: `--override`, other options, the file.
     pub(super) fn properties(&self, ephemeral_dir: Option<&Path>) -> anyhow::Result<PropertiesFile> {
         let mut file = match &self.config {
             Some(path) => read_properties(path)?,
@@ -290,8 +285,8 @@ impl Options {
         };
         let all = &mut file.properties;
         if self.config.is_none() {
-            // Kafka waits 3 s so that many consumers can join at once. But if a new user has only
-            // one consumer, it would miss the records that are sent in the meantime.
+            // Kafka delays a group's first rebalance by 3 s so that more consumers can join. A new
+            // user's only consumer would miss the records produced during that delay.
             all.insert("group.initial.rebalance.delay.ms".to_owned(), "0".to_owned());
         }
         let says_where = ["log.dirs", "log.dir"].iter().any(|key| all.contains_key(*key) || self.overrides.iter().any(|it| it.0 == *key));
@@ -340,14 +335,14 @@ impl Options {
         Ok(file)
     }
 
-    /// Returns where a node without `listeners` listens, which depends on what it advertises.
+    /// Returns the listen address to use if `listeners` is unset, based on `advertised.listeners`.
     fn default_address(&self, file: &BTreeMap<String, String>) -> String {
         const KEY: &str = "advertised.listeners";
         const PORT: &str = "9092";
         let given = self.overrides.iter().rfind(|(name, _)| name == KEY).map(|(_, value)| value).or(file.get(KEY));
         let mut advertised = given.into_iter().flat_map(|list| list.split(',')).filter_map(|url| url.trim().split_once("://"));
         let own = advertised.find(|(name, _)| name.eq_ignore_ascii_case(self.listener_name()));
-        // A reference is not resolved yet, and may stand for localhost.
+        // Ignore addresses with unresolved `${...}` references, which may resolve to localhost.
         let own = own.filter(|(_, address)| !address.contains("${"));
         let (host, port) = own.and_then(|(_, address)| split_host_port(address, BracketMode::Any)).unzip();
         format!("{}:{PORT}", default_host(KEY, host, port == Some(PORT)))
@@ -373,9 +368,8 @@ fn format_usage_error(error: &clap::Error) -> String {
     }
 }
 
-/// Returns the file's listeners with those for clients replaced by a single one at `address`. It
-/// gets the name of the listener between brokers, or else that of the first replaced one. The
-/// listeners for controllers do not change.
+/// Replaces all non-controller listeners with a single listener at `address`. It is named after the
+/// inter-broker listener, or else after the first replaced listener.
 fn replace_client_listeners(properties: &BTreeMap<String, String>, default_name: &str, address: &str) -> String {
     let list = |key: &str| {
         let text = properties.get(key).map_or("", String::as_str);
@@ -391,8 +385,8 @@ fn replace_client_listeners(properties: &BTreeMap<String, String>, default_name:
     listeners.join(",")
 }
 
-/// Checks an address in the form `HOST:PORT`, `:PORT` or `[IPv6]:PORT`. If the host means all
-/// addresses, it is removed, because clients cannot connect to such a host.
+/// Validates a `HOST:PORT`, `:PORT` or `[IPv6]:PORT` address. Strips a wildcard host such as
+/// `0.0.0.0`, because clients cannot connect to it.
 fn listen_address(text: &str) -> anyhow::Result<String> {
     match split_host_port(text, BracketMode::Any) {
         Some((host, port)) if port.parse::<u16>().is_ok() && !text.contains("://") => {
@@ -416,8 +410,8 @@ fn home() -> Option<PathBuf> {
     std::env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from)
 }
 
-/// Replaces the `~` in `~/…` by `home`. Shells do not do this in arguments such as `--data=~/x`. If
-/// a directory is really called `~`, it stays in use, because former releases created one.
+/// Expands a leading `~/`, which shells leave alone in arguments such as `--data=~/x`. An existing
+/// directory literally named `~`, as created by older releases, takes precedence.
 fn expand_home(path: &Path, home: Option<&Path>) -> PathBuf {
     match (path.strip_prefix("~"), home) {
         (Ok(below), Some(home)) if !path.exists() => home.join(below),

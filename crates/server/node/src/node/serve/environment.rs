@@ -1,15 +1,14 @@
 //! Warns about the environment variables with which Kafka's container images set properties. `ottla
 //! serve` ignores them, which would otherwise be hard to diagnose.
 //!
-//! The names are those of the images `apache/kafka` and `confluentinc/cp-kafka` (`KAFKA_LOG_DIRS`
-//! means `log.dirs`) and `bitnami/kafka` (`KAFKA_CFG_LOG_DIRS`).
+//! Covers the `apache/kafka` and `cp-kafka` (`KAFKA_LOG_DIRS`) and Bitnami (`KAFKA_CFG_LOG_DIRS`)
+//! forms.
 
 use ottla_log::metadata::config::container::IN_CONTAINER_ENV;
 use ottla_log::metadata::config::variables;
 use ottla_wire::internal::SharedSort;
 
-/// Returns a warning if any of these variables sets a property in such an image, unless this is our
-/// image, whose properties have them all.
+/// Returns a warning for ignored `KAFKA_*` variables, except in ottla's image, which applies them.
 pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String> {
     let names: Vec<String> = names.into_iter().collect();
     if names.iter().any(|name| name == IN_CONTAINER_ENV) {
@@ -32,7 +31,7 @@ pub(super) fn warning(names: impl IntoIterator<Item = String>) -> Option<String>
     Some(format!("ottla serve does not read the environment for {}; use {instead}", names.join(", ")))
 }
 
-/// Returns the property that an image sets from this variable.
+/// Maps a container environment variable to its Kafka property name.
 fn property(variable: &str) -> Option<String> {
     variables::property(variable).filter(|name| variables::is_known(name))
 }

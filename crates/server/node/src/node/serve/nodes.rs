@@ -1,8 +1,7 @@
-//! `ottla serve --nodes 3`: a whole cluster on this machine. Each node is a process of its own with
-//! a properties file of its own, so that it can be killed and started again as in production.
+//! `ottla serve --nodes 3`: runs a local cluster. Each node has its own process and properties
+//! file, so it can be killed and restarted as in production.
 //!
-//! The nodes are both brokers and controllers. Their ports may change from start to start, so the
-//! voters stand in the properties (`controller.quorum.voters`) and not in the metadata log.
+//! The nodes run in combined mode. The quorum is static, because ports may change on restart.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -35,7 +34,7 @@ use super::{own_registry, remote, stays_secure};
 use crate::node::missing_disk;
 use crate::service_states;
 
-/// How long a node may take to end before the next one is asked to.
+/// How long to wait for a node to exit before stopping the next one.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node of the cluster before its process runs.
@@ -57,9 +56,8 @@ impl PlannedNode {
     }
 }
 
-/// What happens to a node's process.
+/// A lifecycle event of a node's process.
 enum Event {
-    /// The node printed its ready line.
     Ready {
         id: u16,
         line: String,
@@ -70,7 +68,7 @@ enum Event {
     },
 }
 
-/// Runs a cluster of `count` nodes until a signal comes or the last node has ended.
+/// Runs a cluster of `count` nodes until a shutdown signal arrives or all nodes have exited.
 pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> anyhow::Result<()> {
     let dir = options.cluster_dir(temporary)?;
     let found = existing_nodes(&dir)?;
@@ -117,7 +115,7 @@ pub(super) fn run(options: &Options, count: u16, temporary: Option<&Path>) -> an
     runtime.block_on(supervise(options, &nodes, &dir, secured.as_ref()))
 }
 
-/// Checks the store once for all nodes, and returns what `--remote` adds to their files.
+/// Checks the object store once for all nodes, and returns the properties implied by `--remote`.
 fn prepare_remote(options: &Options, dir: &Path, data: &[PathBuf], is_new: bool) -> anyhow::Result<BTreeMap<String, String>> {
     let (url, mut added) = (options.remote.as_deref(), BTreeMap::new());
     if let Some(url) = url {
@@ -137,7 +135,7 @@ fn prepare_remote(options: &Options, dir: &Path, data: &[PathBuf], is_new: bool)
     Ok(added)
 }
 
-/// Starts the processes, says when all are ready, and stops them in turn.
+/// Starts the node processes, reports when all are ready, and finally stops them one at a time.
 async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured: Option<&SecureSetup>) -> anyhow::Result<()> {
     let mut stop = StopSignals::new(options.until_stdin_ends)?;
     let (events, mut happened) = mpsc::unbounded_channel();
@@ -174,7 +172,8 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
                 }
                 Some(Event::Ended { id, status }) => {
                     running.remove(&id);
-                    // The other nodes may be waiting for this one to create their topics.
+                    // With `--topics`, the other nodes may need this node before they can create
+                    // the topics.
                     if options.topics.is_some() && !addresses.contains_key(&id) {
                         break Err(anyhow::anyhow!("node {id} failed to start ({status})"));
                     }
@@ -196,7 +195,7 @@ async fn supervise(options: &Options, nodes: &[PlannedNode], dir: &Path, secured
     result
 }
 
-/// Lets the nodes validate schemas against the cluster's own registry, unless the user names another.
+/// Points schema validation at the co-located registry, unless another registry is configured.
 fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()> {
     if options.overrides(REGISTRY_URL) {
         return Ok(());
@@ -206,7 +205,7 @@ fn share_registry(options: &Options, nodes: &[PlannedNode]) -> anyhow::Result<()
     nodes.iter().map(PlannedNode::properties_file).try_for_each(add)
 }
 
-/// Stops one node after the other, so that each can hand its partitions on.
+/// Stops the nodes one at a time, so that each can hand over partition leadership.
 async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut UnboundedReceiver<Event>) {
     while let Some((id, pid)) = running.pop_last() {
         let _ = kill_process(pid, Signal::TERM);
@@ -226,8 +225,8 @@ async fn stop_sequentially(mut running: BTreeMap<u16, Pid>, happened: &mut Unbou
     }
 }
 
-/// Starts a node's process in a process group of its own, because Ctrl-C would stop all nodes at
-/// once otherwise. It ends with this process, whose end closes its standard input.
+/// Spawns a node in its own process group, so that Ctrl-C does not stop all nodes at once. The node
+/// exits when this process does, because its standard input closes.
 fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>) -> anyhow::Result<Pid> {
     let program = ottla_wire::internal::process::executable_path().context("cannot find the current executable")?;
     let mut command = Command::new(program);
@@ -256,8 +255,7 @@ fn start(options: &Options, node: &PlannedNode, events: &UnboundedSender<Event>)
     Ok(pid)
 }
 
-/// Keeps a node's standard input open for as long as this process lives, and writes the states of the
-/// services to it, and how to reach the registry.
+/// Keeps a node's standard input open, and writes service states and registry settings to it.
 async fn send_service_states(mut input: ChildStdin) {
     let mut states = service_states::subscribe();
     while states.changed().await.is_ok() {
@@ -284,11 +282,12 @@ fn copy_lines(from: impl Read, prefix: &str) {
     }
 }
 
-/// Returns how many nodes an earlier start left in `dir`.
+/// Returns the number of nodes that a previous run created in `dir`.
 fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
     let data = |id: u16| dir.join(format!("node-{id}/data"));
     let count = (1..=MAX_NODES).rfind(|&id| data(id).exists()).unwrap_or(0);
-    // It would be formatted for another cluster, and two such nodes would elect a leader.
+    // A node with missing data would be formatted as a new cluster, and two of them could form a
+    // quorum.
     if let Some(lost) = (1..count).map(data).find(|data| !data.exists()) {
         let (lost, dir) = (lost.display(), dir.display());
         bail!("{lost} is missing, but other nodes have data: put it back, or delete {dir} to start a new cluster");
@@ -299,7 +298,7 @@ fn existing_nodes(dir: &Path) -> anyhow::Result<u16> {
     Ok(count)
 }
 
-/// Formats the directories of a new cluster. `controller.quorum.voters` has its voters.
+/// Formats the directories of a new cluster with a static quorum.
 fn format(nodes: &[PlannedNode]) -> anyhow::Result<()> {
     let mut random = Random::from_entropy();
     let cluster_id = Uuid::random(&mut random).to_string();
@@ -340,7 +339,7 @@ fn node_properties(node: &PlannedNode, nodes: &[PlannedNode], listener: &str, ho
     ]
 }
 
-/// Returns ports that are free now. All are open at the same time, so they differ.
+/// Returns `count` free ports. They are bound simultaneously, which makes them distinct.
 fn free_ports(host: &str, count: u16) -> anyhow::Result<Vec<u16>> {
     let open = || TcpListener::bind((host, 0)).with_context(|| format!("cannot listen on {host}"));
     let listeners: Vec<TcpListener> = (0..count).map(|_| open()).collect::<Result<_, _>>()?;

@@ -22,7 +22,7 @@ const SEPARATOR: &str = "\0";
 /// The settings, as the text of a properties file.
 static SETTINGS: OnceLock<String> = OnceLock::new();
 
-/// Notes that the registry is ready. Like the services, a node acts as the administrator there.
+/// Publishes the ready registry's connection settings. Nodes connect as the administrator.
 pub(super) fn publish_settings(url: String, security: Option<&Security>) {
     let mut settings = BTreeMap::from([(REGISTRY_URL.to_owned(), url)]);
     if let Some(Security { client, user, password, .. }) = security {
@@ -35,7 +35,7 @@ pub(super) fn publish_settings(url: String, security: Option<&Security>) {
     SETTINGS.get_or_init(|| settings.iter().map(line).collect());
 }
 
-/// Returns the line for a node, once the registry is ready.
+/// Returns the registry settings as a line for a node's standard input, once the registry is ready.
 pub(super) fn settings_line() -> Option<String> {
     SETTINGS.get().map(|text| format!("{SEPARATOR}{}\n", text.replace('\n', SEPARATOR)))
 }
@@ -48,7 +48,7 @@ pub(super) fn parse_settings_line(line: &[u8]) {
     }
 }
 
-/// Adds the settings to a node's properties file, for a user who starts that node again.
+/// Adds the registry settings to a node's properties file, so that a manual restart keeps them.
 pub(super) fn add_to_file(path: &Path) -> io::Result<()> {
     let Some(text) = SETTINGS.get() else { return Ok(()) };
     let mut file = File::options().append(true).open(path)?;

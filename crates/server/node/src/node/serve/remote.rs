@@ -1,7 +1,7 @@
 //! `ottla serve --remote URL`: the properties that it implies, and its startup checks.
 //!
-//! The first start tries the store, and leaves the URL in a file that Apache Kafka ignores. A later
-//! start must name the same store, but does not wait for it, so that its outage stops no node.
+//! The first startup tests the object store, and records its URL in a file that Kafka ignores.
+//! Later startups must use the same store but do not wait for it, so an outage cannot block them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ const DEFAULTS: [(&str, &str); 3] =
 
 type Properties = BTreeMap<String, String>;
 
-/// Makes the name of a directory absolute, so that it means the same to every later start.
+/// Makes a directory path absolute, so that it does not depend on the working directory.
 pub(super) fn absolute(url: &str) -> String {
     Bucket::from_url(url).ok().map(|bucket| bucket.to_string()).filter(|name| name.starts_with('/')).unwrap_or_else(|| url.to_owned())
 }
@@ -35,7 +35,7 @@ pub(super) fn add_properties(url: &str, properties: &mut Properties) {
     }
 }
 
-/// A start of a node, or of all nodes of `--nodes`.
+/// The inputs to the remote storage startup checks, for one node or a `--nodes` cluster.
 pub(super) struct RemoteStartup<'a> {
     /// The value of `--remote`.
     pub(super) url: Option<&'a str>,
@@ -119,7 +119,6 @@ impl RemoteStartup<'_> {
     }
 }
 
-/// Returns a URL without its options, which may change.
 fn without_options(url: &str) -> &str {
     url.split('?').next().unwrap_or(url).trim_end_matches('/')
 }

@@ -1,5 +1,5 @@
-//! `ottla serve --secure`: makes or renews a directory as `ottla certificates` does, and runs the
-//! node with its TLS, its logins and the authorizer.
+//! `ottla serve --secure`: creates or renews certificates like `ottla certificates`, and runs the
+//! node with TLS, authentication and the authorizer enabled.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -22,12 +22,12 @@ use crate::node::missing_disk;
 /// The certificates of a running node or cluster.
 pub(super) struct SecureSetup {
     pub(super) directory: Directory,
-    /// Removes the certificates of `--ephemeral` at the end.
+    /// Deletes the `--ephemeral` certificates on drop.
     _temporary: Option<TempDir>,
 }
 
 impl SecureSetup {
-    /// Secures a single node. What `node` already has takes precedence, as it comes from `--override`.
+    /// Adds security properties to `node`. Existing entries come from `--override` and are kept.
     pub(super) fn node(options: &Options, node: &mut BTreeMap<String, String>) -> anyhow::Result<SecureSetup> {
         let list = |keys: &[&str]| {
             keys.iter().filter_map(|key| node.get(*key)).flat_map(|list| list.split(',')).map(str::trim).collect::<Vec<_>>()
@@ -43,7 +43,7 @@ impl SecureSetup {
         if data.iter().any(|data| path.starts_with(data)) {
             bail!("{} is in the data directory, where only partitions may be: choose another place with --secure DIR", path.display());
         }
-        // The node checks this too, but only after the certificates are made.
+        // Check for a missing disk before creating certificates. The node's own check is too late.
         if !options.expects_no_data() {
             missing_disk::check(&data, missing_disk::NEW_CLUSTER_HINT)?;
         }
@@ -55,7 +55,7 @@ impl SecureSetup {
         Ok(SecureSetup { directory, _temporary: temporary })
     }
 
-    /// Makes the certificates for a cluster whose nodes have their folders in `dir`.
+    /// Creates the certificates for the local cluster in `dir`.
     pub(super) fn cluster(options: &Options, dir: &Path, host: &str, data: &[PathBuf]) -> anyhow::Result<SecureSetup> {
         let path = options.certificates.clone().unwrap_or_else(|| dir.join("certificates"));
         Ok(SecureSetup { directory: ensure_certificates(options, &path, vec![host], data)?, _temporary: None })
@@ -71,8 +71,8 @@ impl SecureSetup {
     }
 }
 
-/// Returns the properties that secure a node. The revocation list speaks only for the directory's
-/// authority, so the other authorities in a truststore of the user's own need none.
+/// Returns a node's security properties. The revocation list covers only the generated CA, so other
+/// CAs in a user-supplied truststore do not need one.
 pub(super) fn node_security(options: &Options, directory: &Directory) -> String {
     const LIST: &str = "ssl.crl.location";
     let stores = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
@@ -83,7 +83,7 @@ pub(super) fn node_security(options: &Options, directory: &Directory) -> String 
     text + "ssl.crl.partial=true\n"
 }
 
-/// Makes or renews the certificates in `path` for the nodes with the directories `data`.
+/// Creates or renews the certificates in `path`. `data` lists the nodes' data directories.
 fn ensure_certificates(options: &Options, path: &Path, hosts: Vec<&str>, data: &[PathBuf]) -> anyhow::Result<Directory> {
     let is_meant = options.expects_no_data() && data.iter().all(|dir| !is_marked(dir));
     if !is_meant

@@ -1,7 +1,7 @@
 //! Prevents data that was served with `--secure` from accidentally being served unsecured.
 //!
-//! Such data has a marker file that Apache Kafka ignores. Former releases left none, so their data
-//! is recognised by the listeners with which the broker has last registered.
+//! Secured data has a marker file that Kafka ignores. Older releases wrote no marker, so their data
+//! is recognised by the listeners in the broker's last registration.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use super::command_line::Options;
 
 const MARKER_FILE: &str = "served-with-secure";
 
-/// Returns `DATA-certificates`, because Kafka refuses a log directory with other directories in it.
+/// Returns the sibling `DATA-certificates`, as Kafka rejects unknown subdirectories of a log dir.
 pub(super) fn certificates_dir(data: &Path) -> PathBuf {
     data.with_file_name(format!("{}-certificates", data.file_name().unwrap_or_default().display()))
 }
@@ -44,7 +44,8 @@ pub(super) fn check_and_mark_node(
     if is_unsecured(options, config) && !config.has_secured_listener() {
         let mut registered = image.cluster.broker(config.node_id).into_iter().flat_map(|broker| &broker.listeners);
         let was_secured = registered.any(|listener| listener.security_protocol == SecurityProtocol::SaslSsl.code());
-        // A properties file may change a node's security, unless `--secure` has evidently set it.
+        // A properties file may turn security off, unless the certificates show that `--secure`
+        // enabled it.
         match (was_secured, certificates_dir(&first).exists()) {
             (true, true) => bail!(unsecured_error_message(&first, "")),
             (true, false) if !options.has_file() => bail!(unsecured_error_message(&first, " DIR or its properties file")),
@@ -52,7 +53,7 @@ pub(super) fn check_and_mark_node(
             _ => {}
         }
     }
-    // Another directory may be on a disk that has failed.
+    // Ignore errors for the other directories, which may be on a failed disk.
     config.log_dirs.iter().for_each(|dir| drop(update_marker(options, dir, certificates)));
     update_marker(options, &config.metadata_log_dir, certificates)
 }
@@ -67,7 +68,7 @@ pub(super) fn check_cluster_node(options: &Options, cluster: &Path, data: &Path,
     Ok(())
 }
 
-/// Marks `dir` if the node runs with `certificates`, and removes the mark for `--insecure`.
+/// Writes the marker file in `dir` if `certificates` is set, and removes it under `--insecure`.
 pub(super) fn update_marker(options: &Options, dir: &Path, certificates: Option<&Path>) -> anyhow::Result<()> {
     let mark = dir.join(MARKER_FILE);
     let done = match certificates.map(|path| format!("{}\n", path.display())) {

@@ -7,7 +7,7 @@ use super::*;
 const FIRST_DIR_ID: Uuid = Uuid::from_u128(777);
 const SECOND_DIR_ID: Uuid = Uuid::from_u128(778);
 
-/// Two formatted directories.
+/// Two formatted log directories.
 struct Disks {
     first: PathBuf,
     second: PathBuf,
@@ -15,7 +15,7 @@ struct Disks {
 }
 
 impl Disks {
-    /// Returns disks of which the second has `t-0` with three records.
+    /// Creates two log directories, with three records of `t-0` in the second.
     fn with_records() -> Disks {
         let root = tempfile::tempdir().expect("a directory");
         let [first, second] = ["a", "b"].map(|name| root.path().join(name));
@@ -73,7 +73,7 @@ fn new_replicas_are_created_while_another_disk_is_offline() {
     disks.set_broken(true);
     let again = Uuid::from_u128(2000);
     let mut it = open_all(&[&disks.first, &disks.second]);
-    // It was assigned while the broker was down, so it must copy the records before it leads.
+    // A replica assigned while the broker was down must catch up before it can lead.
     it.publish(&[topic(TOPIC), replica(TOPIC, directory::UNASSIGNED, 2)]);
     assert!(it.replicas.partition("t", 0).expect("the partition").log().is_ok());
     it.publish(&[

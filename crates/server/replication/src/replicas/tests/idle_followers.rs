@@ -5,7 +5,7 @@ use ottla_wire::common::clock::{Clock, ManualClock};
 use super::*;
 use crate::waiters::dirty_partitions::{DirtyPartitions, WatchGuard};
 
-/// A leader, and a follower with all records whose session watches the partition.
+/// A leader and a caught-up follower whose fetch session has marked the partition idle.
 struct IdleFollower {
     it: Fixture,
     clock: Arc<ManualClock>,
@@ -60,7 +60,7 @@ fn the_lag_counts_from_the_last_request_before_the_first_write() {
     follower.pass(100);
     follower.it.append().expect("appended");
     assert!(!follower.is_removed_from_isr(), "a long silence does not count against it");
-    // It goes on fetching other partitions, but never gets further in this one.
+    // The follower keeps fetching other partitions, but makes no progress on this one.
     follower.fetch_after(MAX_LAG_MS - 100);
     assert!(!follower.is_removed_from_isr());
     follower.fetch_after(1);

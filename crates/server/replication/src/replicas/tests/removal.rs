@@ -18,7 +18,7 @@ fn removal() -> MetadataRecord {
     PartitionChangeRecord { replicas: Some(vec![2]), adding_replicas: Some(Vec::new()), leader_recovery_state: 0, ..change(2, &[2]) }.into()
 }
 
-/// Leaves this broker alone in the ISR, while a move adds the replica of `id`.
+/// Returns a reassignment record that adds replica `id`, with only this broker in the ISR.
 fn add_replica_record(id: i32) -> MetadataRecord {
     PartitionChangeRecord { adding_replicas: Some(vec![id]), ..change(BROKER, &[BROKER]) }.into()
 }
@@ -35,7 +35,7 @@ fn is_kept_as_stray(history: impl FnOnce(&mut Fixture)) -> bool {
     it.replicas.stray_bytes(dir.path(), false) > 0
 }
 
-/// As [`is_kept_as_stray`], with the records applied in one delta and one by one.
+/// Returns whether the log is kept as a stray when `history` is applied [in one delta, one by one].
 fn is_kept_after(history: &[MetadataRecord]) -> [bool; 2] {
     [history.len(), 1].map(|size| is_kept_as_stray(|it| history.chunks(size).for_each(|records| it.publish(records))))
 }

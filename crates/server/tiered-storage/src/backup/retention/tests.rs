@@ -12,7 +12,7 @@ fn properties(text: &str) -> Properties {
     text.split_whitespace().filter_map(|pair| pair.split_once('=')).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// An old cluster whose brokers have the ids from 1 on, and the topic `t` with records.
+/// A cluster to restore, with broker ids starting at 1 and a non-empty topic `t`.
 struct OldCluster {
     backup: Backup,
     image: MetadataImage,
@@ -20,8 +20,8 @@ struct OldCluster {
 }
 
 impl OldCluster {
-    /// Each broker has its properties, or `None` if its backup lacks them. `dynamic` has `t`, a broker's
-    /// id or an empty text, and the configs of that resource.
+    /// `brokers` has each broker's properties, or `None` if they were not backed up. `dynamic` has
+    /// (resource, configs) pairs, where the resource is `t`, a broker id, or "" for the cluster.
     fn new(brokers: &[Option<&str>], dynamic: &[(&str, &str)]) -> OldCluster {
         let mut delta = MetadataDelta::new(Arc::default());
         for (name, configs) in dynamic {

@@ -14,13 +14,13 @@ use super::schemas::json_type;
 pub(super) const FIELD_PREFIX: &str = "item_";
 
 const INTEGERS: [&str; 10] = ["int32", "int64", "uint64", "uint32", "sint32", "sint64", "fixed32", "fixed64", "sfixed32", "sfixed64"];
-/// Some of them could pass for a value of another type, or for the name of a union's branch.
+/// Sample strings, some of which resemble other types or union branch names.
 const TEXTS: [&str; 12] =
     ["", "a", "😀𝄞", "é\u{ff}", "\"\\\n\0\u{7f}", "<'\u{2028}\u{feff}", "NaN", "12.50", "1970-01-01", "null", "map", "int"];
-/// The last one changes if its text is read as a double first.
+/// Sample floats. The last one rounds differently if parsed via a double.
 const FLOATS: [f32; 9] = [0.0, -0.0, 0.1, -1.0, 16_777_216.0, f32::MAX, f32::MIN_POSITIVE, 1e-45, 7.038531e-26];
 const DOUBLES: [f64; 9] = [0.0, -0.0, 0.1, -1.0, 1e23, 9_007_199_254_740_994.0, f64::MIN, f64::MIN_POSITIVE, 5e-324];
-/// The years 1 to 9999, which are all that Protobuf has.
+/// Epoch days for the years 1 to 9999, the range that Protobuf supports.
 const DAYS: RangeInclusive<i128> = -719_162..=2_932_896;
 
 pub(super) struct Generator {
@@ -34,7 +34,7 @@ impl Generator {
         Generator { dialect, runner: TestRunner::default(), names: 0 }
     }
 
-    /// Returns the number of schemas to try. The two dialects of Protobuf share theirs.
+    /// Returns the number of schemas to test. proto2 and proto3 share one quota.
     pub(super) fn cases(&self) -> u32 {
         self.runner.config().cases / if self.dialect.is_protobuf() { 4 } else { 2 }
     }
@@ -60,7 +60,7 @@ impl Generator {
         format!("{prefix}{}", self.names)
     }
 
-    /// Many schemas are small, so that a failure comes with a short example.
+    /// Generates a root type, biased towards small schemas to keep failures readable.
     pub(super) fn root(&mut self) -> Type {
         self.names = 0;
         let depth = self.draw(0..4_usize);
@@ -91,7 +91,7 @@ impl Generator {
         default.filter(|default| !matches!(default, Datum::Real(number) if !number.is_finite()))
     }
 
-    /// Returns a type of Avro or of JSON Schema.
+    /// Generates a random Avro or JSON Schema type.
     fn any_type(&mut self, depth: usize) -> Type {
         let ty = if self.one_in(5) { self.union(depth) } else { self.branch(depth) };
         if self.one_in(3) { Type::Optional(ty.into(), self.pick(&[NullEncoding::NullFirst, NullEncoding::NullLast])) } else { ty }
@@ -128,7 +128,6 @@ impl Generator {
         Type::Union(members)
     }
 
-    /// Returns a type that may be the branch of a union.
     fn branch(&mut self, depth: usize) -> Type {
         match self.draw(0..8) {
             0 | 1 if depth > 0 => Type::Record(self.name("Record"), self.several(0..=3, |it| it.field(depth - 1))),
@@ -221,10 +220,9 @@ impl Generator {
         self.pick(&[least, most, most / 2 + 1, 0, -1, 128, (1 << 53) + 1, any_size, any_size, any_size]).clamp(least, most)
     }
 
-    /// Returns a time on one of these days.
     fn time(&mut self, days: RangeInclusive<i128>, digits: u32) -> Datum {
         let per_day = SECONDS_PER_DAY * 10_i128.pow(digits);
-        // Most of Protobuf's times are whole milliseconds, which Connect and SQL can hold.
+        // Mostly generate whole milliseconds for Protobuf, since Connect and SQL support no finer.
         let step = if self.dialect.is_protobuf() && !self.one_in(8) { 1_000_000 } else { 1 };
         Datum::Integer(step * self.number_in(days.start() * per_day / step..=(days.end() + 1) * per_day / step - 1))
     }

@@ -1,4 +1,4 @@
-//! JSON with all the digits of its numbers. It shares no code with the parsers under test.
+//! An arbitrary-precision JSON model, independent of the parsers under test.
 
 use std::fmt;
 
@@ -14,12 +14,11 @@ pub(super) enum Json {
     /// Matches any number that parses to this float.
     Float(f32),
     Double(f64),
-    /// The branch of a union, which a reader may show without its name.
+    /// A union branch, which readers may print with or without its name.
     Branch(String, Box<Json>),
 }
 
 impl Json {
-    /// Returns whether a parsed value is the one that this value expects.
     pub(super) fn matches(&self, found: &Json) -> bool {
         let exact = |number: &str| number.parse::<BigDecimal>().map(BigDecimal::into_bigint_and_exponent).ok();
         match (self, found) {
@@ -37,7 +36,7 @@ impl Json {
         }
     }
 
-    /// Takes one value from the front of a text without white space.
+    /// Parses one value from the start of `rest`, which must be compact JSON.
     pub(super) fn parse(rest: &mut &str) -> Option<Json> {
         if consume_char(rest, '[') {
             return parse_items(rest, ']', Json::parse).map(Json::Array);

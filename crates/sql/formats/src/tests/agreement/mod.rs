@@ -1,7 +1,7 @@
 //! Cross-checks ottla's serdes: what one writes, all others read unchanged or reject by field name.
 //!
-//! Each is compared with the generated value, never with another's output. `PROPTEST_RNG_SEED` and
-//! `PROPTEST_CASES` choose the schemas and their number.
+//! Each result is compared with the generated value, never with another serde's output.
+//! `PROPTEST_RNG_SEED` and `PROPTEST_CASES` set the seed and the number of schemas.
 
 mod generator;
 mod json;
@@ -29,7 +29,7 @@ struct Tally {
 #[derive(Default)]
 struct Results {
     tallies: BTreeMap<String, Tally>,
-    /// The shortest failure of each kind, which takes the place of shrinking.
+    /// The shortest failure of each kind, as a substitute for proptest shrinking.
     failures: BTreeMap<String, String>,
 }
 

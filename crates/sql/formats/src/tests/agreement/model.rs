@@ -7,7 +7,7 @@ use ottla_schema::SchemaType;
 
 use super::schemas;
 
-/// The symbols of every enum, with their numbers in Protobuf. One of them could pass for a double.
+/// The enum symbols and their Protobuf numbers. `NaN` could be mistaken for a double.
 pub(super) const SYMBOLS: [(&str, i32); 3] = [("NONE", 0), ("NaN", 300), ("BELOW", -1)];
 pub(super) const SECONDS_PER_DAY: i128 = 86_400;
 
@@ -46,7 +46,7 @@ impl Case {
     }
 }
 
-/// A `String` in a variant is the name of the type. `digits` are those of a second's fraction.
+/// A schema type. `String` fields are type names; `digits` is the sub-second precision.
 #[derive(Clone)]
 pub(super) enum Type {
     Boolean,
@@ -59,7 +59,7 @@ pub(super) enum Type {
     Fixed(String, usize),
     Uuid(String),
     Enum(String),
-    /// With a name, it is an Avro `fixed` of 16 bytes.
+    /// A decimal. If named, it is encoded as a 16-byte Avro `fixed`.
     Decimal {
         precision: u32,
         scale: u32,
@@ -73,13 +73,13 @@ pub(super) enum Type {
         digits: u32,
         is_local: bool,
     },
-    /// A message of `google.protobuf` around one value.
+    /// A `google.protobuf` wrapper type.
     Wrapper(&'static str, Box<Type>),
     Optional(Box<Type>, NullEncoding),
     Array(Box<Type>),
     Map(Box<Type>, Box<Type>),
     Record(String, Vec<Field>),
-    /// Only Protobuf shows the names of the members.
+    /// A union. The member names are used only by Protobuf.
     Union(Vec<Field>),
 }
 
@@ -101,7 +101,7 @@ pub(super) struct Field {
 pub(super) enum Datum {
     Null,
     Boolean(bool),
-    /// Also the digits of a decimal, and a time as the count of its unit.
+    /// An integer, an unscaled decimal, or a time in its type's unit.
     Integer(i128),
     Real(f64),
     Text(String),
@@ -112,7 +112,7 @@ pub(super) enum Datum {
     Branch(usize, Box<Datum>),
 }
 
-/// Unlike `f64`, it tells the two zeros apart, and NaN equals itself.
+/// Unlike `f64` equality, distinguishes 0.0 from -0.0 and treats NaN as equal to itself.
 impl PartialEq for Datum {
     fn eq(&self, other: &Datum) -> bool {
         format!("{self:?}") == format!("{other:?}")
@@ -124,7 +124,7 @@ impl Type {
         matches!(self, Type::Boolean | Type::Integer(_) | Type::Float | Type::Double | Type::Text | Type::Bytes | Type::Enum(_))
     }
 
-    /// Returns the name by which an Avro union knows the type.
+    /// Returns the type's branch name in an Avro union.
     pub(super) fn avro_name(&self) -> &str {
         match self {
             Type::Boolean => "boolean",
@@ -148,14 +148,14 @@ pub(super) fn range_of(integer: &str) -> RangeInclusive<i128> {
     if integer.starts_with(['u', 'f']) { 0..=(1 << bits) - 1 } else { -(1 << (bits - 1))..=(1 << (bits - 1)) - 1 }
 }
 
-/// Returns the digits of a decimal in two's complement, in 16 bytes or in as few as they need.
+/// Encodes an unscaled decimal in two's complement: 16 bytes if `is_fixed`, else minimal.
 pub(super) fn decimal_bytes(unscaled: i128, is_fixed: bool) -> Vec<u8> {
     if is_fixed { unscaled.to_be_bytes().to_vec() } else { BigInt::from(unscaled).to_signed_bytes_be() }
 }
 
 /// Returns the year, the month and the day for days since 1970.
 pub(super) fn calendar_day(days: i128) -> [i128; 3] {
-    // The calendar repeats after 400 years, and these years begin with 1 March 0000.
+    // Split into 400-year eras, counted from 1 March 0000.
     let (era, day_of_era) = ((days + 719_468).div_euclid(146_097), (days + 719_468).rem_euclid(146_097));
     let year = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
     let day_of_year = day_of_era - (365 * year + year / 4 - year / 100);
@@ -170,7 +170,7 @@ pub(super) fn clock_time(count: i128, digits: u32) -> [i128; 4] {
     [seconds / 3600, seconds / 60 % 60, seconds % 60, count.rem_euclid(unit)]
 }
 
-/// Returns the message that Protobuf has for a value of a logical type or of a wrapper.
+/// Converts a logical type or wrapper value to its Protobuf message representation.
 pub(super) fn as_message(ty: &Type, datum: &Datum) -> Option<(Type, Datum)> {
     let int = |name, number| (name, Type::Integer("int32"), Datum::Integer(number));
     let ints = |names: &[&'static str], numbers: &[i128]| names.iter().zip(numbers).map(|(name, number)| int(*name, *number)).collect();

@@ -1,4 +1,4 @@
-//! A value as the JSON that the tools and the web console take and show.
+//! Renders values in the JSON notation of the CLI tools and the web console.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -21,7 +21,7 @@ impl Notation {
         match (ty, datum) {
             (_, Datum::Null) => Json::Word("null".to_owned()),
             (Type::Optional(inner, _), _) if !is_avro || matches!(**inner, Type::Union(_)) => self.json(inner, datum),
-            // The key of a map could pass for the name of a branch.
+            // Maps stay tagged, since a map key could be mistaken for a union branch name.
             (Type::Optional(inner, _), _) if self.is_plain && !matches!(**inner, Type::Map(..)) => self.json(inner, datum),
             (Type::Optional(inner, _), _) => self.branch(inner, datum),
             (Type::Union(members), Datum::Branch(index, datum)) if is_avro => self.branch(&members[*index].ty, datum),
@@ -66,7 +66,7 @@ impl Notation {
             let takes_default = self.is_input && self.dialect == Dialect::Avro && field.default.as_ref() == Some(datum);
             return (!takes_default).then(|| (name(field), self.json(&field.ty, datum)));
         };
-        // Confluent's tools show the default of an unset scalar of proto2.
+        // Confluent's tools print the default value for an unset proto2 scalar.
         let shows_default = self.dialect == Dialect::Proto2 && !self.is_plain && !self.is_input && inner.is_scalar_in_protobuf();
         match (&**inner, datum) {
             (_, Datum::Null) => {
@@ -87,7 +87,7 @@ impl Notation {
         }
     }
 
-    /// Returns a number, a decimal or a time of Avro or of JSON Schema.
+    /// Renders an Avro or JSON Schema number, decimal or time.
     fn number(self, ty: &Type, number: i128) -> Json {
         let is_readable = self.dialect == Dialect::Avro && self.is_plain;
         let readable = match ty {

@@ -57,7 +57,7 @@ impl SerdesUnderTest {
         parts.readers.push(("the broker", Rc::new(BrokerValidator(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
         parts.add("Connect", Connect::new(case, &*schema, false)?);
         parts.add("SQL with a schema id", Sql::new(case, true)?);
-        // Without an id, SQL would write with a schema of its own.
+        // Without a schema id, SQL would generate its own writer schema, so only test reading.
         parts.readers.push(("SQL", Rc::new(Sql::new(case, false)?)));
         match case.dialect {
             Dialect::Avro => {
@@ -65,7 +65,7 @@ impl SerdesUnderTest {
                 parts.add("the serializers", AvroResolution);
             }
             Dialect::Proto2 | Dialect::Proto3 => drop(parts.add("the serializers", Prost::new(&*schema)?)),
-            // The serializers leave JSON to serde_json, and check it as the broker does.
+            // Nothing to add: for JSON, the serializers use serde_json and the broker's validation.
             Dialect::Json => {}
         }
         Ok(parts)
@@ -79,12 +79,11 @@ impl SerdesUnderTest {
     }
 }
 
-/// Returns the indexes of the root message.
 pub(super) fn message_path(case: &Case) -> &'static [i32] {
     if case.dialect.is_protobuf() { &[0] } else { &[] }
 }
 
-/// The codec of the producers, the consumers and the web console.
+/// The codec used by the CLI producers and consumers and the web console.
 struct CliCodec {
     codec: Box<dyn Codec>,
     is_plain: bool,
@@ -136,7 +135,7 @@ impl Writer for ConsumerToProducer {
     }
 }
 
-/// The check of a topic with `value.schema.validation.mode=full`.
+/// Broker-side validation, as with `value.schema.validation.mode=full`.
 struct BrokerValidator(Box<dyn Codec>);
 
 impl Reader for BrokerValidator {

@@ -1,4 +1,4 @@
-//! Writes a type as the text of a schema.
+//! Renders a generated type as an Avro, Protobuf or JSON schema.
 
 use super::model::{NullEncoding, Datum, Dialect, Field, SYMBOLS, Type};
 use super::notation::Notation;
@@ -39,11 +39,11 @@ pub(super) fn branches(ty: &Type) -> Vec<Option<&Type>> {
     }
 }
 
-/// Returns the member `default` of a field, after a comma.
+/// Renders a field's `default` attribute, with a leading comma.
 fn default_member(dialect: Dialect, field: &Field) -> String {
     let Some(default) = &field.default else { return String::new() };
     let ty = if let Type::Optional(inner, _) = &field.ty { inner } else { &field.ty };
-    // Java reads a default as a double, so that of a float has the digits of one.
+    // Java parses defaults as doubles, so write a float default with double precision.
     let ty = if matches!(ty, Type::Float) { &Type::Double } else { ty };
     format!(r#","default":{}"#, Notation { dialect, is_plain: false, is_input: true }.json(ty, default))
 }
@@ -86,7 +86,7 @@ pub(super) fn json_type(ty: &Type) -> &'static str {
     }
 }
 
-/// Returns the members of a JSON Schema. The types that JSON lacks are marked as Connect marks them.
+/// Renders a JSON Schema's attributes, with Connect's annotations for non-JSON types.
 fn json_schema(ty: &Type) -> String {
     let logical = |name: &str, base: &str| format!(r#","title":"org.apache.kafka.connect.data.{name}","connect.type":"{base}""#);
     let details = match ty {
@@ -118,7 +118,7 @@ fn json_schema(ty: &Type) -> String {
 
 struct ProtoFile {
     dialect: Dialect,
-    /// In dependency order.
+    /// The type definitions, in dependency order.
     definitions: Vec<String>,
     fields: usize,
 }
@@ -133,7 +133,7 @@ impl ProtoFile {
         format!("syntax = \"proto{}\";\n{imports}{definitions}", if self.dialect == Dialect::Proto2 { 2 } else { 3 })
     }
 
-    /// Also adds the definition of a message or of an enum.
+    /// Returns the Protobuf type name, and adds a definition for a message or enum.
     fn type_name(&mut self, ty: &Type) -> String {
         match ty {
             Type::Boolean => "bool".to_owned(),
@@ -144,7 +144,7 @@ impl ProtoFile {
             Type::Timestamp { .. } => "google.protobuf.Timestamp".to_owned(),
             Type::Wrapper(name, _) => format!("google.protobuf.{name}Value"),
             Type::Enum(name) => {
-                // The message keeps the constants apart from those of other enums.
+                // Nest the enum in a message, so that its constants do not clash with other enums.
                 let constants = SYMBOLS.map(|(symbol, number)| format!("{symbol} = {number}; ")).concat();
                 self.definitions.push(format!("message {name} {{ enum Kind {{ {constants}}} }}"));
                 format!("{name}.Kind")
@@ -188,7 +188,7 @@ impl ProtoFile {
             (_, Some(Datum::Text(symbol))) => format!(" [default = {symbol}]"),
             _ => String::new(),
         };
-        // The numbers are not in the order of the fields, and their tags have one to three bytes.
+        // Assign field numbers out of order, covering tags of one to three bytes.
         self.fields += 1;
         let number = self.fields.pow(3) % 2999;
         format!("{} {} = {number}{options}; ", self.type_name(ty), field.name)

@@ -1,4 +1,4 @@
-//! What the Rust serializers do with Avro and Protobuf, and Avro's encoding by its specification.
+//! Adapters for the Rust Avro and Protobuf serializers, plus a reference Avro encoder.
 
 use std::error::Error;
 use std::sync::LazyLock;
@@ -15,7 +15,7 @@ use super::model::{Case, Datum, SYMBOLS, Type, as_message, decimal_bytes};
 use super::parts::{Discrepancy, Reader, Writer};
 use super::schemas::branches;
 
-/// Writes each block with its size, which the specification allows and no part of ottla does.
+/// A reference encoder that writes block sizes, which Avro allows but ottla never does.
 pub(super) struct AvroEncoding;
 
 impl Writer for AvroEncoding {
@@ -24,7 +24,7 @@ impl Writer for AvroEncoding {
     }
 }
 
-/// The step between a record and the bytes that `apache_avro` reads or writes for a program.
+/// The schema resolution step between record bytes and `apache_avro`.
 pub(super) struct AvroResolution;
 
 impl Writer for AvroResolution {
@@ -115,7 +115,7 @@ fn add_file(pool: &mut DescriptorPool, path: &str, schema: &dyn Schema) -> Resul
     Ok(pool.add_file_descriptor_proto(FileDescriptorProto { name: Some(path.to_owned()), ..file })?)
 }
 
-/// A message of prost, which the serializers encode and decode as it is.
+/// An adapter for prost messages, which the serializers pass through unchanged.
 pub(super) struct Prost(MessageDescriptor);
 
 impl Prost {
@@ -188,7 +188,7 @@ fn prost_value(ty: &Type, datum: &Datum, kind: &Kind) -> Value {
     }
 }
 
-/// Unlike `==`, it tells the two zeros apart, and NaN equals itself.
+/// Unlike `==`, distinguishes 0.0 from -0.0 and treats NaN as equal to itself.
 fn is_same(one: &Value, other: &Value) -> bool {
     match (one, other) {
         (Value::List(one), Value::List(other)) => one.len() == other.len() && one.iter().zip(other).all(|(one, it)| is_same(one, it)),

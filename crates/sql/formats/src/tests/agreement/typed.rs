@@ -20,12 +20,12 @@ const SCHEMA_ID: u8 = 7;
 
 pub(super) struct Connect {
     plan: Box<dyn ValueCodec>,
-    /// A plan warns only once of each field, so the warnings are kept.
+    /// Warnings accumulate here, because a conversion plan warns only once per field.
     warnings: RefCell<String>,
 }
 
 impl Connect {
-    /// It has `ignore.default.for.nullables=true` and `decimal.format=NUMERIC`.
+    /// Uses `ignore.default.for.nullables=true` and `decimal.format=NUMERIC`.
     pub(super) fn new(case: &Case, schema: &dyn Schema, unwraps_primitives: bool) -> Result<Connect, Box<dyn Error>> {
         let options = Options { keeps_nulls: true, numeric_decimals: true, unwraps_primitives, ..Options::default() };
         Ok(Connect { plan: build_codec(schema, &[], message_path(case), options)?, warnings: RefCell::default() })
@@ -102,7 +102,7 @@ impl Reader for Sql {
     }
 }
 
-/// SQL's values are equal only with the same sign of a zero and the same scale of a decimal.
+/// Compares values exactly, including the sign of zero and the scale of decimals.
 ///
 /// A warning counts as a rejection only if the type system cannot hold the value.
 fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), Discrepancy> {
@@ -113,7 +113,7 @@ fn compare(found: Value, expected: Option<Value>, warnings: &str) -> Result<(), 
     }
 }
 
-/// Returns `None` if Connect has no such value. `schema` tells the shape of the structs.
+/// Converts to a Connect value of `schema`, or `None` if Connect cannot represent it.
 fn connect_value(dialect: Dialect, ty: &Type, datum: &Datum, schema: &SchemaRef) -> Option<ConnectValue> {
     let below = |ty: &Type, datum: &Datum, schema: &SchemaRef| connect_value(dialect, ty, datum, schema);
     let structure = |values| ConnectValue::from(Struct::new(schema.clone(), values));
@@ -129,7 +129,7 @@ fn connect_value(dialect: Dialect, ty: &Type, datum: &Datum, schema: &SchemaRef)
         (Type::Record(_, fields), Datum::List(data), ConnectType::Struct(slots)) => {
             let mut values = vec![ConnectValue::Null; slots.len()];
             for (field, datum) in fields.iter().zip(data) {
-                // The name of a oneof gets a number after it.
+                // Connect adds a numeric suffix to oneof names.
                 let slot = slots.iter().position(|slot| slot.name == field.name || slot.name.starts_with(&format!("{}_", field.name)))?;
                 values[slot] = below(&field.ty, datum, &slots[slot].schema)?;
             }
@@ -154,7 +154,7 @@ fn connect_value(dialect: Dialect, ty: &Type, datum: &Datum, schema: &SchemaRef)
 
 fn connect_number(dialect: Dialect, ty: &Type, number: i128) -> Option<ConnectValue> {
     let ms = |digits: &u32| Some(10_i128.pow(digits - 3)).filter(|unit| number % unit == 0).map(|unit| number / unit);
-    // Avro's finer and local times stay plain integers.
+    // Avro's sub-millisecond and local time types map to plain integers.
     let is_time = |digits: &u32| dialect != Dialect::Avro || *digits == 3;
     Some(match ty {
         Type::Integer(name) if range_of(name) == range_of("int32") => ConnectValue::Int32(number.try_into().ok()?),

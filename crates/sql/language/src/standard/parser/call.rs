@@ -1,4 +1,4 @@
-//! Calls of functions, and the standard's functions that have keywords between their arguments.
+//! Parses function calls, including keyword forms such as `EXTRACT(… FROM …)`.
 
 use super::errors::{invalid, unsupported};
 use super::expression::{Precedence, ExprResult, boxed_expression, call_node, expression, implicit_literal, node, operand, plain_call};
@@ -12,8 +12,8 @@ use crate::parser::{Parser, first_repeated, is_at_lambda};
 use crate::standard::ast::{Call, Expr, ExprKind};
 use crate::value::Value;
 
-/// The functions whose first argument may be a unit without quotes, with the number of their arguments.
-/// In any other call, `days` is a column.
+/// The name and arity of functions whose first argument may be an unquoted time unit. In other
+/// calls, `days` is a column name.
 const FUNCTIONS_WITH_UNIT_ARG: [(&str, usize); 13] = [
     ("DATEADD", 3),
     ("DATESUB", 3),
@@ -48,14 +48,13 @@ pub(super) fn call(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     call_node(parser, name, start, arguments, start)
 }
 
-/// Returns whether one of the keywords separates the arguments, and no comma does.
+/// Returns whether the arguments are separated by one of `keywords` rather than commas.
 fn has_keyword(parser: &Parser<'_>, keywords: &[&str]) -> bool {
     let is_keyword =
         |distance: usize| parser.is_any(distance, keywords) && (distance == 0 || !parser.is_any(distance - 1, &[".", "->", "DISTINCT"]));
     parser.outside_brackets(0).any(is_keyword) && !parser.outside_brackets(0).any(|distance| parser.ahead(distance).is(","))
 }
 
-/// The function name and arguments that special syntax desugars to.
 type DesugaredCall = SqlResult<(&'static str, Vec<Expr>)>;
 
 fn parse_extract(parser: &mut Parser<'_>) -> DesugaredCall {

@@ -12,9 +12,9 @@ const USE_LIKE_HINT: &str = "Write LIKE, or ~ with a regular expression.";
 const OMIT_HINT: &str = "Leave it out.";
 const FRAME_EXCLUDE_HINT: &str = "Use two frames, one before the row and one after it.";
 
-/// The syntax of other databases: its tokens, its name, and what to write instead.
+/// Unsupported syntax from other databases: (tokens, feature name, suggested alternative).
 ///
-/// The parser looks here only after it has failed, so these words remain names.
+/// Consulted only after a parse error, so these words remain valid identifiers.
 const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
     (&["WITH", "TIES"], "WITH TIES", USE_RANK_HINT),
     (&["IGNORE", "NULLS"], "IGNORE NULLS", "Remove the rows with NULL in a subquery first."),
@@ -58,7 +58,6 @@ const UNSUPPORTED: &[(&[&str], &str, &str)] = &[
     (&["?"], "A parameter", "Write the value itself."),
 ];
 
-/// The candidates for "Did you mean" suggestions.
 #[rustfmt::skip]
 const SUGGESTED_KEYWORDS: &[&str] = &[
     "SELECT", "FROM", "WHERE", "GROUP", "ORDER", "HAVING", "LIMIT", "OFFSET", "JOIN", "INNER", "OUTER", "LEFT", "RIGHT", "FULL", "CROSS",
@@ -67,7 +66,6 @@ const SUGGESTED_KEYWORDS: &[&str] = &[
     "TUMBLING", "HOPPING", "SESSION", "PRECEDING", "FOLLOWING", "EXCLUDE", "FETCH", "FIRST", "LAST",
 ];
 
-/// Returns the error "expected `what`" at the next token.
 pub(crate) fn unexpected(parser: &Parser<'_>, what: &str) -> SqlError {
     let cause = confusable_char_hint(parser).or_else(|| unclosed_quote(parser));
     if cause.is_none()
@@ -79,7 +77,7 @@ pub(crate) fn unexpected(parser: &Parser<'_>, what: &str) -> SqlError {
     unexpected_because(parser, what, &cause.unwrap_or_default())
 }
 
-/// As `unexpected`, where the caller knows the cause.
+/// Like `unexpected`, with an explicit cause.
 pub(super) fn unexpected_because(parser: &Parser<'_>, what: &str, cause: &str) -> SqlError {
     let token = parser.peek();
     let found = match token.kind {
@@ -115,7 +113,7 @@ fn line_and_column(place: Span) -> String {
 }
 
 fn confusable_char_hint(parser: &Parser<'_>) -> Option<String> {
-    // The character can make a keyword before it unrecognizable, as in GROUP BY.
+    // Look ahead: a confusable character can break a preceding keyword, such as GROUP BY.
     parser.tokens[parser.position..].iter().take(3).find_map(|token| {
         let (what, suggested_fix) = describe_confusable(token)?;
         Some(format!("The character at {} is {what}. {suggested_fix}", line_and_column(token.place)))
@@ -152,7 +150,7 @@ fn misspelling(parser: &Parser<'_>) -> Option<String> {
         .find_map(|token| Some(format!("Did you mean {} instead of '{}'?", similar_keyword(token)?, token.text)))
 }
 
-/// Returns the keyword that differs from the word by one letter, or by two that are swapped.
+/// Returns a keyword within one edit or transposition of the token.
 fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
     if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED_KEYWORDS.iter().any(|keyword| token.is(keyword)) {
         return None;
@@ -205,7 +203,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
     Some(cause.to_owned())
 }
 
-/// Returns whether the next word is reserved, and what follows it could follow a name.
+/// Returns whether the next token is a reserved word apparently used as an identifier.
 fn is_meant_as_name(parser: &Parser<'_>, what: &str) -> bool {
     let is_name_expected = what.starts_with("an expression") || what.starts_with("a topic");
     let is_operator = parser.ahead(1).kind == TokenKind::Symbol && !parser.ahead(1).is("(");

@@ -14,7 +14,7 @@ use crate::value::Value;
 
 pub(super) type ExprResult = SqlResult<Box<Expr>>;
 
-/// Parses an operator and what follows it, given its left operand and where that begins.
+/// Parses an operator and its right side, given the left operand and its start span.
 type OperatorParser = fn(&mut Parser<'_>, Box<Expr>, Span) -> ExprResult;
 
 /// Operator precedence, from lowest to highest.
@@ -34,7 +34,7 @@ pub(super) enum Precedence {
     Power,
     TimeZone,
     Sign,
-    /// `::`, a subscript and a field.
+    /// `::` casts, subscripts and field access.
     Suffix,
 }
 
@@ -66,7 +66,6 @@ pub(super) fn node(parser: &mut Parser<'_>, kind: ExprKind, start: Span) -> Expr
     parser.grow(place).map(|()| Box::new(Expr { kind, place }))
 }
 
-/// Returns a literal that the syntax implies.
 pub(super) fn implicit_literal(value: impl Into<Value>, place: Span) -> Expr {
     Expr { kind: ExprKind::Literal(value.into()), place }
 }

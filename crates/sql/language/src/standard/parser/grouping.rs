@@ -1,4 +1,4 @@
-//! `GROUP BY`, with `ROLLUP`, `CUBE` and `GROUPING SETS` spelled out as sets of keys.
+//! Parses `GROUP BY`, expanding `ROLLUP`, `CUBE` and `GROUPING SETS` into key sets.
 
 use super::errors::invalid;
 use super::expression::expression;
@@ -6,7 +6,7 @@ use crate::error::SqlResult;
 use crate::parser::Parser;
 use crate::standard::ast::{Expr, ExprKind, GroupBy};
 
-/// Every row is grouped once for each set.
+/// The limit on grouping sets, since every row is aggregated once per set.
 const MAX_SETS: usize = 256;
 
 /// A grouping set, as indexes into the keys.
@@ -49,7 +49,7 @@ fn simple_element(parser: &mut Parser<'_>, keys: &mut Vec<Expr>) -> SqlResult<Ve
     if is_rollup { rollup(parser, &parts) } else { cube(parser, parts) }
 }
 
-/// Parses `a`, `(a, b)` or `()`, and adds those to the keys.
+/// Parses `a`, `(a, b)` or `()`, appending the expressions to `keys`.
 fn set(parser: &mut Parser<'_>, keys: &mut Vec<Expr>) -> SqlResult<Set> {
     let first = keys.len();
     if !parser.eat_all(&["(", ")"]) {
@@ -71,7 +71,6 @@ fn cube(parser: &Parser<'_>, parts: Vec<Set>) -> SqlResult<Vec<Set>> {
     cross_product(parser, parts.into_iter().map(|part| vec![part, Set::new()]).collect())
 }
 
-/// Returns the cross product of the elements' grouping sets.
 fn cross_product(parser: &Parser<'_>, elements: Vec<Vec<Set>>) -> SqlResult<Vec<Set>> {
     let mut sets = vec![Set::new()];
     for choices in elements {

@@ -29,8 +29,8 @@ pub fn is_query(text: &str) -> bool {
 
 /// Parses one query, with or without its semicolon.
 ///
-/// No path through the tree has more than [`MAX_DEPTH`](crate::MAX_DEPTH) expressions, joins and set
-/// operations, where a query in parentheses counts as two.
+/// Expressions, joins and set operations may nest up to [`MAX_DEPTH`](crate::MAX_DEPTH) levels. A
+/// subquery counts as two levels.
 pub fn parse_query(text: &str, types: &dyn TypeRegistry) -> SqlResult<Query> {
     let mut parser = Parser::for_query(text, types)?;
     let query = query::query(&mut parser, true)?;

@@ -18,7 +18,7 @@ fn name_of(token: &Token<'_>) -> Name {
     if token.kind == TokenKind::Word { token.text.to_ascii_uppercase().into() } else { token.unquoted().into() }
 }
 
-/// Notes where the windows of the `SELECT` that has just begun are defined.
+/// Scans ahead to record the positions of the current `SELECT`'s named windows.
 pub(super) fn find_windows(parser: &mut Parser<'_>) {
     let is_next_select =
         |distance: usize| distance > 0 && parser.ahead(distance).is("SELECT") && !parser.is_any(distance - 1, &[".", "->", "AS"]);
@@ -92,7 +92,7 @@ fn parse_definition(parser: &mut Parser<'_>) -> SqlResult<Box<Over>> {
     Ok(over)
 }
 
-/// Checks that a definition only adds to the window that it begins with.
+/// Checks that a window definition extends its base window without overriding it.
 fn check_window_inheritance(parser: &Parser<'_>, base: &Over) -> SqlResult<()> {
     let cause = match () {
         () if parser.peek().is("PARTITION") => "A window takes its PARTITION BY from the window that it extends.",

@@ -1,4 +1,4 @@
-//! The operands of operators: literals, paths, parentheses, `CASE`, `CAST` and constructors.
+//! Parses primary expressions: literals, paths, parentheses, `CASE`, `CAST` and constructors.
 
 use bytes::Bytes;
 
@@ -50,7 +50,7 @@ fn literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
 }
 
 fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
-    // No name is empty or has spaces at its ends.
+    // An empty or space-padded "…" cannot be an identifier.
     if let Some(inner) = parser.peek().text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
         && (inner.is_empty() || inner.trim_matches(' ') != inner)
     {
@@ -59,7 +59,7 @@ fn path(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let mut parts = vec![parser.identifier()?];
     while !parser.ahead(1).is("*") && parser.eat(".") {
         parts.push(parser.identifier()?);
-        // A later pass makes a node of each field.
+        // Count each field towards the depth limit, since it later becomes a node.
         if parts.len() > 2 {
             parser.grow(parser.since(start))?;
         }
@@ -78,7 +78,7 @@ fn parse_typed_literal(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     node(parser, ExprKind::Cast { value, to, is_try: false }, start)
 }
 
-/// Parses `X'CAFE'`, and refuses `E'\n'`.
+/// Parses `X'CAFE'`, and rejects `E'\n'`.
 fn parse_prefixed_string(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     let (prefix, text) = (parser.advance(), parser.advance().unquoted());
     if prefix.is("E") {
@@ -103,7 +103,7 @@ fn is_at_interval(parser: &Parser<'_>) -> bool {
     let (amount, has_unit) = (parser.ahead(1), |distance| unit(parser.ahead(distance)).is_some());
     match amount.kind {
         TokenKind::String | TokenKind::Integer | TokenKind::Decimal | TokenKind::Float => true,
-        // `interval - 1 day` is a difference with an alias, and `INTERVAL -1 DAY` is not.
+        // Distinguish `INTERVAL -1 DAY` from `interval - 1 day`, a subtraction with an alias.
         _ if amount.is("-") => {
             amount.place.start != parser.peek().place.end && amount.place.end == parser.ahead(2).place.start && has_unit(3)
         }
@@ -127,7 +127,7 @@ fn interval(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     call_node(parser, "INTERVAL", start, arguments, start)
 }
 
-/// Parses what the standard allows after the unit of an interval.
+/// Parses the optional SQL-standard qualifier after an interval's unit.
 fn interval_qualifier(parser: &mut Parser<'_>, start: Span) -> SqlResult<()> {
     // The precision, as in `DAY (3)`, does not change the value.
     if parser.peek().is("(") && parser.ahead(1).kind == TokenKind::Integer && parser.ahead(2).is(")") {
@@ -175,7 +175,6 @@ fn parse_case(parser: &mut Parser<'_>, start: Span) -> ExprResult {
     node(parser, ExprKind::Case { operand, whens, default }, start)
 }
 
-/// Parses two expressions with `separator` between them.
 fn parse_pair(parser: &mut Parser<'_>, separator: &str) -> SqlResult<(Expr, Expr)> {
     let first = boxed_expression(parser)?;
     parser.expect(separator)?;

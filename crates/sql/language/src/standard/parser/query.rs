@@ -66,7 +66,7 @@ fn common_table(parser: &mut Parser<'_>) -> SqlResult<CommonTable> {
     }
     let columns = column_names(parser)?;
     parser.expect("AS")?;
-    // These are hints, which do not change the result.
+    // Ignore `[NOT] MATERIALIZED`, which is only an optimizer hint.
     if !parser.eat("MATERIALIZED") {
         parser.eat_all(&["NOT", "MATERIALIZED"]);
     }
@@ -93,7 +93,7 @@ fn set_operations(
         let is_all = !parser.eat("DISTINCT") && parser.eat("ALL");
         let right = Box::new(operand(parser)?);
         parser.grow(place)?;
-        // The ORDER BY of a set operation sees the windows of neither side.
+        // A set operation's ORDER BY cannot reference its operands' named windows.
         parser.standard.windows.clear();
         left = Body::Set { operator, is_all, left: Box::new(left), right, place };
     }

@@ -26,12 +26,11 @@ fn unconditional_join(kind: JoinKind, left: Relation, right: Relation, start: Sp
     Box::new(Join { kind, left, right, within: None, condition: JoinCondition::None, place: start })
 }
 
-/// Parses a table and the joins after it.
 fn joined_tables(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     joins(parser, false)
 }
 
-/// As `joined_tables`, which may be the right side of a join whose condition is still to come.
+/// Like `joined_tables`. `awaits_condition` is true if an enclosing join still needs its ON.
 fn joins(parser: &mut Parser<'_>, awaits_condition: bool) -> SqlResult<Relation> {
     parser.descend()?;
     let siblings = parser.begin_subtree();
@@ -52,7 +51,7 @@ fn join(parser: &mut Parser<'_>, left: Relation, awaits_condition: bool) -> SqlR
     let start = parser.peek().place;
     let (is_natural, is_cross) = (parser.peek().is("NATURAL"), parser.peek().is("CROSS"));
     let kind = join_kind(parser)?;
-    // A join that needs a condition ends only there: `a JOIN b JOIN c ON x ON y` joins b and c first.
+    // Joins nest until their ON clause: `a JOIN b JOIN c ON x ON y` joins b and c first.
     let right = if is_natural || is_cross { single_table(parser) } else { joins(parser, true) }?;
     let mut join = unconditional_join(kind, left, right, start);
     // ksqlDB and MySQL treat a CROSS JOIN with a condition as an inner join.
@@ -162,7 +161,7 @@ fn parse_named_table(parser: &mut Parser<'_>) -> SqlResult<Relation> {
     Ok(Relation::Named { name: dots_to_underscores(topic(parser)?), alias: alias(parser)? })
 }
 
-/// Parses the name of a topic, which the lexer may have cut into words, numbers and operators.
+/// Parses a topic name, which the lexer may have split into several tokens.
 fn topic(parser: &mut Parser<'_>) -> SqlResult<Identifier> {
     let first = *parser.peek();
     match first.kind {
@@ -204,7 +203,7 @@ fn alias(parser: &mut Parser<'_>) -> SqlResult<Option<Alias>> {
     parser.alias()?.map(|name| Ok(Alias { name, columns: column_names(parser)? })).transpose()
 }
 
-/// Parses the names in parentheses after the name of a table, if there are any.
+/// Parses the optional column alias list after a table name.
 pub(super) fn column_names(parser: &mut Parser<'_>) -> SqlResult<Vec<Identifier>> {
     if parser.peek().is("(") { parser.parenthesized(Parser::identifier) } else { Ok(Vec::new()) }
 }

@@ -22,7 +22,6 @@ pub(super) fn select(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     Ok(select)
 }
 
-/// Parses the part of a SELECT before its column list.
 fn parse_head(parser: &mut Parser<'_>) -> SqlResult<Box<Select>> {
     let place = parser.advance().place;
     find_windows(parser);
@@ -63,9 +62,8 @@ fn parse_items(parser: &mut Parser<'_>) -> SqlResult<Vec<SelectItem>> {
     if parser.is_end_of_item(0) || parser.is_any(0, &clauses) { Ok(items) } else { Err(parser.expected("',' or FROM")) }
 }
 
-/// Returns whether the comma before this token is a trailing one.
 fn is_after_last_item(parser: &Parser<'_>) -> bool {
-    // A field that is called `from` gets the advice to quote it.
+    // Treat a column named `from` as an item, so that the error suggests quoting it.
     let is_from = parser.peek().is("FROM") && !parser.is_any(1, &[",", "FROM", "AS"]);
     is_from || parser.is_at_end() || parser.is_any(0, &[")", ";"]) || parser.is_clause(0)
 }
@@ -116,7 +114,7 @@ fn parse_clauses(parser: &mut Parser<'_>, select: &mut Select) -> SqlResult<()> 
         select.partition_by = parser.list(expression)?.into_iter().flat_map(values_of).collect();
     }
     select.having = condition(parser, "HAVING")?;
-    // Databases differ in the order of these two.
+    // Accept WINDOW and QUALIFY in either order, since databases differ.
     let has_windows = window_clause(parser)?;
     select.qualify = condition(parser, "QUALIFY")?;
     if !has_windows {

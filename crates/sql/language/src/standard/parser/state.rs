@@ -15,9 +15,9 @@ const OPERATORS: [&str; 8] = ["!~*", "->>", "!~", "~*", "::", "==", "~", "^"];
 pub(crate) struct State {
     /// For each bracket, the position of the matching one.
     pub(super) partners: Vec<Option<usize>>,
-    /// The words that begin a path, in upper case.
+    /// The first component of each dotted path, in upper case.
     pub(super) qualifiers: HashSet<String>,
-    /// The height of the highest part of the current subtree.
+    /// The height of the current subtree so far.
     height: usize,
     /// The named windows of the current `SELECT`, with the positions of their definitions.
     pub(super) windows: HashMap<Name, usize>,
@@ -43,7 +43,6 @@ impl<'a> Parser<'a> {
         texts.iter().enumerate().all(|(index, text)| self.ahead(distance + index).is(text))
     }
 
-    /// Returns whether the token at `distance` is one of these keywords or symbols.
     pub(super) fn is_any(&self, distance: usize, texts: &[&str]) -> bool {
         texts.iter().any(|text| self.ahead(distance).is(text))
     }

@@ -1,4 +1,4 @@
-//! The names that other databases have for our types. ksqlDB's parser reads arrays, maps and structs.
+//! Parses other databases' type names. ARRAY, MAP and STRUCT use the ksqlDB parser.
 
 use super::errors::{invalid, unsupported};
 use super::expression::{call_node, node};
@@ -10,10 +10,10 @@ use crate::types::SqlType;
 
 const DECIMAL_TYPE_NAMES: [&str; 3] = ["DECIMAL", "NUMERIC", "DEC"];
 
-/// The digits of the largest integer of 128 bits.
+/// The number of decimal digits in `i128::MAX`.
 const HUGEINT_DIGITS: u32 = 39;
 
-/// Times have milliseconds.
+/// Times have millisecond precision.
 const FRACTION_DIGITS: i64 = 3;
 
 fn built_in(name: &str) -> Option<SqlType> {
@@ -35,7 +35,7 @@ fn find_custom_type(parser: &Parser<'_>, name: &str) -> Option<SqlType> {
     parser.types.resolve(name).filter(|_| name != "DECIMAL" && SqlType::primitive(name).is_none())
 }
 
-/// Returns whether a type and a text come next, as in `DATE '2024-01-31'`.
+/// Returns whether the next tokens are a typed literal, such as `DATE '2024-01-31'`.
 pub(super) fn is_at_typed_literal(parser: &Parser<'_>) -> bool {
     let words = match () {
         () if parser.is_any(1, &["WITH", "WITHOUT"]) && parser.is_at(2, &["TIME", "ZONE"]) => 4,
@@ -75,7 +75,7 @@ pub(super) fn cast_type(parser: &mut Parser<'_>) -> SqlResult<CastType> {
     }
 }
 
-/// Parses a type that has no other type in its text.
+/// Parses a non-nested type.
 pub(crate) fn named_type(parser: &mut Parser<'_>) -> SqlResult<SqlType> {
     let start = parser.peek().place;
     if !parser.is_name(0) {

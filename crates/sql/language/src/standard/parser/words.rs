@@ -6,7 +6,7 @@ use crate::error::SqlResult;
 use crate::lexer::{Token, TokenKind};
 use crate::parser::{Parser, is_at_number};
 
-/// The words that are names only in quotes, or after `.`, `->` or `AS`. ksqlDB reserves them too.
+/// Reserved words, also in ksqlDB. Usable as names only if quoted or after `.`, `->` or `AS`.
 const RESERVED: [&str; 23] = [
     "AND", "AS", "BETWEEN", "CASE", "DISTINCT", "ELSE", "FALSE", "FROM", "HAVING", "IN", "INTO", "IS", "JOIN", "LIKE", "NOT", "NULL", "ON",
     "OR", "SELECT", "THEN", "TRUE", "WHEN", "WHERE",
@@ -15,7 +15,7 @@ const RESERVED: [&str; 23] = [
 /// The words that need `AS` to be the alias of a table. ksqlDB reserves them.
 const ALIASES_REQUIRING_AS: [&str; 11] = ["BY", "FULL", "GROUP", "INNER", "LEFT", "LIMIT", "OUTER", "RIGHT", "WINDOW", "WITH", "WITHIN"];
 
-/// DuckDB's kinds of join, which would otherwise be the alias of the left table in an inner join.
+/// DuckDB join keywords, listed so that they are not misparsed as table aliases.
 pub(super) const DUCKDB_JOIN_WORDS: [&str; 4] = ["ANTI", "ASOF", "POSITIONAL", "SEMI"];
 
 pub(super) const JOIN_WORDS: [&str; 6] = ["JOIN", "INNER", "LEFT", "RIGHT", "FULL", "OUTER"];
@@ -37,7 +37,7 @@ impl Parser<'_> {
         self.is_identifier(distance) && !self.is_any(distance, &RESERVED) && !self.is_clause(distance)
     }
 
-    /// Returns whether the word begins a clause, and no expression could begin with these tokens.
+    /// Returns whether the token unambiguously starts a clause rather than an expression.
     pub(super) fn is_clause(&self, distance: usize) -> bool {
         let is_any = |words: &[&str]| self.is_any(distance, words);
         (is_any(&["GROUP", "ORDER", "PARTITION"]) && self.ahead(distance + 1).is("BY"))
@@ -46,12 +46,12 @@ impl Parser<'_> {
             || self.is_at(distance, &["UNION", "ALL", "SELECT"])
     }
 
-    /// Returns whether a selected column, or the whole query, ends before the token.
+    /// Returns whether the token terminates a SELECT item or the query.
     pub(super) fn is_end_of_item(&self, distance: usize) -> bool {
         self.is_past_end(distance) || self.is_any(distance, &[",", "FROM", ")", ";"])
     }
 
-    /// Returns whether a query in parentheses comes next, and not a part that only begins with one.
+    /// Returns whether the next parentheses hold exactly a subquery, unlike `((SELECT 1) + 2)`.
     pub(super) fn is_at_subquery(&self) -> bool {
         let mut distance = 0;
         while self.is_at(distance, &["(", "("]) {
@@ -65,7 +65,7 @@ impl Parser<'_> {
         self.peek().is("(") && (self.ahead(distance + 1).is("SELECT") || self.is_at(distance + 1, &["VALUES", "("]) || has_with)
     }
 
-    /// Returns whether a set operation, `ORDER BY` or a limit follows a complete part here.
+    /// Returns whether a set operation, `ORDER BY` or limit starts at `distance`.
     fn continues_query(&self, distance: usize) -> bool {
         let (word, next) = (self.ahead(distance), distance + 1);
         let is_set_operator = self.is_any(distance, &["UNION", "INTERSECT", "EXCEPT"]);
@@ -76,7 +76,7 @@ impl Parser<'_> {
             || (word.is("FETCH") && self.is_any(next, &["FIRST", "NEXT"]))
     }
 
-    /// Returns whether the next word, which follows a table or a selected column, is its alias.
+    /// Returns whether the next word is an alias without `AS`.
     fn is_at_bare_alias(&self) -> bool {
         let word = self.peek();
         let is_join = self.is_any(0, &["CROSS", "NATURAL"]) || self.is_any(0, &DUCKDB_JOIN_WORDS);
@@ -98,7 +98,7 @@ impl Parser<'_> {
         self.is_end_of_item(distance) || self.is_clause(distance) || (is_keyword && !is_call)
     }
 
-    /// Takes the alias of a table, if one comes next.
+    /// Parses an optional table alias.
     pub(super) fn alias(&mut self) -> SqlResult<Option<Identifier>> {
         if self.eat("AS") {
             return self.identifier().map(Some);
@@ -110,7 +110,6 @@ impl Parser<'_> {
         self.identifier().map(Some)
     }
 
-    /// Takes the alias of a selected column, if one comes next.
     pub(super) fn column_alias(&mut self) -> SqlResult<Option<Identifier>> {
         if self.is_at(0, &["AS", "FROM"]) && self.is_name(2) && !self.continues_query(2) {
             self.advance();
@@ -119,7 +118,7 @@ impl Parser<'_> {
         if self.is_name(0) && self.is_any(1, &[",", "FROM"]) { self.identifier().map(Some) } else { self.alias() }
     }
 
-    /// Takes `ALL` before a selected column or an argument, unless it is a column itself.
+    /// Consumes an `ALL` quantifier, unless `all` is a column name here.
     pub(super) fn eat_quantifier_all(&mut self) {
         if !self.peek().is("ALL") {
             return;

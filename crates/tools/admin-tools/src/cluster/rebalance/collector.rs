@@ -27,7 +27,7 @@ use crate::moves::stalls::MIN_ISR;
 
 /// The default timeout for a broker's sizes or offsets. `--timeout` overrides it.
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How often the configs of topics and the offsets are read again.
+/// The refresh interval for topic configs and offsets.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// A one-shot run samples offsets for this long, or longer if writes reach `BUSY_BYTES_PER_SEC` bytes a second.
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ impl StateCollector {
         self.began.elapsed()
     }
 
-    /// Returns the cluster with a sample of its traffic.
+    /// Takes the first cluster snapshot, including a traffic sample.
     pub(super) async fn first_snapshot(&mut self, admin: &Admin, throttles: &Throttles) -> anyhow::Result<Cluster> {
         let cluster = self.look(admin, throttles).await?;
         if self.running.len() < 2 || cluster.partitions().iter().all(|it| it.size == 0) {
@@ -167,7 +167,7 @@ impl StateCollector {
         Ok(cluster)
     }
 
-    /// Returns the directories of the brokers that describe them in time.
+    /// Returns each broker's log directories, omitting brokers that do not respond in time.
     async fn directories(&self, admin: &Admin) -> BTreeMap<i32, Directories> {
         let mut tasks = JoinSet::new();
         for &id in &self.running {
@@ -178,7 +178,7 @@ impl StateCollector {
         tasks.join_all().await.into_iter().flatten().filter(|(_, directories)| !directories.is_empty()).collect_map()
     }
 
-    /// Reads the configs of new topics, or with `is_due` of all.
+    /// Fetches the configs of new topics, or of all topics if `is_due`.
     async fn read_rules(&mut self, admin: &Admin, topics: BTreeSet<&str>, is_due: bool) -> Result<(), ClientError> {
         self.rules.retain(|topic, _| !is_due && topics.contains(topic.as_str()));
         let unread: Vec<ConfigResource> =

@@ -1,6 +1,6 @@
 //! Runs the balancer loop: reads the cluster state, executes the actions, and reports progress.
 //!
-//! Invariant: a move is marked and throttled before it begins, and until it has ended.
+//! Invariant: a move's throttle and ownership marker are in place for its whole duration.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -34,8 +34,8 @@ use crate::moves::summary;
 
 const BUSY_INTERVAL: Duration = ActionDelays::BUSY_ROUND_INTERVAL;
 
-/// How often a one-shot run retries a round once moves have started. A broker failure fails the
-/// round, and the next one must cancel the moves to that broker.
+/// The retry limit for a round of a one-shot run once moves have started. If a broker failure
+/// aborts a round, the retry must cancel the moves to that broker.
 const MAX_ROUND_RETRIES: usize = 2;
 
 pub(super) struct BalancerLoop {
@@ -61,7 +61,6 @@ fn replica(one: &Move, broker_id: i32) -> TopicPartitionReplica {
     TopicPartitionReplica { topic_partition: topic_partition(&one.name), broker_id }
 }
 
-/// Returns whether a retry would fail in the same way.
 fn is_permanent(error: &anyhow::Error) -> bool {
     let is_denied = |it: &ClientError| it.authentication().is_some() || it.is(ErrorCode::ClusterAuthorizationFailed);
     error.is::<std::io::Error>() || error.downcast_ref::<ClientError>().is_some_and(is_denied)
@@ -86,7 +85,6 @@ impl BalancerLoop {
         }
     }
 
-    /// Runs rounds until the plan of a one-shot run is complete.
     pub(super) async fn run_until_done(&mut self, session: &mut Session, admin: &Admin) -> anyhow::Result<()> {
         let (mut failures, mut has_told) = (0, session.quiet());
         loop {
@@ -102,7 +100,7 @@ impl BalancerLoop {
             };
             failures = 0;
             if self.balancer.is_idle() && self.balancer.awaits_deletion() {
-                // A run that began now would find the volumes still full, and move more.
+                // Wait, or a new run would still see full volumes and move more replicas.
                 if !std::mem::replace(&mut has_told, true) {
                     session.warn("waiting up to 2 minutes for the brokers to delete the old replicas");
                 }

@@ -1,4 +1,4 @@
-//! Prints a plan: each move with its reason, the load of the brokers, and what cannot be repaired.
+//! Prints a rebalance plan: the moves and their reasons, broker load, and unresolved problems.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -14,7 +14,6 @@ use serde_json::{Value, json};
 use crate::moves::format_ids;
 use crate::moves::summary::Cost;
 
-/// The maximum number of moves listed before the confirmation prompt.
 const MAX_MOVES_LISTED: usize = 20;
 
 pub(super) fn estimate_cost(plan: &Plan, cluster: &Cluster, throttle: u64) -> Cost {
@@ -74,7 +73,7 @@ fn brokers_table(shares: &[BrokerLoad]) -> Table {
     table
 }
 
-/// Prints the result of a dry run. `resumes` says that an earlier run has left throttles.
+/// Prints the dry-run result. `resumes` is true if an earlier run left throttles behind.
 pub(super) fn preview(session: &mut Session, plan: &Plan, cost: &Cost, resumes: bool) -> anyhow::Result<()> {
     if session.format() == Format::Json {
         return print_json(session, &json(plan, cost, true));
@@ -107,7 +106,7 @@ pub(super) fn blocker_json(it: &PlanProblem) -> Value {
     problem_to_json(it, it.cause.advice().as_deref())
 }
 
-/// Returns the result as JSON. Its `plan` key has a superset of the fields of `add-broker`'s.
+/// Returns the result as JSON. Its `plan` object extends the one that `add-broker` prints.
 pub(super) fn json(plan: &Plan, cost: &Cost, is_dry_run: bool) -> Value {
     let broker = |it: &BrokerLoad| {
         let [before, after] = [0, 1].map(|at| {

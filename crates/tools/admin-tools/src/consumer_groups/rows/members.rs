@@ -17,7 +17,6 @@ pub(crate) struct Member {
     pub(crate) client_id: String,
     /// The group's target epoch. Kafka's tool prints it under TARGET-EPOCH.
     pub(crate) target_epoch: Option<i32>,
-    /// The epoch that the member itself has reached.
     pub(crate) current_epoch: Option<i32>,
     #[serde(serialize_with = "as_names")]
     pub(crate) assignment: Vec<TopicPartition>,

@@ -19,7 +19,7 @@ use crate::group_tools::lag::{heading, lag_tone};
 pub(crate) struct GroupOffsets<'a> {
     group: &'a str,
     state: &'a str,
-    /// `None` if the lag of some partitions is unknown and that of all others is zero.
+    /// `None` if some partitions have unknown lag and the rest have zero lag.
     total_lag: Option<i64>,
     /// Whether `total_lag` omits some partitions.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -38,7 +38,7 @@ struct PartitionOffsets<'a> {
     current_offset: Option<i64>,
     log_end_offset: Option<i64>,
     lag: Option<i64>,
-    /// The member that reads the partition.
+    /// The member that the partition is assigned to.
     consumer_id: Option<&'a str>,
     host: Option<&'a str>,
     client_id: Option<&'a str>,
@@ -80,8 +80,7 @@ pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(Topic
     partitions
 }
 
-/// Formats a group's offsets as Kafka's tool does: a line break precedes each line, and another one
-/// ends the block.
+/// Formats a group's offsets like Kafka's tool, with a newline before each row and at the end.
 pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> String {
     let group_width = max_width([group.group], 15);
     let column =
@@ -123,7 +122,7 @@ pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> Stri
     lines
 }
 
-/// Formats the line with a group's totals, and its notes below that.
+/// Formats a group's summary line, followed by its diagnostic notes.
 pub(crate) fn status_text(group: &GroupStatus, width: Option<usize>, color: bool) -> String {
     let mut text = heading(&group.name, &group.summary(), width, color) + "\n";
     let width = width.map_or(usize::MAX, |width| width.saturating_sub(2));

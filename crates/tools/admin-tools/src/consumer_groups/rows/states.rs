@@ -41,7 +41,6 @@ pub(crate) fn list_plain(groups: &[GroupListing], with_type: bool, with_state: b
     lines
 }
 
-/// Formats a group's state as Kafka's tool does.
 pub(crate) fn state_plain(group: &GroupState, verbose: bool) -> String {
     let coordinator = format!("{}  ({})", group.coordinator, group.coordinator_id);
     let line = |cells: [&str; 7]| {

@@ -1,9 +1,8 @@
 //! Runs `--describe --watch`, which repeatedly shows the lag, the rate at which it shrinks and the
 //! time until the group has caught up.
 //!
-//! On a terminal it redraws the screen. In a pipe it prints one block for each tick, and with JSON
-//! one line for each tick. If a broker is gone, the watch reports that, and continues when the
-//! broker is back.
+//! On a terminal it redraws the screen. When piped, it prints one text block or JSON line per
+//! refresh. It reports broker outages and resumes afterwards.
 
 mod view;
 
@@ -107,7 +106,7 @@ async fn next_event(screen: &mut Option<Screen>) -> Event {
     }
 }
 
-/// Draws as many lines as fit on the screen. If there are more, the last row shows how many.
+/// Draws the lines that fit on the screen. The last row counts any hidden lines.
 fn draw(session: &mut Session, screen: Option<&Screen>, view: &View, interval: Duration) -> std::io::Result<()> {
     let Some(screen) = screen.filter(|screen| screen.is_shown()) else { return Ok(()) };
     let lines = view.screen(interval, session.width(), session.color());

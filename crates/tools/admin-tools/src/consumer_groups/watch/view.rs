@@ -1,5 +1,4 @@
-//! Formats what `--watch` shows: one screen on a terminal, or in a pipe one block or one JSON line
-//! for each tick.
+//! Formats `--watch` output: a terminal screen, or one text block or JSON line per refresh.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -18,13 +17,12 @@ pub(super) struct View {
     time: String,
     groups: Vec<GroupStatus>,
     pub(super) kafkas_order: bool,
-    /// Measures the growth of all topics. A topic that several groups read counts only once.
+    /// Measures the total produce rate. A topic consumed by several groups counts once.
     produced: Meter,
     /// Why the last refresh failed.
     pub(super) problem: Option<String>,
 }
 
-/// One line of `--output json`, for one tick.
 #[derive(Serialize)]
 pub(super) struct RefreshJson<'a> {
     time: &'a str,
@@ -40,7 +38,7 @@ struct GroupJson<'a> {
 }
 
 impl View {
-    /// Stores the groups of a tick. `at_ms` is in milliseconds of the monotonic clock.
+    /// Stores the result of a refresh. `at_ms` is monotonic time.
     pub(super) fn update(&mut self, time: String, at_ms: u64, groups: Vec<GroupStatus>) {
         let partitions = groups.iter().flat_map(|group| &group.partitions);
         self.produced.add(at_ms, partitions.filter_map(|(partition, it)| Some((partition.clone(), it.position.log.end?))).collect_map());
@@ -49,7 +47,7 @@ impl View {
         self.problem = None;
     }
 
-    /// Returns whether there has been no tick yet.
+    /// Returns true until the first refresh.
     pub(super) fn is_new(&self) -> bool {
         self.time.is_empty()
     }
@@ -59,7 +57,7 @@ impl View {
         RefreshJson { time: &self.time, groups: groups.collect() }
     }
 
-    /// Returns the block for one tick in a pipe: comments with the rates, then Kafka's lines.
+    /// Formats one refresh for piped output: rates as comment lines, then Kafka's columns.
     pub(super) fn block(&self, verbose: bool) -> String {
         let mut block = format!("# {}\n", self.time);
         for group in &self.groups {
@@ -80,7 +78,7 @@ impl View {
         block + "\n"
     }
 
-    /// Returns the block for one tick in a pipe with `--status`.
+    /// Formats one `--status` refresh for piped output.
     pub(super) fn status_block(&self) -> String {
         format!("# {}\n{}\n", self.time, self.groups.iter().map(|group| rows::status_text(group, None, false)).collect::<String>())
     }
@@ -172,7 +170,7 @@ mod tests {
     use crate::group_status::tests::{self as samples, finish_sample};
     use ottla_client::admin::GroupState;
 
-    /// Returns a group that reads the topic `t`, in which each partition ends at `end`.
+    /// Returns a test group consuming topic `t`, whose partitions all have end offset `end`.
     fn group(name: &str, committed: &[Option<i64>], end: i64) -> GroupStatus {
         let mut group = samples::group(name, &committed.iter().map(|committed| (*committed, end)).collect::<Vec<_>>());
         group.state = GroupState::Stable;

@@ -25,7 +25,7 @@ use crate::topics::explain::similar_config;
 
 pub const TOOL: Tool = Tool { command, run, ..crate::topics::TOOL };
 
-/// The exit code of `--check` when it cannot compare, as in `ottla health`.
+/// The exit code when `--check` cannot complete the comparison, as in `ottla health`.
 const EXIT_UNKNOWN: Exit = Exit(3);
 
 fn command() -> Command {
@@ -118,16 +118,16 @@ fn confirm(session: &mut Session, options: &Options, plan: &[TopicChange]) -> an
     session.confirm("Apply the changes?", true)
 }
 
-/// Reports the cluster's errors and the unsupported changes. Returns the number of topics with any.
+/// Reports broker errors and unsupported changes. Returns the number of affected topics.
 fn record_errors(session: &mut Session, path: &str, plan: &mut [TopicChange], errors: &BTreeMap<String, ClientError>) -> usize {
     for change in plan.iter_mut() {
         let spec = change.spec;
         let rejected = errors.get(change.topic).map(|error| {
             let message = error.to_string();
-            // One name can contain another, as `delete.retention.ms` does.
+            // Pick the longest matching name: `delete.retention.ms` also contains `retention.ms`.
             let config = spec.configs().filter(|(name, _)| message.contains(*name)).max_by_key(|(name, _)| name.len());
             let advice = config.and_then(|(name, _)| similar_config(name));
-            // The broker repeats an invalid value, however long it is.
+            // Truncate the message, because the broker echoes the invalid value in full.
             let message = if message.len() > 1000 { excerpt(message) } else { message };
             (config.map_or(spec.line, |(_, config)| config.line), Failure { advice, ..Failure::new(message) })
         });
@@ -144,8 +144,8 @@ fn print_text(session: &mut Session, text: &str) -> anyhow::Result<()> {
     flush(session, printed.map_err(Into::into))
 }
 
-/// Flushes standard output. A closed pipe ends other tools with success, which here would hide
-/// drift or skip the changes.
+/// Flushes stdout, treating a broken pipe as an error. Exiting with success, as other tools do,
+/// would hide drift or unapplied changes.
 fn flush(session: &mut Session, printed: anyhow::Result<()>) -> anyhow::Result<()> {
     match printed.and_then(|()| Ok(session.out.flush()?)) {
         Err(error) if is_broken_pipe(&error) => session.out = Box::new(io::sink()),

@@ -65,9 +65,8 @@ pub(super) async fn topics(admin: &Admin, names: &[String]) -> anyhow::Result<BT
     Ok(states)
 }
 
-/// Returns the values that a topic inherits. A config is missing if the brokers disagree about it,
-/// or if the user may not read their configs. The synonyms of a topic's config are not enough,
-/// because they omit `log.retention.hours`.
+/// Returns the default topic configs. Omits values that differ between brokers or that the user may
+/// not read. Topic config synonyms cannot be used, because they omit `log.retention.hours`.
 pub(super) async fn defaults(admin: &Admin) -> Configs {
     let resource = |id: &i32| ConfigResource::new(ConfigResourceType::Broker, id.to_string());
     let brokers: Vec<ConfigResource> = admin.cluster().metadata().brokers.keys().map(resource).collect();

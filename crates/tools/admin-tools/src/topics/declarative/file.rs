@@ -1,4 +1,4 @@
-//! Parses a topics file. It is YAML, which includes JSON.
+//! Parses a topics file in YAML or JSON.
 //!
 //! Invariant: every scalar is read as the text that the user wrote, so YAML never turns `010`, `no`
 //! or a topic named `null` into something else.
@@ -15,7 +15,7 @@ use serde_saphyr::{MessageFormatter, Spanned, UserMessageFormatter};
 use crate::units;
 
 const MAX_BYTES: usize = 32 << 20;
-/// Limits the keys and values of a file, and separately those that its aliases expand to.
+/// The maximum number of YAML nodes, applied separately to the file and to alias expansion.
 const MAX_NODES: usize = 4_000_000;
 const SEE_HELP: &str = "see 'ottla topics apply --help' for the file format";
 
@@ -29,7 +29,7 @@ pub(super) struct TopicSpec {
 }
 
 pub(super) struct ConfigSpec {
-    /// A duration or size with a unit is already converted to a number.
+    /// The config value, with any duration or size unit converted to a plain number.
     pub(super) value: String,
     pub(super) line: u64,
 }
@@ -65,12 +65,11 @@ fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(deserializer: D) -> R
     T::deserialize(deserializer).map(Some)
 }
 
-/// Prefixes an error with its location.
 pub(super) fn with_location(path: &str, line: u64, failure: Failure) -> Failure {
     Failure { message: format!("{path}: line {line}: {}", failure.message), ..failure }
 }
 
-/// Reads the topics from `input`, which errors call `path`.
+/// Reads topic specs from `input`. `path` is used in error messages.
 pub(super) fn read(path: &str, input: io::Result<impl Read>) -> Result<Vec<TopicSpec>, Failure> {
     let mut bytes = Vec::new();
     let read = input.and_then(|input| input.take(MAX_BYTES as u64 + 1).read_to_end(&mut bytes));
@@ -90,7 +89,7 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
         with_snippet: false,
         reject_unsupported_tags: true,
         alias_limits: serde_saphyr::alias_limits! { max_total_replayed_events: MAX_NODES },
-        // Thousands of topics may share one anchor.
+        // Raise the parser's limits, because thousands of topics may share one YAML anchor.
         budget: serde_saphyr::budget! {
             max_nodes: MAX_NODES,
             max_events: 2 * MAX_NODES,

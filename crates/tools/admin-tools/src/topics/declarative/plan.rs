@@ -1,4 +1,4 @@
-//! Compares the topics of a file with those of a cluster, and formats the differences.
+//! Diffs a topics file against the cluster, and formats the result.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -41,7 +41,7 @@ pub(super) struct Change<T> {
     pub(super) to: T,
 }
 
-/// A change of an override. `from` and `to` are `None` where the topic inherits the default.
+/// A change to a config override. `None` in `from` or `to` means the inherited default.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ConfigChange<'a> {
@@ -52,8 +52,8 @@ pub(super) struct ConfigChange<'a> {
     drops_records: bool,
 }
 
-/// Returns the overrides to remove because the file does not list them. The cluster sets some
-/// itself: throttles for a reassignment, and tiered storage for new topics.
+/// Returns the overrides to remove because the file omits them. Skips overrides that the cluster
+/// manages: reassignment throttles, and tiered storage on new topics.
 pub(super) fn unlisted_overrides<'a>(spec: &'a TopicSpec, state: &'a TopicState) -> impl Iterator<Item = &'a String> {
     state.overrides.iter().filter_map(|(name, value)| {
         let is_automatic = is_throttle(name) || name == "remote.storage.enable" || (name.starts_with("local.retention.") && value == "-2");
@@ -61,7 +61,7 @@ pub(super) fn unlisted_overrides<'a>(spec: &'a TopicSpec, state: &'a TopicState)
     })
 }
 
-/// Compares values as the broker parses them, because it reports `0.50` as `0.5`.
+/// Compares parsed values rather than strings, because the broker reports `0.50` as `0.5`.
 fn is_same_value(name: &str, left: &str, right: &str) -> bool {
     let canonical = |value| config::topic().get(name)?.parse(value).ok()?.to_text();
     left == right || canonical(left).is_some_and(|left| Some(left) == canonical(right))

@@ -10,8 +10,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::file::TopicSpec;
 use super::plan::{Action, TopicChange};
 
-/// A controller rejects an operation that writes more than 10,000 metadata records
-/// (`QuorumController.MAX_RECORDS_PER_USER_OP`). This leaves room for configs that it adds itself.
+/// The metadata record budget per request. It is well below the controller's limit of 10,000
+/// (`QuorumController.MAX_RECORDS_PER_USER_OP`), because the controller may add configs.
 const RECORDS_PER_REQUEST: usize = 2_500;
 
 /// Splits items into requests. `records` returns the number of metadata records that an item needs.
@@ -92,14 +92,14 @@ fn config_ops(change: &TopicChange) -> Vec<AlterConfigOp> {
     ops.collect()
 }
 
-/// Asks the controller for its `num.partitions` with a dry run, if a new topic depends on it.
+/// Discovers `num.partitions` with a validate-only request, if a new topic needs the default.
 async fn default_partitions(admin: &Admin, plan: &[TopicChange<'_>]) -> Option<i32> {
     let change = plan.iter().find(|change| change.action == Action::Create && change.partitions.is_none())?;
     admin.create_topics(&[new_topic(change.spec)], true).await.remove(change.topic)?.ok()?.num_partitions
 }
 
-/// Returns the first error of each topic that the cluster rejects. An error that is not about a
-/// topic, such as a timeout or a read-only profile, ends the call.
+/// Sends the plan and returns the first error for each rejected topic. Request-level errors, such
+/// as a timeout or a read-only profile, abort the call.
 pub(super) async fn send(
     admin: &Admin,
     plan: &[TopicChange<'_>],
@@ -124,7 +124,7 @@ pub(super) async fn send(
                 if batch.is_empty() {
                     break;
                 }
-                // Throttling may delay a batch past the timeout, so fail only without progress.
+                // Throttling may cause timeouts, so retry as long as there is progress.
                 if batch.len() < sent {
                     attempts = admin.cluster().attempts("apply");
                 }

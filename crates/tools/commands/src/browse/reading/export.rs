@@ -1,7 +1,7 @@
-//! Writes records to a file as the JSON lines that the console producer reads back.
+//! Exports records as JSON lines that the console producer can import.
 //!
-//! Invariant: the file gets its name only when it is complete and on the disk, and it replaces
-//! another one only if the user has agreed. An export that would lack records fails instead.
+//! Invariant: the file is renamed into place only when complete and synced, and overwrites an
+//! existing file only after confirmation. An export fails rather than omit records.
 
 use std::fs::File;
 use std::io::{self, Write};
@@ -31,7 +31,7 @@ pub(in crate::browse) enum Report {
     Ended(Result<(), String>),
 }
 
-/// An export that is running. Dropping it removes what it has written.
+/// A running export. Dropping it deletes the partial file.
 pub(in crate::browse) struct Export {
     pub(in crate::browse) path: PathBuf,
     temporary: Option<TempPath>,
@@ -52,7 +52,7 @@ impl Export {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
         // Check the directory first, so that the error does not name the temporary file.
         folder.metadata()?;
-        // A file that only its owner could read must stay so.
+        // Preserve the permissions of the file being replaced.
         let mode = path.metadata().map_or(0o666, |old| old.permissions().mode() & 0o777);
         let permissions = std::fs::Permissions::from_mode(mode);
         let (file, temporary) =

@@ -1,4 +1,4 @@
-//! Lists the consumer groups, and reads the members and the lag of those that the screen shows.
+//! Lists consumer groups, and loads members and lag for the visible groups.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
     }
 }
 
-/// Reports the groups that can be described, and returns what is wrong with the others.
+/// Sends the described groups to the UI, and returns an error message if any failed.
 async fn describe(admin: &Admin, tracker: &mut GroupSampler, names: &[String], reporter: &Reporter<Report>) -> Option<String> {
     let (mut groups, mut trouble) = (Vec::new(), None);
     for (name, described) in admin.describe_consumer_groups(names).await {

@@ -27,7 +27,6 @@ const PARTITIONS_TTL: Duration = Duration::from_secs(10);
 const LARGE_PAGE_BYTES: usize = 16 << 20;
 const ROWS_PER_SCREEN: usize = 25;
 
-/// Where a page begins.
 pub(in crate::browse) enum Origin {
     Newest,
     Oldest,
@@ -49,9 +48,9 @@ fn extent(topic_id: Uuid, bounds: &Ranges) -> Extent {
     Extent { topic_id, partitions: bounds.len(), records: bounds.values().map(|range| range.end - range.start).sum() }
 }
 
-/// The next rows of a page.
+/// A page job's progress report, with newly read rows.
 pub(in crate::browse) struct Progress {
-    /// In the order of reading.
+    /// The new rows, in scan order.
     pub(in crate::browse) rows: Vec<Row>,
     pub(in crate::browse) boundary_offsets: Offsets,
     pub(in crate::browse) extent: Extent,
@@ -85,7 +84,7 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
         }
         while let Err(trouble) = scan.read(&mut source).await {
             reporter.report_and_wait(trouble).await;
-            // Retention may have deleted what was to be read.
+            // Refresh the offset bounds, because retention may have deleted the requested offsets.
             if let Ok(bounds) = source.bounds().await {
                 scan.confine(&bounds);
             }
@@ -117,7 +116,7 @@ async fn start_scan(source: &Source, origin: &Origin, direction: Direction) -> R
             Origin::Oldest => bounds.start,
             Origin::Time(_) => by_time.get(partition).copied().filter(|offset| *offset >= 0).unwrap_or(bounds.end),
             Origin::Offset(offset) => *offset,
-            // All records of a partition that was added since are new.
+            // Partitions added since the previous page start at their log start offset.
             Origin::Edge(boundary_offsets) => boundary_offsets.get(partition).copied().unwrap_or(bounds.start),
         };
         let at = at.clamp(bounds.start, bounds.end);
@@ -129,7 +128,7 @@ async fn start_scan(source: &Source, origin: &Origin, direction: Direction) -> R
 /// The records written since the last poll.
 pub(in crate::browse) struct NewRows {
     pub(in crate::browse) topic_id: Uuid,
-    /// At most a page, with the newest first.
+    /// Up to one page of rows, newest first.
     pub(in crate::browse) rows: Vec<Row>,
     pub(in crate::browse) ends: Offsets,
     /// The offsets just below these rows, if records since the last poll were skipped.
@@ -201,7 +200,7 @@ async fn poll_new(source: &mut Source, seen: &Offsets, reporter: &Reporter<NewRo
     Ok(fresh)
 }
 
-/// Reports all of one record, or `None` if it has been deleted.
+/// Fetches one untruncated record. Reports `None` if it has been deleted.
 pub(in crate::browse) async fn record(context: Context, topic: String, partition: i32, offset: i64, reporter: Reporter<Option<Row>>) {
     let mut source = Source::new(context, Scope { topic, partition: Some(partition), search: None });
     loop {

@@ -1,7 +1,7 @@
 //! The in-memory form of a record in the browser.
 //!
-//! Invariant: a row of a list has a few kilobytes at most and shares no memory with a response, so
-//! the number of rows limits the memory whatever the records are.
+//! Invariant: a list row is at most a few kilobytes and does not reference a fetch buffer, so the
+//! row limit bounds memory regardless of record size.
 
 use bytes::Bytes;
 use ottla_cli::exit::excerpt;
@@ -19,7 +19,7 @@ pub(in crate::browse) struct Part {
     pub(in crate::browse) bytes: Bytes,
     /// The size before truncation.
     pub(in crate::browse) size_bytes: usize,
-    /// The JSON, and the id of the schema that has decoded it.
+    /// The decoded JSON and its schema id.
     pub(in crate::browse) decoded: Option<(Bytes, String)>,
 }
 
@@ -39,7 +39,6 @@ pub(in crate::browse) struct Row {
     pub(in crate::browse) key: Option<Part>,
     pub(in crate::browse) value: Option<Part>,
     pub(in crate::browse) headers: Vec<RecordHeader>,
-    /// Whether the record was truncated.
     pub(in crate::browse) is_truncated: bool,
     /// Why a key or value with a schema id could not be decoded.
     pub(in crate::browse) problem: Option<String>,
@@ -62,7 +61,6 @@ impl Row {
         row
     }
 
-    /// Returns a full copy of the record that was just decoded.
     pub(super) fn new_full(record: &ConsumerRecord, lens: &RecordInspector) -> Row {
         Row::new(record, lens, usize::MAX, &mut |bytes, _| Bytes::copy_from_slice(bytes))
     }

@@ -1,10 +1,10 @@
-//! Reads partitions towards older or newer records, and merges what it finds by time.
+//! Scans partitions forward or backward, and merges their records by timestamp.
 //!
 //! Kafka only fetches forward, so a backward scan reads chunks, sized by the bytes per offset.
 //!
-//! Invariant: the rows of a partition keep the order of their offsets, even if their timestamps do
-//! not, and [`Scan::boundary_offsets`] is exactly where the rows that were taken end. So a scan that starts at
-//! the edge of another one neither repeats nor skips a record.
+//! Invariant: each partition's rows stay in offset order, even if timestamps are out of order, and
+//! [`Scan::boundary_offsets`] marks exactly where the returned rows end. A scan that resumes there
+//! neither repeats nor skips a record.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -16,9 +16,8 @@ use ottla_wire::internal::{Collect, SharedSort};
 use super::row::Row;
 use super::source::{FETCH_BYTES, Offsets, Ranges, Source};
 
-/// The maximum number of rows in a page.
 pub(super) const MAX_PAGE_ROWS: usize = 200;
-/// The number of rows that all partitions together read ahead at first.
+/// The initial read-ahead, in rows, across all partitions.
 const READ_AHEAD_ROWS: usize = 1000;
 /// The size of a partition's first chunk. The next two are the maximums with and without a search.
 const FIRST_CHUNK_SIZE: usize = 8 << 10;
@@ -38,11 +37,10 @@ impl Direction {
     }
 }
 
-/// The scan state of one partition.
 struct PartitionScan {
     partition: i32,
     unread: Range<i64>,
-    /// Matching rows that were not returned yet, the next one first.
+    /// Buffered matching rows, in scan order.
     rows: VecDeque<Row>,
     /// The rank of the last record read. Lower-ranked rows of other partitions must wait.
     frontier: i64,
@@ -69,7 +67,7 @@ struct Chunk {
 pub(super) struct Scan {
     direction: Direction,
     lanes: Vec<PartitionScan>,
-    /// The size of the largest first batch so far. A broker leaves out a batch that does not fit.
+    /// The size of the largest first batch seen. Brokers omit batches above the fetch size.
     batch_bytes: usize,
     pub(super) bytes_read: usize,
 }
@@ -104,7 +102,7 @@ impl Scan {
         self.lanes.iter().map(|lane| (lane.partition, boundary_offsets(lane))).collect_map()
     }
 
-    /// Returns the next row, unless a partition has to be read first.
+    /// Returns the next row in merge order, or `None` if a partition needs a fetch first.
     pub(super) fn take(&mut self) -> Option<Row> {
         let direction = self.direction;
         let open = self.lanes.iter_mut().filter(|lane| !lane.rows.is_empty() || !lane.unread.is_empty());
@@ -124,7 +122,7 @@ impl Scan {
         }
     }
 
-    /// Sends one fetch for partitions without buffered rows, first those that block the merge.
+    /// Sends one fetch for partitions without buffered rows, prioritizing those blocking the merge.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
         let mut hungry: Vec<&mut PartitionScan> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
@@ -186,7 +184,7 @@ impl PartitionScan {
 
     async fn read_backward(&mut self, source: &mut Source, peeked: &mut PeekedBatches) -> Result<(), String> {
         let (from, end) = (self.chunk_start(), self.unread.end);
-        // A new chunk also takes the beginning of its first batch, which has been fetched anyway.
+        // Extend a new chunk back to the start of its first batch, which was fetched anyway.
         let floor = self.chunk.as_ref().map_or(self.unread.start, |chunk| chunk.at);
         let new = || Chunk { from, at: from, bytes: 0, first_timestamp: None, rows: VecDeque::new(), has_dropped_rows: false };
         let mut chunk = self.chunk.take().unwrap_or_else(new);
@@ -209,7 +207,7 @@ impl PartitionScan {
         if remaining <= 0 {
             self.finish(chunk);
         } else if remaining / 8 > advanced {
-            // The chunk was planned in a gap of a compacted log, and reaches into dense records.
+            // Shrink the chunk: it was sized for a compaction gap but reached dense records.
             self.span = remaining / 2;
         } else {
             self.chunk = Some(chunk);

@@ -17,9 +17,7 @@ use crate::browse::job::Context;
 /// The maximum size of a response, unless its first batch is larger.
 pub(super) const FETCH_BYTES: usize = 2 << 20;
 
-/// An offset for each partition.
 pub(in crate::browse) type Offsets = BTreeMap<i32, i64>;
-/// A range of offsets for each partition.
 pub(super) type Ranges = BTreeMap<i32, Range<i64>>;
 
 /// The topic, partition and search that select the records to show.
@@ -35,7 +33,7 @@ pub(super) struct Source {
     context: Context,
     pub(super) scope: Scope,
     pub(super) lens: RecordInspector,
-    /// Says which batch was left out because it is damaged.
+    /// A message about a corrupt batch that was skipped.
     pub(super) damage: Option<String>,
 }
 
@@ -54,7 +52,7 @@ impl Source {
         }
     }
 
-    /// Makes the next call notice partitions that were added, and a topic that was created again.
+    /// Invalidates cached metadata, to detect added partitions or a recreated topic.
     pub(super) fn forget_partitions(&self) {
         self.context.admin.cluster().expire_topic(&self.scope.topic);
     }
@@ -87,7 +85,7 @@ impl Source {
         Ok(offsets)
     }
 
-    /// Returns the offsets that the partitions have now.
+    /// Returns each partition's current start and end offsets.
     pub(super) async fn bounds(&self) -> Result<Ranges, String> {
         self.bounds_up_to(&self.offsets(OffsetSpec::Latest).await?).await
     }
@@ -123,9 +121,9 @@ impl Source {
         self.damage.clone().or(outage).or_else(|| Some(self.lens.notices().join("; ")).filter(|notices| !notices.is_empty()))
     }
 
-    /// Decodes a record, and returns whether the search finds it.
+    /// Decodes a record, and returns whether it matches the search.
     pub(super) async fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
-        // A slow condition must not keep a cancelled job busy with the rest of its response.
+        // Yield periodically, so that a job with a slow filter can be cancelled mid-response.
         tokio::task::coop::consume_budget().await;
         if !self.lens.decode(record) {
             self.lens.fetch_and_decode(record).await;

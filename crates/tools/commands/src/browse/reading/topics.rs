@@ -1,4 +1,4 @@
-//! Lists the topics, and measures those that the screen shows.
+//! Lists topics, and loads statistics for the visible topics.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -33,12 +33,11 @@ pub(in crate::browse) struct TopicStats {
     pub(in crate::browse) warning: String,
 }
 
-/// Returns whether the name is like those that Kafka and its services give their own topics.
+/// Returns whether the name looks like an internal topic of Kafka or its services.
 pub(in crate::browse) fn is_internal(name: &str) -> bool {
     name.starts_with('_')
 }
 
-/// A topic's metadata from the listing.
 struct ListedTopic {
     /// Each partition with its leader, or -1.
     leaders: Vec<(i32, i32)>,
@@ -82,8 +81,8 @@ pub(in crate::browse) async fn watch(context: Context, mut wanted: watch::Receiv
     }
 }
 
-/// Returns the names, with the internal ones last. This bypasses the client's cache, because each
-/// later change of the cache would copy all topics in it.
+/// Lists topics, internal topics last. Bypasses the client's metadata cache, because every later
+/// cache update would copy all cached topics.
 async fn list(admin: &Admin) -> Result<(Vec<String>, HashMap<String, ListedTopic>), ClientError> {
     let cluster = admin.cluster().until(Instant::now() + admin.cluster().call_timeout());
     let response = cluster.send_to_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
@@ -111,7 +110,7 @@ async fn measure(
 ) -> Vec<(String, TopicStats)> {
     *measured = names.iter().map(|name| (name.clone(), measured.remove(name).unwrap_or_default())).collect();
     let topics: Vec<(&String, &ListedTopic)> = names.iter().filter_map(|name| listing.get_key_value(name)).collect();
-    // The client would wait for a leaderless partition until it times out.
+    // Skip leaderless partitions, which the client would retry until it times out.
     let mut led: Vec<(TopicPartition, i32)> = Vec::new();
     for (name, listed) in &topics {
         led.extend(
@@ -130,7 +129,7 @@ async fn measure(
         let Some(measured) = measured.get_mut(name) else { continue };
         let partitions: Vec<TopicPartition> = listed.leaders.iter().map(|&(number, _)| TopicPartition::new(name, number)).collect();
         let end = |partition: &TopicPartition| Some(ends.get(partition)?.as_ref().ok()?.offset);
-        // Scrolling triggers polls that are too close together to compute a rate.
+        // Skip samples that are too close together for a rate, as happens while scrolling.
         if measured.metered.is_none_or(|at| now - at >= REFRESH_INTERVAL / 2) {
             measured
                 .meter

@@ -92,7 +92,7 @@ impl Columns {
     }
 
     pub(super) fn write(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        // The number of columns that are still to come decides which separator follows a column.
+        // Count the remaining columns, since the last one is followed by a different separator.
         let mut left = [self.timestamp, self.partition, self.offset, self.delivery, self.epoch, self.headers, self.key, self.value]
             .into_iter()
             .filter(|shown| *shown)
@@ -166,7 +166,7 @@ impl Columns {
     pub(super) fn write_verbose(&self, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         let plain = TerminalStyle::default();
         let look = self.look.as_ref().unwrap_or(&plain);
-        // Keys and headers are escaped in a pipe too, so that each stays on its line.
+        // Escape keys and headers even when piped, to keep each on one line.
         let line = |deserializer, bytes, out: &mut Vec<u8>| {
             let mut text = Vec::new();
             self.bytes(deserializer, bytes, &mut text)?;
@@ -213,7 +213,6 @@ impl Columns {
         }
     }
 
-    /// Appends a field of a template.
     pub(super) fn field(&self, field: Field, record: &PrintableRecord<'_>, out: &mut Vec<u8>) -> Result<(), FormatError> {
         let length = |bytes: Option<&[u8]>| bytes.map_or(-1, |bytes| bytes.len() as i64);
         match field {
@@ -271,7 +270,7 @@ impl Columns {
     }
 }
 
-/// Returns the deserializers that the properties name for keys, values and headers.
+/// Returns the configured key, value and header deserializers.
 pub(crate) fn named_deserializers(
     properties: &BTreeMap<String, String>,
     compat: bool,
@@ -293,7 +292,7 @@ pub(crate) fn named_deserializers(
         }
     };
     let headers_deserializer = match deserializer("headers.deserializer")? {
-        // Kafka's own help uses this name.
+        // Also accept the singular spelling, which appears in Kafka's help text.
         None if !compat => deserializer("header.deserializer")?,
         found => found,
     };

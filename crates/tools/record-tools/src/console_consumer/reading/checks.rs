@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::{EndReason, ReadLoop, leaderless_error, notices, now_ms};
 use crate::console_consumer::waiting::IdleMember;
 
-/// After this time without a record, a search has probably read all that there is.
+/// The idle time after which a search is assumed to have caught up.
 const CAUGHT_UP_IDLE_TIME: Duration = Duration::from_secs(2);
 /// How often to compare positions with the end offsets, as the last offset may be a marker.
 const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -19,13 +19,13 @@ const END_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 /// The retry interval for looking up an unknown end offset.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// After this time, reading ends with an error if only partitions without a leader are left.
+/// How long to wait for a leader before failing, once only leaderless partitions remain.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
-/// The longest wait if there is no time limit.
+/// The poll timeout when no time limit is set.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(3600);
 
 impl ReadLoop<'_> {
-    /// Does the regular checks that are due while there is nothing to print.
+    /// Runs the periodic checks while the consumer is idle.
     pub(super) async fn look(&mut self, session: &mut Session) -> Result<(), EndReason> {
         if let Some(idle_member) = &mut self.idle_member {
             idle_member.look(session, self.consumer).await;
@@ -45,13 +45,13 @@ impl ReadLoop<'_> {
         self.check_end_offsets().await?;
         if !self.request.by_group && self.ends.is_none() && self.discovered.elapsed() >= DISCOVERY_INTERVAL {
             self.discovered = Instant::now();
-            // Errors are ignored, because the cluster may work again at the next check.
+            // Ignore errors, since the next check retries.
             if let Ok(Some(found)) = self.finder.find(self.consumer).await {
                 let assigned = self.consumer.assignment();
                 let new: Vec<TopicPartition> = found.all.into_iter().filter(|partition| !assigned.contains(partition)).collect();
                 if !new.is_empty() {
                     self.consumer.assign(assigned.into_iter().chain(new.iter().cloned()));
-                    // The partition is new, so all its records are too.
+                    // Read newly created partitions from the beginning.
                     self.consumer.seek_to_beginning(&new)?;
                 }
             }

@@ -10,7 +10,7 @@ use super::{EndReason, ReadLoop};
 use crate::to_print::PrintableRecord;
 
 impl ReadLoop<'_> {
-    /// Formats records. In a group, it also resets the positions to records that it did not print.
+    /// Formats polled records. In a group, seeks back to any records that were not printed.
     pub(super) async fn take(&mut self, session: &mut Session, records: &[ConsumerRecord]) -> Result<(), EndReason> {
         let (count_before, bytes_before) = (self.printer.count, self.printer.buffer.len());
         let mut result = Ok(());
@@ -61,7 +61,7 @@ impl ReadLoop<'_> {
         if let (Some(partition), Some(last)) = (partition, run.last())
             && last.offset >= end.saturating_sub(1)
         {
-            // Nothing after the end is needed, so the consumer can stop fetching this partition.
+            // Pause the partition, since it has reached its end offset.
             let _ = self.consumer.pause(std::slice::from_ref(&partition));
             self.reached.insert(partition);
         }

@@ -1,5 +1,4 @@
-//! Tells the user what the output does not show: why it is empty, which records were deleted before
-//! they were read, and whether it contains uncommitted records.
+//! Notices about empty output, records deleted before being read, and uncommitted records.
 //!
 //! Invariant: a lookup for a notice never fails the command, and takes at most [`LOOKUP_TIMEOUT`].
 
@@ -37,12 +36,12 @@ pub(super) struct Notices {
 }
 
 impl ReadLoop<'_> {
-    /// Starts to collect what the notices need. It must run before the first fetch.
+    /// Starts collecting data for notices. Must be called before the first fetch.
     pub(super) async fn init_notices(&mut self, session: &Session, partitions: &BTreeSet<TopicPartition>) {
         if !self.request.wants_notices {
             return;
         }
-        // A user who has chosen an isolation level knows what it includes.
+        // Do not warn about uncommitted records if the user set the isolation level explicitly.
         let is_default = !self.request.config.is_set("isolation.level") && self.latest.is_none();
         let fetched = is_default.then(|| Arc::clone(&self.printer.transactions.fetched));
         let (sender, out_of_range) = mpsc::channel();
@@ -114,7 +113,7 @@ impl ReadLoop<'_> {
                     lost += first.abs_diff(position);
                     truncated.insert(partition);
                 }
-                // A range applies to all partitions, including those that end before it.
+                // No warning: an offset range applies to all partitions, and some may be shorter.
                 Some(_) if matches!(self.start, StartPosition::AtLeast(_)) => {}
                 _ => _ = others.insert(partition),
             }
@@ -175,7 +174,7 @@ impl ReadLoop<'_> {
         session.warn(format_args!("{prefix}{reason}"));
     }
 
-    /// Returns those offsets that can be looked up in time.
+    /// Fetches log start offsets, omitting partitions whose lookup times out.
     async fn log_start_offsets(&self, partitions: &[TopicPartition]) -> BTreeMap<TopicPartition, i64> {
         let found = timeout(LOOKUP_TIMEOUT, partitions::list_offsets(self.consumer, partitions, OffsetSpec::Earliest)).await;
         found.ok().and_then(Result::ok).unwrap_or_default().known

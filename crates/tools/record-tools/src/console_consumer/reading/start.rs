@@ -116,8 +116,7 @@ impl ReadLoop<'_> {
         }
     }
 
-    /// Finds the end offsets of partitions. Those without an answer are asked again later. The first
-    /// record that is too new for `--to` ends a partition earlier.
+    /// Resolves end offsets, capped by `--to`. Failed lookups are retried later.
     pub(super) async fn resolve_end_offsets(&mut self, partitions: &BTreeSet<TopicPartition>) -> Result<(), EndReason> {
         self.asked = Instant::now();
         let found = partitions::fetch_end_offsets(self.consumer, partitions, self.request.end_offset).await?;
@@ -130,7 +129,7 @@ impl ReadLoop<'_> {
         Ok(())
     }
 
-    /// Tells the progress line how many offsets lie between the start and these ends.
+    /// Adds the number of offsets left before `ends` to the progress total.
     async fn expect(&mut self, ends: &BTreeMap<TopicPartition, i64>) -> Result<(), EndReason> {
         let (place, least) = match self.start {
             StartPosition::Earliest => (OffsetSpec::Earliest, 0),
@@ -162,7 +161,7 @@ impl ReadLoop<'_> {
         let (decoding, search, progress) = (self.printer.decoding.as_deref_mut(), &mut self.printer.search, &mut self.printer.progress);
         let sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
         let last = tail::last_records(self.consumer, &extents, count, sieve).await?;
-        // Printing tests these records again, which must not count them twice.
+        // Report and reset the counters now, since printing filters these records again.
         self.print_search_hints(session, false);
         let printed = self.printer.print_all(session, &last).await;
         self.printer.search.restart();

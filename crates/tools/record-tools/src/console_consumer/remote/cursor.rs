@@ -1,4 +1,4 @@
-//! Walks through the batches of one partition in a bucket, as a consumer would get them.
+//! Iterates over a partition's remote batches in the order a consumer would see them.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -19,7 +19,7 @@ pub(super) struct SegmentRun {
 
 pub(super) struct Cursor<'a> {
     storage: &'a RemoteStorage,
-    /// The runs that are left, and the number of the current segment in the first.
+    /// The remaining segment runs, and the index of the current segment in the first run.
     runs: &'a [SegmentRun],
     segment: usize,
     offsets: Range<i64>,
@@ -54,7 +54,7 @@ impl<'a> Cursor<'a> {
         Ok(self.batches.pop_front())
     }
 
-    /// Reads on in the current segment. Returns false at its end.
+    /// Reads more of the current segment. Returns false at its end.
     async fn read(&mut self, run: &'a SegmentRun) -> Result<bool, RemoteError> {
         let (history, segment) = (&run.history, &run.history.segments[self.segment]);
         let usable = history.offsets_of(segment);

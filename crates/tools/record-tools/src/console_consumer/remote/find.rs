@@ -1,4 +1,4 @@
-//! Finds the partitions to read in a bucket, and says which are not there.
+//! Finds the requested partitions in a bucket and reports missing ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,7 +57,7 @@ fn require_unique_topic_id(of_topic: &[ListedSegment]) -> Result<(), Failure> {
 fn choose_partitions(session: &mut Session, choice: &PartitionChoice, of_topic: &[ListedSegment]) -> Vec<ListedSegment> {
     const MAX_NAMES_SHOWN: usize = 10;
     let present: BTreeSet<i32> = of_topic.iter().filter(|segment| segment.is_whole).map(|segment| segment.partition).collect_set();
-    // The bucket does not say how many partitions a topic has, so a key can be in any.
+    // The partition count is unknown here, so search all partitions for the key.
     let wanted = match choice {
         PartitionChoice::Listed(ranges) => ranges.clone(),
         PartitionChoice::All | PartitionChoice::OfKey(_) => vec![0..=present.last().copied().unwrap_or(0)],

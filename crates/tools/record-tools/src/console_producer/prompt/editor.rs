@@ -18,7 +18,7 @@ const UNDO_STEPS: usize = 100;
 /// How many bytes around the cursor are scanned for a grapheme boundary.
 const GRAPHEME_SCAN_BYTES: usize = 1024;
 
-/// A key that the editor cannot handle by itself.
+/// A keypress that the editor's caller must handle.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Event {
     Typed(PromptInput),
@@ -52,9 +52,9 @@ pub(super) struct Editor {
     deleted: Vec<u8>,
     /// The newest line first.
     history: VecDeque<Vec<u8>>,
-    /// The index of the recalled line, and the text that was typed before.
+    /// The index of the recalled history entry, and the draft line that it replaced.
     recalled: Option<(usize, Vec<u8>)>,
-    /// The text of the search that is in progress.
+    /// The query of the active history search.
     search: Option<Vec<u8>>,
     /// The undo stack, newest last: the range that each edit wrote, and the text it replaced.
     edits: VecDeque<(Range<usize>, Vec<u8>)>,
@@ -134,14 +134,14 @@ impl Editor {
         self.edit(self.cursor..self.cursor, text);
     }
 
-    /// Replaces a part of the line, and puts the cursor behind it. Returns the text that was there.
+    /// Replaces `range` with `text` and moves the cursor after it. Returns the old text.
     fn edit(&mut self, range: Range<usize>, text: &[u8]) -> Vec<u8> {
         let written = range.start..range.start + text.len();
         let old: Vec<u8> = self.line.splice(range, text.iter().copied()).collect();
         self.cursor = written.end;
         match self.edits.back_mut() {
             _ if old.is_empty() && text.is_empty() => {}
-            // Text that is typed in one run is undone in one step.
+            // Merge consecutive insertions into one undo step.
             Some((last, replaced)) if replaced.is_empty() && old.is_empty() && last.end == written.start => last.end = written.end,
             _ => {
                 self.edits.drain(..self.edits.len().saturating_sub(UNDO_STEPS - 1));
@@ -165,8 +165,7 @@ impl Editor {
         }
     }
 
-    /// Returns the start of the character that ends at `position`. An emoji or a letter with its
-    /// accents is one character, and so is each byte that is not UTF-8.
+    /// Returns the start of the grapheme ending at `position`. An invalid byte counts as one.
     fn character_before(&self, position: usize) -> usize {
         let text = self.line[position.saturating_sub(GRAPHEME_SCAN_BYTES)..position].utf8_chunks().last();
         let character = text.filter(|text| text.invalid().is_empty()).and_then(|text| text.valid().graphemes(true).next_back());
@@ -192,7 +191,7 @@ impl Editor {
         }
     }
 
-    /// Returns the position to which a motion leads.
+    /// Returns the cursor position after applying `motion`.
     fn target(&self, motion: Motion) -> usize {
         let (before, after) = self.line.split_at(self.cursor);
         let is_in_word = |byte: &u8| match motion {
@@ -227,7 +226,7 @@ impl Editor {
         PromptInput::Line(line)
     }
 
-    /// Handles a key in history search. Returns false if it ends the search and acts as usual.
+    /// Handles a key during history search. Returns false if it needs normal handling.
     fn continue_search(&mut self, mut query: Vec<u8>, key: Key<'_>) -> bool {
         let mut start = self.older_history_index().saturating_sub(1);
         match key {
@@ -247,12 +246,12 @@ impl Editor {
         true
     }
 
-    /// Returns the index of the newest line that is older than the one shown.
+    /// Returns the index of the next older history entry.
     fn older_history_index(&self) -> usize {
         self.recalled.as_ref().map_or(0, |(index, _)| index + 1)
     }
 
-    /// Shows the first line from `start` on that contains `text`.
+    /// Recalls the first history entry containing `text`, searching from index `start`.
     fn recall(&mut self, start: usize, text: &[u8]) {
         let found = (start..self.history.len()).find(|index| memmem::find(&self.history[*index], text).is_some());
         // A truncated line must not be restored later as if it were complete.
@@ -295,7 +294,6 @@ impl Editor {
     }
 }
 
-/// Makes text safe to print on a terminal.
 pub(super) fn escape_for_terminal(text: &[u8]) -> String {
     printable(&String::from_utf8_lossy(text).replace('\t', "    "))
 }
@@ -304,7 +302,7 @@ pub(super) fn escape_for_terminal(text: &[u8]) -> String {
 mod tests {
     use super::*;
 
-    /// Returns the lines that these keys send, which must not depend on how the bytes arrive.
+    /// Returns the lines submitted by `keys`, asserting that input chunking does not matter.
     fn lines(keys: &str) -> Vec<String> {
         let in_chunks_of = |size: usize| {
             let (mut editor, mut lines) = (Editor::new(20), Vec::new());

@@ -1,4 +1,4 @@
-//! Decodes the bytes from a terminal into text and keys. The keys are those of readline.
+//! Decodes terminal input into text and readline-style key bindings.
 
 const ESCAPE: u8 = 0x1b;
 const DELETE: u8 = 0x7f;
@@ -8,14 +8,14 @@ const CTRL_U: u8 = 0x15;
 /// The maximum number of bytes between `ESC [` and the last byte of a key's sequence.
 const MAX_PARAMETERS: usize = 16;
 
-/// Where the cursor moves, or up to where text is deleted.
+/// A cursor motion, also used as the extent of a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Motion {
     Left,
     Right,
     WordLeft,
     WordRight,
-    /// To the start of the word, where only whitespace separates words.
+    /// To the start of the previous whitespace-delimited word.
     FieldLeft,
     Start,
     End,
@@ -92,7 +92,7 @@ fn escape_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
         b'f' => Key::Move(Motion::WordRight),
         b'd' => Key::Delete(Motion::WordRight),
         DELETE => Key::Delete(Motion::WordLeft),
-        // The Escape key alone does nothing, and the next key keeps its meaning.
+        // Ignore a lone Escape without consuming the next key.
         _ => return Some((Key::Unknown, 1)),
     };
     Some((key, 2))
@@ -110,7 +110,7 @@ fn control_sequence(input: &[u8]) -> Option<(Key<'_>, usize)> {
         (_, b'H') | (b"1" | b"7", b'~') => Key::Move(Motion::Start),
         (_, b'F') | (b"4" | b"8", b'~') => Key::Move(Motion::End),
         (b"3", b'~') => Key::Delete(Motion::Right),
-        // This includes the markers of a bracketed paste, whose lines are sent like typed ones.
+        // Also ignores bracketed paste markers, so pasted lines are treated as typed.
         (_, b'@'..=b'~') => Key::Unknown,
         _ => return Some((Key::Unknown, end)),
     };

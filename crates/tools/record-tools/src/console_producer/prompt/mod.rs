@@ -27,7 +27,6 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[J";
 /// The size of a terminal's input queue on Linux.
 const READ_SIZE: usize = 4096;
 
-/// The result of waiting for a line.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum PromptInput {
     Line(Vec<u8>),
@@ -41,14 +40,13 @@ pub(super) enum PromptInput {
 
 pub(super) struct Prompt {
     editor: Editor,
-    /// The terminal's own settings. `None` for a terminal that cannot move its cursor, which stays in
-    /// canonical mode and echoes the input itself.
+    /// The terminal settings to restore. `None` for a dumb terminal, left in canonical mode.
     original: Option<Termios>,
-    /// Whether Ctrl-C and Ctrl-Z send signals, as they must while nobody reads the keys.
+    /// Whether Ctrl-C and Ctrl-Z raise signals, which is needed while input is not being read.
     sends_signals: bool,
     /// Whether the cursor is in the row of the prompt.
     is_shown: bool,
-    /// A thread reads on request only, so that it takes no input that is meant for the shell.
+    /// Triggers the reader thread, which reads only on demand so as not to steal shell input.
     read_requests: std_mpsc::Sender<()>,
     input: mpsc::Receiver<io::Result<Vec<u8>>>,
     is_reading: bool,
@@ -71,8 +69,7 @@ impl Prompt {
         Ok(prompt)
     }
 
-    /// Reads the lines that were entered before the prompt opened, because the switch to raw mode
-    /// would lose a Ctrl-D among them.
+    /// Reads type-ahead input first, since switching to raw mode would lose a pending Ctrl-D.
     fn read_type_ahead(&mut self) -> io::Result<()> {
         let (stdin, mut total) = (io::stdin(), 0);
         while total < READ_SIZE && poll(&mut [PollFd::new(&stdin, PollFlags::IN)], Some(&Timespec::default())) == Ok(1) {
@@ -91,7 +88,7 @@ impl Prompt {
         }
     }
 
-    /// Returns the next line. The future can be dropped without losing input.
+    /// Returns the next line. Cancel safe.
     pub(super) async fn next(&mut self) -> io::Result<PromptInput> {
         loop {
             match self.editor.next() {
@@ -143,7 +140,7 @@ impl Prompt {
         let columns = tcgetwinsize(io::stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0);
         // The prompt and the cursor take one column each.
         let (before, after) = self.editor.visible(columns.unwrap_or(80).saturating_sub(2));
-        // Writing the first part again puts the cursor behind it.
+        // Reprint the text before the cursor to position the cursor.
         let back = if after.is_empty() { String::new() } else { format!("\r>{before}") };
         print(&format!("{CLEAR_ROW}>{before}{after}{back}"))
     }
@@ -172,7 +169,7 @@ impl Prompt {
         Ok(tcsetattr(io::stdin(), OptionalActions::Now, &raw)?)
     }
 
-    /// Gives the shell a new row and the original settings. Errors mean that the terminal is gone.
+    /// Moves to a new line and restores the terminal settings, ignoring errors.
     fn restore(&mut self) {
         if std::mem::take(&mut self.is_shown) {
             let _ = print("\n");
@@ -189,7 +186,7 @@ impl Drop for Prompt {
     }
 }
 
-/// Reads without the buffer of `Stdin`, which `poll` cannot see.
+/// Reads stdin unbuffered, since `poll` cannot see data buffered by `Stdin`.
 fn read() -> io::Result<Vec<u8>> {
     let mut buffer = [0; READ_SIZE];
     let length = rustix::io::retry_on_intr(|| rustix::io::read(io::stdin(), &mut buffer[..]))?;

@@ -100,14 +100,14 @@ fn score_separator(sample: &[u8], separator: u8, may_be_title: &dyn Fn(&ByteReco
     let table = &rows[title_rows..];
     let width = table.first()?.len();
     let matching = table.iter().filter(|row| row.len() == width).count();
-    // A single column in which some cells contain the separator is not a title above a table.
+    // Do not mistake a one-column file with stray separators for a title followed by a table.
     let is_table = title_rows == 0 || (matching > 1 && 2 * matching > table.len());
     let is_ambiguous = title_rows > 0 && !is_clearly_title(&rows[0], table);
     (width > 1 && is_table).then_some(((matching, width), Layout { separator, title_rows, is_ambiguous }))
 }
 
-/// Spreadsheets pad a title with separators. Otherwise the next row must differ from the data below
-/// it, as column names without digits do.
+/// Returns whether `title` is clearly not the header: either it is padded with separators, as in
+/// spreadsheets, or the next row looks like column names rather than data.
 fn is_clearly_title(title: &ByteRecord, table: &[ByteRecord]) -> bool {
     let first_filled = |row: &ByteRecord| row.iter().position(|cell| !cell.trim_ascii().is_empty());
     let has_digits = |row: &ByteRecord| row.as_slice().iter().any(u8::is_ascii_digit);

@@ -1,7 +1,6 @@
 //! `--input csv` sends each row as a JSON object whose field names come from the header.
 //!
-//! Invariant: no cell is dropped or moved to another column. A row for which that is in doubt is an
-//! error that names its line.
+//! Invariant: cells are never dropped or shifted. An ambiguous row fails with its line number.
 
 use std::collections::HashSet;
 
@@ -57,7 +56,7 @@ pub(super) fn split(stream: &mut Stream, settings: Settings, key_field: Option<&
 struct Rows<'a> {
     reader: Reader<&'a mut Stream>,
     parsed: ByteRecord,
-    /// Spaces belong to a cell, unless the header shows that its column is padded with them.
+    /// Which columns to trim. Spaces are kept unless the column's header is padded too.
     trimmed_columns: Vec<bool>,
     is_past_header: bool,
 }
@@ -67,7 +66,7 @@ impl Rows<'_> {
         self.reader.get_mut().push(item);
     }
 
-    /// Reads the next row that is not blank, and returns its first line.
+    /// Reads the next non-blank row and returns its starting line number.
     fn next(&mut self, cells: &mut StringRecord) -> anyhow::Result<Option<u64>> {
         loop {
             let start = self.reader.position().byte();

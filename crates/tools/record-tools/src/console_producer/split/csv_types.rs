@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::json_tokens::is_json;
 use crate::record_json::write_text;
 
-/// How many branches and references of a field's type are followed. References can form a cycle.
+/// Limits how many union branches and references are followed, since they can form a cycle.
 const MAX_TYPE_RESOLUTION_STEPS: usize = 256;
 
 /// The column types that the value schema prescribes.
@@ -62,7 +62,7 @@ pub(super) struct CellType {
     string: bool,
     null: bool,
     boolean: bool,
-    /// Numbers, arrays and objects, which a cell spells as JSON.
+    /// Whether the column accepts numbers, arrays or objects, written as JSON.
     json: bool,
 }
 
@@ -72,7 +72,7 @@ impl CellType {
         let literal = match cell {
             "" if self.null => Some("null"),
             _ if self.string => None,
-            // The schema's default applies, if it has one.
+            // Omit an empty cell, so that the schema's default applies.
             "" => return,
             _ if self.json && is_json(cell) => Some(cell),
             _ => ["true", "false"].into_iter().find(|word| self.boolean && cell.eq_ignore_ascii_case(word)),

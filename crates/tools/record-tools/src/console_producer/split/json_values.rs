@@ -52,7 +52,7 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
     let (parsed, length) = if matches!(stream.peek(0)?, Some(b'{' | b'[' | b'"')) {
         (IgnoredAny::deserialize(&mut serde_json::Deserializer::from_reader(&mut *stream)), stream.cursor)
     } else {
-        // The whole word must be one value, or 2026-11-30 would be three numbers.
+        // Parse the whole token as one value, or `2026-11-30` would become three numbers.
         let mut length = 1;
         while !matches!(stream.peek(length)?, None | Some(b',' | b']' | ..=b' ')) {
             length += 1;
@@ -83,8 +83,8 @@ fn read_value(stream: &mut Stream, key_field: Option<&str>) -> anyhow::Result<()
     Ok(())
 }
 
-/// Returns a field of a JSON object as a key: a string without its quotes, anything else as compact
-/// JSON. Dots in `field` lead into nested objects, unless a field has that very name.
+/// Extracts a JSON field as the record key: strings unquoted, other values as compact JSON. Dots in
+/// `field` select nested objects, unless a field has that exact name.
 pub(super) fn extract_key(json: &str, field: &str) -> Result<Vec<u8>, String> {
     let mut fields: BTreeMap<String, &RawValue> = serde_json::from_str(json)
         .map_err(|_| "--key-field needs a JSON object; arrays of objects and indented JSON need --input values, and CSV --input csv")?;

@@ -36,7 +36,6 @@ enum Format {
     Csv(csv_layout::Settings),
 }
 
-/// How to split the input.
 #[derive(Clone, Debug)]
 pub(super) struct InputSplitter {
     format: Format,
@@ -44,7 +43,7 @@ pub(super) struct InputSplitter {
 }
 
 impl InputSplitter {
-    /// Checks the flags about the input. Returns `None` if it is read line by line.
+    /// Parses the input splitting flags. Returns `None` for line-by-line input.
     pub(super) fn read(options: &Options) -> Result<Option<InputSplitter>, Usage> {
         let (input, key_field) = (options.last("input"), options.value("key-field")?.map(str::to_owned));
         let delimiter = options.value("delimiter")?.map(unescape).transpose()?;
@@ -84,8 +83,7 @@ impl InputSplitter {
         Ok(Some(InputSplitter { format, key_field }))
     }
 
-    /// Returns the flag that makes each piece a complete value. Without one, pieces are parsed like
-    /// lines.
+    /// Returns the flag, if any, that sends each chunk as a value instead of parsing it.
     pub(super) fn value_flag(&self) -> Option<&'static str> {
         match self.format {
             Format::WholeFiles => Some("--file without --input lines"),
@@ -99,7 +97,7 @@ impl InputSplitter {
         matches!(self.format, Format::WholeFiles)
     }
 
-    /// Starts the thread that reads `paths`. `schema` is that of the values.
+    /// Spawns the thread that reads `paths`. `schema` is the value schema.
     pub(super) fn start(
         self,
         paths: Vec<String>,

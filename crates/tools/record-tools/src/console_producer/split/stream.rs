@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 const CHUNK_BYTES: usize = 64 << 10;
 
 pub(crate) enum Item {
-    /// `number` is the record's first line, or the position of its file, counted from 1.
+    /// A parsed record. `number` is its 1-based starting line or file index.
     Record {
         number: u64,
         key: Option<Vec<u8>>,
@@ -109,7 +109,7 @@ impl Stream {
         self.cursor = self.cursor.saturating_sub(count);
     }
 
-    /// Returns the first pending bytes as text. Warns once if they are not UTF-8.
+    /// Decodes the next `length` bytes as text. Warns once if they are not UTF-8.
     pub(super) fn text(&mut self, length: usize) -> Cow<'_, str> {
         let text = text::decode(&self.buffer[self.start..self.start + length]);
         if matches!(text, Cow::Owned(_)) && !std::mem::replace(&mut self.has_warned_of_encoding, true) {
@@ -132,7 +132,7 @@ impl Stream {
     pub(super) fn flush(&mut self) {
         self.batch_bytes = 0;
         if !self.batch.is_empty() {
-            // Without a receiver the tool is about to exit.
+            // Treat a dropped receiver as EOF, since the tool is exiting.
             self.is_at_end |= self.sender.blocking_send(std::mem::take(&mut self.batch)).is_err();
         }
     }

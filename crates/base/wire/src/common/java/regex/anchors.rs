@@ -22,12 +22,12 @@ const WORD_BOUNDARY: &str = concat!(
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Precision {
-    /// Avoids backtracking where it can, at the price of being wrong in some texts.
+    /// Avoids backtracking where possible, but is incorrect for some inputs.
     Quick,
     Exact,
 }
 
-/// The kinds of text in which a quick translation can be wrong.
+/// The kinds of input for which the fast translation may be incorrect.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FastPathLimitations {
     /// The text is empty or ends with a line terminator.
@@ -48,8 +48,8 @@ impl FastPathLimitations {
             || (self.disputed_word_character && has(&DISPUTED))
     }
 
-    /// `^` under `(?m)`. In Java no line begins at the end of the text. That matters only if the
-    /// match can end there, so the caller notes it.
+    /// Translates `^` under `(?m)`. In Java it never matches at the end of input; the caller
+    /// records that limitation if a match can end there.
     pub(super) fn line_start(&mut self, flags: Flags, precision: Precision) -> String {
         self.rare_terminator |= !flags.unix_lines;
         match (precision, flags.unix_lines) {
@@ -70,8 +70,8 @@ impl FastPathLimitations {
         }
     }
 
-    /// `$` and `\Z`, which also match before a terminator that ends the text. The engine needs no
-    /// backtracking for a look-ahead that ends the expression.
+    /// Translates `$` and `\Z`, which also match before a final line terminator. A trailing
+    /// look-ahead needs no backtracking.
     pub(super) fn last_line_end(&mut self, flags: Flags, precision: Precision) -> String {
         self.empty_last_line = true;
         match (precision, flags.unix_lines) {
@@ -93,8 +93,7 @@ impl FastPathLimitations {
     }
 }
 
-/// Returns a part of a text outside which it is all ASCII, or `None` if all of it is. Skipping
-/// ASCII is many times faster than searching it.
+/// Returns a slice covering all non-ASCII bytes, if any, so that searches can skip the rest.
 fn non_ascii_span(text: &[u8]) -> Option<&[u8]> {
     const CHUNK_BYTES: usize = 32;
     let first = text.chunks(CHUNK_BYTES).position(|chunk| !chunk.is_ascii())?;

@@ -6,14 +6,14 @@ use std::sync::LazyLock;
 
 use crate::common::sort::SharedSort;
 
-/// The letters whose case is ignored.
+/// The scope of case-insensitive matching.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Case {
     Ascii,
     Unicode,
 }
 
-/// A character that has another case.
+/// A character with an upper-case or lower-case variant.
 struct CasedLetter {
     itself: char,
     upper: char,
@@ -21,7 +21,6 @@ struct CasedLetter {
 }
 
 impl Case {
-    /// Returns the case-folding function.
     pub(super) fn fold(self) -> fn(char) -> char {
         match self {
             Case::Ascii => |character| character.to_ascii_lowercase(),
@@ -37,7 +36,7 @@ impl Case {
         from_first.iter().take_while(move |letter| letter.folded == folded).map(|letter| letter.itself).filter(move |it| *it != character)
     }
 
-    /// Returns the characters outside a range that it matches.
+    /// Returns the case variants of a range's characters that fall outside the range.
     pub(super) fn variants_of_range(self, range: RangeInclusive<u32>) -> impl Iterator<Item = char> {
         let has = move |character: char| range.contains(&u32::from(character));
         let is_variant = move |letter: &&CasedLetter| !has(letter.itself) && (has(letter.upper) || has(letter.folded));

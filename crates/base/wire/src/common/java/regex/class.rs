@@ -8,7 +8,7 @@ use super::reader::{Reader, append};
 const UNCLOSED_CLASS_ERROR: &str = "unclosed character class";
 const POSIX_NAMES: &str = "ASCII Alnum Alpha Blank Cntrl Digit Graph Lower Print Punct Space Upper XDigit";
 
-/// Reads what follows a `[`.
+/// Parses a character class after its opening `[`.
 pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
     reader.descend()?;
     let is_negated = reader.peek_raw(0) == Some('^') && reader.eat("^");
@@ -28,7 +28,7 @@ pub(super) fn parse_class(reader: &mut Reader) -> Result<String, InvalidRegex> {
             (is_empty, is_intersection, has_plain_member) = (true, true, false);
             continue;
         }
-        // At the start of a class, `]` stands for itself.
+        // At the start of a class, `]` is a literal.
         if !is_empty && reader.eat("]") {
             reader.ascend();
             return Ok(translation + "]");
@@ -67,7 +67,7 @@ fn parse_member(reader: &mut Reader) -> Result<String, InvalidRegex> {
         Escaped::CodePoint(first) => first,
     };
     if reader.peek() != Some('-') || matches!(reader.peek_raw(1), Some('[' | ']')) {
-        // The engine would find the names of POSIX in `[[\:digit\:]]` too.
+        // Emit `:` as a range, or the engine would parse `[[\:digit\:]]` as a POSIX class.
         return Ok(if first == u32::from(':') { translate_range(first, first, reader.flags) } else { literal(first, reader.flags) });
     }
     reader.next();

@@ -1,4 +1,4 @@
-//! The escapes that stand for one character or for a set, inside brackets and outside.
+//! Parses character escapes and class escapes, both inside and outside character classes.
 
 use super::error::{InvalidRegex, syntax_error};
 use super::properties::property;
@@ -14,7 +14,7 @@ pub(super) enum Escaped {
     Set(String),
 }
 
-/// Reads what follows a backslash.
+/// Parses an escape sequence after its backslash.
 pub(super) fn escape(reader: &mut Reader) -> Result<Escaped, InvalidRegex> {
     let Some(letter) = reader.next_raw() else { return syntax_error("the expression ends with a backslash") };
     let is_unicode = reader.flags.unicode_character_class;

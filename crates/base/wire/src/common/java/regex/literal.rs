@@ -1,11 +1,10 @@
 //! Translates characters and ranges, with their other cases under `(?i)`.
 //!
-//! Every ASCII character but letters and digits is written as a number, so that none of them can
-//! become an operator that Java lacks, such as `--` or `~~`.
+//! All non-alphanumeric ASCII is emitted as numeric escapes, so that it cannot form an
+//! engine-specific operator such as `--` or `~~`.
 
 use super::reader::Flags;
 
-/// A class without members.
 pub(super) const EMPTY_CLASS: &str = r"[^\x00-\x{10ffff}]";
 
 pub(super) fn literal(code_point: u32, flags: Flags) -> String {
@@ -14,7 +13,7 @@ pub(super) fn literal(code_point: u32, flags: Flags) -> String {
     if variants.is_empty() { escape_char(character) } else { format!("[{character}{variants}]") }
 }
 
-/// Leaves out the surrogates, which the engine cannot name.
+/// Translates a code point range, excluding surrogates, which the engine cannot represent.
 pub(super) fn translate_range(first: u32, last: u32, flags: Flags) -> String {
     let (low, high) = (char::from_u32(first).unwrap_or('\u{e000}'), char::from_u32(last).unwrap_or('\u{d7ff}'));
     if low > high {

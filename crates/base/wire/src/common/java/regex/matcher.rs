@@ -19,7 +19,7 @@ pub struct Regex {
     programs: Box<[[OnceLock<Option<fancy_regex::Regex>>; 2]; 3]>,
 }
 
-/// How much of a text a match must cover.
+/// How much of the input a match must cover.
 #[derive(Clone, Copy, PartialEq)]
 enum MatchMode {
     Part,
@@ -32,7 +32,7 @@ enum MatchMode {
 #[derive(Debug)]
 pub struct RegexMatch<'a> {
     pub place: Range<usize>,
-    /// The whole match, and then each group if it took part.
+    /// The whole match, followed by each capture group (`None` if unmatched).
     pub groups: Vec<Option<&'a str>>,
 }
 
@@ -63,7 +63,7 @@ impl Regex {
     }
 
     /// Returns the byte ranges of the matches from left to right. Java also finds an empty match
-    /// directly behind another one, so `.*` matches twice.
+    /// directly after a match, so `.*` matches twice.
     pub fn places<'a>(&'a self, text: &'a [u8]) -> impl Iterator<Item = Result<Range<usize>, TooSlow>> {
         self.search(text, |program, input| {
             let found = program.find_input(input).map_err(|_| TooSlow)?;
@@ -84,7 +84,7 @@ impl Regex {
         self.program(extent, self.facts.precision_for(text))?.is_match(text).map_err(|_| TooSlow)
     }
 
-    /// Calls `find` from the start of the text, and then from behind each match.
+    /// Calls `find` at the start of the input, and again after each match.
     fn search<'a, T>(
         &'a self,
         text: &'a [u8],
@@ -124,7 +124,7 @@ impl Regex {
     }
 
     fn program(&self, extent: MatchMode, precision: Precision) -> Result<&fancy_regex::Regex, TooSlow> {
-        // The first program has compiled, so another one can only fail at a limit.
+        // The pattern has compiled once, so this variant can only fail by exceeding a limit.
         let compiled = || compile(&self.expression, extent, precision).ok().map(|(program, _)| program);
         self.programs[extent as usize][precision as usize].get_or_init(compiled).as_ref().ok_or(TooSlow)
     }
@@ -140,7 +140,7 @@ fn compile(expression: &str, extent: MatchMode, precision: Precision) -> Result<
     let program = RegexBuilder::new(&translation)
         .bytes_mode(BytesMode::UnicodeBytes)
         .backref_fold(facts.reference_case.map(Case::fold))
-        // Without this, each place at which no match begins would count as backtracking.
+        // Without `seek`, every failed start position would count towards the backtracking limit.
         .seek(precision == Precision::Exact && extent == MatchMode::Part && !facts.continues_last_match)
         .build();
     Ok((program.map_err(|error| InvalidRegex(error_message(&error)))?, facts))

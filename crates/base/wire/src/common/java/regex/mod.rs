@@ -6,7 +6,7 @@
 //!
 //! Matching takes linear time unless it needs look-around, back-references or atomic groups.
 //! Backtracking has a limit: a match that reaches it is an error, where Java could run for years.
-//! Java's anchors need look-around, but only in rare texts, so an expression has a quick and an
+//! Java's anchors need look-around, but only for rare inputs, so an expression has a quick and an
 //! exact translation (`anchors`).
 //!
 //! Differs: the Unicode tables are newer, and an empty match never splits a surrogate pair. Java's

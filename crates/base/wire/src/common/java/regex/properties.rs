@@ -12,7 +12,7 @@ const CATEGORIES: &str = "C Cc Cf Cn Co L LC Ll Lm Lo Lt Lu M Mc Me Mn N Nd Nl N
 const ANY_CASE: &str = r"\p{Lowercase}\p{Uppercase}\p{Lt}";
 const IGNORABLE: &str = r"\x00-\x08\x0e-\x1b\x7f-\x{9f}\p{Cf}";
 
-/// Reads what follows a `\p`: one letter, or a name in braces.
+/// Parses the property after `\p`: one letter, or a name in braces.
 pub(super) fn property(reader: &mut Reader) -> Result<String, InvalidRegex> {
     let name = if reader.eat("{") { reader.until('}') } else { reader.next().map(String::from) };
     let Some(name) = name else { return syntax_error(r"unclosed \p{…}") };
@@ -47,7 +47,7 @@ fn non_java_property(name: &str, flags: Flags) -> Option<String> {
     Some(format!("[{negation}{}]", binary_property(name, flags.case_insensitive).or_else(|| engine_property(name))?))
 }
 
-/// The names that need no prefix. Their case matters.
+/// Resolves a case-sensitive category name that needs no prefix.
 fn category(name: &str, any_case: bool) -> Option<String> {
     let members = match name {
         "Lu" | "Ll" | "Lt" if any_case => r"\p{LC}",
@@ -82,7 +82,7 @@ fn category(name: &str, any_case: bool) -> Option<String> {
     Some(members.to_owned())
 }
 
-/// The names that follow `Is`, in any case.
+/// Resolves a case-insensitive property name after the `Is` prefix.
 fn binary_property(name: &str, any_case: bool) -> Option<String> {
     let posix = |name| unicode_posix(name, any_case);
     match name.to_ascii_lowercase().as_str() {
@@ -102,7 +102,7 @@ fn binary_property(name: &str, any_case: bool) -> Option<String> {
     }
 }
 
-/// What the names of POSIX mean after `Is` and under `(?U)`.
+/// Resolves a POSIX class name to its Unicode definition, used after `Is` and under `(?U)`.
 fn unicode_posix(name: &str, any_case: bool) -> Option<String> {
     let members = match name.to_ascii_lowercase().as_str() {
         "lower" | "upper" if any_case => ANY_CASE,
@@ -144,6 +144,6 @@ fn block(name: &str) -> Option<String> {
 fn engine_property(name: &str) -> Option<String> {
     let is_name = name.chars().all(|character| character.is_ascii_alphanumeric() || " _-=:.!".contains(character));
     let members = format!(r"\p{{{name}}}");
-    // The set is looked up even if it is repeated zero times, and then it is not compiled.
+    // With `{0}` the engine validates the property name without compiling the class.
     (is_name && regex::Regex::new(&format!("{members}{{0}}")).is_ok()).then_some(members)
 }

@@ -19,7 +19,7 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    /// Returns the letters whose case is ignored.
+    /// Returns the case-insensitivity mode, if any.
     pub(super) fn ignored_case(self) -> Option<Case> {
         self.case_insensitive.then_some(if self.unicode_case { Case::Unicode } else { Case::Ascii })
     }
@@ -37,7 +37,7 @@ impl Reader {
         Reader { characters: expand_quoted_literals(expression), at: 0, depth: 0, flags: Flags::default() }
     }
 
-    /// Returns the character that is `ahead` of the next one, even if `(?x)` would hide it.
+    /// Peeks `ahead` characters past the next one, without skipping `(?x)` whitespace or comments.
     pub(super) fn peek_raw(&self, ahead: usize) -> Option<char> {
         self.characters.get(self.at + ahead).copied()
     }
@@ -61,7 +61,7 @@ impl Reader {
         self.peek().inspect(|_| self.at += 1)
     }
 
-    /// Takes `text` if it comes next.
+    /// Consumes `text` if it comes next.
     pub(super) fn eat(&mut self, text: &str) -> bool {
         self.attempt(|reader| text.chars().all(|expected| reader.next() == Some(expected)).then_some(())).is_some()
     }
@@ -80,12 +80,12 @@ impl Reader {
         self.peek()?.to_digit(radix).inspect(|_| self.at += 1)
     }
 
-    /// Takes all digits that come next. The number saturates.
+    /// Parses a run of digits, saturating on overflow.
     pub(super) fn number(&mut self, radix: u32) -> Option<u32> {
         std::iter::from_fn(|| self.digit(radix)).reduce(|number, digit| number.saturating_mul(radix).saturating_add(digit))
     }
 
-    /// Returns the text before the next `end`, and takes both.
+    /// Consumes input through the next `end`, and returns the part before it.
     pub(super) fn until(&mut self, end: char) -> Option<String> {
         let mut text = String::new();
         loop {
@@ -116,7 +116,7 @@ impl Reader {
     }
 }
 
-/// Adds to a translation, which can be a thousand times as long as its source.
+/// Appends to a translation with a size check, because a pattern can expand a thousandfold.
 pub(super) fn append(translation: &mut String, more: &str) -> Result<(), InvalidRegex> {
     translation.push_str(more);
     if translation.len() > MAX_TRANSLATION_BYTES { syntax_error(TOO_LARGE) } else { Ok(()) }

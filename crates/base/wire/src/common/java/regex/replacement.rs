@@ -12,7 +12,7 @@ enum Piece {
     Group(usize),
 }
 
-/// What `$2` means in a replacement if the pattern has only one group.
+/// How to handle a replacement that refers to a nonexistent capture group.
 #[derive(Clone, Copy, PartialEq)]
 pub enum MissingGroup {
     Refused,
@@ -20,7 +20,7 @@ pub enum MissingGroup {
 }
 
 impl Regex {
-    /// Reads a replacement for the matches of this expression.
+    /// Parses a replacement string for this regex.
     pub fn replacement(&self, text: &str, missing: MissingGroup) -> Result<Replacement, &'static str> {
         let (mut characters, mut pieces) = (text.chars(), Vec::new());
         while let Some(character) = characters.next() {
@@ -50,7 +50,7 @@ impl Regex {
         Ok(replaced + &text[copied..])
     }
 
-    /// Reads what follows a `$`: `{name}`, or as many digits as still give the number of a group.
+    /// Parses a group reference after `$`: `{name}`, or the longest valid group number.
     fn reference<'a>(&self, text: &'a str, missing: MissingGroup) -> Option<(Piece, &'a str)> {
         if let Some(named) = text.strip_prefix('{') {
             let (name, rest) = named.split_once('}')?;

@@ -80,7 +80,7 @@ fn unambiguous_non_java_syntax_is_accepted() {
     }
 }
 
-/// Backtracking would reach its limit in each of these texts.
+/// Each of these inputs would exceed the backtracking limit.
 #[test]
 fn anchors_need_no_backtracking() {
     let word = "a".repeat(100);
@@ -114,7 +114,7 @@ fn bytes_that_are_not_utf8_are_searched() {
     assert_eq!(Regex::new("").unwrap().places(b"\xf0a\xc3\xa9").map(|place| place.unwrap().start).collect::<Vec<_>>(), [0, 1, 2, 4]);
 }
 
-/// An exact translation is compiled late, so a mistake in it would show only in a rare text.
+/// The exact translation is compiled lazily, so a bug in it would only surface on rare inputs.
 #[test]
 fn every_accepted_pattern_can_be_matched() {
     let tokens: Vec<&str> =

@@ -28,7 +28,7 @@ const GRAPHEME: &str = concat!(
     r"[\p{gcb=Extend}\x{200d}\p{gcb=SpacingMark}]*)",
 );
 
-/// Assertions that Java refuses, and that the engine has under the same spelling.
+/// Assertions that Java rejects but the engine supports with the same syntax.
 const FOREIGN_ASSERTIONS: [&str; 5] = [r"\K", r"\b{start}", r"\b{end}", r"\b{start-half}", r"\b{end-half}"];
 
 /// Properties of an expression that are collected during translation.
@@ -36,9 +36,9 @@ const FOREIGN_ASSERTIONS: [&str; 5] = [r"\K", r"\b{start}", r"\b{end}", r"\b{sta
 pub(super) struct PatternInfo {
     pub(super) group_count: usize,
     pub(super) group_names: HashMap<String, usize>,
-    /// How the back-references under `(?i)` compare.
+    /// The case-insensitivity mode of back-references under `(?i)`.
     pub(super) reference_case: Option<Case>,
-    /// Whether it has `\G`.
+    /// Whether the pattern contains `\G`.
     pub(super) continues_last_match: bool,
     /// Whether it repeats a possibly empty part, like `(a*)+`. Java keeps an empty iteration and
     /// then stops, so only the exact translation finds the same ranges and groups.
@@ -72,7 +72,7 @@ pub(super) fn translate(expression: &str, precision: Precision) -> Result<(Strin
 struct Fragment {
     text: String,
     can_be_empty: bool,
-    /// Whether it has alternatives, or a repetition without a fixed count.
+    /// Whether the fragment has alternation or a variable repetition.
     has_choices: bool,
 }
 
@@ -86,7 +86,6 @@ impl Fragment {
     }
 }
 
-/// The minimum and maximum number of repetitions.
 type RepeatBounds = (u32, Option<u32>);
 
 struct Translator {
@@ -128,7 +127,7 @@ impl Translator {
 
     /// Returns `None` for a group that only sets flags.
     fn atom(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
-        // Java lets a count repeat nothing, so the `{3}` of `a{2}{3}` has no effect.
+        // Java allows a count without an operand, so the `{3}` in `a{2}{3}` is a no-op.
         if self.reader.peek_raw(1) != Some(',') && self.reader.attempt(parse_counted_repeat).is_some() {
             let _ = self.reader.eat("?") || self.reader.eat("+");
             return Ok(None);
@@ -154,7 +153,7 @@ impl Translator {
         }))
     }
 
-    /// Reads the quantifier behind an atom, if it has one.
+    /// Parses the optional quantifier after an atom.
     fn repeated(&mut self, atom: Fragment) -> Result<Fragment, InvalidRegex> {
         let Some((min, max)) = self.reader.attempt(quantifier) else { return Ok(atom) };
         if max.is_some_and(|max| max < min) || max.unwrap_or(min) > i32::MAX.unsigned_abs() {
@@ -170,20 +169,20 @@ impl Translator {
             text if is_loop && !atom.has_choices && text.contains(LINE_BREAK) => format!("(?>{text})"),
             // Any look-around makes the engine run the loop by backtracking.
             text if is_empty_loop && self.precision == Precision::Exact => format!("(?:{text}(?!{EMPTY_CLASS})|{EMPTY_CLASS})"),
-            // The engine refuses to repeat a bare assertion, but repeats a choice.
+            // The engine cannot repeat a bare assertion, so wrap it in an alternation.
             text if atom.can_be_empty => format!("(?:{text}|{EMPTY_CLASS})"),
             _ => atom.text,
         };
         let mode = ["?", "+"].into_iter().find(|mode| self.reader.eat(mode)).unwrap_or_default();
         if max == Some(0) {
-            // The engine can misnumber the groups behind one that is repeated zero times.
+            // Avoid `{0}`, which can make the engine misnumber later groups.
             return Ok(Fragment::maybe_empty(format!("(?:{EMPTY_CLASS}{body})?")));
         }
         let max = max.map(|max| max.to_string()).unwrap_or_default();
         Ok(Fragment { text: format!("{body}{{{min},{max}}}{mode}"), can_be_empty: atom.can_be_empty || min == 0, has_choices })
     }
 
-    /// Reads what follows a `(`.
+    /// Parses a group after its opening `(`.
     fn group(&mut self) -> Result<Option<Fragment>, InvalidRegex> {
         let outer_flags = self.reader.flags;
         let look_around = ["?=", "?!", "?<=", "?<!"].into_iter().find(|opening| self.reader.eat(opening));
@@ -230,7 +229,7 @@ impl Translator {
         Ok(format!("?({number})"))
     }
 
-    /// Sets the flags that follow a `(?`, and returns the `)` or `:` behind them.
+    /// Applies the inline flags after `(?`, and returns the terminating `)` or `:`.
     fn flags(&mut self) -> Result<char, InvalidRegex> {
         let mut is_on = true;
         loop {
@@ -253,7 +252,7 @@ impl Translator {
         }
     }
 
-    /// Notes the name of the next group, and returns the opening of a group without one.
+    /// Records a named group's name, and returns the opening of an unnamed group.
     fn named_group(&mut self, end: char) -> Result<&'static str, InvalidRegex> {
         let name = self.name(end)?;
         self.facts.group_count += 1;
@@ -269,7 +268,7 @@ impl Translator {
         self.reader.until(end).filter(is_name).map_or_else(|| syntax_error("invalid group name"), Ok)
     }
 
-    /// Reads what follows a backslash outside brackets.
+    /// Parses an escape sequence outside a character class.
     fn escape(&mut self) -> Result<Fragment, InvalidRegex> {
         let (flags, precision) = (self.reader.flags, self.precision);
         let Some(letter @ ('1'..='9' | 'A' | 'B' | 'G' | 'R' | 'X' | 'Z' | 'b' | 'k' | 'z')) = self.reader.peek_raw(0) else {
@@ -282,7 +281,7 @@ impl Translator {
         self.facts.continues_last_match |= letter == 'G';
         self.costly_escapes += usize::from(letter == 'X' || (matches!(letter, 'b' | 'B') && precision == Precision::Exact));
         Ok(match letter {
-            // The engine ends a search at a `\G` that fails in a group, even in an optional one.
+            // Wrap a nested `\G`, whose failure would end the search even in an optional group.
             'G' if self.reader.is_nested() => Fragment::maybe_empty(r"(?!(?!\G))"),
             'A' | 'G' | 'z' => Fragment::maybe_empty(format!(r"\{letter}")),
             'Z' => Fragment::maybe_empty(self.facts.blind_spots.last_line_end(flags, precision)),
@@ -297,7 +296,7 @@ impl Translator {
         })
     }
 
-    /// Takes more digits as long as they give the number of a group that has begun.
+    /// Parses a back-reference, using the longest number that refers to an already opened group.
     fn numbered_reference(&mut self, mut number: usize) -> Result<Fragment, InvalidRegex> {
         let groups = self.facts.group_count;
         while let Some(longer) = self.reader.attempt(|reader| Some(number * 10 + reader.digit(10)? as usize).filter(|it| *it <= groups)) {
@@ -333,7 +332,7 @@ fn quantifier(reader: &mut Reader) -> Option<RepeatBounds> {
     })
 }
 
-/// Reads `{2}`, `{2,}` or `{2,5}`, or `{,5}`, which Java refuses.
+/// Parses `{2}`, `{2,}` or `{2,5}`. Unlike Java, also accepts `{,5}`.
 fn parse_counted_repeat(reader: &mut Reader) -> Option<RepeatBounds> {
     reader.eat("{").then_some(())?;
     let min = reader.number(10);

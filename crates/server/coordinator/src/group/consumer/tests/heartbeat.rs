@@ -62,7 +62,7 @@ fn a_partition_moves_only_after_its_owner_has_given_it_up() {
 fn member_without_subscription_gets_no_partitions() {
     let mut h = harness();
     h.heartbeat_ok(join_heartbeat("a", &["foo"]));
-    // It is too early for another target assignment, which becomes due while the next member joins.
+    // The assignment interval has not elapsed yet. It elapses as the next member joins.
     h.heartbeat_ok(join_heartbeat("b", &["foo"]));
     h.advance(2_000);
     h.heartbeat_ok(join_heartbeat("c", &[]));
@@ -432,7 +432,7 @@ fn new_group_has_an_assignment_at_the_initial_epoch() {
         ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("f.*".to_owned()), ..join_heartbeat("a", &[]) };
     let (response, effects) = h.shard.consumer_group_heartbeat(h.now, &h.client(), expression);
     assert_eq!((response.error_code, response.member_epoch), (0, 1));
-    // Until the expression is resolved nothing is new, so no assignment is computed.
+    // No target assignment is computed until the regex is resolved.
     let is_target = |record: &&GroupRecord| {
         matches!(record, GroupRecord::ConsumerGroupTargetAssignmentMetadata(..) | GroupRecord::ConsumerGroupTargetAssignmentMember(..))
     };

@@ -1,4 +1,4 @@
-//! The invariants of every consumer group. A failure names the seed of the history.
+//! Invariant checks for consumer groups. A failure reports the random seed.
 
 use super::*;
 

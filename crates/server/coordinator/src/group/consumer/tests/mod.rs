@@ -34,7 +34,6 @@ fn harness_with(config: GroupCoordinatorConfig) -> Harness {
     h
 }
 
-/// Returns a member's first heartbeat.
 fn join_heartbeat(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "g".to_owned(),
@@ -47,7 +46,6 @@ fn join_heartbeat(member_id: &str, topics: &[&str]) -> ConsumerGroupHeartbeatReq
     }
 }
 
-/// Returns the heartbeat of a member that owns these partitions.
 fn member_heartbeat(member_id: &str, member_epoch: i32, owned: &TopicPartitions) -> ConsumerGroupHeartbeatRequest {
     let topic = |(&topic_id, partitions): (&Uuid, &BTreeSet<i32>)| RequestTopicPartitions {
         topic_id,
@@ -80,7 +78,7 @@ impl Harness {
         response
     }
 
-    /// As [`Harness::beat`], for a heartbeat that must succeed.
+    /// Sends a heartbeat and asserts that it succeeds.
     fn heartbeat_ok(&mut self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
         let response = self.beat(request);
         assert_eq!(response.error_code, 0, "{:?}", response.error_message);
@@ -99,8 +97,7 @@ impl Harness {
         self.shard.consumer_group("g").expect("a consumer group")
     }
 
-    /// Sends heartbeats of these members, which adopt their assignments, until nothing changes.
-    /// Returns their epochs and partitions.
+    /// Heartbeats `members` until the group converges. Returns their epochs and partitions.
     fn settle(&mut self, members: &[&str]) -> BTreeMap<String, (i32, TopicPartitions)> {
         let mut known: BTreeMap<String, (i32, TopicPartitions)> = BTreeMap::new();
         for &id in members {
@@ -118,7 +115,7 @@ impl Harness {
                     *owned = to_topic_partitions(assignment);
                 }
             }
-            // The next heartbeat sees the expressions that this one has resolved.
+            // Run an extra round, since resolved regexes only take effect on the next heartbeat.
             if !changed && round > 1 {
                 break;
             }
@@ -135,7 +132,6 @@ fn count_partitions(partitions: &TopicPartitions) -> usize {
     partitions.values().map(BTreeSet::len).sum()
 }
 
-/// Returns the subscription of a classic member.
 fn classic_subscription(topics: &[&str]) -> Bytes {
     let mut writer = Writer::new();
     writer.i16(1);

@@ -20,11 +20,10 @@ use crate::runtime::Shard;
 
 const TOPICS: [&str; 4] = ["t0", "t1", "t2", "t3"];
 const RUN_COUNT: u64 = 1_000;
-/// One in this many random runs is long and must converge. The others are short, because many short
-/// runs find more bugs.
+/// Every Nth random run is long and must converge. The rest are short, which finds more bugs.
 const LONG_RUN_INTERVAL: u64 = 100;
 const STEPS_PER_RUN: [usize; 2] = [16, 80];
-/// The producers with offset commits in their transactions.
+/// The ids of the producers that commit offsets transactionally.
 const PRODUCERS: [i64; 2] = [900, 901];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +55,7 @@ struct Client {
     /// The assignment from the coordinator, which the client adopts by its next heartbeat.
     told: Option<TopicPartitions>,
     doing: ClientState,
-    /// The members that a leader knows, with their subscriptions.
+    /// The member ids and subscriptions that this client received as group leader.
     members: Vec<(String, Bytes)>,
     has_crashed: bool,
 }
@@ -134,7 +133,7 @@ impl Sim {
             sim.clients.push(client);
         }
         sim.change_topics();
-        // A history begins when all clients are members or about to join.
+        // Start each run with every client either in the group or joining it.
         for at in 0..sim.clients.len() {
             sim.step_client(at);
             sim.deliver_responses();
@@ -208,8 +207,7 @@ impl Sim {
         }
     }
 
-    /// Pauses a client for longer than its session while the others continue. It then continues as
-    /// if nothing had happened.
+    /// Pauses one client beyond its session timeout, then resumes it with its stale state.
     fn pause(&mut self) {
         let at = self.random.below(self.clients.len() as u64) as usize;
         for _ in 0..5 {
@@ -228,7 +226,7 @@ impl Sim {
         self.commit_everything(at);
     }
 
-    /// Commits the records that were held back.
+    /// Commits all uncommitted records.
     fn commit_the_log(&mut self) {
         if self.uncommitted_from.take().is_some() {
             self.h.release(Ok(()));
@@ -374,9 +372,8 @@ impl Sim {
         }
     }
 
-    /// A consumer that unsubscribes and subscribes again at once keeps its member id (librdkafka).
-    /// A heartbeat of its former membership may arrive before or after the new one begins, and must
-    /// not change anything.
+    /// Rejoins with the same member id, as librdkafka does when it resubscribes immediately. A
+    /// stale heartbeat may arrive before or after the rejoin and must have no effect.
     fn join_again(&mut self, at: usize, left: &Client) {
         let again = &mut self.clients[at];
         (again.protocol, again.member_id, again.instance) = (Protocol::Consumer, left.member_id.clone(), left.instance.clone());
@@ -430,7 +427,7 @@ impl Sim {
         }
     }
 
-    /// The client learns that it is no longer a member.
+    /// Resets the client after an error shows that it was removed from the group.
     fn forget(&mut self, at: usize, error: ErrorCode) {
         let client = &mut self.clients[at];
         client.owned.clear();
@@ -517,7 +514,7 @@ impl Sim {
         }
     }
 
-    /// Returns a leader's assignment, which gives every partition to one of its readers.
+    /// Computes the group leader's assignment, giving each partition to one subscriber.
     fn assign(&self, members: &[(String, Bytes)]) -> Vec<SyncGroupRequestAssignment> {
         let mut given: BTreeMap<&str, BTreeMap<&str, Vec<i32>>> = members.iter().map(|(id, _)| (id.as_str(), BTreeMap::new())).collect();
         for (&topic, &(_, partitions)) in &self.topics {
@@ -547,7 +544,7 @@ impl Sim {
         given.into_iter().map(encode).collect()
     }
 
-    // Events for all clients.
+    // Operations common to both protocols.
 
     fn commit(&mut self, at: usize) {
         let owned = &self.clients[at].owned;
@@ -630,7 +627,7 @@ impl Sim {
         self.seen.transactions += 1;
     }
 
-    /// Sometimes lets the append fail. Returns whether it failed.
+    /// Applies `effects` or randomly simulates a failed append. Returns true on failure.
     fn apply_or_fail(&mut self, effects: Effects) -> bool {
         if self.is_calm || effects.records.is_empty() || !effects.replay || !self.random.one_in(25) {
             self.h.apply(effects);
@@ -713,7 +710,6 @@ impl Sim {
         }
     }
 
-    // The invariants.
 
     fn check(&mut self) {
         if let Ok(group) = self.h.shard.consumer_group("g") {
@@ -722,7 +718,7 @@ impl Sim {
                 derived_state_matches_members(group, self.seed);
             }
             assert_epochs_ordered(group, self.seed);
-            // A classic member gets its session when the record of its join is committed.
+            // A classic member's session timer only starts once its join is committed.
             if self.uncommitted_from.is_none() {
                 every_member_has_a_session(&self.h, group, self.seed);
             }
@@ -791,7 +787,7 @@ impl Sim {
         match (self.h.shard.group("g"), restarted.shard.group("g")) {
             (Some(Group::Consumer(live)), Some(Group::Consumer(loaded))) => {
                 let (mut live, mut loaded) = (live.clone(), loaded.clone());
-                // Not persisted: a loaded group checks the metadata at once.
+                // The refresh deadline is not persisted, so reset it to match the reloaded group.
                 live.common.request_metadata_refresh();
                 loaded.common.request_metadata_refresh();
                 assert_eq!(live, loaded, "seed {}", self.seed);

@@ -1,6 +1,5 @@
-//! The assignors of the broker. They get a group's members and topics, and return the partitions of
-//! each member. Sources: `PartitionAssignor`, `GroupSpec`, `SubscribedTopicDescriber` of
-//! `coordinator.group.api.assignor`.
+//! Server-side partition assignors. Sources: `PartitionAssignor`, `GroupSpec`,
+//! `SubscribedTopicDescriber` of `coordinator.group.api.assignor`.
 //!
 //! Invariant: an assignment depends only on its input, so it is the same on every coordinator.
 
@@ -26,32 +25,31 @@ use super::{SubscriptionType, TopicPartitions};
 #[error("{0}")]
 pub struct PartitionAssignorError(pub String);
 
-/// The data of one member for an assignor.
+/// A member's subscription and assignment, as input to an assignor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberSpec {
     pub instance_id: Option<String>,
     pub rack_id: Option<String>,
-    /// The existing topics that the member reads. Shared, because most members read the same ones.
+    /// The subscribed topics that exist. Shared, because most subscriptions are identical.
     pub subscribed_topics: Arc<BTreeSet<Uuid>>,
     /// The member's part of the previous target assignment.
     pub assignment: TopicPartitions,
 }
 
-/// The data of a group for an assignor.
+/// The group state that is passed to an assignor.
 #[derive(Debug)]
 pub struct GroupSpec<'a> {
     pub members: BTreeMap<String, MemberSpec>,
     pub subscription_type: SubscriptionType,
-    /// The member of each partition in the previous target assignment.
+    /// The owner of each partition in the previous target assignment.
     pub inverted: &'a BTreeMap<Uuid, BTreeMap<i32, String>>,
     /// The partitions that may be assigned, or `None` for all.
     pub assignable: Option<&'a TopicPartitions>,
-    /// Contains the numbers of partitions and the racks.
+    /// The cluster metadata, used for partition counts and racks.
     pub image: &'a MetadataImage,
 }
 
 impl GroupSpec<'_> {
-    /// Returns the number of the topic's partitions.
     pub fn partition_count(&self, topic: Uuid) -> Result<i32, PartitionAssignorError> {
         let image = self.image.topics.topic_by_id(topic);
         let unknown =
@@ -70,15 +68,14 @@ impl GroupSpec<'_> {
 
 /// Assigns partitions to members.
 pub trait PartitionAssignor: Send + Sync {
-    /// Returns the name in configs, requests and descriptions.
+    /// Returns the assignor name used in configs, requests and describe responses.
     fn name(&self) -> &'static str;
 
-    /// Returns the new target assignment. A member that is missing in it gets nothing.
+    /// Computes the target assignment. Members omitted from the result get no partitions.
     fn assign(&self, group: &GroupSpec<'_>) -> Result<BTreeMap<String, TopicPartitions>, PartitionAssignorError>;
 }
 
-/// Returns the built-in assignor with this name, or with this name of Kafka's class, since
-/// `group.consumer.assignors` accepts both.
+/// Looks up a built-in assignor by name or Kafka class name, like `group.consumer.assignors`.
 pub fn consumer_assignor(name: &str) -> Option<&'static dyn PartitionAssignor> {
     match name {
         "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => Some(&UniformAssignor),

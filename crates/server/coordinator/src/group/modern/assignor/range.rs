@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, TopicPartitions};
 
-/// `range`.
+/// Kafka's `range` assignor.
 #[derive(Debug)]
 pub struct RangeAssignor;
 
@@ -52,7 +52,7 @@ impl PartitionAssignor for RangeAssignor {
                 }
             }
         }
-        // Sort static members first, by instance id, so that a restart changes nothing.
+        // Sort static members first, by instance id, so they keep their partitions across restarts.
         let mut members: Vec<_> = group.members.iter().collect();
         members.shared_sort_by_key(|(id, member)| (member.instance_id.is_none(), member.instance_id.as_ref().unwrap_or(id)));
         let mut assignment = BTreeMap::new();

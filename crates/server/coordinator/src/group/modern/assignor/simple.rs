@@ -11,7 +11,7 @@ use ottla_wire::common::uuid::Uuid;
 
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions};
 
-/// Kafka's `simple`.
+/// Kafka's `simple` assignor for share groups.
 #[derive(Clone, Copy, Debug)]
 pub struct SimpleAssignor;
 

@@ -8,7 +8,7 @@ use ottla_wire::common::uuid::Uuid;
 
 use super::{GroupSpec, PartitionAssignor, PartitionAssignorError, SubscriptionType, TopicPartitions, uniform_heterogeneous};
 
-/// `uniform`.
+/// Kafka's `uniform` assignor.
 #[derive(Debug)]
 pub struct UniformAssignor;
 

@@ -4,7 +4,7 @@
 //! the least loaded subscriber, until the loads of each topic's subscribers differ by one at most
 //! or the limit of rounds is reached. Source: `UniformHeterogeneousAssignmentBuilder`.
 //!
-//! Invariant: `owners` and `loads` agree.
+//! Invariant: `loads` holds the number of partitions that each member has in `owners`.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -19,7 +19,7 @@ const MAX_ROUNDS: usize = 16;
 
 struct Topic {
     id: Uuid,
-    /// The indexes of members.
+    /// The indexes of the members subscribed to this topic.
     subscribers: Vec<usize>,
     /// The index of each partition's owner.
     owners: Vec<Option<usize>>,

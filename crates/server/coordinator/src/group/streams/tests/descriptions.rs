@@ -1,4 +1,4 @@
-//! Tests of the descriptions of topologies.
+//! Tests of topology descriptions (KIP-1331).
 
 use ottla_wire::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest as Update;
 use ottla_wire::protocol::messages::streams_group_topology_description_update_request::{

@@ -89,7 +89,7 @@ impl Client {
         StreamsGroupHeartbeatRequest { member_epoch, topology: None, process_id: None, ..self.request() }
     }
 
-    /// Applies a response: returns tasks that are not listed and takes new ones.
+    /// Applies the assignment in a heartbeat response.
     pub(super) fn follow(&mut self, response: &StreamsGroupHeartbeatResponse) {
         if response.error_code != 0 {
             // The member was fenced or is unknown. It releases everything and joins again.
@@ -205,7 +205,7 @@ fn new_member_gets_tasks_after_revocation() {
     let before = a.epoch;
     let revoking = heartbeat_once(&mut h, &mut a);
     assert_eq!((revoking.member_epoch, a.owned.active.clone()), (before, tasks(&[0, 1])));
-    // The coordinator does not know yet that the tasks were returned.
+    // The coordinator has not yet seen the revocation.
     heartbeat_once(&mut h, &mut b);
     assert!(b.owned.active.is_empty());
     heartbeat_once(&mut h, &mut a);
@@ -267,7 +267,7 @@ fn wrong_member_epochs_are_fenced() {
     let text = "The streams group member has a smaller member epoch (2) than the one known by the group coordinator (3). The member must \
                 abandon all its partitions and rejoin.";
     assert_eq!(error(&send(&mut h, old).response), (ErrorCode::FencedMemberEpoch, text));
-    // The response with the new epoch was lost, and the member has only tasks that it may have.
+    // Simulate a lost response: the member sends its old epoch but owns only assigned tasks.
     let lost = StreamsGroupHeartbeatRequest { member_epoch: 2, ..a.request() };
     assert_eq!(error(&send(&mut h, lost).response).0, ErrorCode::None);
 }
@@ -346,7 +346,7 @@ fn assignment_interval_is_respected() {
     h.advance(1_000);
     assert_eq!(statuses(&heartbeat_once(&mut h, &mut b)), [0i8; 0]);
     assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
-    // A clock that was set back delays nothing.
+    // A backward clock jump must not delay the assignment.
     h.now.wall_ms -= 3_600_000;
     assert_eq!(statuses(&heartbeat_once(&mut h, &mut Client::new("c", "r"))), [0i8; 0]);
     assert_eq!(group(&h.shard).assignment_epoch, group(&h.shard).group_epoch);
@@ -559,8 +559,8 @@ fn replay_restores_the_group() {
     heartbeat_once(&mut h, &mut b);
     heartbeat_once(&mut h, &mut a);
     let types: Vec<i16> = h.log.iter().map(|(key, _)| i16::from_be_bytes([key[0], key[1]])).collect();
-    // When a joins: member, topology, group, target of a, the target's epoch, tasks of a. The same
-    // for b, and a is asked to return tasks.
+    // Member a's join writes these records: member, topology, group, target, target epoch, current
+    // assignment. Then come the records for b's join and for a's task revocation.
     assert_eq!(types, [19, 23, 17, 21, 20, 22, 19, 17, 21, 21, 20, 22, 22]);
     let again = h.restarted();
     assert_eq!(without_soft_state(group(&again.shard)), without_soft_state(group(&h.shard)));
@@ -581,7 +581,7 @@ fn replay_restores_the_group() {
     assert_eq!(without_soft_state(group(&shard)), without_soft_state(group(&h.shard)));
 }
 
-/// Returns the group without the state that a new coordinator must determine again.
+/// Returns a copy of the group with only its persisted state.
 pub(super) fn without_soft_state(group: &StreamsGroup) -> StreamsGroup {
     let mut group = group.clone();
     group.configured = None;

@@ -29,19 +29,19 @@ struct Simulation {
     leader_epoch: i32,
     shard: ShareShard,
     shard_log: Vec<Entry>,
-    /// Writes that are not answered yet, in their order.
+    /// Pending state writes, oldest first.
     writes: Vec<StateChange>,
     /// Each record's owner and lock expiry, as the members see them.
     held: BTreeMap<i64, (&'static str, u64)>,
     /// Records whose acceptance was reported to their member as persisted.
     accepted: BTreeSet<i64>,
-    /// The records that each unfinished acceptance covers.
+    /// The offsets in each pending accept, by transition id.
     accepting: BTreeMap<u64, Vec<i64>>,
     log_start_offset: i64,
     highest_start_offset: i64,
     highest_persisted_start_offset: i64,
     delivered: BTreeSet<i64>,
-    /// The records that each unfinished rejection covers, if the group has a dead letter queue.
+    /// The offsets in each pending reject, by transition id. Used only with a dead letter queue.
     rejecting: BTreeMap<u64, Vec<i64>>,
     /// Records whose rejection was reported to their member as persisted.
     rejected: BTreeSet<i64>,
@@ -107,7 +107,7 @@ impl Simulation {
         }
     }
 
-    /// Loads the state as a new leader does.
+    /// Reloads the persisted state, simulating a leader change.
     fn load(&mut self) {
         let (read, effects) = self.shard.read_state(self.now(), key(), self.leader_epoch, true).expect("read");
         self.append(effects);
@@ -117,7 +117,7 @@ impl Simulation {
     fn produce(&mut self) {
         let mut next = self.log.last().map_or(0, |batch| batch.last_offset + 1);
         for _ in 0..=self.random.below(3) {
-            // Compaction has sometimes left a gap.
+            // Occasionally simulate an offset gap left by compaction.
             if self.random.below(8) == 0 {
                 next += 1 + self.random.below(3) as i64;
             }
@@ -220,7 +220,7 @@ impl Simulation {
         self.append(effects);
     }
 
-    /// Sends the oldest writes as one, which succeeds, fails, or loses its response.
+    /// Merges the oldest pending writes into one, which succeeds, fails or loses its response.
     fn persist(&mut self) {
         let together = (1 + self.random.below(3) as usize).min(self.writes.len());
         if together == 0 {
@@ -242,7 +242,7 @@ impl Simulation {
         }
     }
 
-    /// Writes some dead letters. The queue's answer may be lost, and so may the new states.
+    /// Writes some dead letters, randomly losing the produce response or the state write.
     fn write_dead_letters(&mut self) {
         let records = self.partition.dead_records(&self.settings, 1 + self.random.below(8) as usize);
         for record in &records {
@@ -309,7 +309,7 @@ impl Simulation {
     }
 
     fn assert_not_acquired(&self, offset: i64, name: &str) {
-        // This also applies to the member itself, which would otherwise count the record twice.
+        // A locked record must not be redelivered, even to its holder, which would count it twice.
         let holder = self.held.get(&offset).filter(|(_, expires_at_ms)| *expires_at_ms > self.now_ms);
         assert!(holder.is_none(), "seed {}: {offset} for {name} is {holder:?}'s", self.seed);
     }
@@ -339,7 +339,7 @@ impl Simulation {
         }
     }
 
-    /// If members behave well and writes succeed, every record is delivered in the end.
+    /// Checks that every record is eventually delivered once members and writes stop failing.
     fn drain(&mut self) {
         let first_kept = self.log_start_offset;
         for _ in 0..400 {

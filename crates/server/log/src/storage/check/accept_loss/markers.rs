@@ -1,7 +1,7 @@
 //! Infers the transaction markers that were lost in corrupt ranges.
 //!
-//! The transaction indexes have every abort, so a transaction that ended without one was committed.
-//! They and the producer snapshots also show by when it had ended, and how long it was still open.
+//! The transaction indexes list every abort, so any other completed transaction was committed. The
+//! indexes and producer snapshots also bound the offset at which it ended.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -15,7 +15,6 @@ use crate::storage::producer_state::{ProducerState, snapshot_producers};
 use crate::storage::segment::{Segment, end_txn_marker};
 use crate::storage::txn_index_list::TxnIndexList;
 
-/// The end of a transaction.
 pub(super) struct TxnMarker {
     pub(super) producer_id: i64,
     pub(super) producer_epoch: i16,
@@ -25,7 +24,7 @@ pub(super) struct TxnMarker {
 /// Evidence about transactions at one offset, applied in the order of the variants.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum TxnEvidence {
-    /// Before the offset, all transactions have ended but those of these producers.
+    /// A producer snapshot: only these producers have an open transaction at this offset.
     Snapshot(BTreeSet<i64>),
     /// The producer begins a transaction here.
     Begins(i64),
@@ -56,7 +55,7 @@ pub(super) fn infer_lost_markers(dir: &Path, segments: &[(Segment, Vec<Damage>)]
             }
         }
     }
-    // The commits are sorted by end, so taking the first free offset leaves one for each.
+    // The commits are sorted by range end, so greedy assignment finds an offset for each.
     for (between, marker) in commits {
         let mut places = lost.iter().flat_map(|it| it.start.max(between.start)..it.end.min(between.end));
         if let Some(offset) = places.find(|offset| !markers.contains_key(offset)) {
@@ -78,7 +77,7 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
             let (offset, producer_id) = (header.base_offset, header.producer_id);
             let fact = if header.is_control() { TxnEvidence::Ends(producer_id) } else { TxnEvidence::IsOpen(producer_id, header.producer_epoch) };
             facts.extend(header.is_transactional().then_some((offset, fact)));
-            // An abort that is in no index belongs to a transaction without records here.
+            // An unindexed abort means that the transaction has no records in this log.
             let is_abort = control_batch.and_then(end_txn_marker).is_some_and(|marker| !marker.commit);
             if is_abort && aborted.binary_search_by_key(&offset, |abort| abort.last_offset).is_err() {
                 facts.push((offset, TxnEvidence::Begins(producer_id)));

@@ -13,7 +13,6 @@ use crate::storage::fs;
 use crate::storage::scan::{HeaderScanner, LocatedHeader, NextHeader};
 use crate::storage::segment::{LOG_SUFFIX, segment_path};
 
-/// The number of headers that are read at a time.
 const READ_AHEAD_HEADERS: usize = 1024;
 
 /// The batches of a replica from its log start offset to its last valid batch.
@@ -24,7 +23,7 @@ pub(super) struct ReplicaBatches<'a> {
     /// The base offsets of the segments that were not opened yet.
     segments: VecDeque<i64>,
     open: Option<OpenSegment>,
-    /// The next headers, all of the open segment.
+    /// The prefetched batch headers of the open segment.
     ahead: VecDeque<LocatedHeader>,
     next_offset: i64,
 }
@@ -64,7 +63,7 @@ impl<'a> ReplicaBatches<'a> {
         self.header().map(|header| header.partition_leader_epoch).filter(|_| !self.log().bad_epochs)
     }
 
-    /// Returns the place of the current batch, or at the end the log's directory.
+    /// Returns the current batch's file and position, or the log directory at the log end.
     pub(super) fn place(&self) -> (PathBuf, Option<u64>) {
         match (&self.open, self.ahead.front()) {
             (Some(segment), Some(batch)) => (segment.path.clone(), Some(batch.position)),
@@ -79,7 +78,7 @@ impl<'a> ReplicaBatches<'a> {
         self.find_next()
     }
 
-    /// Makes the next valid batch the current one.
+    /// Advances to the next valid batch.
     fn find_next(&mut self) -> Result<(), StorageError> {
         loop {
             let Some(header) = self.header() else {
@@ -106,7 +105,7 @@ impl<'a> ReplicaBatches<'a> {
     fn read_ahead(&mut self) -> Result<bool, StorageError> {
         if let Some(segment) = &mut self.open {
             let mut headers = HeaderScanner::new(&segment.file, &segment.path, segment.position, segment.size);
-            // The check of this log has reported unreadable bytes, and its end lies before them.
+            // Stop at unreadable bytes. They are past the valid log end and were already reported.
             while self.ahead.len() < READ_AHEAD_HEADERS
                 && let NextHeader::Batch(batch) = headers.next()?
             {
@@ -151,7 +150,7 @@ impl<'a> ReplicaBatches<'a> {
         is_due && !was_deleted
     }
 
-    /// Returns whether the current batches of two replicas can both be right.
+    /// Returns whether the current batches of two replicas match, allowing for compaction.
     pub(super) fn is_consistent_with(&self, other: &ReplicaBatches<'_>) -> Result<bool, StorageError> {
         let (Some(mine), Some(theirs)) = (self.header(), other.header()) else { return Ok(false) };
         let is_compacted = mine.base_offset < self.compacted_to || theirs.base_offset < other.compacted_to;

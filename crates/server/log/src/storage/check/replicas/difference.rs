@@ -12,13 +12,12 @@ pub struct Difference {
     /// Committed records are missing or differ. Other differences resolve once the nodes run.
     pub is_fault: bool,
     pub topic_partition: TopicPartition,
-    /// The first offset that is not the same.
+    /// The first offset at which the replicas differ.
     pub offset: i64,
     /// The nodes whose replicas differ from those of `others`.
     pub nodes: Vec<i32>,
     pub others: Vec<i32>,
-    /// The segment and the position in it on the first of `format_nodes`. If the replica ends before, the
-    /// log's directory.
+    /// The segment file on the first of `nodes`, or the log directory if that log ends earlier.
     pub path: PathBuf,
     pub position: Option<u64>,
     pub problem: String,

@@ -2,8 +2,8 @@
 
 use ottla_wire::protocol::batch::{BatchHeader, BatchView};
 
-/// Returns whether the batches are of the same offsets, and every record that is in both is the
-/// same. A record that cannot be read agrees with everything; the check of its log reports it.
+/// Returns whether the batches have the same offset range and their common records are equal.
+/// Unreadable records are ignored here, because the per-log check reports them.
 pub(super) fn are_consistent(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
     if immutable_header_fields(one.header()) != immutable_header_fields(other.header()) {
         return false;

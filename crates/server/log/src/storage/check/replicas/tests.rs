@@ -19,8 +19,7 @@ struct Node {
 }
 
 impl Node {
-    /// Returns a node that wrote a batch of two records for each leader epoch and text, all of them
-    /// committed.
+    /// Creates a node with one committed two-record batch per (leader epoch, value) pair.
     fn with_batches(batches: &[(i32, &str)]) -> Node {
         Node::with_config(LogConfig::default(), batches)
     }
@@ -73,7 +72,7 @@ fn compare_nodes(nodes: &[&Node]) -> Vec<Difference> {
     compare(&replicas).expect("compared")
 }
 
-/// Returns the only difference: whether it is a fault, and what it says.
+/// Asserts that there is exactly one difference, and returns `is_fault` and its message.
 fn single_difference(nodes: &[&Node]) -> (bool, String) {
     let mut found = compare_nodes(nodes);
     assert_eq!(found.len(), 1, "{found:#?}");
@@ -206,7 +205,7 @@ fn compaction_on_only_one_node_is_not_reported() {
 
 #[test]
 fn a_copy_of_a_compacted_log_is_not_reported() {
-    // All their batches lie in the active segment.
+    // A copy has all of its batches in the active segment.
     let copy_of = |node: &Node| {
         let (fixture, source) = (compacted(1 << 20), node.fixture.open());
         let log = fixture.open();
@@ -217,7 +216,7 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
     };
     let (whole, cleaned) = (copy_of(&compacted_node("value")), run_compaction(compacted_node("value")));
     assert_eq!(compare_nodes(&[&cleaned, &whole, &copy_of(&cleaned)]), []);
-    // A batch that the compaction has kept must be there.
+    // Lacking a batch that survived compaction is a fault.
     let lacking = copy_of(&cleaned);
     lacking.damage(0, |content| {
         let before = Batches::new(content).flatten().take_while(|batch| batch.header().base_offset < 12);

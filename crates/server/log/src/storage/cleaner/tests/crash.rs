@@ -99,7 +99,7 @@ fn a_crash_after_any_file_operation_loses_nothing_and_brings_nothing_back() {
 fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
     for seed in 0..40 {
         let disk = fs::faults::SimulatedDisk::new();
-        // Each segment is its own group.
+        // Use small segments, so that compaction does not merge them.
         let fixture = compacted(200);
         let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };
         let log = Log::open(options()).expect("opened");
@@ -123,7 +123,6 @@ fn a_power_cut_after_compaction_loses_no_value_that_was_synced() {
     }
 }
 
-/// Returns another log with the same files.
 fn copy_fixture(of: &Fixture) -> Fixture {
     let mut copy = compacted(0);
     copy.config = of.config.clone();
@@ -147,7 +146,7 @@ fn an_interrupted_recovery_is_finished_by_the_next() {
         if done {
             break;
         }
-        // The moments at which the new log exists and some of the old ones are left.
+        // Find crash points at which the new segment coexists with some old segments.
         let names = fs::list(&fixture.options().dir).expect("listed");
         if !names.iter().any(|path| path.to_string_lossy().ends_with(".swap")) {
             continue;

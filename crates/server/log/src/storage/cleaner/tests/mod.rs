@@ -43,8 +43,7 @@ pub(super) fn clean(log: &Log, clock: &ManualClock) -> i64 {
     clean_within(log, clock, 1 << 20).expect("cleaned").end_offset
 }
 
-/// Returns records of one producer. `sequence` is the offset that they would have if it were the
-/// only producer.
+/// Builds a producer's batch with the base sequence `sequence`.
 pub(in crate::storage) fn batch(producer_id: i64, sequence: i32, transactional: bool, records: &[(&str, Option<&str>)]) -> Vec<u8> {
     build_batch(Compression::None, producer_id, sequence, transactional, START_MS, records)
 }
@@ -192,8 +191,7 @@ fn the_last_record_of_each_key_stays_at_its_offset() {
     assert!(log.segment_paths().len() < segments_before);
     assert_eq!(last_values(contents(&log)), before);
     let after = contents(&log);
-    // Only files that wait for their deletion are left of the old segments, and a restart finds the
-    // same log.
+    // The old segments are all marked for deletion, and a restart loads the same log.
     drop(log);
     let log = fixture.open();
     assert_eq!(contents(&log), after);
@@ -418,7 +416,7 @@ fn a_map_that_is_too_small_takes_several_rounds() {
         append_keyed(&log, n, &[(&format!("k{}", n % 200), Some(&format!("v{n}")))]);
     }
     let before = last_values(contents(&log));
-    // There is room for 36 keys.
+    // The offset map holds 36 keys.
     let (mut rounds, mut clean_to) = (0, 0);
     loop {
         let round = clean_within(&log, &fixture.clock, 40 * 24).expect("cleaned");
@@ -501,7 +499,7 @@ fn each_group_fits_into_one_segment() {
         assert!(group.iter().map(|segment| segment.size_bytes()).sum::<u64>() <= 300 && group.len() > 1);
     }
     assert_eq!(group_segments(inactive, u64::MAX, u64::MAX, 20).len(), 1);
-    // Two index entries of eight bytes are too many.
+    // The index size limit also splits groups.
     assert!(group_segments(inactive, u64::MAX, 0, 20).len() <= 20);
     assert_eq!(group_segments(inactive, u64::MAX, u64::MAX, i64::from(i32::MAX) + 2).len(), 2);
 }

@@ -10,8 +10,8 @@ use super::{batch, clean, committed, compacted, end_transaction};
 use crate::storage::log::FetchIsolation;
 use crate::storage::log::tests::{bytes_of, produce};
 
-/// Readers of all kinds during swaps see no batch twice, none that is still hidden from them, and
-/// every committed value.
+/// During segment swaps, readers see every committed value, no duplicates, and nothing beyond their
+/// isolation level.
 #[test]
 fn readers_in_the_middle_of_a_swap_see_consistent_data() {
     let fixture = compacted(1500);

@@ -52,7 +52,6 @@ fn commit(log: &Log) -> i64 {
     log.high_watermark()
 }
 
-/// Cuts the power, and returns the number of records that are left.
 fn count_after_power_cut(disk: &SimulatedDisk, log: Log, random: &mut Random) -> i64 {
     drop(log);
     disk.cut_power(random);

@@ -1,11 +1,10 @@
-//! Tests of a log whose files are renamed, lost, or more than it may keep open.
+//! Tests for renamed files, lost files and the open file limit.
 
 use super::*;
 use crate::storage::cleaner::tests::{DAY_MS, batch, clean_within, committed, compacted, end_transaction};
 use crate::storage::segment::{TXN_INDEX_SUFFIX, segment_path};
 use crate::storage::txn_index_list::TXN_INDEX_LIST;
 
-/// Returns the number of this process's descriptors that belong to files below `dir`.
 #[cfg(target_os = "linux")]
 fn count_open_fds_in(dir: &Path) -> usize {
     let links = std::fs::read_dir("/proc/self/fd").expect("listed").filter_map(|entry| std::fs::read_link(entry.ok()?.path()).ok());
@@ -73,7 +72,7 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
     let log = fixture.open();
     let large = "x".repeat(600);
     produce(&log, &batch(1, 0, true, &[("key", Some("aborted"))]));
-    // Compaction keeps the last batch of a segment, and would keep the marker with it.
+    // Add a batch after the marker, because compaction keeps a segment's last batch.
     produce(&log, &batch(2, 0, false, &[("first", Some(&large))]));
     log.roll().expect("rolled");
     end_transaction(&log, 1, false);
@@ -91,7 +90,7 @@ fn a_stale_txn_index_list_does_not_reopen_transactions() {
         clean_within(&log, &fixture.clock, 1 << 20).expect("cleaned");
     }
     log.flush().and_then(|()| log.close()).expect("closed");
-    // Apache Kafka compacts without updating the list.
+    // Simulate Apache Kafka, which compacts without updating the transaction index list.
     fs::write(&list, &stale).expect("written");
     let end = log.log_end_offset();
     let log = Log::open(LogOptions { recovery_point: end, had_clean_shutdown: true, ..fixture.options() }).expect("opened");

@@ -19,7 +19,6 @@ fn golden_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/golden/log/golden-0")
 }
 
-/// Copies the files whose names `wanted` accepts.
 fn copy_golden_files(wanted: impl Fn(&str) -> bool) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("temporary directory");
     fs::create_dir_all(&dir.path().join("golden-0")).expect("created");
@@ -34,7 +33,7 @@ fn copy_golden_files(wanted: impl Fn(&str) -> bool) -> tempfile::TempDir {
 
 fn open(dir: &tempfile::TempDir, had_clean_shutdown: bool) -> Log {
     let config = LogConfig { segment_bytes: 20_000, index_interval_bytes: 1000, ..LogConfig::default() };
-    // Shortly after the records were written, so that their producers have not expired.
+    // Set the clock to just after the last record, so that no producer has expired.
     let last = fs::read(&golden_dir().join("00000000000000000541.timeindex")).expect("read");
     let timestamp = i64::from_be_bytes(last[last.len() - 12..][..8].try_into().expect("eight bytes"));
     let clock = Arc::new(ManualClock::new(timestamp + 1000));
@@ -87,8 +86,7 @@ fn a_clean_open_and_stop_changes_no_file() {
     log.close().expect("closed");
     for path in fs::list(&golden_dir()).expect("listed") {
         let name = path.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
-        // Like Kafka, this removes the snapshot of a stop that is neither the newest nor at the
-        // beginning of a segment.
+        // Like Kafka, loading deletes a snapshot that is neither the latest nor at a segment start.
         if name != "00000000000000000513.snapshot" {
             assert_eq!(content(&dir, &name), golden_content(&name), "{name}");
         }

@@ -16,7 +16,7 @@ use crate::storage::errors::{AppendError, ReadError};
 
 pub(crate) const START_MS: i64 = 1_700_000_000_000;
 
-/// A log in its own directory, with a clock that stands still.
+/// A log in a temporary directory, with a manual clock.
 pub(crate) struct Fixture {
     pub(crate) dir: tempfile::TempDir,
     pub(crate) clock: Arc<ManualClock>,
@@ -33,7 +33,7 @@ impl Fixture {
         LogOptions::new(dir, TopicPartition::new("t", 0), Arc::new(self.config.clone()), self.clock.clone())
     }
 
-    /// Opens the log as after a crash, with everything to be checked.
+    /// Opens the log with full crash recovery.
     pub(crate) fn open(&self) -> Log {
         Log::open(self.options()).expect("opened")
     }
@@ -450,7 +450,7 @@ fn a_duplicate_batch_is_detected_after_a_crash() {
     }
     drop(log);
     let log = fixture.open();
-    // A producer has up to five requests without a response, and repeats them from the first on.
+    // A producer may have five requests in flight, and retries them in order.
     for n in 2..7 {
         let again = produce(&log, &idempotent_batch(5, n, false, &["value"]));
         assert_eq!((again.duplicate, again.first_offset), (true, i64::from(n)));
@@ -574,12 +574,12 @@ fn interrupted_swaps_are_finished_or_undone() {
     log.close().expect("closed");
     drop(log);
     let clean = || Log::open(LogOptions { had_clean_shutdown: true, ..fixture.options() }).expect("opened");
-    // A complete replacement replaces its original, whether that still exists or not.
+    // A complete `.swap` file is installed, whether or not the original still exists.
     let swap = fs::with_suffix(&first, ".swap");
     fs::rename(&first, &swap).expect("renamed");
     assert_eq!(values(&clean()), expected);
     assert!(!fs::exists(&swap) && fs::exists(&first));
-    // An incomplete replacement is removed.
+    // A leftover `.cleaned` file is deleted.
     fs::write(&fs::with_suffix(&first, ".cleaned"), b"half").expect("written");
     fs::write(&fs::with_suffix(&first, ".deleted"), b"old").expect("written");
     assert_eq!(values(&clean()), expected);
@@ -648,7 +648,7 @@ fn malformed_leader_epochs_are_rebuilt_from_the_log() {
         fs::write(&path, b"0\n2\n2 0\n\0\0").expect("written");
         let log = Log::open(LogOptions { had_clean_shutdown, recovery_point: 3, ..fixture.options() }).expect("opened");
         assert_eq!(log.end_offset_for_epoch(2), Some((2, 2)));
-        // As a new leader does.
+        // Simulate becoming leader.
         log.assign_epoch_start_offset(7, 3).expect("assigned");
         log.flush().expect("flushed");
         log.close().expect("closed");

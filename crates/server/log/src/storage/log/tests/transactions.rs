@@ -47,8 +47,7 @@ pub(super) fn read_committed(log: &Log) -> Vec<String> {
     let mut offset = log.log_start_offset();
     loop {
         let read = log.read(offset, 150, true, FetchIsolation::TransactionCommitted).expect("read");
-        // Each response must be complete: it names the transactions that were aborted in it,
-        // including those that began earlier.
+        // Each response must list all overlapping aborted transactions, even if they began earlier.
         let found = read.aborted_transactions.expect("asked for");
         let mut aborted: BTreeSet<(i64, i64)> = found.iter().map(|it| (it.first_offset, it.producer_id)).collect();
         let mut skipping = BTreeSet::new();
@@ -93,7 +92,7 @@ fn starting_a_transaction_requires_its_verification_guard() {
     let guard = log.maybe_begin_verification(2, 0, 0, false).expect("begun");
     append_end_marker(&log, &marker(2, 0, 1, false), 0).expect("a marker without data");
     assert!(matches!(produce(&log, &txn_batch(2, 0, 0, "c"), guard), Err(AppendError::InvalidTxnState(_))));
-    // Its own marker ends the open transaction.
+    // A marker with the transaction's own epoch ends it.
     append_end_marker(&log, &marker(1, 0, 1, true), 0).expect("marker");
     assert!(matches!(produce(&log, &txn_batch(1, 0, 2, "late"), None), Err(AppendError::InvalidTxnState(_))));
     assert_eq!(read_committed(&log), ["a", "b"]);

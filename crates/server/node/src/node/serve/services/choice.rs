@@ -1,4 +1,4 @@
-//! Which services `--with` asks for, where they listen, and their properties.
+//! Parses `--with`: the selected services, their listen addresses and their properties.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -11,7 +11,7 @@ use ottla_wire::common::properties::PropertiesFile;
 
 use crate::node::serve::own_registry;
 
-/// Returns `serve` with the option `--with`, if there is a service to choose.
+/// Adds the `--with` option to `serve`, if any services are available.
 pub(in crate::node::serve) fn add_option(serve: Command, known: &[ColocatedService]) -> Command {
     if known.is_empty() {
         return serve;
@@ -32,19 +32,18 @@ fn services_in_all(known: &[ColocatedService]) -> Vec<ColocatedService> {
     known.iter().filter(|colocated| colocated.is_in_all).copied().collect()
 }
 
-/// A service that the command line asks for.
 #[derive(Clone, Debug)]
 pub(in crate::node::serve) struct ChosenService {
     pub(super) colocated: ColocatedService,
-    /// `HOST:PORT`.
+    /// The listen address, as `HOST:PORT`.
     listen: String,
     /// Whether the service was requested by name, rather than through `all`.
     is_named: bool,
     pub(super) properties: BTreeMap<String, String>,
 }
 
-/// Returns the services that `words` name, and takes their properties out of `overrides`. A service
-/// listens on the host of `listen` unless it is local, and on a free port if the node does.
+/// Parses the selected services, and moves their properties out of `overrides`. A service uses the
+/// node's host unless it is localhost-only, and an ephemeral port if the node does.
 pub(in crate::node::serve) fn choose(
     known: &[ColocatedService],
     words: &[String],
@@ -87,7 +86,7 @@ pub(in crate::node::serve) fn has_registry(chosen: &[ChosenService]) -> bool {
 }
 
 impl ChosenService {
-    /// Returns the service's address, and its default port if another program has taken that.
+    /// Returns the service's listen address, plus its default port if that port was already in use.
     pub(super) fn place(&self, in_container: bool) -> (String, Option<&str>) {
         let Some((host, port)) = self.listen.rsplit_once(':').filter(|_| !self.is_named) else { return (self.listen.clone(), None) };
         let addresses: &[&str] = match host {
@@ -104,8 +103,8 @@ impl ChosenService {
     }
 }
 
-/// Moves the keys that secure a service from the node's file to the service. Its other keys stay without
-/// effect, because one such as `connect.group.id` would hide what the service has stored so far.
+/// Moves a service's security settings from the node's properties file to the service. Its other
+/// keys are ignored, because changing e.g. `connect.group.id` would orphan its stored state.
 pub(in crate::node::serve) fn take_from_file(chosen: &mut [ChosenService], file: &mut PropertiesFile) -> anyhow::Result<()> {
     for service in chosen {
         let prefix = format!("{}.", service.colocated.name);
@@ -116,7 +115,8 @@ pub(in crate::node::serve) fn take_from_file(chosen: &mut [ChosenService], file:
                 _ => idle.push(key),
             }
         }
-        // A misspelled security key would only warn, and leave the port open.
+        // Reject near-miss prefixes: a misspelled security key would only warn and leave the port
+        // unsecured.
         let alike = [service.colocated.name.replace('-', "."), service.colocated.name.replace("sql", "ksql")];
         let login = |key: &str| Some(alike.iter().find_map(|name| key.strip_prefix(name))?.strip_prefix(".authentication.")?.to_owned());
         if let Some((key, rest)) = file.properties.keys().find_map(|key| Some((key, login(key)?))) {

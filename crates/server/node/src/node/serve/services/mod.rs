@@ -28,11 +28,11 @@ use ottla_wire::common::properties;
 use self::supervisor::Supervisor;
 use super::own_registry;
 
-/// How long one service may take to stop, and how long all may.
+/// The shutdown timeouts per service and for all services together.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const TOTAL_STOP_TIMEOUT: Duration = Duration::from_secs(25);
 
-/// What the services get from their node.
+/// The node's settings that co-located services need.
 pub(super) struct Host<'a> {
     pub(super) bootstrap_servers: &'a str,
     /// The certificates of `--secure`.
@@ -47,7 +47,6 @@ struct SupervisedService {
     supervisor: JoinHandle<()>,
 }
 
-/// The running co-located services.
 #[derive(Default)]
 pub(super) struct RunningServices {
     services: Vec<SupervisedService>,
@@ -57,7 +56,6 @@ pub(super) struct RunningServices {
 }
 
 impl RunningServices {
-    /// Starts the services in their order.
     pub(super) async fn start(&mut self, chosen: &[ChosenService], host: Host<'_>) -> anyhow::Result<()> {
         let mut shared = ServiceContext {
             bootstrap_servers: host.bootstrap_servers.to_owned(),
@@ -90,8 +88,8 @@ impl RunningServices {
         Ok(())
     }
 
-    /// Returns the supervisors' dedicated runtime. Linux kills the processes when their parent
-    /// thread exits, so they get their own, which a hung disk or busy broker cannot block.
+    /// Returns the supervisors' runtime. It has a dedicated thread, because Linux kills the child
+    /// processes when their parent thread exits, and a hung disk or busy broker must not block it.
     fn runtime(&mut self) -> anyhow::Result<Handle> {
         if let Some((handle, _)) = &self.thread {
             return Ok(handle.clone());
@@ -117,7 +115,7 @@ impl RunningServices {
     }
 }
 
-/// A service has the node's certificate, and acts as the administrator.
+/// Returns a service's security settings: the node's certificate and the administrator's identity.
 fn security(directory: &Directory, node: &BTreeMap<String, String>) -> anyhow::Result<Security> {
     let file = directory.user_folder(ADMIN).join("client.properties");
     let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;

@@ -29,12 +29,12 @@ const RESTART_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Durati
 /// The uptime after which the restart backoff is reset.
 const BACKOFF_RESET_UPTIME: Duration = Duration::from_secs(60);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-/// Missed pings are counted, not timed, because the node may have been frozen with the service.
+/// Missed pings before a service is unresponsive. Not a timeout, as the node may be paused too.
 const SILENT_AFTER_PINGS: u32 = 3;
 const KILL_AFTER_PINGS: u32 = 30;
-/// How long a process may take to confirm that it stops, and to go after it was killed.
+/// The timeout for a process to acknowledge a stop command, or to exit after being killed.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A signal for the whole process group reaches the node within this time.
+/// The time allowed for a signal sent to the whole process group to reach the node too.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Levels = watch::Receiver<BTreeMap<String, Option<String>>>;
@@ -66,12 +66,12 @@ impl Process {
         let _ = self.commands.send(order);
     }
 
-    /// Returns `None` when the process has ended.
+    /// Receives the service's next status report, or `None` if its process has exited.
     async fn report(&mut self) -> Option<Report> {
         Report::from_line(&self.reports.next_line().await.ok()??)
     }
 
-    /// Returns how the process has ended, or `None` if it had to be killed.
+    /// Waits for the process to exit. Kills it and returns `None` if the deadline passes.
     async fn end(&mut self, by: Instant) -> Option<ExitStatus> {
         let status = timeout_at(by, self.child.wait()).await.ok().and_then(Result::ok);
         if status.is_none() {
@@ -80,10 +80,10 @@ impl Process {
         status
     }
 
-    /// Returns whether the process has ended by itself.
+    /// Stops the process. Returns whether it exited without being killed.
     async fn stop(&mut self, by: Instant) -> bool {
         if let Some(id) = self.child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
-            // A process that was only suspended can still save its work.
+            // Resume a suspended process, so that it can shut down cleanly.
             let _ = kill_process(id, Signal::CONT);
         }
         self.tell(ServiceCommand::Stop);
@@ -104,9 +104,8 @@ pub(super) struct Supervisor {
     name: &'static str,
     format: LogFormat,
     process: Option<Process>,
-    /// When the process became ready.
     ready_at: Option<Instant>,
-    /// Set until the first start has succeeded or failed.
+    /// The channel for reporting the result of the first start. `None` once it is reported.
     first: Option<oneshot::Sender<Result<ReadyInfo, String>>>,
 }
 
@@ -160,7 +159,7 @@ impl Supervisor {
         }
     }
 
-    /// Runs one process to its end, and returns the cause of that.
+    /// Runs the service process until it exits, and returns the exit reason.
     async fn run_process(&mut self, context: &mut ServiceContext) -> String {
         let name = self.name;
         let process = match self.process.take().map_or_else(|| Process::start(name, self.format), Ok) {
