@@ -49,7 +49,8 @@ use ottla::protocol::records::Records;
 use serde_json::{Value, json};
 
 /// The maximum API versions: the last ones that use topic names instead of ids.
-const MAX_API_VERSIONS: [(ApiKey, i16); 4] = [(ApiKey::Produce, 12), (ApiKey::Fetch, 12), (ApiKey::Metadata, 12), (ApiKey::CreateTopics, 7)];
+const MAX_API_VERSIONS: [(ApiKey, i16); 4] =
+    [(ApiKey::Produce, 12), (ApiKey::Fetch, 12), (ApiKey::Metadata, 12), (ApiKey::CreateTopics, 7)];
 /// The send interval at high rates. More frequent requests would overload the client on two CPUs.
 const SEND_EVERY: Duration = Duration::from_micros(200);
 const MAX_FRAME_BYTES: usize = 256 << 20;
@@ -210,7 +211,11 @@ fn fetch_request(topic: &str, offsets: &[i64], max_wait_ms: i32) -> FetchRequest
 
 /// Reads the response to a [`fetch_request`], advances `offsets`, and passes each complete batch to
 /// `seen`. Returns the size of the records in bytes.
-fn read_fetch_response(connection: &mut Connection, offsets: &mut [i64], mut seen: impl FnMut(&BatchHeader, &[u8])) -> anyhow::Result<usize> {
+fn read_fetch_response(
+    connection: &mut Connection,
+    offsets: &mut [i64],
+    mut seen: impl FnMut(&BatchHeader, &[u8]),
+) -> anyhow::Result<usize> {
     let response = connection.receive_as::<FetchRequest>()?;
     check_error_code(response.error_code)?;
     let mut total = 0;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_node::internal::schema_validation::{ValidationAttempt, Rule, ValidationRules, Strategy, TopicValidator, Validator, SchemaCheck};
+use ottla_node::internal::schema_validation::{Rule, SchemaCheck, Strategy, TopicValidator, ValidationAttempt, ValidationRules, Validator};
 use ottla_serdes::SubjectNameStrategy;
 use ottla_serdes::internal::validation as serdes;
 use ottla_wire::protocol::batch::{BatchError, BatchView};

@@ -40,7 +40,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use compare::{Difference, AllowedDifferences, IdMapping, differences, show};
+use compare::{AllowedDifferences, Difference, IdMapping, differences, show};
 use message::Messages;
 use ottla::protocol::api_key::Api;
 use scenario::{Action, Request, Step, VersionChoice};

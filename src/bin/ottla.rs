@@ -30,10 +30,7 @@ const SERVICES: &[ColocatedService] = &[
 ];
 
 const SERVERS: [OwnCommand; 9] = [
-    OwnCommand {
-        command: || serve_command(SERVICES),
-        run: |words| serve_main(words, SERVICES, schema_validation::open, read_topics_file),
-    },
+    OwnCommand { command: || serve_command(SERVICES), run: |words| serve_main(words, SERVICES, schema_validation::open, read_topics_file) },
     OwnCommand { command: service_command, run: |words| child::main(&words, SERVICES) },
     OwnCommand { command: container::command, run: container::main },
     OwnCommand { command: ottla_registry::command, run: ottla_registry::main },

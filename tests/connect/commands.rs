@@ -285,7 +285,8 @@ fn unsafe_dead_letter_resends_are_rejected() {
     let worker = Worker::standalone(&broker, &[]);
     create_sink_with_dlq(&broker, &worker, "a", "in", &json!({"topics": "in,retry,compacted"}));
     broker.consume("dead", 3);
-    let resend = |more: &[&str]| connect_command(&worker, &[&["resend", "a", "--yes", "--bootstrap-server", &broker.address], more].concat());
+    let resend =
+        |more: &[&str]| connect_command(&worker, &[&["resend", "a", "--yes", "--bootstrap-server", &broker.address], more].concat());
     broker.tool(&["consumer-groups", "--group", "billing", "--topic", "in", "--reset-offsets", "--to-latest", "--execute"]);
     assert_refused(&mut resend(&[]), "billing would get these records too");
     broker.tool(&["topics", "--create", "--if-not-exists", "--topic", "compacted"]);

@@ -30,7 +30,8 @@ impl Mirror {
     fn new(lines: &[&str]) -> Mirror {
         let mirror = Mirror { a: Broker::start(), b: Broker::start(), dir: tempfile::tempdir().expect("a directory") };
         let servers = format!("A.bootstrap.servers={}\nB.bootstrap.servers={}", mirror.a.address, mirror.b.address);
-        std::fs::write(mirror.dir.path().join("mm2.properties"), [&[SHORT_INTERVALS, &servers], lines].concat().join("\n")).expect("written");
+        std::fs::write(mirror.dir.path().join("mm2.properties"), [&[SHORT_INTERVALS, &servers], lines].concat().join("\n"))
+            .expect("written");
         mirror
     }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 use test_support::wait::eventually;
 
 use crate::fixture::{Broker, Worker, lines_of, wait_for_lines};
-use crate::scripted::{PutHandler, Harness};
+use crate::scripted::{Harness, PutHandler};
 
 fn fail_batch_handler() -> PutHandler {
     Box::new(|values| if values.iter().any(|value| value.starts_with("bad")) { Err(ConnectError::data("no room")) } else { Ok(Vec::new()) })

@@ -28,7 +28,10 @@ fn a_panicked_task_resumes_after_the_delivered_records() {
 #[test]
 fn only_the_initial_source_offset_is_stored_immediately() {
     let stage = Harness::new(&[("offset.flush.interval.ms", "600000")]);
-    enqueue_batches(&stage, &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))]);
+    enqueue_batches(
+        &stage,
+        &[(&["definition"], None), (&[], Some(1)), (&[], Some(2)), (&["a"], Some(3)), (&[], Some(4)), (&["b"], Some(5))],
+    );
     stage.create(json!({}));
     assert_eq!(stage.broker.consume("out", 3), ["definition", "a", "b"]);
     assert_eq!(stage.offset(), json!({"position": 1}));

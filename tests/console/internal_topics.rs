@@ -44,7 +44,9 @@ fn the_topics_of_services_are_internal_guarded_and_shown_without_secrets() {
     }
     for (topic, keeper) in [("workers", "Kafka Connect"), ("ottla-connect-offsets", "Kafka Connect"), ("_schemas", "The schema registry")] {
         // Skip record deletion, which brokers reject for compacted topics.
-        for (route, mut request) in mutating_requests(topic).into_iter().filter(|(route, _)| *route != "topic/truncate" || topic == "workers") {
+        for (route, mut request) in
+            mutating_requests(topic).into_iter().filter(|(route, _)| *route != "topic/truncate" || topic == "workers")
+        {
             request["preview"] = true.into();
             let preview = owner.ask(route, request);
             assert!(preview["confirm"] == topic && preview["warnings"][0].as_str().is_some_and(|it| it.starts_with(keeper)), "{preview}");

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{MARKUP, SECRET, Harness, admin_file, authenticated_routes, read_password, record_schema};
+use crate::examples::{Harness, MARKUP, SECRET, admin_file, authenticated_routes, read_password, record_schema};
 use crate::fixture::{Browser, Process, closed_address};
 
 fn names(list: &Value) -> Vec<&str> {

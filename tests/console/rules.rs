@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use test_support::programs::ottla;
 use test_support::wait::eventually;
 
-use crate::examples::{MARKUP, SECRET, Harness, acl, admin_file, example, create_example_resources, authenticated_routes, read_password};
+use crate::examples::{Harness, MARKUP, SECRET, acl, admin_file, authenticated_routes, create_example_resources, example, read_password};
 use crate::fixture::{Browser, Ksql, Process};
 
 fn with_field(mut request: Value, field: &str, value: impl Into<Value>) -> Value {
@@ -155,8 +155,11 @@ fn rule_4_a_user_has_only_the_rights_that_kafka_gives() {
         let ad_hoc = ann.post("sql/query", &json!({"sql": "SELECT * FROM orders"}));
         assert!(!ad_hoc.body.contains(&record), "{}", ad_hoc.body);
         for (route, request) in authenticated_routes() {
-            let preview =
-                if route.kind() == Kind::Change { ann.post(route.name, &with_field(request.clone(), "preview", true)).json() } else { json!({}) };
+            let preview = if route.kind() == Kind::Change {
+                ann.post(route.name, &with_field(request.clone(), "preview", true)).json()
+            } else {
+                json!({})
+            };
             let reply = ann.post(
                 route.name,
                 &if preview["confirm"].is_string() { with_field(request, "confirm", preview["confirm"].clone()) } else { request },

@@ -374,8 +374,7 @@ fn no_two_files_import_each_other() {
         "these files import each other, if only by way of others; move what they share to a file below them:\n{}",
         new.join("\n")
     );
-    let gone =
-        CYCLES.iter().zip(known).filter(|(_, known)| !known).map(|((owner, places, _), _)| format!("{owner}: {}", places.join(" ")));
+    let gone = CYCLES.iter().zip(known).filter(|(_, known)| !known).map(|((owner, places, _), _)| format!("{owner}: {}", places.join(" ")));
     assert_eq!(gone.collect::<Vec<_>>(), [""; 0], "these cycles are gone; take them off the list");
 }
 
@@ -403,7 +402,8 @@ fn a_cycle_is_found_however_files_name_each_other() {
 
 /// Splits text into lowercase words, also inside `snake_case` and `CamelCase` names.
 fn words(text: &str) -> impl Iterator<Item = Vec<u8>> {
-    let is_same_word = |a: &u8, b: &u8| a.is_ascii_alphabetic() && (b.is_ascii_lowercase() || a.is_ascii_uppercase() && b.is_ascii_uppercase());
+    let is_same_word =
+        |a: &u8, b: &u8| a.is_ascii_alphabetic() && (b.is_ascii_lowercase() || a.is_ascii_uppercase() && b.is_ascii_uppercase());
     text.as_bytes().chunk_by(is_same_word).filter(|word| word.len() > 3).map(<[u8]>::to_ascii_lowercase)
 }
 

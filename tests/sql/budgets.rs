@@ -219,7 +219,9 @@ fn queries_respect_the_open_file_limit() {
 /// Returns the number of non-empty files below a folder.
 #[cfg(target_os = "linux")]
 fn count_nonempty_files(folder: &Path) -> usize {
-    let count = |path: &Path| if path.is_dir() { count_nonempty_files(path) } else { usize::from(path.metadata().is_ok_and(|file| file.len() > 0)) };
+    let count = |path: &Path| {
+        if path.is_dir() { count_nonempty_files(path) } else { usize::from(path.metadata().is_ok_and(|file| file.len() > 0)) }
+    };
     std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| count(&entry.path())).sum()
 }
 

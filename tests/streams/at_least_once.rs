@@ -5,7 +5,7 @@ use ottla::streams::prelude::*;
 use ottla::streams::{RunningStreams, TaskRole};
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_contains, wait_for_error, start_and_wait};
+use crate::fixture::{CHANGELOG, COUNTS, Fixture, TEXTS, assert_contains, start_and_wait, wait_for_error};
 
 fn at_least_once(kafka: &Fixture, topology: impl FnOnce(&Topology)) -> Streams {
     kafka.streams(topology).property("processing.guarantee", "at_least_once")

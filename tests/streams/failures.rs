@@ -13,7 +13,7 @@ use test_support::ports::free_address;
 use test_support::programs::program;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{COUNTS, Fixture, FAST_REBALANCE, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
+use crate::fixture::{COUNTS, FAST_REBALANCE, Fixture, WORDS, assert_contains, run_until_error, start_and_wait, word_count};
 use crate::group::count_by_key;
 use crate::proxy::{Fault, broker_behind_proxy};
 
@@ -271,7 +271,10 @@ async fn an_unreachable_dependency_is_retried_until_the_task_timeout() {
         };
         kafka.streams(|app| app.stream(WORDS).try_map(ask).group_by(|word| word.clone()).count("counts").to(COUNTS))
     };
-    assert_contains(&run_until_error(streams(true).property("task.timeout.ms", 0)).await, "longer than task.timeout.ms: the registry is down");
+    assert_contains(
+        &run_until_error(streams(true).property("task.timeout.ms", 0)).await,
+        "longer than task.timeout.ms: the registry is down",
+    );
     let _app = streams(false).start().await.expect("started");
     assert_eq!(kafka.counts(1).await, "a1");
 }

@@ -76,7 +76,8 @@ async fn a_restore_waits_for_an_open_transaction_refuses_queries_and_can_be_revo
     assert_eq!(first.state(), StreamsState::Restoring);
     assert_contains(&first.store::<String, i64>("counts").err().expect("no rows yet").to_string(), "is being restored");
     let second = kafka.streams(count_by_key).start().await.expect("started");
-    wait_until_async("one restore each", async || [&first, &second].iter().all(|app| count_tasks_with_role(app, TaskRole::Restoring) == 1)).await;
+    wait_until_async("one restore each", async || [&first, &second].iter().all(|app| count_tasks_with_role(app, TaskRole::Restoring) == 1))
+        .await;
     zombie.abort_transaction().await.expect("aborted");
     assert_eq!(kafka.counts(4).await, "a1 a2 d1 d2");
 }

@@ -3,7 +3,7 @@
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{COUNTS, Fixture, TEXTS, assert_contains, wait_for_error, start_and_wait};
+use crate::fixture::{COUNTS, Fixture, TEXTS, assert_contains, start_and_wait, wait_for_error};
 
 fn count_matching(app: &Topology) {
     app.stream(Topic::<String, String>::pattern("in-.*|app-.*")).group_by_key().count("counts").to(COUNTS);

@@ -11,7 +11,7 @@ use ottla::streams::prelude::*;
 use test_support::programs::program;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, COUNTS, Fixture, FAST_REBALANCE, TEXTS, assert_contains, wait_for_error, run_until_error, start_and_wait};
+use crate::fixture::{CHANGELOG, COUNTS, FAST_REBALANCE, Fixture, TEXTS, assert_contains, run_until_error, start_and_wait, wait_for_error};
 use crate::group::count_by_key;
 
 /// Returns the word count with so little memory that every commit writes the state file.
@@ -108,7 +108,10 @@ async fn state_that_cannot_be_written_ends_the_application_and_loses_nothing() {
     assert_contains(&wait_for_error(&app).await, "0_0.redb cannot be used");
     fs::remove_dir(kafka.file("0_0")).expect("out of the way");
     assert_eq!(run_with_words(&kafka, disk_backed_word_count(&kafka), "a", 2).await, "a1 a2");
-    assert_contains(&run_until_error(disk_backed_word_count(&kafka).property("state.dir", kafka.file("0_0").display())).await, "set state.dir");
+    assert_contains(
+        &run_until_error(disk_backed_word_count(&kafka).property("state.dir", kafka.file("0_0").display())).await,
+        "set state.dir",
+    );
 }
 
 #[tokio::test]

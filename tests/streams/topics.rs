@@ -11,7 +11,7 @@ use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord, TopicPar
 use ottla::streams::prelude::*;
 use test_support::wait::wait_until_async;
 
-use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_contains, wait_for_error, run_until_error, start_and_wait};
+use crate::fixture::{CHANGELOG, Fixture, WORDS, assert_contains, run_until_error, start_and_wait, wait_for_error};
 use crate::group::count_by_key;
 
 pub(crate) async fn grow(kafka: &Fixture, topic: &str) {

@@ -25,7 +25,8 @@ async fn changelog_retention_grows_with_the_window_and_never_shrinks() {
     let kafka = Fixture::new(1).await;
     for (grace, kept) in [(0, 2), (9, 11), (1, 11)] {
         let windows = Tumbling::of(1.day()).grace(grace.days());
-        let app = start_and_wait(kafka.streams(|app| drop(app.stream(WORDS).group_by(String::clone).window(windows).count("counts")))).await;
+        let app =
+            start_and_wait(kafka.streams(|app| drop(app.stream(WORDS).group_by(String::clone).window(windows).count("counts")))).await;
         app.stop().await.expect("stopped");
         let wanted = (kept * DAY_MS).to_string();
         wait_until_async("the retention", async || kafka.config(CHANGELOG, "retention.ms").await == wanted).await;

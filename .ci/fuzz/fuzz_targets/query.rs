@@ -13,8 +13,12 @@ fuzz_target!(|bytes: &[u8]| {
     let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
     let (filter, value) = (String::from_utf8_lossy(lines.next().unwrap_or_default()), lines.next());
     readable::render_tokens(value.unwrap_or_default(), Layout::Indented, &mut |_, _| {});
-    readable::render_tokens(value.unwrap_or_default(), Layout::OneLine, &mut |_, text| assert!(!text.contains(escape::is_terminal_control)));
-    let (Ok(mut some), Ok(mut all)) = (Query::compile_selection(&filter), Query::compile_selection(&format!(". | {filter}"))) else { return };
+    readable::render_tokens(value.unwrap_or_default(), Layout::OneLine, &mut |_, text| {
+        assert!(!text.contains(escape::is_terminal_control))
+    });
+    let (Ok(mut some), Ok(mut all)) = (Query::compile_selection(&filter), Query::compile_selection(&format!(". | {filter}"))) else {
+        return;
+    };
     let record = PrintableRecord {
         topic: "t",
         partition: 0,

@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use ottla_tiered_storage::list::{Retention, SegmentList, ReplicaView};
-use ottla_tiered_storage::marker::{OwnerMarker, OwnerRecord, OwnerLog};
+use ottla_tiered_storage::list::{ReplicaView, Retention, SegmentList};
+use ottla_tiered_storage::marker::{OwnerLog, OwnerMarker, OwnerRecord};
 use ottla_tiered_storage::records::Event;
 
 fuzz_target!(|values: Vec<Vec<u8>>| {
@@ -17,8 +17,14 @@ fuzz_target!(|values: Vec<Vec<u8>>| {
             list.apply(&event);
         }
     }
-    let view =
-        ReplicaView { list: &list, epochs: &[(0, 0), (2, 9)], log_start_offset: 0, local_log_start_offset: 20, log_end_offset: 99, without: &[] };
+    let view = ReplicaView {
+        list: &list,
+        epochs: &[(0, 0), (2, 9)],
+        log_start_offset: 0,
+        local_log_start_offset: 20,
+        log_end_offset: 99,
+        without: &[],
+    };
     assert!(view.highest_remote_offset() < 99);
     assert!(view.expiry(Retention { ms: 5, bytes: 5 }, &[], 9).log_start_offset <= 99);
     let _ = (view.garbage(2, true), view.proven_log_start_offset());

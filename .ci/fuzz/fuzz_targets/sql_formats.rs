@@ -5,7 +5,7 @@
 use std::sync::{Arc, LazyLock};
 
 use libfuzzer_sys::fuzz_target;
-use ottla_sql_formats::{Format, FormatSpec, UsedFields, MemoryRegistry, Part, Projection, Sample, Serde, guess};
+use ottla_sql_formats::{Format, FormatSpec, MemoryRegistry, Part, Projection, Sample, Serde, UsedFields, guess};
 use ottla_sql_language::{NoTypes, Value, parse_schema};
 
 const FLAT: &str = "A INT, B STRING, C DECIMAL(9, 2), D BYTES, E DOUBLE, F TIME, G BOOLEAN";

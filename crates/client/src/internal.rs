@@ -16,7 +16,7 @@ pub use crate::config::is_property_of;
 pub use crate::conn::login::prefetch_credentials as prepare_login;
 use crate::conn::{ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials};
 pub use crate::consumer::offsets::fetch_committed;
-pub use crate::consumer::partition_reader::{Batches, PartitionReader, PartitionPoll};
+pub use crate::consumer::partition_reader::{Batches, PartitionPoll, PartitionReader};
 pub use crate::consumer::peek::{PeekRequest, PeekedBatches, fetch_existing, peek};
 use crate::error::ClientError;
 pub use crate::fetch_order::FetchOrder;

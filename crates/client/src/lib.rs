@@ -58,13 +58,13 @@ mod lag;
 pub mod lost_brokers;
 pub mod metadata;
 pub mod nodes;
+#[doc(hidden)]
+pub mod outage_log;
 pub mod pool;
 pub mod producer;
 mod reachability;
 pub mod retry;
 pub mod share_consumer;
-#[doc(hidden)]
-pub mod outage_log;
 
 pub use admin::Admin;
 pub use cluster::Cluster;

@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection, ConnectionOptions, Credentials, Disconnect, RequestError};
-use super::pool::{self, connect_any};
 use super::outage_log::OutageLog;
+use super::pool::{self, connect_any};
 
 /// The minimum interval between warnings about failed inter-node authentication.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);

@@ -26,7 +26,9 @@ impl OutageLog {
     pub fn failed(&self, (host, port): (&str, u16), warning: String) {
         let mut all = self.0.lock();
         let trouble = all.entry(format!("{host}:{port}")).or_insert_with(|| Outage { since: Instant::now(), logged: BTreeSet::new() });
-        let is_new = trouble.since.elapsed() >= MIN_LOGGED_OUTAGE && trouble.logged.len() < MAX_LOGGED_CAUSES && trouble.logged.insert(warning.clone());
+        let is_new = trouble.since.elapsed() >= MIN_LOGGED_OUTAGE
+            && trouble.logged.len() < MAX_LOGGED_CAUSES
+            && trouble.logged.insert(warning.clone());
         drop(all);
         if is_new {
             tracing::warn!("{warning}; it keeps trying");

@@ -18,7 +18,7 @@ use ottla_wire::common::clock::SystemClock;
 use tokio::sync::{Mutex, OnceCell, Semaphore};
 
 use crate::problem::{Cause, Problem, Result};
-use crate::rest::{WriteAccess, RestClient};
+use crate::rest::{RestClient, WriteAccess};
 use crate::settings::{Credentials, Properties, Service, Settings};
 
 const CLIENT_ID: &str = "ottla-console";
@@ -62,7 +62,12 @@ impl Clients {
         let of_user =
             |(own, service): &(Registry, Service)| registry_client(service, Some(login)).map(|it| it.ignoring_rules(own.ignores_rules()));
         let registry = settings.registry.as_ref().map(of_user).transpose()?;
-        Ok(Clients::new(settings, Some(login.clone()), with_user_credentials(&settings.client, &login.user, &login.password, mechanism), registry))
+        Ok(Clients::new(
+            settings,
+            Some(login.clone()),
+            with_user_credentials(&settings.client, &login.user, &login.password, mechanism),
+            registry,
+        ))
     }
 
     fn new(settings: &Arc<Settings>, login: Option<Credentials>, properties: Properties, registry: Option<Registry>) -> Clients {

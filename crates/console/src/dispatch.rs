@@ -16,13 +16,13 @@ use tokio::sync::oneshot;
 
 use crate::call::{ApiCall, EventStream};
 use crate::fields::Fields;
+use crate::permits::{PermitOwner, Permits};
 use crate::pins;
 use crate::plan::ChangePlan;
 use crate::problem::{Cause, Problem, Result};
 use crate::routes::{Handler, Route};
-use crate::sessions::{Sessions, SessionUser};
+use crate::sessions::{SessionUser, Sessions};
 use crate::settings::Login;
-use crate::permits::{PermitOwner, Permits};
 use crate::work::{LocalFuture, ThreadSpawner};
 
 /// The maximum request body size. Leaves room for a 16 MB file escaped as a JSON string.

@@ -43,7 +43,11 @@ pub(crate) trait Fields {
     fn maybe_long(&self, field: &str) -> Result<Option<i64>> {
         match self.value(field) {
             Value::Null => Ok(None),
-            value => value.as_i64().or_else(|| value.as_str()?.trim().parse().ok()).map(Some).ok_or_else(|| invalid_field(field, "a whole number")),
+            value => value
+                .as_i64()
+                .or_else(|| value.as_str()?.trim().parse().ok())
+                .map(Some)
+                .ok_or_else(|| invalid_field(field, "a whole number")),
         }
     }
 
@@ -53,7 +57,8 @@ pub(crate) trait Fields {
     }
 
     fn maybe_int(&self, field: &str) -> Result<Option<i32>> {
-        let int = |long| i32::try_from(long).ok().filter(|int| *int >= 0).ok_or_else(|| invalid_field(field, "a number from 0 to 2,147,483,647"));
+        let int =
+            |long| i32::try_from(long).ok().filter(|int| *int >= 0).ok_or_else(|| invalid_field(field, "a number from 0 to 2,147,483,647"));
         self.maybe_long(field)?.map(int).transpose()
     }
 
@@ -96,7 +101,8 @@ pub(crate) trait Fields {
     }
 
     fn ints(&self, field: &str) -> Result<Vec<i32>> {
-        let int = |item: &Value| item.as_u64().and_then(|it| i32::try_from(it).ok()).ok_or_else(|| invalid_field(field, "a list of numbers"));
+        let int =
+            |item: &Value| item.as_u64().and_then(|it| i32::try_from(it).ok()).ok_or_else(|| invalid_field(field, "a list of numbers"));
         self.items(field)?.iter().map(int).collect()
     }
 

@@ -22,15 +22,16 @@
 
 mod api;
 mod assets;
-mod colocated;
 mod call;
 mod clients;
+mod colocated;
 mod command;
 mod dispatch;
 mod fields;
 #[doc(hidden)]
 pub mod internal;
 mod list;
+mod permits;
 mod pins;
 mod plan;
 mod problem;
@@ -41,7 +42,6 @@ mod server;
 mod sessions;
 mod settings;
 mod snapshot;
-mod permits;
 mod work;
 
 pub use colocated::SERVICE;

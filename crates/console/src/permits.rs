@@ -83,7 +83,8 @@ mod tests {
     #[test]
     fn each_user_gets_the_guaranteed_permits() {
         let turns = Permits::new(16, "scans");
-        let all_of = |name: &str| std::iter::from_fn(|| turns.take(&PermitOwner::User("c".to_owned(), name.to_owned())).ok()).collect::<Vec<_>>();
+        let all_of =
+            |name: &str| std::iter::from_fn(|| turns.take(&PermitOwner::User("c".to_owned(), name.to_owned())).ok()).collect::<Vec<_>>();
         let held = ["ann", "bob", "cy", "dee"].map(all_of);
         assert_eq!(held.each_ref().map(Vec::len), [8, 8, GUARANTEED_PER_USER, GUARANTEED_PER_USER]);
         drop(held);

@@ -101,7 +101,8 @@ impl RestClient {
             }
             let answer = answer.unwrap_or_default();
             retries += 1;
-            if status != StatusCode::CONFLICT || str_or_empty(&answer["message"]).contains("already exists") || retries > REBALANCE_RETRIES {
+            if status != StatusCode::CONFLICT || str_or_empty(&answer["message"]).contains("already exists") || retries > REBALANCE_RETRIES
+            {
                 return Err(self.refusal(status, &answer));
             }
             sleep(Duration::from_millis(200)).await;
@@ -117,7 +118,9 @@ impl RestClient {
     fn refusal(&self, status: StatusCode, answer: &Value) -> Problem {
         match (status.as_u16(), answer["message"].as_str()) {
             (403, Some(message)) if message.contains(" lacks ") => Cause::Denied.because(message),
-            (401 | 403, _) => Cause::Denied.because(format!("{} does not admit this user", self.name)).advise("ask an administrator for credentials for that service"),
+            (401 | 403, _) => Cause::Denied
+                .because(format!("{} does not admit this user", self.name))
+                .advise("ask an administrator for credentials for that service"),
             (404, Some(message)) => Cause::NotFound.because(message),
             (400, Some(message)) => Cause::Invalid.because(message),
             (_, Some(message)) => Cause::Failed.because(message),
@@ -145,7 +148,8 @@ impl LineStream {
     /// Returns the next complete lines, or `None` at the end. Cancel-safe.
     pub(crate) async fn next(&mut self) -> Result<Option<Vec<u8>>> {
         while let Some(frame) = self.body.frame().await {
-            let broken = |_| Cause::Unreachable.because("the service closed the response early").advise("check that the service is still running");
+            let broken =
+                |_| Cause::Unreachable.because("the service closed the response early").advise("check that the service is still running");
             let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
             let before = self.rest.len();
             self.rest.extend_from_slice(&data);

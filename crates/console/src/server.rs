@@ -83,7 +83,11 @@ fn create_sessions(first: &Arc<Settings>, others: Vec<Settings>, work: &ThreadSp
 
 fn check_client(settings: &Arc<Settings>) -> Result<()> {
     let anybody = Credentials { user: "user".to_owned(), password: Secret::new("password") };
-    let clients = if settings.login == Login::Password { Clients::from_credentials(settings, &anybody, "PLAIN")? } else { Clients::new_for_console(settings) };
+    let clients = if settings.login == Login::Password {
+        Clients::from_credentials(settings, &anybody, "PLAIN")?
+    } else {
+        Clients::new_for_console(settings)
+    };
     clients.config(ClientKind::Admin, &[]).map(drop)
 }
 

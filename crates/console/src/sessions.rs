@@ -124,7 +124,8 @@ impl Sessions {
         }
         let admitted = self.throttle.attempt(caller.address(), (user.as_bytes(), secret.as_bytes()), self.admit(request)).await;
         let sampler = admitted.inspect_err(|problem| caller.refused(&problem.message))?;
-        let session = Session { cookie: random_secret()?, key: random_secret()?, used: Instant::now(), sampler, alive: watch::Sender::new(()) };
+        let session =
+            Session { cookie: random_secret()?, key: random_secret()?, used: Instant::now(), sampler, alive: watch::Sender::new(()) };
         let ticket = LoginTokens {
             set_cookie: self.cookie(session.cookie.expose()),
             key: session.key.expose().to_owned(),
@@ -153,7 +154,9 @@ impl Sessions {
             if self.settings.login == Login::None || self.token.matches(request.text("token")?.as_bytes()) {
                 return Ok(Arc::clone(own));
             }
-            return Err(Cause::Login.because("this link's token is not valid for this console").advise("open the link that ottla printed at its last start"));
+            return Err(Cause::Login
+                .because("this link's token is not valid for this console")
+                .advise("open the link that ottla printed at its last start"));
         }
         let login = Credentials { user: request.name("user")?.to_owned(), password: Secret::new(request.name("password")?) };
         let clients = Clients::log_in(&self.settings, &login).await?;

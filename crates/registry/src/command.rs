@@ -156,10 +156,8 @@ fn properties(matches: &ArgMatches) -> anyhow::Result<BTreeMap<String, String>> 
 }
 
 async fn start_colocated(context: ServiceContext) -> anyhow::Result<RunningService> {
-    let mut all = BTreeMap::from([
-        (BOOTSTRAP_SERVERS.to_owned(), context.bootstrap_servers.clone()),
-        ("listeners".to_owned(), context.listener()),
-    ]);
+    let mut all =
+        BTreeMap::from([(BOOTSTRAP_SERVERS.to_owned(), context.bootstrap_servers.clone()), ("listeners".to_owned(), context.listener())]);
     if let Some(security) = context.security.clone() {
         all.extend(security.client.into_iter().map(|(key, value)| (format!("kafkastore.{key}"), value)));
         all.extend(security.tls);

@@ -232,7 +232,11 @@ impl GroupProtocol for Candidate {
             _ => "",
         };
         let error = error.to_string();
-        self.publish_leader(Leader::Nobody(format!("cannot join the group {}: {}{advice}", self.settings.group_id, error.trim_end_matches('.'))));
+        self.publish_leader(Leader::Nobody(format!(
+            "cannot join the group {}: {}{advice}",
+            self.settings.group_id,
+            error.trim_end_matches('.')
+        )));
     }
 }
 

@@ -11,7 +11,7 @@ use ottla_wire::internal::sync::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::backend::{Backend, Record, WriteLock, WriteError};
+use crate::backend::{Backend, Record, WriteError, WriteLock};
 use crate::election::{ELECTION_PENDING_REASON, Leader};
 use crate::rules::plan::WritePlan;
 use crate::store::Store;

@@ -181,7 +181,8 @@ impl Topic {
         self.progress.send_modify(|progress| {
             progress.offset = header.next_offset();
             if header.producer_id == PRODUCER_ID {
-                progress.next_stamp = EpochSequence { epoch: header.producer_epoch, sequence: increment_sequence(header.last_sequence(), 1) };
+                progress.next_stamp =
+                    EpochSequence { epoch: header.producer_epoch, sequence: increment_sequence(header.last_sequence(), 1) };
                 let contents = records.iter().map(|record| (record.key.as_deref().unwrap_or_default(), record.value.as_deref()));
                 if progress.batches.len() == REMEMBERED_BATCHES {
                     progress.batches.pop_front();

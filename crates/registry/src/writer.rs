@@ -30,7 +30,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::backend::{Record, WriteError};
 use crate::store::records::Key;
-use crate::topic::{PRODUCER_ID, EpochSequence, Topic, digest};
+use crate::topic::{EpochSequence, PRODUCER_ID, Topic, digest};
 
 pub(crate) const NOOP_INTERVAL: Duration = Duration::from_secs(600);
 /// The last Produce version that identifies topics by name instead of by id.

@@ -10,9 +10,9 @@ use std::rc::Rc;
 use anyhow::{Context, Result};
 
 use crate::chance::pick;
-use crate::damage::{self, Damage, FileKind};
 use crate::checker::PartitionKey;
 use crate::checker::segments::list_dir;
+use crate::damage::{self, Damage, FileKind};
 use crate::world::World;
 
 /// The maximum number of tries, since a random corruption may change no relevant byte.
@@ -54,7 +54,9 @@ impl World<'_> {
                 let all = list_dir(&directory).into_iter().chain(directory.parent().map(list_dir).unwrap_or_default());
                 all.filter(|path| path.to_string_lossy().ends_with("-checkpoint")).collect()
             }
-            FileKind::Metadata => closed_segment_files(&directory, &["log"]).pop().into_iter().chain(with("checkpoint").next_back()).collect(),
+            FileKind::Metadata => {
+                closed_segment_files(&directory, &["log"]).pop().into_iter().chain(with("checkpoint").next_back()).collect()
+            }
         };
         files.retain(|path| path.metadata().is_ok_and(|it| it.len() > 0) && machine.damage.iter().all(|damage| damage.path != *path));
         let log: Vec<u8> = with("log").flat_map(|path| std::fs::read(path).unwrap_or_default()).collect();
@@ -104,7 +106,8 @@ impl World<'_> {
     /// Returns a partition's unrepaired segment corruption, with the index of its machine.
     pub(crate) fn damaged_segment(&self, key: PartitionKey) -> Option<(usize, &Damage)> {
         let all = self.machines.iter().enumerate().flat_map(|(index, machine)| machine.damage.iter().map(move |it| (index, &**it)));
-        all.filter(|(_, it)| it.part.is_segment() && it.offsets.as_ref().is_some_and(|(of, _)| *of == key)).find(|(_, it)| it.is_still_on_disk())
+        all.filter(|(_, it)| it.part.is_segment() && it.offsets.as_ref().is_some_and(|(of, _)| *of == key))
+            .find(|(_, it)| it.is_still_on_disk())
     }
 
     /// Returns whether a machine can repair its corrupt segment from one of the `sources`.

@@ -6,18 +6,18 @@
 use anyhow::Result;
 use ottla_wire::internal::SharedSort;
 
-use crate::trigger::{FaultTrigger, NodeActivity};
 use crate::chance::pick;
+use crate::checker::DataLoss;
 use crate::damage::FileKind;
-use crate::kernel::disk::{Health, DiskImage};
+use crate::kernel::disk::{DiskImage, Health};
 use crate::kernel::network::{Connection, Host};
 use crate::kernel::{MILLISECOND, ProcessId, SECOND};
 use crate::load::{INPUT_TOPIC, OFFSETS_TOPIC, REMOTE_METADATA, Role, TIERING_TOPICS};
-use crate::operator::{WIDE_TOPIC, FormatMode, TierMode, may_delete_records};
+use crate::operator::{FormatMode, TierMode, WIDE_TOPIC, may_delete_records};
 use crate::plan::{CONTROLLER_PORT, MIN_INSYNC_REPLICAS, TOPICS};
 use crate::service;
-use crate::store::{StoreFault, ActiveFault, STORE};
-use crate::checker::DataLoss;
+use crate::store::{ActiveFault, STORE, StoreFault};
+use crate::trigger::{FaultTrigger, NodeActivity};
 use crate::world::{World, find_registered_machine, topics};
 
 /// How long a service manager waits for a node to stop.
@@ -248,7 +248,9 @@ impl FaultRound {
         let mut index = if world.random.one_in(4) { self.pick_machine(world) } else { self.victim };
         // Only the active controller can have an uncommitted metadata tail to truncate, and only a
         // controller can bootstrap another cluster.
-        if matches!(fault, Fault::Ambush(NodeActivity::Truncation | NodeActivity::Installation) | Fault::MissingDisk) && world.random.one_in(2) {
+        if matches!(fault, Fault::Ambush(NodeActivity::Truncation | NodeActivity::Installation) | Fault::MissingDisk)
+            && world.random.one_in(2)
+        {
             index = active_controller(world).unwrap_or(index);
         }
         // Target the leader, since only it writes to the object store.
@@ -377,7 +379,8 @@ impl FaultRound {
 
     /// Injects an object store fault, and provokes requests that hit it.
     fn fail_store(&mut self, world: &mut World<'_>, store_fault: StoreFault, host: Host) -> Result<()> {
-        let illness = ActiveFault { store_fault, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
+        let illness =
+            ActiveFault { store_fault, one_in: pick(&mut world.random, &[1, 2, 5]), only_for: world.random.one_in(4).then_some(host) };
         world.log_event("fault", &format!("{illness:?}"));
         world.store.illnesses.push(illness);
         world.checker.store_was_disturbed = true;
@@ -423,8 +426,11 @@ impl FaultRound {
 
     /// Checks the cluster's availability while the current faults persist.
     pub(crate) fn watch(&self, world: &mut World<'_>, duration_ns: u64) -> Result<()> {
-        let suspects: Vec<Host> =
-            self.reverts.iter().filter_map(|suggested_fix| if let RevertAction::Connect(host, _) = suggested_fix { Some(*host) } else { None }).collect();
+        let suspects: Vec<Host> = self
+            .reverts
+            .iter()
+            .filter_map(|suggested_fix| if let RevertAction::Connect(host, _) = suggested_fix { Some(*host) } else { None })
+            .collect();
         service::probe_availability(world, &suspects, duration_ns)
     }
 
@@ -433,7 +439,8 @@ impl FaultRound {
         let image = world.checker.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
         if part == FileKind::CoordinatorSegment {
-            let mut all = vec![(OFFSETS_TOPIC, 0), (OFFSETS_TOPIC, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
+            let mut all =
+                vec![(OFFSETS_TOPIC, 0), (OFFSETS_TOPIC, 1), ("__transaction_state", 0), ("__share_group_state", 0), (REMOTE_METADATA, 0)];
             all.retain(|(name, _)| image.topics.topic(name).is_some());
             if !all.is_empty() {
                 (topic, partition) = pick(&mut world.random, &all);
@@ -506,8 +513,11 @@ impl FaultRound {
         world.triggers.push(trigger);
         match work {
             NodeActivity::Start | NodeActivity::Stop => {
-                let how =
-                    if work == NodeActivity::Stop { Fault::Stop } else { pick(&mut world.random, &[Fault::Stop, Fault::Kill, Fault::PowerCut]) };
+                let how = if work == NodeActivity::Stop {
+                    Fault::Stop
+                } else {
+                    pick(&mut world.random, &[Fault::Stop, Fault::Kill, Fault::PowerCut])
+                };
                 self.bring_down(world, how, index)?;
             }
             NodeActivity::Truncation | NodeActivity::Installation => {
@@ -551,7 +561,8 @@ impl FaultRound {
     fn duplicate(&mut self, world: &mut World<'_>, index: usize, replaces: bool) -> Result<()> {
         let is_free = |&other: &usize| {
             let id = world.machines[other].node_id;
-            !world.plan.controllers.contains(&id) && active_machines(world).iter().filter(|&&it| world.machines[it].node_id == id).count() == 1
+            !world.plan.controllers.contains(&id)
+                && active_machines(world).iter().filter(|&&it| world.machines[it].node_id == id).count() == 1
         };
         let Some(index) = [index].into_iter().chain(active_machines(world)).find(is_free) else { return Ok(()) };
         if replaces {

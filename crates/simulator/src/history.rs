@@ -14,17 +14,19 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 
 use crate::chance::pick;
+use crate::checker::balancer::find_throttle;
+use crate::checker::segments::list_dir;
 use crate::damage::FileKind;
-use crate::faults::{RevertAction, FAULTS, Fault, BACKGROUND_FAULTS, FaultRound, STOP_TIMEOUT_NS, TIER_FAULTS, active_machines, wait_random_time};
-use crate::kernel::disk::{Health, DiskImage};
+use crate::faults::{
+    BACKGROUND_FAULTS, FAULTS, Fault, FaultRound, RevertAction, STOP_TIMEOUT_NS, TIER_FAULTS, active_machines, wait_random_time,
+};
+use crate::kernel::disk::{DiskImage, Health};
 use crate::kernel::{MILLISECOND, SECOND};
 use crate::load::{INPUT_TOPIC, OUTPUT_TOPIC, Role};
-use crate::operator::{WIDE_TOPIC, TierMode};
+use crate::operator::{TierMode, WIDE_TOPIC};
 use crate::plan::TOPICS;
 use crate::service;
 use crate::violation::{Violation, require};
-use crate::checker::balancer::find_throttle;
-use crate::checker::segments::list_dir;
 use crate::world::{Client, World, find_registered_machine, topics};
 
 pub(crate) const ROUNDS: u64 = 5;
@@ -223,8 +225,9 @@ fn pending_violation(world: &mut World<'_>) -> Result<Option<(&'static str, Stri
         }
     }
     let mut damage = world.machines.iter().flat_map(|machine| &machine.damage);
-    let left =
-        damage.find(|damage| damage.part.is_segment() && damage.is_still_on_disk()).map(|it| format!("{} is still damaged", it.path.display()));
+    let left = damage
+        .find(|damage| damage.part.is_segment() && damage.is_still_on_disk())
+        .map(|it| format!("{} is still damaged", it.path.display()));
     Ok(why_not_converged(world).map(|detail| ("a_healed_cluster_serves", detail)).or(left.map(|detail| ("damage_is_mended", detail))))
 }
 
@@ -237,7 +240,9 @@ fn check_invariants(world: &mut World<'_>) -> Result<()> {
 fn retire_duplicate_nodes(world: &mut World<'_>) {
     let image = world.checker.image();
     for index in active_machines(world) {
-        if find_registered_machine(&world.machines, &image, world.machines[index].id()).is_some_and(|it| it != index && !world.machines[it].is_retired) {
+        if find_registered_machine(&world.machines, &image, world.machines[index].id())
+            .is_some_and(|it| it != index && !world.machines[it].is_retired)
+        {
             world.kill(index);
             world.machines[index].is_retired = true;
         }

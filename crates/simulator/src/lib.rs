@@ -15,11 +15,11 @@
 // The simulated kernel supports only Linux on x86-64.
 #![cfg(all(target_os = "linux", target_arch = "x86_64"))]
 
-mod trigger;
 mod chance;
+mod checker;
 mod command_line;
-mod damage;
 mod corruption;
+mod damage;
 mod exit_reasons;
 mod faults;
 mod history;
@@ -31,8 +31,8 @@ mod plan;
 mod runs;
 mod service;
 mod store;
+mod trigger;
 mod violation;
-mod checker;
 mod world;
 
 pub use command_line::run;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use ottla_log::metadata::image::MetadataImage;
 
+use crate::checker::Node;
 use crate::damage::{Damage, FileKind};
 use crate::kernel::network::Host;
 use crate::kernel::{DiskId, FSTAB, MOUNTINFO, ProcessId};
-use crate::checker::Node;
 
 /// The state of one node process, from its start to its exit.
 #[derive(Default)]

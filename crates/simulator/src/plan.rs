@@ -50,7 +50,10 @@ impl Tiering {
         // Usually keep the cache short-lived, so that it does not mask object store faults.
         let cache_ms = pick(random, &["3000", "3000", "600000"]);
         Tiering {
-            topics: [INPUT_TOPIC, OUTPUT_TOPIC, "plain"].into_iter().chain(["synced", "single"].into_iter().filter(|_| random.one_in(2))).collect(),
+            topics: [INPUT_TOPIC, OUTPUT_TOPIC, "plain"]
+                .into_iter()
+                .chain(["synced", "single"].into_iter().filter(|_| random.one_in(2)))
+                .collect(),
             // A tiered log's start offset is not taken from segment names, so enable tiering later
             // if nonzero.
             has_backlog: random.one_in(5) || first_offset > 0,

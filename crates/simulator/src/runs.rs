@@ -77,10 +77,11 @@ fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
     let root = tempfile::Builder::new().prefix("ottla-").disable_cleanup(options.keep.is_some()).tempdir_in(parent.canonicalize()?)?;
     let is_tiered = options.tiered == TieredRuns::Always || (options.tiered == TieredRuns::EveryThird && seed % 3 == 1);
     let mut world = World::new(seed, is_tiered, &options.programs, root.path());
-    let failure = history::run_simulation(&mut world, seed, options.rounds, options.focus).err().map(|error| match error.downcast::<Violation>() {
-        Ok(Violation { invariant, detail }) => (invariant, detail),
-        Err(error) => ("the simulator failed", format!("{error:#}")),
-    });
+    let failure =
+        history::run_simulation(&mut world, seed, options.rounds, options.focus).err().map(|error| match error.downcast::<Violation>() {
+            Ok(Violation { invariant, detail }) => (invariant, detail),
+            Err(error) => ("the simulator failed", format!("{error:#}")),
+        });
     if options.keep.is_some() {
         world.store.save(&root.path().join("bucket"))?;
     }

@@ -97,13 +97,19 @@ impl FaultTrigger {
             NodeActivity::Upload | NodeActivity::Expiry => (random.below(2), pick(random, &[4, 16])),
             NodeActivity::Rebuild => (0, pick(random, &[10, 40])),
             NodeActivity::Start | NodeActivity::Stop | NodeActivity::Move => (0, 80),
-            NodeActivity::Truncation | NodeActivity::Compaction | NodeActivity::Snapshot | NodeActivity::Installation => (0, pick(random, &[10, 20])),
+            NodeActivity::Truncation | NodeActivity::Compaction | NodeActivity::Snapshot | NodeActivity::Installation => {
+                (0, pick(random, &[10, 20]))
+            }
         };
         let delay_ns = if random.one_in(4) { random.below(5000 * MILLISECOND) } else { 0 };
         let operations = random.below(most_operations);
         let disk = TriggerAction::Disk(pick(random, &[Health::Broken, Health::Broken, Health::ReadOnly, Health::Full(0)]));
         let blow = pick(random, &[TriggerAction::Kill, TriggerAction::PowerCut, disk]);
-        let blow = if matches!(work, NodeActivity::Upload | NodeActivity::Expiry | NodeActivity::Rebuild) && random.one_in(3) { TriggerAction::Pause } else { blow };
+        let blow = if matches!(work, NodeActivity::Upload | NodeActivity::Expiry | NodeActivity::Rebuild) && random.one_in(3) {
+            TriggerAction::Pause
+        } else {
+            blow
+        };
         let once = FaultTrigger { machine, work, blow, spared, operations, counted: None, repeats: 0, delay_ns, strikes_at_ns: None };
         match blow {
             TriggerAction::Kill | TriggerAction::PowerCut if random.one_in(2) => {

@@ -11,18 +11,18 @@ use nix::sys::signal::Signal;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_wire::common::random::Random;
 
-use crate::trigger::{FaultTrigger, TriggerAction, REBUILD_LOG_MESSAGE, NodeActivity};
-use crate::exit_reasons::{ExitCause, EXIT_MESSAGES};
+use crate::checker::{DataLoss, InvariantChecker, files};
+use crate::exit_reasons::{EXIT_MESSAGES, ExitCause};
 use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
 use crate::kernel::tracee::Program;
-use crate::kernel::{ProcessExit, Event, FileOperation, Kernel, MILLISECOND, ProcessId, SECOND, WALL_OFFSET_NS};
-use crate::load::{Role, ClientTask};
+use crate::kernel::{Event, FileOperation, Kernel, MILLISECOND, ProcessExit, ProcessId, SECOND, WALL_OFFSET_NS};
+use crate::load::{ClientTask, Role};
 use crate::machine::{Incarnation, Machine};
 use crate::plan::{BROKER_PORT, ClusterPlan, TOPICS, servers};
 use crate::store::{CompletedRequest, Operation, STORE, STORE_PORT, Store};
+use crate::trigger::{FaultTrigger, NodeActivity, REBUILD_LOG_MESSAGE, TriggerAction};
 use crate::violation::require;
-use crate::checker::{DataLoss, InvariantChecker, files};
 
 /// The host on which the operator runs tools.
 pub(crate) const OPERATOR_HOST: Host = 100;
@@ -347,8 +347,9 @@ impl<'a> World<'a> {
                     index.into_iter().for_each(|index| self.on_activity_start(index, NodeActivity::Installation));
                 }
                 let machines = &self.machines;
-                let running =
-                    |image: &MetadataImage, id| Some(&machines[find_registered_machine(machines, image, id)?]).filter(|it| it.is_ready())?.node();
+                let running = |image: &MetadataImage, id| {
+                    Some(&machines[find_registered_machine(machines, image, id)?]).filter(|it| it.is_ready())?.node()
+                };
                 self.checker.check_new_isr_members(running);
             }
             Event::Changed { process, operation, path } => {
@@ -409,7 +410,10 @@ impl<'a> World<'a> {
         // Strip the node's timestamp, which duplicates the simulator's.
         self.log_event(who.as_deref().unwrap_or("tool"), line.split_once("Z ").filter(|_| line.starts_with("20")).map_or(&line, |it| it.1));
         require!(!line.contains("panicked at"), "nothing_panics", "{}: {line}", who.unwrap_or_default());
-        index.filter(|_| line.contains(REBUILD_LOG_MESSAGE)).into_iter().for_each(|index| self.on_activity_start(index, NodeActivity::Rebuild));
+        index
+            .filter(|_| line.contains(REBUILD_LOG_MESSAGE))
+            .into_iter()
+            .for_each(|index| self.on_activity_start(index, NodeActivity::Rebuild));
         if line.contains("another cluster with the same id") {
             self.takeover = line.split(' ').find(|word| word.starts_with("remote.log.storage.takeover=")).map(str::to_owned);
         }
@@ -447,8 +451,9 @@ impl<'a> World<'a> {
                 ExitCause::SecondProcess => has_twin || (!life.is_ready && (is_unfenced || !self.checker.stopped_cleanly.contains(&id))),
                 ExitCause::WrongFormat => machine.is_misformatted,
             };
-            let is_named =
-                EXIT_MESSAGES.iter().any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
+            let is_named = EXIT_MESSAGES
+                .iter()
+                .any(|&(words, cause)| is_true(cause) && life.last_error.to_lowercase().contains(&words.to_lowercase()));
             let is_named = is_named || life.damaged_metadata().any(|file| life.last_error.contains(file));
             let was_asked = life.is_stopping && matches!(end, ProcessExit::Exit(0) | ProcessExit::Signal(Signal::SIGTERM));
             require!(

@@ -87,7 +87,8 @@ impl Batch {
         let mut subtopologies = self.plan.description.subtopologies.iter().enumerate();
         let reader = subtopologies.find_map(|(id, part)| Some((id, part.inputs.iter().position(|input| input.name == topic)?)));
         let reader = if reader.is_some() { reader } else { self.plan.description.matching(topic)? };
-        let (subtopology, source) = reader.ok_or_else(|| StreamsError::Topology(format!("the topology does not read the topic {topic}")))?;
+        let (subtopology, source) =
+            reader.ok_or_else(|| StreamsError::Topology(format!("the topology does not read the topic {topic}")))?;
         let task = &mut self.tasks[subtopology].0;
         let input = task.input_for(source, topic);
         task.push_from(partition, input, record);

@@ -106,9 +106,13 @@ where
     let read = written.clone();
     Some(Format::new(
         move |topic, map: &C, out| {
-            put_sorted(map, out, |(key, value), out| write_element(&written.0, topic, key, out).and_then(|()| write_element(&written.1, topic, value, out)))
+            put_sorted(map, out, |(key, value), out| {
+                write_element(&written.0, topic, key, out).and_then(|()| write_element(&written.1, topic, value, out))
+            })
         },
-        move |topic, bytes| read_entries(bytes, |fields| Ok((read_element(&read.0, topic, fields)?, read_element(&read.1, topic, fields)?))),
+        move |topic, bytes| {
+            read_entries(bytes, |fields| Ok((read_element(&read.0, topic, fields)?, read_element(&read.1, topic, fields)?)))
+        },
     ))
 }
 

@@ -165,7 +165,8 @@ impl Cx {
         let Some((name, bytes)) = self.settings.host.as_ref().map(|host| host.memory_limit()) else { return Ok(()) };
         let RecordContext { topic, partition, offset, .. } = &self.record;
         let place = format!("the record at offset {offset} of {topic}-{partition}");
-        Err(self.stop(StreamsError::State(format!("the results of {place} take more than {bytes} bytes; emit fewer results, or raise {name}"))))
+        Err(self
+            .stop(StreamsError::State(format!("the results of {place} take more than {bytes} bytes; emit fewer results, or raise {name}"))))
     }
 
     /// Stops the task if the host has cancelled it partway through a record.

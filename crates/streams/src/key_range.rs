@@ -49,7 +49,8 @@ impl Order {
 }
 
 fn to_key_range(from: KeyBound, to: KeyBound, versioned: bool) -> KeyRange {
-    let rows = |key: Vec<u8>| if versioned { prefix_range(row_prefix(&key)) } else { KeyRange { to: Some([&key[..], &[0]].concat()), from: key } };
+    let rows =
+        |key: Vec<u8>| if versioned { prefix_range(row_prefix(&key)) } else { KeyRange { to: Some([&key[..], &[0]].concat()), from: key } };
     let from = match from {
         Included(key) => rows(key).from,
         Excluded(key) => rows(key).to.unwrap_or_default(),

@@ -18,7 +18,8 @@ pub(crate) struct FieldReader<'a>(pub &'a [u8]);
 pub(crate) fn malformed() -> StreamsError {
     StreamsError::State(
         "the data in a store or an internal topic does not match its operator's format; if the topology has changed, reset the \
-         application".into(),
+         application"
+            .into(),
     )
 }
 

@@ -10,7 +10,7 @@ use crate::description::{Description, StoreKind};
 use crate::error::{BoxError, StreamsError};
 use crate::format::{Format, Windowed};
 use crate::key_range::{ScanRange, encode_bound};
-use crate::layout::{INDEX, ROW, TimedKey, time_range, leading_time, prefix_range, row_prefix, split_timestamp};
+use crate::layout::{INDEX, ROW, TimedKey, leading_time, prefix_range, row_prefix, split_timestamp, time_range};
 use crate::topic::Store;
 
 /// The number of rows that an iterator reads at a time. No lock is held between pages.
@@ -94,7 +94,8 @@ impl<K: Data, V: Data> StoreReader<K, V> {
             return Err(self.wrong_kind("is not a key-value store; for a window store use windows or all_windows"));
         }
         let bytes = |key: &K| self.key_bytes(key).map(Option::unwrap_or_default);
-        let scan_ranges = self.key.order.scan_ranges(encode_bound(keys.start_bound(), bytes)?, encode_bound(keys.end_bound(), bytes)?, versioned);
+        let scan_ranges =
+            self.key.order.scan_ranges(encode_bound(keys.start_bound(), bytes)?, encode_bound(keys.end_bound(), bytes)?, versioned);
         let scans: Vec<_> =
             self.parts.iter().flat_map(|part| scan_ranges.iter().map(move |stretch| (part.clone(), stretch.clone()))).collect();
         let reader = self.clone();
@@ -125,7 +126,11 @@ impl<K: Data, V: Data> StoreReader<K, V> {
         let (first, last) = inclusive_bounds(&starts);
         let Some(key) = self.key_bytes(key)? else { return Ok(Box::new(std::iter::empty())) };
         // Sessions are keyed by end time, so the start's upper bound cannot limit the scan.
-        self.read_windows(time_range(&row_prefix(&key), first, if self.kind() == StoreKind::Sessions { i64::MAX } else { last }), first, last)
+        self.read_windows(
+            time_range(&row_prefix(&key), first, if self.kind() == StoreKind::Sessions { i64::MAX } else { last }),
+            first,
+            last,
+        )
     }
 
     /// The windows or sessions of all keys that start in the range.

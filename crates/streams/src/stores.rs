@@ -6,10 +6,12 @@ use ottla_wire::protocol::batch::RecordHeader;
 
 use crate::buffer::KeyRange;
 use crate::byte_store::Blob;
-use crate::context::{MAX_ROWS_PER_STEP, Cx};
+use crate::context::{Cx, MAX_ROWS_PER_STEP};
 use crate::description::StoreKind;
 use crate::error::StreamsError;
-use crate::layout::{FieldReader, INDEX, ROW, TimedKey, time_range, malformed, put_sized, row_prefix, sortable_time, prepend_timestamp, split_timestamp};
+use crate::layout::{
+    FieldReader, INDEX, ROW, TimedKey, malformed, prepend_timestamp, put_sized, row_prefix, sortable_time, split_timestamp, time_range,
+};
 use crate::record::{RecordContext, headers};
 
 type Result<T> = std::result::Result<T, StreamsError>;
@@ -119,7 +121,8 @@ pub(crate) fn expire(cx: &mut Cx, store: usize) -> Result<()> {
 
 fn expire_span(cx: &mut Cx, store: usize, span: KeyRange) -> Result<()> {
     // Postpone expiry while pending final results still need their rows.
-    let (page, rest) = if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { read_batch(cx, store, span)? };
+    let (page, rest) =
+        if cx.deferred.iter().any(|work| work.blocks_commit) { (Vec::new(), Some(span)) } else { read_batch(cx, store, span)? };
     for (index, _) in page {
         let key = TimedKey::parse(&index)?;
         cx.state.put(store, &index, None, true);
@@ -236,7 +239,13 @@ pub(crate) fn buffered_totals(cx: &mut Cx, store: usize) -> Result<(i64, i64)> {
 }
 
 /// Updates a suppression buffer's index and totals when a row changes from `old` to `new`.
-pub(crate) fn update_buffer_totals(cx: &mut Cx, store: usize, key: &[u8], old: Option<&BufferedChange<'_>>, new: Option<&BufferedChange<'_>>) -> Result<()> {
+pub(crate) fn update_buffer_totals(
+    cx: &mut Cx,
+    store: usize,
+    key: &[u8],
+    old: Option<&BufferedChange<'_>>,
+    new: Option<&BufferedChange<'_>>,
+) -> Result<()> {
     let (mut rows, mut bytes) = buffered_totals(cx, store)?;
     let moves = old.map(|row| row.time) != new.map(|row| row.time);
     for (row, sign) in [(old, -1), (new, 1)] {
@@ -274,7 +283,8 @@ pub(crate) fn restore(cx: &mut Cx, store: usize, key: &[u8], value: Option<&[u8]
         }
         StoreKind::Suppression => {
             let old = cx.get(store, &buffered_key(key))?;
-            let (before, after) = (old.as_deref().map(BufferedChange::parse).transpose()?, stored.as_deref().map(BufferedChange::parse).transpose()?);
+            let (before, after) =
+                (old.as_deref().map(BufferedChange::parse).transpose()?, stored.as_deref().map(BufferedChange::parse).transpose()?);
             update_buffer_totals(cx, store, key, before.as_ref(), after.as_ref())?;
             cx.state.put(store, &buffered_key(key), stored.clone(), old.is_some());
         }

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 
 use crate::byte_store::{ByteStore, StoreWrites};
-use crate::context::{PendingAsyncCall, Cx, Flow, Panic, DeferredWork};
+use crate::context::{Cx, DeferredWork, Flow, Panic, PendingAsyncCall};
 use crate::description::{Changelog, Register, StoreDescription, StoreKind};
 use crate::error::{BoxError, Stage, StreamsError};
 use crate::extent::Pair;
@@ -241,7 +241,9 @@ impl Task {
             return false;
         };
         self.cx.warn_once(&format!("{topic} retention"), |_| {
-            format!("a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {suggested_fix}")
+            format!(
+                "a restore of {name} may lose rows, because {topic} deletes records {kept_ms} ms after their timestamps. {suggested_fix}"
+            )
         });
         true
     }

@@ -14,7 +14,7 @@ use crate::description::{
     Changelog, Description, Register, RegisterDescription, StoreDescription, StoreKind, Subtopology, TopicDescription,
 };
 use crate::error::StreamsError;
-use crate::plan::{EntryPoints, Plan, Source, StoreHooks, Timer, BufferingHook};
+use crate::plan::{BufferingHook, EntryPoints, Plan, Source, StoreHooks, Timer};
 
 /// A flag that downstream operators can set while the topology is being built.
 #[derive(Clone, Default)]

@@ -8,7 +8,8 @@ const BROKER: &str = "process.roles=broker\nnode.id=2\nlisteners=CLIENTS://127.0
 
 /// Creates a controller-only node that authenticates as a super user.
 fn controller(address: SocketAddr, properties: &str) -> Node {
-    Node::new_unstarted(address, "admin", &format!("{AUTHORIZER}process.roles=controller\nlisteners=CONTROLLER://{address}\n{properties}")).run()
+    Node::new_unstarted(address, "admin", &format!("{AUTHORIZER}process.roles=controller\nlisteners=CONTROLLER://{address}\n{properties}"))
+        .run()
 }
 
 /// The broker is a super user and has no authorizer, so only the controller can deny the request.

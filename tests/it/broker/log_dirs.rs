@@ -44,7 +44,9 @@ fn a_replica_moves_while_clients_produce_and_stays_there_after_a_restart() {
     for n in 0..50 {
         connection.produce("t", 0, batch(&[&format!("value {n}")]), -1);
     }
-    let (from, false) = (replica_locations(&mut connection)[0].0.clone(), replica_locations(&mut connection)[0].2) else { panic!("no move has begun") };
+    let (from, false) = (replica_locations(&mut connection)[0].0.clone(), replica_locations(&mut connection)[0].2) else {
+        panic!("no move has begun")
+    };
     let to = dirs.iter().find(|dir| **dir != from).expect("the other one").clone();
     assert_eq!(move_to(&mut connection, "/nowhere", &[0]), [ErrorCode::LogDirNotFound]);
     assert_eq!(move_to(&mut connection, &to, &[0, 7]), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);

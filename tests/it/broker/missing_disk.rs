@@ -98,7 +98,10 @@ fn a_directory_that_is_formatted_on_purpose_starts() {
     fs::write(machine.path("server.properties"), properties).expect("written");
     machine.start(CONFIG_FILE_ARGS).kill();
     machine.rename("disk", "unmounted");
-    machine.refuses(&[CONFIG_FILE_ARGS, &["--override", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2"]].concat(), "or format it with");
+    machine.refuses(
+        &[CONFIG_FILE_ARGS, &["--override", "controller.quorum.voters=1@127.0.0.1:1,2@127.0.0.1:2"]].concat(),
+        "or format it with",
+    );
     let mut storage = program("ottla");
     storage.args(["storage", "format", "-t", "Mk3OEYBSD34fcwNTJENDM2", "-c", "server.properties"]).current_dir(&machine.0);
     let format = storage.output().expect("it runs");

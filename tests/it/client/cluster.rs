@@ -17,8 +17,8 @@ use ottla::protocol::messages::{
     DescribeClusterRequest, DescribeClusterResponse, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
 };
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, closed_port, metadata, metadata_for, non_kafka_server};
-use super::proxy::{ProxyMode, Proxy};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, closed_port, metadata, metadata_for, non_kafka_server};
+use super::proxy::{Proxy, ProxyMode};
 
 async fn connect(servers: &str) -> Result<Cluster, ClientError> {
     let config = ClientConfig::builder(ClientKind::Admin)
@@ -183,7 +183,10 @@ async fn controllers_describe_each_other() {
 async fn a_lost_broker_is_reported_until_it_returns() {
     let proxy = Proxy::start().await;
     let port = i32::from(proxy.address.port());
-    let broker = FakeBrokerBuilder::new().await.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0))).start();
+    let broker = FakeBrokerBuilder::new()
+        .await
+        .on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[], 0)))
+        .start();
     proxy.forward_to(broker.address);
     let cluster = connect(&proxy.address.to_string()).await.expect("connects");
     let mut lost = cluster.lost_brokers();

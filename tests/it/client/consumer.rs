@@ -25,7 +25,7 @@ use ottla::protocol::messages::{
     SyncGroupResponse,
 };
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, Gate, metadata, metadata_for};
 
 pub(super) const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -118,7 +118,8 @@ pub(super) async fn broker_with_log() -> FakeBrokerBuilder {
     let port = bound.port();
     let log = [(0, 3, batch(0, &["a", "b", "c"])), (3, 5, batch(3, &["d", "e"]))];
     let bound = bound.on::<MetadataRequest>(move |request, _| metadata_for(&request, metadata(&[(1, port)], &[("t", &[1])], 0)));
-    let bound = bound.on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, |timestamp| if timestamp == -2 { 0 } else { 5 }));
+    let bound =
+        bound.on::<ListOffsetsRequest>(|request, _| list_offsets_response(&request, |timestamp| if timestamp == -2 { 0 } else { 5 }));
     bound.on::<FetchRequest>(move |request, _| match request.topics[0].partitions[0].fetch_offset {
         // No new records: simulate a long poll.
         5 => Action::Silence,
@@ -252,7 +253,10 @@ pub(super) fn assignment(partitions: &[i32]) -> Bytes {
     writer.into_bytes()
 }
 
-async fn broker_with_group(assignments: Vec<Vec<i32>>, heartbeat: impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static) -> FakeBroker {
+async fn broker_with_group(
+    assignments: Vec<Vec<i32>>,
+    heartbeat: impl FnMut(&HeartbeatRequest) -> ErrorCode + Send + 'static,
+) -> FakeBroker {
     coordinator(assignments, heartbeat).await.start()
 }
 
@@ -398,7 +402,8 @@ async fn a_cooperative_member_revokes_only_moved_partitions_and_rejoins() {
 async fn after_heartbeat_error(error: ErrorCode) -> (Vec<RebalanceEvent>, usize) {
     let is_due = Arc::new(AtomicBool::new(false));
     let takes_turn = Arc::clone(&is_due);
-    let broker = broker_with_group(vec![vec![0]], move |_| if takes_turn.swap(false, Ordering::SeqCst) { error } else { ErrorCode::None }).await;
+    let broker =
+        broker_with_group(vec![vec![0]], move |_| if takes_turn.swap(false, Ordering::SeqCst) { error } else { ErrorCode::None }).await;
     let (consumer, events) = member(&broker, "range").await;
     await_events(&consumer, &events, 1).await;
     is_due.store(true, Ordering::SeqCst);

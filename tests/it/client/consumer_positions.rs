@@ -13,7 +13,7 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::fetch_response::PartitionData;
 use ottla::protocol::messages::{FetchRequest, ListOffsetsRequest, MetadataRequest};
 
-use super::consumer::{LONG_TIMEOUT, batch, consumer, fetch_response, from_log, list_offsets_response, partition, read, broker_with_log};
+use super::consumer::{LONG_TIMEOUT, batch, broker_with_log, consumer, fetch_response, from_log, list_offsets_response, partition, read};
 use super::fake_broker::{Action, FakeBrokerBuilder, metadata, metadata_for};
 
 /// Maps a timestamp to an offset in a fake log (0 to 4), whose maximum timestamp 100 is at 2.

@@ -22,7 +22,7 @@ use ottla::protocol::messages::{
     OffsetFetchRequest, OffsetFetchResponse,
 };
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 const ID: Uuid = Uuid::from_u128(7);

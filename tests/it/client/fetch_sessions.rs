@@ -11,7 +11,7 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 use ottla::protocol::messages::{FetchRequest, FetchResponse, MetadataRequest};
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 
 const SESSION: i32 = 9;
 

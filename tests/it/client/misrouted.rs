@@ -15,8 +15,8 @@ use ottla::protocol::messages::{
 };
 use test_support::broker::Broker;
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, closed_port, metadata};
-use super::proxy::{ProxyMode, Proxy};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, closed_port, metadata};
+use super::proxy::{Proxy, ProxyMode};
 
 /// The Metadata response of fake brokers, which a test can change.
 #[derive(Clone)]
@@ -52,7 +52,11 @@ async fn connect(servers: &str, properties: &[(&str, &str)]) -> Cluster {
 }
 
 /// Connects to a bootstrap server of cluster `id` that advertises these brokers.
-async fn connect_with_advertised(id: Option<&str>, brokers: &[(i32, i32)], properties: &[(&str, &str)]) -> (SharedMetadata, FakeBroker, Cluster) {
+async fn connect_with_advertised(
+    id: Option<&str>,
+    brokers: &[(i32, i32)],
+    properties: &[(&str, &str)],
+) -> (SharedMetadata, FakeBroker, Cluster) {
     let view = SharedMetadata::new(id, brokers);
     let bootstrap = view.start().await;
     let cluster = connect(&bootstrap.servers(), properties).await;
@@ -91,7 +95,8 @@ async fn no_connection_leads_to_another_cluster() {
     let (new, old) = (Broker::start(), SharedMetadata::new(Some("theirs"), &[(1, 1)]).start().await);
     for (address, other_id) in [(new.address, cluster_id_of(&new)), (old.address, "theirs".to_owned())] {
         for properties in [&[][..], &[("metadata.cluster.check.enable", "true")], &[("metadata.recovery.strategy", "none")]] {
-            let (_, _bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(address)), (2, closed_port().await)], properties).await;
+            let (_, _bootstrap, cluster) =
+                connect_with_advertised(Some("ours"), &[(1, port(address)), (2, closed_port().await)], properties).await;
             assert_fatal(&cluster.any_connection().await.expect_err("rejected"), &other_id);
             assert_fatal(&cluster.controller().await.expect_err("rejected"), &other_id);
             for use_ in [Use::General, Use::Coordinator, Use::Fetch] {
@@ -192,7 +197,8 @@ async fn the_client_follows_a_cluster_that_is_recreated_at_its_bootstrap_address
     for strategy in ["rebootstrap", "none"] {
         let proxy = Proxy::start().await;
         let brokers = [(1, port(proxy.address))];
-        let (old, new) = (SharedMetadata::new(Some("old"), &brokers).start().await, SharedMetadata::new(Some("new"), &brokers).start().await);
+        let (old, new) =
+            (SharedMetadata::new(Some("old"), &brokers).start().await, SharedMetadata::new(Some("new"), &brokers).start().await);
         proxy.forward_to(old.address);
         let servers = format!("127.0.0.1:{},{}", closed_port().await, proxy.address);
         let cluster = connect(&servers, &[("metadata.recovery.strategy", strategy)]).await;
@@ -239,7 +245,8 @@ async fn a_node_without_a_cluster_id_is_accepted() {
     for (own_id, other_id, max_version, requests) in
         [(Some("ours"), None, 12, 1), (Some("ours"), None, 1, 0), (None, Some("theirs"), 12, 0)]
     {
-        let node = SharedMetadata::new(other_id, &[(1, 1)]).on(FakeBrokerBuilder::new().await).versions(ApiKey::Metadata, 0, max_version).start();
+        let node =
+            SharedMetadata::new(other_id, &[(1, 1)]).on(FakeBrokerBuilder::new().await).versions(ApiKey::Metadata, 0, max_version).start();
         let (_, _bootstrap, cluster) = connect_with_advertised(own_id, &[(1, port(node.address))], &[]).await;
         cluster.connection(1, Use::General).await.expect("accepted");
         assert_eq!(node.requests::<MetadataRequest>().len(), requests);
@@ -281,6 +288,7 @@ async fn another_node_id_counts_as_a_proxy_unless_the_broker_has_moved_or_the_ch
 #[tokio::test]
 async fn the_cluster_id_check_can_be_disabled() {
     let other = Broker::start();
-    let (_, _bootstrap, cluster) = connect_with_advertised(Some("ours"), &[(1, port(other.address))], &[("metadata.cluster.check.enable", "false")]).await;
+    let (_, _bootstrap, cluster) =
+        connect_with_advertised(Some("ours"), &[(1, port(other.address))], &[("metadata.cluster.check.enable", "false")]).await;
     cluster.connection(1, Use::General).await.expect("not checked");
 }

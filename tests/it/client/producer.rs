@@ -18,7 +18,7 @@ use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::produce_response::{LeaderIdAndEpoch, PartitionProduceResponse, TopicProduceResponse};
 use ottla::protocol::messages::{InitProducerIdRequest, InitProducerIdResponse, MetadataRequest, ProduceRequest, ProduceResponse};
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, Gate, metadata, metadata_for};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct StoredBatch {

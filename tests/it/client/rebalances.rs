@@ -12,7 +12,7 @@ use ottla::protocol::messages::join_group_response::JoinGroupResponseMember;
 use ottla::protocol::messages::{ConsumerProtocolSubscription, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, MetadataRequest};
 use tokio::time::{sleep, timeout};
 
-use super::consumer::{LONG_TIMEOUT, consumer, coordinator, await_events, member, partition, partitions, read};
+use super::consumer::{LONG_TIMEOUT, await_events, consumer, coordinator, member, partition, partitions, read};
 use super::fake_broker::{Action, metadata, metadata_for};
 
 #[tokio::test]

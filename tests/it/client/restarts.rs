@@ -9,7 +9,7 @@ use ottla::client::consumer::Consumer;
 use ottla::client::{Admin, Producer, ProducerRecord};
 use ottla::common::topic_partition::TopicPartition;
 
-use super::proxy::{ProxyMode, Proxy};
+use super::proxy::{Proxy, ProxyMode};
 
 /// A response whose correlation id matches no request.
 const UNMATCHED_RESPONSE: &[u8] = &[0, 0, 0, 4, 0, 0, 0, 0];

@@ -94,7 +94,11 @@ async fn explicit_acknowledgements_control_redelivery() {
     consumer.acknowledge(&records[1], AcknowledgeType::Release).expect("in flight");
     consumer.acknowledge(&records[2], AcknowledgeType::Reject).expect("in flight");
     consumer.acknowledge(&records[3], AcknowledgeType::Renew).expect("in flight");
-    assert_eq!(delivery_counts(&consumer.poll(LONG_TIMEOUT).await.expect("records")), [(3, 1)], "a renewed record is still this consumer's");
+    assert_eq!(
+        delivery_counts(&consumer.poll(LONG_TIMEOUT).await.expect("records")),
+        [(3, 1)],
+        "a renewed record is still this consumer's"
+    );
     consumer.acknowledge(&records[3], AcknowledgeType::Accept).expect("in flight");
     assert_eq!(delivery_counts(&consumer.poll(LONG_TIMEOUT).await.expect("records")), [(1, 2)]);
     let gone = consumer.acknowledge(&records[0], AcknowledgeType::Accept).expect_err("it is settled");

@@ -18,8 +18,8 @@ use ottla::protocol::messages::{
     FetchRequest, MetadataRequest, OffsetFetchRequest, OffsetFetchResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
 };
 
-use super::consumer::{batch, consumer, coordinator, fetch_response, from_log, partition, read, broker_with_log};
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, Gate, metadata, metadata_for};
+use super::consumer::{batch, broker_with_log, consumer, coordinator, fetch_response, from_log, partition, read};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, Gate, metadata, metadata_for};
 
 async fn connect(broker: &FakeBroker) -> Cluster {
     let config = ClientConfig::with_servers(ClientKind::Consumer, &broker.servers()).expect("valid");
@@ -131,7 +131,9 @@ async fn broker_with_stale_epoch() -> FakeBroker {
     let bound = bound.on::<FetchRequest>(move |request, _| {
         let asked = &request.topics[0].partitions[0];
         match (asked.current_leader_epoch, asked.fetch_offset) {
-            (0, 3..) => fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() }),
+            (0, 3..) => {
+                fetch_response(&request, |_| PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() })
+            }
             (0, 2) | (_, 5) => Action::Silence,
             _ => fetch_response(&request, |offset| from_log(&log, offset)),
         }

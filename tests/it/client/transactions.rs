@@ -25,7 +25,7 @@ use ottla::protocol::messages::{
     ProduceResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 
-use super::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
+use super::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 
 /// The error codes that each API returns, in order. Later requests succeed.
 #[derive(Clone, Default)]

@@ -11,8 +11,8 @@ use test_support::cluster::Cluster;
 use test_support::wait::wait_until;
 
 use super::damage::overwrite;
-use super::moves::{run_ok, fill, assert_fails};
-use super::placement::{run_tool, await_output, create};
+use super::moves::{assert_fails, fill, run_ok};
+use super::placement::{await_output, create, run_tool};
 use super::probes::enable_metrics;
 use super::rebalance::throttles;
 use crate::broker::metrics::get;

@@ -12,7 +12,9 @@ use test_support::wait::TIMEOUT;
 
 use super::*;
 use crate::broker::transactions;
-use crate::exactly_once::{CrashCountdown, run_application, committed_output, create_topics, expected_output, wait_until_copied, write_input};
+use crate::exactly_once::{
+    CrashCountdown, committed_output, create_topics, expected_output, run_application, wait_until_copied, write_input,
+};
 
 /// Kills the group and transaction coordinators while an application copies records.
 async fn assert_exactly_once(group: Vec<(&'static str, &'static str)>) {

@@ -61,7 +61,11 @@ async fn the_logs_explain_a_series_of_failures() {
     wait_for_log_line(&cluster, ALL, &["following node", "which leads the metadata quorum"]);
     cluster.create("t", 6).await;
     cluster.whole("t").await;
-    wait_for_log_line(&cluster, ALL, &["created topic t with 6 partitions and replication factor 3", "the request CreateTopics", "partitions=6"]);
+    wait_for_log_line(
+        &cluster,
+        ALL,
+        &["created topic t with 6 partitions and replication factor 3", "the request CreateTopics", "partitions=6"],
+    );
 
     cluster_tool(&cluster, "kafka-configs", "--alter --entity-type brokers --entity-default --add-config num.replica.fetchers=2");
     wait_for_log_line(&cluster, ALL, &["set the config num.replica.fetchers of all brokers to 2"]);

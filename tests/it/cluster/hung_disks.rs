@@ -50,7 +50,9 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     });
     // All replicas must replicate these records, because lag cannot shrink the ISR here.
     wait_until("the sound disk works beside the hung one", || is_acknowledged(&first, 1) && is_acknowledged(&second, 3));
-    wait_until("the hung disk is given up", || leaders_and_isrs(&second)[&0] == (2, vec![2, 3]) && leaders_and_isrs(&second)[&2] == (2, vec![2, 3]));
+    wait_until("the hung disk is given up", || {
+        leaders_and_isrs(&second)[&0] == (2, vec![2, 3]) && leaders_and_isrs(&second)[&2] == (2, vec![2, 3])
+    });
     assert_eq!(held_up[1].receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code, 0);
     wait_until("all partitions work", || is_acknowledged(&first, 1) && [0, 2, 3].iter().all(|&it| is_acknowledged(&second, it)));
     assert_eq!((&leaders_and_isrs(&first)[&1], &leaders_and_isrs(&first)[&3]), (&(1, vec![1, 2, 3]), &(2, vec![1, 2, 3])));

@@ -4,6 +4,7 @@ mod balancer;
 mod coordinators;
 mod copy;
 mod damage;
+mod event_log;
 mod failover;
 mod flush;
 mod health;
@@ -15,7 +16,6 @@ mod rebalance;
 mod secured;
 mod service;
 mod start;
-mod event_log;
 mod tokens;
 mod voters;
 

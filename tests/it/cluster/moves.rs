@@ -14,7 +14,7 @@ use test_support::process::Process;
 use test_support::programs::{program, tool};
 use test_support::wait::TIMEOUT;
 
-use super::placement::{run_tool, await_output, create};
+use super::placement::{await_output, create, run_tool};
 use super::send;
 
 /// Writes 3 MB to each partition. A 1 KiB/s throttle lets about a third through at once.

@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 use test_support::cluster::Cluster;
 
-use super::moves::{BackgroundCommand, run_ok, fill, assert_fails};
-use super::placement::{run_tool, await_output, create};
+use super::moves::{BackgroundCommand, assert_fails, fill, run_ok};
+use super::placement::{await_output, create, run_tool};
 
 fn balance_findings(report: &str) -> Vec<String> {
     let report: Value = serde_json::from_str(report).expect("JSON");

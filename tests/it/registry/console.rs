@@ -86,7 +86,8 @@ async fn bad_records_are_reported_and_processing_continues() {
     let lines = format!("text\n{}", "\0\0\0\0\x63unknown\n".repeat(30));
     run_ok(tool(&broker, "console-producer --topic t").input(lines.as_bytes())).await;
     let producer = tool(&broker, &format!("console-producer --topic t --schema-registry {}", registry.url));
-    assert_fails(producer.input(b"{\"id\":3}\n{\"id\":\"four\"}\n{\"id\":5}\n"), &["line 2: the value does not fit its schema", "id"]).await;
+    assert_fails(producer.input(b"{\"id\":3}\n{\"id\":\"four\"}\n{\"id\":5}\n"), &["line 2: the value does not fit its schema", "id"])
+        .await;
     let (code, out, err) = run(tool(&broker, &format!("console-consumer --topic t {ALL} --schema-registry {}", registry.url))).await;
     assert!(code == Some(0) && out.ends_with(&format!("{lines}{{\"id\":3,\"note\":null}}\n")), "{out}{err}");
     assert!(err.contains("offset 3 of t-0 is shown as bytes") && err.contains("no schema 99") && !err.contains("offset 2 of"), "{err}");

@@ -5,7 +5,7 @@ use ottla::serdes::{Deserializer, RegistryClient, Schema, SchemaChoice, Serializ
 use ottla_service::loggers::capture_warnings;
 use serde_json::{Value, json};
 
-use super::console::{ALL, run_ok, assert_fails, run, tool};
+use super::console::{ALL, assert_fails, run, run_ok, tool};
 use super::{Registry, start};
 
 const TEXT: &str = "\"string\"";

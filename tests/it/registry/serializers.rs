@@ -43,7 +43,10 @@ async fn each_version_reads_the_other_and_known_schemas_outlive_the_registry() -
     let serializer = Serializer::avro(&registry, &avro(SCHEMA_V1))?;
     let old = serializer.serialize("orders", &sample_record()).await?.bytes;
     assert_eq!(old, b"\0\0\0\0\x01\x06tea");
-    let new = Serializer::avro(&registry, &avro(SCHEMA_V2))?.serialize("orders", &RecordV2 { quantity: 2, item: sample_record().item }).await?.bytes;
+    let new = Serializer::avro(&registry, &avro(SCHEMA_V2))?
+        .serialize("orders", &RecordV2 { quantity: 2, item: sample_record().item })
+        .await?
+        .bytes;
     assert_eq!(server.get("/subjects/orders-value/versions"), json!([1, 2]));
 
     assert_eq!(Deserializer::avro(&registry, &avro(SCHEMA_V1))?.deserialize("orders", &[], Some(&new)).await?, Some(sample_record()));
@@ -65,7 +68,9 @@ async fn the_options_choose_the_subject_the_version_and_the_place_of_the_id() ->
     let (_broker, server) = start();
     let registry = RegistryClient::new(&server.url)?;
     let first = || Serializer::<RecordV1>::avro(&registry, &avro(SCHEMA_V1));
-    assert!(first()?.schema_choice(SchemaChoice::LookUp).serialize("t", &sample_record()).await.expect_err("not registered").is_not_found());
+    assert!(
+        first()?.schema_choice(SchemaChoice::LookUp).serialize("t", &sample_record()).await.expect_err("not registered").is_not_found()
+    );
     first()?.subject_name_strategy(SubjectNameStrategy::RecordName).serialize("t", &sample_record()).await?;
     first()?.subject_name_strategy(SubjectNameStrategy::TopicRecordName).serialize("t", &sample_record()).await?;
     let key = first()?.for_keys().id_in_header().serialize("t", &sample_record()).await?;
@@ -140,7 +145,8 @@ async fn a_json_schema_is_validated_with_the_files_that_it_refers_to() -> anyhow
     value.splice(5.., *br#"{"quantity": 0}"#);
     assert_eq!(Deserializer::json(&registry).deserialize("t", &[], Some(&value)).await?, Some(json!({"quantity": 0})));
     assert!(Deserializer::<Value>::validated_json(&registry).deserialize("t", &[], Some(&value)).await.is_err());
-    let refusal = Deserializer::<RecordV1>::avro(&registry, &avro(SCHEMA_V1))?.deserialize("t", &[], Some(&value)).await.expect_err("not Avro");
+    let refusal =
+        Deserializer::<RecordV1>::avro(&registry, &avro(SCHEMA_V1))?.deserialize("t", &[], Some(&value)).await.expect_err("not Avro");
     assert_eq!(refusal.to_string(), "schema 2: the schema is of type JSON, and not AVRO");
     Ok(())
 }

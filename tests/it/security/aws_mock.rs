@@ -11,7 +11,7 @@ use ottla::protocol::messages::{
 use ring::{digest, hmac};
 
 use super::web::{HttpRequest, MockHttpServer};
-use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata};
+use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata};
 
 /// The session token for key ids that start with `ASIA`. Every secret key is `s3cret/ID`.
 pub(super) const SESSION_TOKEN: &str = "s3cret+token/a=";

@@ -77,7 +77,8 @@ async fn a_dynamic_sasl_setting_that_would_break_a_restart_is_rejected() {
 #[tokio::test]
 async fn the_properties_secure_a_listener_whatever_an_old_dynamic_map_says() {
     let map = "listener.security.protocol.map";
-    let node = SecuredBroker::start(&format!("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\n{map}=PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT"));
+    let node =
+        SecuredBroker::start(&format!("listeners=PLAINTEXT://127.0.0.1:0,SSL://127.0.0.1:0\n{map}=PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT"));
     node.configs(&format!("--alter --broker 1 --add-config {map}=[PLAINTEXT:PLAINTEXT,SSL:PLAINTEXT]")).await.expect("set");
     let properties = std::fs::read_to_string(node.dir.path().join("server.properties")).expect("read");
     node.write("server.properties", &properties.replace("SSL:PLAINTEXT", "SSL:SSL"));

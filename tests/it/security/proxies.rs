@@ -50,7 +50,8 @@ async fn a_proxy_serves_where_the_issuer_cannot_be_reached_and_breaks_nothing_wh
     assert_fails(list_at(&format!("https://{closed}")).variable("HTTPS_PROXY", &url), "refused").await;
     assert_fails(by_variable(&url).variable("no_proxy", "<-loopback>,127.0.0.0/8"), "refused").await;
     // Proxy variables must never cause a secret to be sent through a proxy without TLS.
-    assert_fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused").await;
+    assert_fails(list(&closed).variable("HTTP_PROXY", &url).variable("HTTPS_PROXY", &url).variable("NO_PROXY", "<-loopback>"), "refused")
+        .await;
 
     let options = format!("-Dhttp.proxyHost={} -Dhttp.proxyUser=ann", proxy.address.replace(':', " -Dhttp.proxyPort="));
     run_ok(list(address).variable("KAFKA_OPTS", &options)).await;

@@ -8,7 +8,7 @@ use ottla::security::sasl::{SaslClient, SaslServer};
 use ottla::security::settings::Settings;
 use serde_json::{Value, json};
 
-use super::oauth::{Issuer, with_token_file, sign_token, token};
+use super::oauth::{Issuer, sign_token, token, with_token_file};
 use super::web::MockHttpServer;
 use super::{SecuredBroker, assert_fails, run_ok};
 

@@ -48,7 +48,8 @@ async fn a_client_says_what_is_wrong_with_the_brokers_certificate() {
     let unchecked = "ssl.endpoint.identification.algorithm=";
     let foreign = SecuredBroker::with_certificate("", |_| server_certificate(&new_authority("CN=other ca"), Validity::days(90)));
     foreign.refuses("SSL", unchecked, "CN=other ca", failed).await;
-    let misnamed = SecuredBroker::with_certificate("", |authority| authority.issue("CN=b", &["broker-1"], Validity::days(90)).expect("issued"));
+    let misnamed =
+        SecuredBroker::with_certificate("", |authority| authority.issue("CN=b", &["broker-1"], Validity::days(90)).expect("issued"));
     misnamed.refuses("SSL", "", "is for broker-1, not for 127.0.0.1", failed).await;
     misnamed.connect("SSL", unchecked).await.expect("only the name was wrong");
 }

@@ -211,8 +211,10 @@ fn kafka_16711_uploads_go_on_after_a_move_between_disks() {
 
 #[test]
 fn new_topics_are_tiered_by_default_and_a_protected_one_stays_so() {
-    let tiered =
-        TieredCluster::start(1, &["log.remote.storage.enable=true", "topic.policy.protected.pattern=t", "topic.policy.name.pattern=[a-z]+"]);
+    let tiered = TieredCluster::start(
+        1,
+        &["log.remote.storage.enable=true", "topic.policy.protected.pattern=t", "topic.policy.name.pattern=[a-z]+"],
+    );
     tiered.fill("t", "1");
     let refused = tiered.try_tool(&format!("kafka-configs --alter --topic t --add-config {DISABLE_TIERING}"));
     assert!(String::from_utf8_lossy(&refused.stderr).contains("is protected"), "{refused:?}");

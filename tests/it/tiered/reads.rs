@@ -416,8 +416,11 @@ fn records_on_the_disk_do_not_wait_for_a_store_that_hangs() {
 
 #[test]
 fn the_quota_holds_only_remote_reads_back() {
-    let quota =
-        [SHORT_FETCH_WAIT, ("remote.log.manager.fetch.max.bytes.per.second", "1"), ("remote.log.manager.fetch.quota.window.size.seconds", "100")];
+    let quota = [
+        SHORT_FETCH_WAIT,
+        ("remote.log.manager.fetch.max.bytes.per.second", "1"),
+        ("remote.log.manager.fetch.quota.window.size.seconds", "100"),
+    ];
     let node = Node::start_with_records(1, &quota);
     let mut connection = node.connect();
     assert_eq!(wait_for_fetch_result(&mut connection, 0).expect("records").len(), 10);

@@ -102,7 +102,10 @@ fn a_backup_that_vanishes_is_stored_again() {
     let node = start(dir, &format!("--data data --remote store {SHORT_INTERVALS} --override remote.log.sweep.interval.ms=500"));
     node.connect().create_topic_with("table", 1, &[("remote.storage.enable", "false"), ("min.compaction.lag.ms", "9000000000000")]);
     node.connect().produce("table", 0, batch(&["a"]), -1);
-    tool_output(dir, &format!("configs --bootstrap-server {} --alter --topic table --add-config cleanup.policy=compact --yes", node.address));
+    tool_output(
+        dir,
+        &format!("configs --bootstrap-server {} --alter --topic table --add-config cleanup.policy=compact --yes", node.address),
+    );
     await_dry_run(dir, "table 0 0 1 0 backup");
     std::fs::rename(dir.join("store/ottla/backup"), dir.join("expired")).unwrap();
     await_dry_run(dir, "table 0 0 1 0 backup");
@@ -135,7 +138,9 @@ fn a_restored_cluster_does_not_claim_a_mistyped_store() {
     node.kill();
     assert!(tool_output(dir, "restore --from store --data new --yes").ends_with("ottla serve --data new --remote store"));
     let node = start(dir, &format!("--data new --remote stor {SHORT_INTERVALS}"));
-    wait_until("it is refused", || tool_output(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another"));
+    wait_until("it is refused", || {
+        tool_output(dir, &format!("health --bootstrap-server {}", node.address)).contains("restored from another")
+    });
     assert!(!dir.join("stor/ottla").exists());
 }
 

@@ -13,7 +13,7 @@ use test_support::broker::Broker;
 use test_support::call::call;
 
 use super::session;
-use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
+use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 
 type Binding = DeleteAclsMatchingAcl;
 
@@ -150,7 +150,8 @@ async fn a_removal_of_some_acls_never_takes_all() {
         assert!(said.contains("selects nothing without a principal") && said.contains("permissionType=DENY"), "{said}");
     }
     let said =
-        run_commands(&broker, &["--remove --force --topic t --deny-principal User:b --operation Read --allow-host 127.0.0.1", "--list"]).await;
+        run_commands(&broker, &["--remove --force --topic t --deny-principal User:b --operation Read --allow-host 127.0.0.1", "--list"])
+            .await;
     assert!(said.contains("--allow-host has no effect") && said.contains("permissionType=DENY"), "{said}");
     let said = run_commands(&broker, &["--remove --force --topic t --operation All", "--list"]).await;
     assert!(said.ends_with("$ --list\n"), "{said}");
@@ -222,8 +223,11 @@ User:alice may READ TOPIC orders-eu from 192.0.2.1
 #[tokio::test]
 async fn the_suggested_commands_grant_the_permission() {
     let broker = broker().await;
-    run_commands(&broker, &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"])
-        .await;
+    run_commands(
+        &broker,
+        &["--add --deny-principal User:* --deny-principal User:a --operation Read --topic t --resource-pattern-type prefixed"],
+    )
+    .await;
     let line = format!("kafka-acls --bootstrap-server {} --explain --principal User:a --consumer --topic top --group g", broker.address);
     let answers = async || -> Vec<serde_json::Value> {
         serde_json::from_slice(&call(&format!("{line} --output json")).output().await.stdout).expect("JSON")

@@ -11,8 +11,8 @@ use test_support::call::call;
 use test_support::programs::{self};
 
 use super::screen::{CLEAR, DOWN, ESC, Screen, UP, is_normal, text};
-use super::{call_at, run_ok, produce, assert_fails};
-use crate::client::proxy::{ProxyMode, Proxy};
+use super::{assert_fails, call_at, produce, run_ok};
+use crate::client::proxy::{Proxy, ProxyMode};
 
 /// 2026-01-01T00:00:00Z.
 const NEW_YEAR: i64 = 1_767_225_600_000;
@@ -38,7 +38,8 @@ async fn orders(broker: &Broker, count: i64) {
 }
 
 async fn exported(broker: &Broker, topic: &str) -> Vec<String> {
-    let all = run_ok(call_at(broker, &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--exit-at-end|--output|json"))).await;
+    let all =
+        run_ok(call_at(broker, &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--exit-at-end|--output|json"))).await;
     sorted_lines(&all.replace(&format!("\"topic\":\"{topic}\""), ""))
 }
 
@@ -315,7 +316,8 @@ async fn records_with_a_schema_are_decoded_and_searched() {
     let id = registry.register("t-value", "AVRO", r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"long"}]}"#);
     let with_registry = |words: &str| call_at(&broker, &format!("{words}|--schema-registry|{}", registry.url));
     broker.connect().create_topic("t", 1);
-    run_ok(with_registry("kafka-console-producer|--topic|t|--value-subject|t-value").input(b"{\"id\":9007199254740993}\n{\"id\":2}\n")).await;
+    run_ok(with_registry("kafka-console-producer|--topic|t|--value-subject|t-value").input(b"{\"id\":9007199254740993}\n{\"id\":2}\n"))
+        .await;
     let screen = Screen::start(with_registry("ottla browse|t"));
     screen.selects(r#"{"id":2}"#).await.keys("w.id > 2\r").shows(&["1 found in 2"]).await;
     screen.keys("\r").shows(&["\"id\": 9007199254740993", &format!("decoded by schema {id}")]).await;

@@ -3,7 +3,7 @@
 use test_support::broker::Broker;
 use test_support::call::call;
 
-use super::{call_at, assert_fails, session};
+use super::{assert_fails, call_at, session};
 use crate::broker::controller_listener::node;
 
 #[tokio::test]

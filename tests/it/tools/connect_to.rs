@@ -6,7 +6,7 @@ use test_support::call::call;
 use test_support::ports::free_address;
 
 use super::wrong_cluster::{start_advertising, with_profiles};
-use super::{run_ok, assert_fails};
+use super::{assert_fails, run_ok};
 use crate::client::fake_broker::{Action, FakeBrokerBuilder, closed_port, metadata};
 use crate::client::proxy::Proxy;
 

@@ -20,7 +20,7 @@ use tokio::process::{Child, ChildStdout};
 use tokio::sync::mpsc;
 
 use super::session;
-use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
+use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
 
 /// Returns two records with all fields set, and these timestamps.
 fn batch_with_all_fields(first: i64, second: i64) -> Bytes {

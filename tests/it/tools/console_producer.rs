@@ -195,8 +195,7 @@ async fn a_topic_copy_completes_or_does_not_start() {
     let record = |topic: &str, partition: i32| format!("{{\"topic\":\"{topic}\",\"partition\":{partition},\"value\":\"x\"}}\n");
     let copied = [record("three", 0), record("three", 2)].concat();
     // A missing topic is created to match the records' source topic.
-    let notice =
-        |topic: &str| format!("! kafka-console-producer: created topic '{topic}' with 3 partitions, to match the input records\n");
+    let notice = |topic: &str| format!("! kafka-console-producer: created topic '{topic}' with 3 partitions, to match the input records\n");
     assert_eq!(printed(&send(&broker, &["--input=json", "--topic=copy"], copied.as_bytes()).await), notice("copy"));
     assert_eq!(log(&broker, "copy", 2).len(), 1);
     // If the source topic is in another cluster, the new topic gains partitions as needed.

@@ -7,7 +7,7 @@ use ottla::protocol::messages::{JoinGroupRequest, SyncGroupRequest};
 use test_support::broker::Broker;
 use test_support::call::call;
 
-use super::{call_at, run_ok, produce, assert_fails, session};
+use super::{assert_fails, call_at, produce, run_ok, session};
 
 const HEADER: &str = "GROUP           TOPIC           PARTITION  CURRENT-OFFSET  LOG-END-OFFSET  LAG             CONSUMER-ID     HOST            CLIENT-ID\n";
 
@@ -260,7 +260,8 @@ async fn a_share_group_is_not_deleted() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
     produce(&broker, "t", "a\n").await;
-    run_ok(call_at(&broker, "kafka-verifiable-share-consumer|--topic|t|--group-id|s|--max-messages|1|--offset-reset-strategy|earliest")).await;
+    run_ok(call_at(&broker, "kafka-verifiable-share-consumer|--topic|t|--group-id|s|--max-messages|1|--offset-reset-strategy|earliest"))
+        .await;
     assert_fails(call_at(&broker, "kafka-consumer-groups|--delete|--group|s"), "group 's' is a share group").await;
     assert_eq!(run_ok(call_at(&broker, "kafka-share-groups|--list")).await, "s\n");
 }

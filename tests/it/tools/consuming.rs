@@ -5,7 +5,7 @@ use ottla::client::{ClientConfig, ClientKind};
 use test_support::broker::Broker;
 
 use super::terminal::on_terminal;
-use super::{call_at, run_ok, produce, assert_fails};
+use super::{assert_fails, call_at, produce, run_ok};
 
 /// Returns the notices of `ottla consume t`, without their advice.
 async fn notices(broker: &Broker, flags: &str) -> String {
@@ -28,7 +28,8 @@ async fn verbose_prints_metadata_above_each_value() {
 async fn latest_prints_the_current_value_of_each_key_within_its_memory_limit() {
     let broker = Broker::start();
     broker.connect().create_topic_with("t", 2, &[("retention.ms", "-1")]);
-    let send = |lines: &str| run_ok(call_at(&broker, "ottla produce t -f %p,%T,%k,%s --reader-property null.marker=-").input(lines.as_bytes()));
+    let send =
+        |lines: &str| run_ok(call_at(&broker, "ottla produce t -f %p,%T,%k,%s --reader-property null.marker=-").input(lines.as_bytes()));
     send("0,9,a,old\n0,1,b,old\n0,1,c,old\n0,1,a,new\n0,1,b,-\n0,1,-,x\n1,1,moved,old\n0,2,moved,-\n").await;
     assert_eq!(run_ok(call_at(&broker, "kafka-console-consumer --topic t --latest")).await, "c\told\na\tnew\n");
     assert_eq!(run_ok(call_at(&broker, "ottla consume t --latest --filter-value old")).await, "c\told\n");

@@ -2,7 +2,7 @@
 
 use test_support::broker::Broker;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 
 const READ: &str = "kafka-console-consumer --from-beginning --exit-at-end --quiet";
 
@@ -26,7 +26,8 @@ async fn a_template_keeps_nulls_with_a_marker() {
     let broker = Broker::start();
     let lines = "a:-:n=-\n-::n=NULL\n";
     let saved = format!("\u{feff}{lines}\n");
-    run_ok(call_at(&broker, "kafka-console-producer --topic t --format %k:%s:%h --reader-property null.marker=-").input(saved.as_bytes())).await;
+    run_ok(call_at(&broker, "kafka-console-producer --topic t --format %k:%s:%h --reader-property null.marker=-").input(saved.as_bytes()))
+        .await;
     let print = |rest: &str| call_at(&broker, &format!("{READ} --topic t --format {rest}"));
     assert_eq!(run_ok(print("%K,%S,%h\\n")).await, "1,-1,n=NULL\n-1,0,n=NULL\n");
     assert_eq!(run_ok(print("%k:%s:%h\\n --formatter-property null.literal=-")).await, lines);

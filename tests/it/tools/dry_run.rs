@@ -24,8 +24,8 @@ use test_support::call::call;
 use test_support::records::batch;
 
 use crate::broker::transactions::Producer;
-use crate::client::fake_broker::{Action, FakeBrokerBuilder, FakeBroker, metadata, metadata_for};
-use crate::client::proxy::{ProxyMode, Proxy, RecordedRequest};
+use crate::client::fake_broker::{Action, FakeBroker, FakeBrokerBuilder, metadata, metadata_for};
+use crate::client::proxy::{Proxy, ProxyMode, RecordedRequest};
 use crate::client::share_consumer::set_reset_to_earliest;
 use crate::streams;
 
@@ -321,7 +321,8 @@ async fn no_tools_dry_run_sends_a_change() {
         assert!(is_done || output.contains("No Authorizer is configured"), "{line}: {output}");
         let requests = proxy.take_requests();
         assert!(!requests.is_empty(), "{line} asks the cluster");
-        let sent: Vec<&str> = requests.iter().filter(|it| is_mutation(it)).map(|it| Api::from_code(it.api_key).map_or("", Api::name)).collect();
+        let sent: Vec<&str> =
+            requests.iter().filter(|it| is_mutation(it)).map(|it| Api::from_code(it.api_key).map_or("", Api::name)).collect();
         assert!(sent.is_empty(), "{line} sends {sent:?}");
     }
     assert!(run("kafka-topics --delete --topic t").await.0);
@@ -333,7 +334,10 @@ async fn no_tools_dry_run_sends_a_change() {
         // These need a registry, a worker or a bucket, so tests/it/registry/schemas.rs,
         // tests/connect/commands.rs and tests/it/tiered/restore try their dry runs.
         let has_dry_run = has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
-        assert!(!has_dry_run || MUTATING_COMMANDS.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))), "{tool} has --dry-run");
+        assert!(
+            !has_dry_run || MUTATING_COMMANDS.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))),
+            "{tool} has --dry-run"
+        );
     }
 }
 

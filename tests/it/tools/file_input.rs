@@ -5,7 +5,7 @@ use std::process::Stdio;
 use test_support::broker::Broker;
 use tokio::io::AsyncWriteExt;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 
 /// Sends the input to a new topic. Returns the messages, and then `key=value|` for each record.
 async fn produce_and_read(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
@@ -73,7 +73,8 @@ async fn json_values_keep_their_text_and_errors_name_their_line() {
 async fn a_value_is_sent_while_its_pipe_stays_open() {
     let broker = Broker::start();
     broker.connect().create_topic("t", 1);
-    let mut child = call_at(&broker, "ottla produce t --input values").command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
+    let mut child =
+        call_at(&broker, "ottla produce t --input values").command.stdin(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
     child.stdin.as_mut().expect("a pipe").write_all(b"[{ }").await.expect("written");
     assert_eq!(run_ok(call_at(&broker, "ottla consume t -f -n 1 --timeout-ms 60000")).await, "{}\n");
 }
@@ -127,8 +128,12 @@ async fn a_schema_gives_csv_cells_their_types() {
     for (name, schema) in [("r.avsc", avro), ("r.json", json)] {
         let path = folder.path().join(name);
         std::fs::write(&path, schema).expect("written");
-        let result =
-            produce_and_read(&broker, &format!("-q --input csv --value-schema {}", path.display()), "s,n,b\n1,2,TRUE\n,,false\nx,01067,true\n").await;
+        let result = produce_and_read(
+            &broker,
+            &format!("-q --input csv --value-schema {}", path.display()),
+            "s,n,b\n1,2,TRUE\n,,false\nx,01067,true\n",
+        )
+        .await;
         let records = r#"failed ={"s":"1","n":2,"b":true}|={"s":"","n":null,"b":false}|"#;
         assert_ends(&result, "Sent 2 records to T before the error.\nline 4: the value does not fit its schema", records);
     }

@@ -248,7 +248,8 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
             return;
         }
         let name = std::thread::current().name().expect("the test's name").to_owned();
-        let output = apart().arg(std::env::current_exe().expect("this program")).args(["--exact", &name]).env(ISOLATED_ENV_VAR, "1").output().await;
+        let output =
+            apart().arg(std::env::current_exe().expect("this program")).args(["--exact", &name]).env(ISOLATED_ENV_VAR, "1").output().await;
         let said = String::from_utf8_lossy(&output.expect("it runs").stdout).into_owned();
         assert!(said.contains("ok. 1 passed"), "{said}");
         return;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use test_support::broker::Broker;
 
-use super::{call_at, run_ok, produce, assert_fails};
+use super::{assert_fails, call_at, produce, run_ok};
 
 /// The commands that delete records or move offsets by time. The time is appended.
 const BY_TIME: [&str; 5] = [
@@ -101,8 +101,13 @@ async fn mutating_commands_treat_names_literally() {
     assert_eq!(run_ok(call_at(&broker, "kafka-topics --list")).await, "\n");
 
     produce(&broker, "shop-v2-counts-changelog", "a\n").await;
-    run_ok(call_at(&broker, "kafka-consumer-groups --group shop-v2 --topic shop-v2-counts-changelog --reset-offsets --to-latest --execute")).await;
-    assert_fails(call_at(&broker, "kafka-streams-application-reset --application-id shop --yes"), "may belong to application 'shop-v2'").await;
+    run_ok(call_at(
+        &broker,
+        "kafka-consumer-groups --group shop-v2 --topic shop-v2-counts-changelog --reset-offsets --to-latest --execute",
+    ))
+    .await;
+    assert_fails(call_at(&broker, "kafka-streams-application-reset --application-id shop --yes"), "may belong to application 'shop-v2'")
+        .await;
 }
 
 #[tokio::test]
@@ -125,7 +130,8 @@ async fn a_file_of_offsets_is_applied_whole_or_not_at_all() {
             assert_fails(with(line, text), reason).await;
         }
     }
-    assert_fails(with("kafka-consumer-groups --group g --topic t:1 --reset-offsets --execute|--from-file", "t,0,1\n"), "does not name").await;
+    assert_fails(with("kafka-consumer-groups --group g --topic t:1 --reset-offsets --execute|--from-file", "t,0,1\n"), "does not name")
+        .await;
     let both = "kafka-consumer-groups --group g --group h --reset-offsets --execute|--from-file";
     assert_fails(with(both, "g,t,0,1\nh,t,7,1\n"), "has no partition 7").await;
     assert_eq!(run_ok(call_at(&broker, "kafka-consumer-groups --list")).await.trim(), "");

@@ -13,7 +13,7 @@ use test_support::records::batch_of;
 
 use super::run_ok;
 use crate::broker::transactions::Producer;
-use crate::client::proxy::{ProxyMode, Proxy};
+use crate::client::proxy::{Proxy, ProxyMode};
 
 async fn health(options: &str) -> String {
     call(&format!("ottla health {options}")).transcript().await

@@ -10,8 +10,8 @@ use test_support::wait::wait_until_async;
 
 use super::screen::Screen;
 use super::terminal::on_terminal;
-use super::{call_at, run_ok, produce};
-use crate::client::proxy::{ProxyMode, Proxy};
+use super::{call_at, produce, run_ok};
+use crate::client::proxy::{Proxy, ProxyMode};
 
 async fn admin(broker: &Broker) -> Admin {
     Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, &broker.address.to_string()).expect("valid")).await.expect("connects")
@@ -182,8 +182,9 @@ async fn requests_are_batched_and_a_pipe_causes_no_fetch() {
 #[tokio::test]
 async fn a_copy_warns_only_if_offsets_change() {
     let ((broker, _), folder) = (start_with_lagging_group().await, tempfile::tempdir().expect("a folder"));
-    let copy =
-        async |words: &str| exit_code_and_stderr(&broker, &format!("ottla copy|t|{words}|--all-groups|--journal-dir|{}", folder.path().display())).await;
+    let copy = async |words: &str| {
+        exit_code_and_stderr(&broker, &format!("ottla copy|t|{words}|--all-groups|--journal-dir|{}", folder.path().display())).await
+    };
     assert_eq!(copy("same").await, (0, String::new()));
     write_transaction(&broker.address.to_string(), "job", "t", "x", Some(true)).await;
     wait_until_async("the marker is predicted", async || copy("marker|--dry-run").await.1.contains("will differ")).await;

@@ -10,7 +10,7 @@ use test_support::connection::Connection;
 use test_support::files::copy_dir;
 use test_support::ports::free_address;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 use crate::broker::controller_listener;
 
 fn call_on(broker: &Broker, line: &str) -> Call {
@@ -19,7 +19,8 @@ fn call_on(broker: &Broker, line: &str) -> Call {
 
 /// Returns metadata.version and share.version.
 async fn levels(broker: &Broker) -> [i64; 2] {
-    let all: Vec<serde_json::Value> = serde_json::from_str(&run_ok(call_on(broker, "kafka-features describe --output json")).await).expect("JSON");
+    let all: Vec<serde_json::Value> =
+        serde_json::from_str(&run_ok(call_on(broker, "kafka-features describe --output json")).await).expect("JSON");
     let level = |name: &str| all.iter().find(|it| it["feature"] == name)?["finalizedVersionLevel"].as_i64();
     ["metadata.version", "share.version"].map(|name| level(name).expect("a level"))
 }
@@ -54,7 +55,11 @@ async fn a_cluster_has_the_levels_of_4_3_until_they_are_raised() {
     .await;
     for level in [32, 33] {
         run_ok(call_on(&broker, &format!("kafka-features upgrade --feature metadata.version={level}"))).await;
-        assert_fails(call_on(&broker, &format!("kafka-features downgrade --feature metadata.version={}", level - 1)), "might delete metadata").await;
+        assert_fails(
+            call_on(&broker, &format!("kafka-features downgrade --feature metadata.version={}", level - 1)),
+            "might delete metadata",
+        )
+        .await;
     }
 }
 
@@ -104,8 +109,9 @@ async fn an_unregistered_controller_stays_forgotten() {
 
 #[tokio::test]
 async fn networks_in_acls_match_once_the_level_is_raised() {
-    let (dir, _) =
-        write_node_config("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true");
+    let (dir, _) = write_node_config(
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nallow.everyone.if.no.acl.found=true",
+    );
     let broker = start(dir.path());
     let add = |rest: &str| call_on(&broker, &format!("kafka-acls --add --allow-principal User:* {rest}"));
     for (topic, hosts) in [

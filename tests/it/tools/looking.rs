@@ -8,7 +8,7 @@ use test_support::programs::{self};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
-use super::{call_at, run_ok, produce, assert_fails};
+use super::{assert_fails, call_at, produce, run_ok};
 use crate::client::share_consumer::{set_reset_to_earliest, start};
 
 const FILTERS: [&str; 3] = ["--filter-key a", "--filter-value a", "--filter-header a"];
@@ -31,7 +31,8 @@ async fn a_consumer_group_keeps_what_was_not_printed() {
     let look = format!("{MEMBER} --exit-at-end --filter-value ^a --command-property enable.auto.commit=false");
     assert_eq!(run_ok(call_at(&broker, &look)).await, "a\n");
 
-    let mut head = call_at(&broker, MEMBER).command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
+    let mut head =
+        call_at(&broker, MEMBER).command.stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true).spawn().expect("starts");
     let first = BufReader::new(head.stdout.take().expect("a pipe")).lines().next_line().await.expect("text");
     assert_eq!(first.as_deref(), Some("b"));
     assert!(head.wait().await.expect("ends").success());

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 
-use crate::client::proxy::{ProxyMode, Proxy};
+use crate::client::proxy::{Proxy, ProxyMode};
 
 #[tokio::test]
 async fn an_outage_and_its_end_are_each_reported_once_on_stderr() {

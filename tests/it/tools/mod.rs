@@ -66,7 +66,6 @@ mod share_groups;
 mod short;
 mod stopping;
 mod storage;
-mod wrong_servers;
 mod streams_application_reset;
 mod streams_groups;
 mod terminal;
@@ -79,6 +78,7 @@ mod transactions;
 mod verifiable;
 mod waiting;
 mod wrong_cluster;
+mod wrong_servers;
 
 use test_support::broker::Broker;
 use test_support::call::{Call, call};

@@ -110,7 +110,10 @@ async fn the_errors_of_every_tool_are_one_harmless_line() {
     for tool in tools() {
         let line = format!("{tool} --NAME");
         assert_eq!(find_escaping_error(&line, &on_terminal(with_name(&line, MALICIOUS_NAME).command, 80, "").await, true), None);
-        assert_eq!(find_escaping_error(&line, &String::from_utf8_lossy(&with_name(&line, MALICIOUS_NAME).output().await.stderr), true), None);
+        assert_eq!(
+            find_escaping_error(&line, &String::from_utf8_lossy(&with_name(&line, MALICIOUS_NAME).output().await.stderr), true),
+            None
+        );
     }
 }
 
@@ -185,8 +188,23 @@ async fn an_export_has_no_formula_and_reads_back() {
     let broker = Broker::start();
     broker.connect().create_topic("-t", 1);
     assert_eq!(broker.connect().produce("-t", 0, batch(&["a", "b"]), -1).error_code, 0);
-    let names =
-        ["=1+1", "+1", "-1", "@SUM(A1)", "\t=1", " =1", "'=1", "a;=1", "'a", r"'\n", "two\nlines", "end ", "a,\"b\"", "sep=;", MALICIOUS_NAME];
+    let names = [
+        "=1+1",
+        "+1",
+        "-1",
+        "@SUM(A1)",
+        "\t=1",
+        " =1",
+        "'=1",
+        "a;=1",
+        "'a",
+        r"'\n",
+        "two\nlines",
+        "end ",
+        "a,\"b\"",
+        "sep=;",
+        MALICIOUS_NAME,
+    ];
     let reset = |more: &str| {
         let call = call(&format!("kafka-consumer-groups --bootstrap-server {} --reset-offsets --dry-run {more}", broker.address));
         names.iter().fold(call, |call, name| call.argument("--group").argument(name))

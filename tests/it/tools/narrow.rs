@@ -43,11 +43,13 @@ async fn shortened_names_stay_distinct() {
 async fn all_configs_keep_their_names_values_and_meanings() {
     let broker = Broker::start();
     broker.connect().create_topic_with("t", 1, &[("retention.ms", "1000")]);
-    let table = terminal_output(&format!("kafka-configs --bootstrap-server {} --quiet --describe --topic t --all", broker.address), 80).await;
+    let table =
+        terminal_output(&format!("kafka-configs --bootstrap-server {} --quiet --describe --topic t --all", broker.address), 80).await;
     for expected in ["\nunclean.leader.election.enable ", " 9223372036854775807 ", " 604800000\n", "\n    How old data is removed"] {
         assert!(table.contains(expected), "{expected}: {table}");
     }
-    let of_broker = terminal_output(&format!("kafka-configs --bootstrap-server {} --quiet --describe --broker 1 --all", broker.address), 80).await;
+    let of_broker =
+        terminal_output(&format!("kafka-configs --bootstrap-server {} --quiet --describe --broker 1 --all", broker.address), 80).await;
     assert!(of_broker.contains("\ntransaction.abort.timed.out.transaction.cleanup.interval.ms\n"), "{of_broker}");
     for table in [table, of_broker] {
         assert!(!table.contains('…'), "{table}");

@@ -6,7 +6,7 @@ use std::path::Path;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
-use super::{run_ok, assert_fails};
+use super::{assert_fails, run_ok};
 
 /// Runs a command with `home` as its config folder. The transcript omits address and folder.
 async fn run(home: &Path, broker: &Broker, line: &str) -> String {
@@ -153,7 +153,8 @@ async fn flags_override_a_profile_and_credentials_stay_with_its_address() {
     for address in [by_flag, by_file] {
         // This broker has no SASL, so the call succeeds only without credentials.
         assert_eq!(
-            run_ok(call_with_home(home, &format!("kafka-topics --list --exclude-internal {address}")).variable("KAFKA_PROFILE", "secured")).await,
+            run_ok(call_with_home(home, &format!("kafka-topics --list --exclude-internal {address}")).variable("KAFKA_PROFILE", "secured"))
+                .await,
             "of-test\n"
         );
     }

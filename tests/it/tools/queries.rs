@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 use ottla::common::escape;
 use ottla::protocol::batch::{RecordHeader, TimestampType};
 use ottla_record_tools::query::{AbortReason, Query};
-use ottla_record_tools::readable::{self, TokenKind, Layout};
+use ottla_record_tools::readable::{self, Layout, TokenKind};
 use ottla_record_tools::to_print::{AS_BYTES, PrintableRecord};
 use proptest::prelude::*;
 use proptest::sample::select;
@@ -153,7 +153,11 @@ fn filter() -> impl Strategy<Value = String> {
 fn render(bytes: &[u8], layout: Layout) -> String {
     let mut all = String::new();
     readable::render_tokens(bytes, layout, &mut |kind, text| {
-        assert!(!text.contains(escape::is_terminal_control) || (layout == Layout::Indented && matches!(kind, TokenKind::Break | TokenKind::Tab)), "{text:?}");
+        assert!(
+            !text.contains(escape::is_terminal_control)
+                || (layout == Layout::Indented && matches!(kind, TokenKind::Break | TokenKind::Tab)),
+            "{text:?}"
+        );
         all.push_str(text);
     });
     all

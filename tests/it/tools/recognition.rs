@@ -86,8 +86,10 @@ async fn a_file_that_is_shared_with_brokers_adds_no_lines() {
     for (key, compat, lines) in [("sasl.mechanism.inter.broker.protocol", "", 0), ("unknown", "4.3", 0), ("unknown", "", 1)] {
         let mut file = tempfile::NamedTempFile::new().expect("a file");
         writeln!(file, "{key}=PLAIN").expect("written");
-        let list =
-            || call_at(&broker, &format!("kafka-topics|--list|--command-config|{}", file.path().display())).variable("KAFKA_CLI_COMPAT", compat);
+        let list = || {
+            call_at(&broker, &format!("kafka-topics|--list|--command-config|{}", file.path().display()))
+                .variable("KAFKA_CLI_COMPAT", compat)
+        };
         run_ok(list()).await;
         assert_eq!(String::from_utf8_lossy(&list().output().await.stderr).lines().count(), lines, "{key}");
     }
@@ -102,7 +104,7 @@ mod processes {
     use rustix::process::{Pid, Signal, kill_process};
     use tokio::process::Child;
 
-    use crate::tools::{call_at, call};
+    use crate::tools::{call, call_at};
     use test_support::broker::Broker;
 
     async fn await_words(path: &str, words: &str) {

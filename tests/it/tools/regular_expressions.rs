@@ -5,7 +5,7 @@ use test_support::broker::Broker;
 use test_support::records::batch;
 use test_support::wait::eventually;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 
 #[tokio::test]
 async fn topics_and_records_are_chosen_as_in_java() {

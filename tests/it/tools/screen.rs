@@ -61,7 +61,11 @@ impl Screen {
         }
         let stream = || Stdio::from(inside.try_clone().expect("another descriptor"));
         let child = command.stdin(stream()).stdout(stream()).stderr(stream()).kill_on_drop(true).spawn().expect("setsid starts");
-        let shown = watch::Sender::new(ScreenState { parser: vt100::Parser::new(dimension(24), dimension(80), 0), bytes: Vec::new(), is_closed: false });
+        let shown = watch::Sender::new(ScreenState {
+            parser: vt100::Parser::new(dimension(24), dimension(80), 0),
+            bytes: Vec::new(),
+            is_closed: false,
+        });
         let (mut output, sender) = (terminal.try_clone().expect("another descriptor"), shown.clone());
         std::thread::spawn(move || {
             let mut bytes = [0; 16 << 10];

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt;
 use tokio::process::Command;
 
 use super::terminal::on_terminal;
-use super::{call_at, run_ok, produce, assert_fails};
+use super::{assert_fails, call_at, produce, run_ok};
 
 /// Returns a call of any program, in `dir` and with its profiles there.
 fn in_dir(dir: &Path, line: &str) -> Call {
@@ -42,8 +42,11 @@ async fn scripts_run_with_sh_through_symlinks_and_from_any_path() {
     symlink("../kafka-topics.sh", dir.join("other/relative")).expect("linked");
     symlink(dir.join("other/relative"), dir.join("other/absolute")).expect("linked");
     for line in ["bin/kafka-topics.sh", "sh bin/kafka-topics.sh", "other/linked", "sh kafka-topics.sh", "sh other/absolute"] {
-        assert_fails(in_dir(&dir, &format!("{line} --output")).argument("a *"), "kafka-topics: --output takes plain, table or json, not 'a *'")
-            .await;
+        assert_fails(
+            in_dir(&dir, &format!("{line} --output")).argument("a *"),
+            "kafka-topics: --output takes plain, table or json, not 'a *'",
+        )
+        .await;
     }
     // `ottla links` recognizes packaged scripts as its own.
     run_ok(in_dir(&dir, "./ottla links .")).await;

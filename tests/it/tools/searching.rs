@@ -8,7 +8,7 @@ use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
 use super::terminal::on_terminal;
-use super::{call_at, run_ok, produce, assert_fails};
+use super::{assert_fails, call_at, produce, run_ok};
 
 const ALL: &str = "kafka-console-consumer --from-beginning --exit-at-end --quiet";
 
@@ -98,7 +98,11 @@ async fn numbers_with_a_schema_are_compared_as_numbers() {
         let producer = call_at(&broker, &format!("kafka-console-producer {flags} --value-schema-id 7"));
         run_ok(producer.input(format!("{small}\n{large}\n").as_bytes())).await;
         let search = |more: &str| call_at(&broker, &format!("{ALL} {flags} --where .amount>100{more}"));
-        assert_eq!(stdout_and_stderr(search("")).await, (format!("{large}\n"), String::new()), "{name} is printed as without the condition");
+        assert_eq!(
+            stdout_and_stderr(search("")).await,
+            (format!("{large}\n"), String::new()),
+            "{name} is printed as without the condition"
+        );
         assert_eq!(run_ok(search(" --select .amount")).await, format!("{number}\n"));
         let (_, err) = stdout_and_stderr(call_at(&broker, &format!("{ALL} --topic {name} --where .amount>100"))).await;
         assert!(err.contains("it may have a schema"), "{err}");

@@ -126,7 +126,8 @@ async fn a_share_group_starts_from_a_consumer_groups_offsets() {
     assert_eq!(connection.produce("t", 0, batch(&["a", "b", "c"]), -1).error_code, 0);
     let reset = |words: &str| run_ok(call_at(&broker, &format!("kafka-share-groups|--reset-offsets|--group|workers|--export|{words}")));
     assert_eq!(reset("--topic|t|--to-current|--dry-run").await, "t,0,3\n\n");
-    let exported = run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
+    let exported =
+        run_ok(call_at(&broker, "kafka-consumer-groups|--reset-offsets|--group|old|--topic|t|--to-offset|2|--execute|--export")).await;
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, exported).expect("written");
     assert_eq!(reset(&format!("--from-file|{}|--execute", file.path().display())).await, "t,0,2\n\n");

@@ -98,7 +98,10 @@ async fn every_example_does_the_same_in_both_forms() {
 #[tokio::test]
 async fn topic_arguments_are_literal_names_and_not_patterns() {
     let broker = Broker::start();
-    assert_eq!(run_stdout(&broker, "topics create a-b list -p 2 -- -x").await, "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n");
+    assert_eq!(
+        run_stdout(&broker, "topics create a-b list -p 2 -- -x").await,
+        "Created topic a-b.\nCreated topic list.\nCreated topic -x.\n"
+    );
     for verb in ["delete", "describe", "alter -p 3"] {
         fails(ottla(&broker, &format!("topics {verb} a.b")), "topic 'a.b' does not exist").await;
         fails(ottla(&broker, &format!("topics {verb} a.*")), "is not a valid topic name; for a pattern use 'ottla topics --").await;

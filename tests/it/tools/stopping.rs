@@ -7,7 +7,7 @@ use serde_json::Value;
 use test_support::broker::Broker;
 use tokio::io::{AsyncBufReadExt, BufReader};
 
-use super::{call_at, run_ok, produce};
+use super::{call_at, produce, run_ok};
 
 async fn broker_with_records(records: usize) -> Broker {
     let broker = Broker::start_with(&["--ephemeral", "--override", "group.initial.rebalance.delay.ms=0"]);
@@ -44,8 +44,12 @@ async fn committed(broker: &Broker, group: &str) -> u64 {
 async fn a_signal_lets_a_consumer_confirm_what_it_has_printed() {
     let broker = broker_with_records(20_000).await;
     for (group, flags) in [("sync", ""), ("auto", " --enable-autocommit")] {
-        let events =
-            run_and_terminate_at(&broker, &format!("kafka-verifiable-consumer --topic t --verbose --group-id {group}{flags}"), "record_data").await;
+        let events = run_and_terminate_at(
+            &broker,
+            &format!("kafka-verifiable-consumer --topic t --verbose --group-id {group}{flags}"),
+            "record_data",
+        )
+        .await;
         assert_eq!(committed(&broker, group).await, count(&events, "records_consumed"));
         let times = |name: &str| events.iter().filter(|event| event["name"] == name).count();
         assert_eq!(times("offsets_committed"), if flags.is_empty() { times("records_consumed") } else { 0 });

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
-use super::{run_ok, assert_fails};
+use super::{assert_fails, run_ok};
 
 /// Returns a command of `ottla`, whose words have no blanks.
 fn ottla(broker: &Broker, words: &str) -> Call {

@@ -8,7 +8,7 @@ use test_support::call::call;
 use test_support::files::data_dir;
 use test_support::records::batch;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 
 fn broker(rules: &[&str]) -> Broker {
     let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
@@ -79,7 +79,8 @@ async fn a_nonsensical_rule_fails_startup() {
         ("protected.pattern=^(a|prod*)$", "write .* for any text"),
         ("name.pattern=*", "topic.policy.name.pattern=*"),
     ] {
-        assert_fails(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words).await;
+        assert_fails(call("ottla serve --ephemeral --listen 127.0.0.1:0 --override").argument(&format!("topic.policy.{rule}")), words)
+            .await;
     }
 }
 
@@ -196,8 +197,11 @@ async fn a_dynamic_retention_outlasts_a_start_with_configs_that_contradict_each_
     let dir = dir.display().to_string();
     let broker = Broker::start_with(&["--data", &dir]);
     broker.connect().create_topic("kept", 1);
-    run_ok(call_at(&broker, "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=-1,log.cleaner.dedupe.buffer.size=2000000"))
-        .await;
+    run_ok(call_at(
+        &broker,
+        "kafka-configs|--alter|--broker-defaults|--add-config|log.retention.ms=-1,log.cleaner.dedupe.buffer.size=2000000",
+    ))
+    .await;
     broker.kill();
     let broker = Broker::start_with(&["--data", &dir, "--override=log.cleaner.threads=2"]);
     let described = run_ok(call_at(&broker, "kafka-configs|--describe|--topic|kept|--all")).await;

@@ -4,7 +4,7 @@ use test_support::broker::Broker;
 use test_support::cluster::Cluster;
 
 use super::terminal::on_terminal;
-use super::{call_at, run_ok, produce, assert_fails, session};
+use super::{assert_fails, call_at, produce, run_ok, session};
 
 #[tokio::test]
 async fn the_tutorial_works_as_typed() {

@@ -8,7 +8,7 @@ use test_support::call::{Call, call};
 use test_support::cluster::Cluster;
 
 use super::terminal::on_terminal;
-use super::{run_ok, assert_fails};
+use super::{assert_fails, run_ok};
 use crate::broker::metrics;
 
 fn topics(broker: &Broker, words: &str) -> Call {

@@ -4,7 +4,7 @@ use serde_json::Value;
 use test_support::broker::Broker;
 use test_support::call::call;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 
 /// Returns how many records a run has copied, by its last line.
 async fn copy(broker: &Broker, more: &str) -> Value {
@@ -30,7 +30,10 @@ async fn each_record_is_copied_once_across_runs_and_aborts() {
     assert_eq!(copy(&broker, "--input-topic a --output-topic b --max-messages 10").await, 10);
     assert_eq!(copy(&broker, "--input-topic a --output-topic b").await, 30);
     let read = |topic: &str| {
-        call_at(&broker, &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--isolation-level|read_committed|--max-messages|40"))
+        call_at(
+            &broker,
+            &format!("kafka-console-consumer|--topic|{topic}|--from-beginning|--isolation-level|read_committed|--max-messages|40"),
+        )
     };
     assert_eq!(run_ok(read("b")).await, numbers);
     // This input has markers and aborted records.

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::session;
 use crate::client::fake_broker::closed_port;
-use crate::client::proxy::{ProxyMode, Proxy};
+use crate::client::proxy::{Proxy, ProxyMode};
 
 /// The tools that connect to no cluster.
 const OFFLINE_TOOLS: [&str; 6] = ["dump-log", "metadata-shell", "run-class", "server-start", "server-stop", "storage"];

@@ -10,7 +10,7 @@ use test_support::connection::Connection;
 use test_support::ports::free_address;
 use test_support::records::batch;
 
-use super::{call_at, run_ok, assert_fails};
+use super::{assert_fails, call_at, run_ok};
 use crate::client::proxy::Proxy;
 
 /// Starts a broker that advertises another address, and returns the one at which it listens.

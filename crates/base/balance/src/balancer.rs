@@ -12,14 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::band::Threshold;
-use crate::pending_deletes::{PendingDeletes, VolumeKey};
-use crate::cluster::{Cluster, PartitionName, Partition};
+use crate::cluster::{Cluster, Partition, PartitionName};
+use crate::converged::ConvergedState;
 use crate::layout::{Layout, PlanScope};
 use crate::moving::{self, Blocker, MoveSlots, MoveStage};
+use crate::pending_deletes::{PendingDeletes, VolumeKey};
 use crate::planner::{self, Move, Plan};
-use crate::reasons::{Cause, PlanProblem, LoadMetric, Reason, ProblemKind};
-use crate::converged::ConvergedState;
-use crate::rules::{Mode, Rules, ActionDelays};
+use crate::reasons::{Cause, LoadMetric, PlanProblem, ProblemKind, Reason};
+use crate::rules::{ActionDelays, Mode, Rules};
 
 /// The minimum time between two load-balancing moves of the same partition.
 const MOVE_COOLDOWN: Duration = Duration::from_secs(6 * 3600);
@@ -90,7 +90,16 @@ struct RunningMove {
 impl RunningMove {
     fn new(one: Move, now: Duration) -> RunningMove {
         let copied = vec![0; one.copies.len()];
-        RunningMove { one, stage: MoveStage::Copying, since: now, copied, least_lag: u64::MAX, is_stalled: false, was_seen: false, cancelled: None }
+        RunningMove {
+            one,
+            stage: MoveStage::Copying,
+            since: now,
+            copied,
+            least_lag: u64::MAX,
+            is_stalled: false,
+            was_seen: false,
+            cancelled: None,
+        }
     }
 
     /// Returns whether an operator seems to have cancelled the move. Stale metadata looks the same.
@@ -150,7 +159,9 @@ impl Balancer {
         balancer.adopt_running_moves(now, cluster);
         let mut scope = balancer.scope(now, cluster);
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
-        scope.gates.extend([LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| (measure, if resumes { Threshold::Active } else { Threshold::Low })));
+        scope.gates.extend(
+            [LoadMetric::Bytes, LoadMetric::Replicas].map(|measure| (measure, if resumes { Threshold::Active } else { Threshold::Low })),
+        );
         let mut plan = planner::plan(cluster, &scope);
         balancer.queue.clone_from(&plan.moves);
         plan.moves.splice(..0, balancer.running.values().map(|it| it.one.clone()));
@@ -288,7 +299,11 @@ impl Balancer {
             cooling_down: self.cooldown_until.keys().cloned().collect(),
             refusing: self.refusing.clone(),
             barred: self.backoff_until.keys().cloned().collect(),
-            freeing_space: self.queue.iter().filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None }).collect(),
+            freeing_space: self
+                .queue
+                .iter()
+                .filter_map(|it| if let Reason::VolumeFull(id) = it.reason { Some(id) } else { None })
+                .collect(),
             undeleted: self.undeleted.clone(),
             ..if self.rules.mode == Mode::Heal { PlanScope::default() } else { PlanScope::skew_detection_only() }
         }
@@ -305,7 +320,8 @@ impl Balancer {
 
     /// Updates the progress of each running move.
     fn update_progress(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut RoundOutput) {
-        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && it.one.reason.is_replica_repair()));
+        let (mut stalled, heals) =
+            (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && it.one.reason.is_replica_repair()));
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
@@ -330,12 +346,13 @@ impl Balancer {
                     let is_back = it.cancelled.is_some() && partition.replicas.len() == it.one.from.len();
                     // A broker may be slow to report a log directory move.
                     let is_certain = cluster.is_current && partition.replicas != it.one.to;
-                    ended =
-                        (waited > METADATA_TIMEOUT || is_back || is_certain || partition.target.is_some()).then(|| it.cancelled.unwrap_or(cause));
+                    ended = (waited > METADATA_TIMEOUT || is_back || is_certain || partition.target.is_some())
+                        .then(|| it.cancelled.unwrap_or(cause));
                 }
                 MoveStage::Copying => {
                     it.was_seen = true;
-                    let cause = moving::should_cancel(cluster, at, &it.one).or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
+                    let cause =
+                        moving::should_cancel(cluster, at, &it.one).or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
                     if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
@@ -453,13 +470,15 @@ impl Balancer {
             scope.gates.retain(|measure, _| due.contains(measure) || (*measure == LoadMetric::Leaders && !due.is_empty()));
             plan = planner::plan(layout.cluster, &scope);
             early.retain(|measure| !plan.evened.contains(measure));
-            let waits = |measure| PlanProblem { trouble: ProblemKind::Unfixed(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
+            let waits =
+                |measure| PlanProblem { trouble: ProblemKind::Unfixed(Reason::Skew(measure)), cause: Cause::Waiting, partitions: None };
             problems.extend(early.into_iter().map(waits));
         }
         self.skewed_since.retain(|measure, _| !plan.evened.contains(measure));
         self.balancing.append(&mut plan.evened);
 
-        let is_among = |all: &[PlanProblem], it: &PlanProblem| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
+        let is_among =
+            |all: &[PlanProblem], it: &PlanProblem| all.iter().any(|other| (other.trouble, other.cause) == (it.trouble, it.cause));
         let mut told = std::mem::take(&mut self.problems);
         round.events.extend(problems.iter().filter(|it| !is_among(&told, it)).cloned().map(Event::Hindered));
         // Keep reporting skews that were not re-evaluated in this round.

@@ -20,14 +20,16 @@ pub(crate) struct ConvergedState {
 
 impl ConvergedState {
     pub(crate) fn from_layout(layout: &Layout<'_>) -> ConvergedState {
-        let mut loads: Vec<(i64, i64)> = leaders::current_loads(layout, LoadMetric::LeaderTraffic).into_iter().map(|it| (it, TINY_BYTES)).collect();
+        let mut loads: Vec<(i64, i64)> =
+            leaders::current_loads(layout, LoadMetric::LeaderTraffic).into_iter().map(|it| (it, TINY_BYTES)).collect();
         for (measure, floor) in [(LoadMetric::Bytes, TINY_BYTES), (LoadMetric::Traffic, TINY_BYTES), (LoadMetric::Replicas, 0)] {
             loads.extend((0..layout.nodes.len()).map(|node| (layout.load_of(node, measure), floor)));
         }
         for space in layout.spaces.iter().filter(|it| it.is_open) {
             loads.extend([(space.capacity, TINY_BYTES), (space.capacity - space.free, TINY_BYTES)]);
         }
-        let barred = (0..layout.parts.len()).filter(|at| layout.parts[*at].exemption.is_some() || layout.move_blocker(*at).is_some()).count();
+        let barred =
+            (0..layout.parts.len()).filter(|at| layout.parts[*at].exemption.is_some() || layout.move_blocker(*at).is_some()).count();
         ConvergedState { brokers: layout.nodes.iter().map(|it| (it.id, it.rack, it.obstacle)).collect(), barred, loads }
     }
 

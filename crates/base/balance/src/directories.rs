@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use ottla_wire::internal::SharedSort;
 
-use crate::band::{Threshold, TINY_BYTES};
+use crate::band::{TINY_BYTES, Threshold};
 use crate::layout::Layout;
 use crate::reasons::{LoadMetric, Reason};
 
@@ -25,21 +25,25 @@ fn balance_volume_pair(layout: &mut Layout<'_>, node: usize, gate: Threshold) ->
     volumes.retain(|volume| layout.spaces[*volume].is_open);
     volumes.shared_sort_by_key(|volume| Reverse(layout.spaces[*volume].fullness()));
     let Some(to) = volumes.pop() else { return false };
-    let (begin, least_gain) = if gate == Threshold::Active { (STOP_GAP_PER_MILLE, 1) } else { (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2) };
+    let (begin, least_gain) =
+        if gate == Threshold::Active { (STOP_GAP_PER_MILLE, 1) } else { (START_GAP_PER_MILLE, START_GAP_PER_MILLE / 2) };
     for from in volumes {
         let (mut source, mut target) = (layout.spaces[from].clone(), layout.spaces[to].clone());
         let gap = source.fullness() - target.fullness();
         if gap <= begin {
             break;
         }
-        let is_free =
-            |at: &usize| layout.parts[*at].size > TINY_BYTES && layout.parts[*at].exemption.is_none() && layout.dir_move_blocker(*at).is_none();
+        let is_free = |at: &usize| {
+            layout.parts[*at].size > TINY_BYTES && layout.parts[*at].exemption.is_none() && layout.dir_move_blocker(*at).is_none()
+        };
         let mut chosen: Vec<usize> = (0..layout.parts.len()).filter(|at| layout.places(*at).contains(&from)).filter(is_free).collect();
         chosen.shared_sort_by_key(|at| Reverse(layout.parts[*at].size));
         chosen.retain(|at| {
             let (size, was_uneven) = (layout.parts[*at].size, source.fullness() - target.fullness() > STOP_GAP_PER_MILLE);
             (source.free, target.free) = (source.free + size, target.free - size);
-            let is_taken = was_uneven && target.fullness() - source.fullness() <= STOP_GAP_PER_MILLE / 2 && target.room(layout.disk_limit.target_percent()) >= 0;
+            let is_taken = was_uneven
+                && target.fullness() - source.fullness() <= STOP_GAP_PER_MILLE / 2
+                && target.room(layout.disk_limit.target_percent()) >= 0;
             if !is_taken {
                 (source.free, target.free) = (source.free - size, target.free + size);
             }

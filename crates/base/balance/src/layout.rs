@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::band::{BalancedRange, Threshold, UNIT_WEIGHT, TINY_BYTES};
+use crate::band::{BalancedRange, TINY_BYTES, Threshold, UNIT_WEIGHT};
 use crate::cluster::{Cluster, Directory, PartitionName};
 use crate::reasons::{Cause, LoadMetric, Reason};
 use crate::volume::{self, DiskLimit};
@@ -202,7 +202,11 @@ impl<'a> Layout<'a> {
                 layout.parts[at].fixed.get_or_insert(cause);
             }
         }
-        scope.cooling_down.iter().filter_map(|name| cluster.find(name)).for_each(|at| _ = layout.parts[at].exemption.get_or_insert(Cause::Cooldown));
+        scope
+            .cooling_down
+            .iter()
+            .filter_map(|name| cluster.find(name))
+            .for_each(|at| _ = layout.parts[at].exemption.get_or_insert(Cause::Cooldown));
         layout
     }
 
@@ -219,7 +223,16 @@ impl<'a> Layout<'a> {
             let fixed = if it.target.is_some() { Some(Cause::Moving) } else { (!has_leader).then_some(Cause::NoLeader) };
             let (size, rate) = (it.size.min(MAX_LOAD) as i64, it.rate.min(MAX_LOAD) as i64);
             let exemption = it.is_excluded.then_some(Cause::Excluded);
-            self.parts.push(PartitionState { start, end: self.slots.len(), size, rate, fixed, out_of_sync, exemption, ..PartitionState::default() });
+            self.parts.push(PartitionState {
+                start,
+                end: self.slots.len(),
+                size,
+                rate,
+                fixed,
+                out_of_sync,
+                exemption,
+                ..PartitionState::default()
+            });
             (start..self.slots.len()).for_each(|slot| self.load(at, self.slots[slot], 1));
         }
     }

@@ -110,7 +110,9 @@ impl LeaderCounts {
         loop {
             let before = layout.changes;
             self.for_each_movable(|tally, at, from| {
-                let Some(to) = leader_candidates(layout, at).min_by_key(|node| (tally.of_topic[*node], tally.totals[*node])) else { return };
+                let Some(to) = leader_candidates(layout, at).min_by_key(|node| (tally.of_topic[*node], tally.totals[*node])) else {
+                    return;
+                };
                 if (tally.of_topic[from] - tally.of_topic[to], tally.totals[from] - tally.totals[to]) >= (1, 2) {
                     tally.of_topic[from] -= 1;
                     tally.of_topic[to] += 1;

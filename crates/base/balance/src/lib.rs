@@ -8,31 +8,31 @@
 
 mod balancer;
 mod band;
-mod pending_deletes;
 mod cluster;
+mod converged;
 mod directories;
-mod replica_balance;
 pub mod json;
 mod layout;
 mod leaders;
-pub mod throttle_markers;
 mod moving;
+mod pending_deletes;
 mod planner;
 mod reasons;
 mod repair;
-mod converged;
+mod replica_balance;
 mod rules;
 pub mod spread;
 #[cfg(test)]
 mod tests;
+pub mod throttle_markers;
 mod traffic;
 mod volume;
 
 pub use balancer::{Balancer, Event, RoundOutput};
-pub use cluster::{Broker, Cluster, Directory, PartitionName, Partition, StoredReplica};
+pub use cluster::{Broker, Cluster, Directory, Partition, PartitionName, StoredReplica};
 pub use layout::PlanScope;
-pub use planner::{Destination, Move, Plan, BrokerLoad, plan};
-pub use reasons::{Cause, PlanProblem, LoadMetric, Reason, ProblemKind};
-pub use rules::{Mode, Rules, ActionDelays, excluded_topics};
+pub use planner::{BrokerLoad, Destination, Move, Plan, plan};
+pub use reasons::{Cause, LoadMetric, PlanProblem, ProblemKind, Reason};
+pub use rules::{ActionDelays, Mode, Rules, excluded_topics};
 pub use traffic::ProduceRateMeter;
 pub use volume::{DiskLimit, Volume};

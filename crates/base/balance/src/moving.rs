@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Cluster, Directory, PartitionName, Partition, StoredReplica};
+use crate::cluster::{Cluster, Directory, Partition, PartitionName, StoredReplica};
 use crate::layout::Layout;
 use crate::planner::{Destination, Move};
 use crate::reasons::{Cause, Reason};
@@ -104,7 +104,12 @@ fn find_recovered_broker(cluster: &Cluster, partition: &Partition, one: &Move) -
 }
 
 /// Returns the partially copied replica on the destination broker.
-fn find_destination_replica<'a>(cluster: &'a Cluster, at: usize, one: &Move, copy: &Destination) -> Option<(&'a Directory, &'a StoredReplica)> {
+fn find_destination_replica<'a>(
+    cluster: &'a Cluster,
+    at: usize,
+    one: &Move,
+    copy: &Destination,
+) -> Option<(&'a Directory, &'a StoredReplica)> {
     let is_meant = |it: &&Directory| !one.from.contains(&copy.broker) || copy.directory.as_ref() == Some(&it.path);
     let mut directories = cluster.directories(copy.broker).iter().filter(is_meant);
     directories.find_map(|it| Some((it, it.replicas.iter().find(|stored| stored.partition == at)?)))
@@ -122,7 +127,8 @@ pub(crate) fn may_cancel(cluster: &Cluster, partition: &Partition) -> bool {
 /// Returns the source directory of each log directory move. Moving the replica back there cancels
 /// the move, unless that directory is cordoned.
 pub(crate) fn source_dirs(cluster: &Cluster, at: usize, one: &Move) -> Vec<(PartitionName, i32, String)> {
-    let shifts = one.copies.iter().filter(|copy| find_destination_replica(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
+    let shifts =
+        one.copies.iter().filter(|copy| find_destination_replica(cluster, at, one, copy).is_some_and(|(_, stored)| stored.is_future));
     let way_back = |copy: &Destination| {
         let has_replica = |it: &&Directory| it.replicas.iter().any(|stored| stored.partition == at && !stored.is_future);
         let directory = cluster.directories(copy.broker).iter().find(has_replica).filter(|it| !it.is_cordoned)?;

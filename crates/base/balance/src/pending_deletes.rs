@@ -39,9 +39,11 @@ impl PendingDeletes {
     pub(crate) fn note(&mut self, now: Duration, cluster: &Cluster, at: usize, one: &Move, limit: DiskLimit) {
         for &id in one.from.iter().filter(|id| !one.to.contains(id) || one.copies.iter().any(|it| it.broker == **id)) {
             let volumes = volume::group_into_volumes(cluster.directories(id));
-            for (volume, directories) in volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.free_bytes_up_to(limit.target_percent()) < 0) {
-                let matters =
-                    volume.free_bytes_up_to(limit.target_percent()) < 0 || matches!(one.reason, Reason::Skew(LoadMetric::Directories) | Reason::Resumed);
+            for (volume, directories) in
+                volumes.iter().filter(|(it, _)| volumes.len() > 1 || it.free_bytes_up_to(limit.target_percent()) < 0)
+            {
+                let matters = volume.free_bytes_up_to(limit.target_percent()) < 0
+                    || matches!(one.reason, Reason::Skew(LoadMetric::Directories) | Reason::Resumed);
                 let stored = directories.iter().flat_map(|it| &it.replicas).find(|it| it.partition == at && !it.is_future);
                 if let Some(stored) = stored.filter(|_| matters) {
                     let fresh = MovedBytes { other: non_replica_bytes(volume), moved: 0, until: now + DELETION_TIMEOUT };

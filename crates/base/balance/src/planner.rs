@@ -12,8 +12,8 @@ use ottla_wire::internal::SharedSort;
 use crate::band::{BalancedRange, Threshold, UNIT_WEIGHT};
 use crate::cluster::{Cluster, PartitionName};
 use crate::layout::{Layout, PlanScope};
-use crate::reasons::{Cause, PlanProblem, LoadMetric, Reason, ProblemKind};
-use crate::{directories, replica_balance, leaders, repair};
+use crate::reasons::{Cause, LoadMetric, PlanProblem, ProblemKind, Reason};
+use crate::{directories, leaders, repair, replica_balance};
 
 /// The maximum number of passes over all steps. Few clusters need more than three.
 const MAX_PASSES: usize = 16;

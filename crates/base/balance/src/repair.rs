@@ -24,7 +24,9 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
     let cluster = layout.cluster;
     let mut lost = Vec::new();
     for at in (0..layout.parts.len()).filter(|at| layout.parts[*at].out_of_sync > 0) {
-        lost.extend(layout.replica_brokers(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))));
+        lost.extend(
+            layout.replica_brokers(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))),
+        );
     }
     // Partitions with the smallest ISR get space first, then large ones, so small ones fill gaps.
     lost.shared_sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
@@ -89,7 +91,11 @@ pub(crate) fn free_disk_space(layout: &mut Layout<'_>, scope: &PlanScope) -> Unf
     let mut left = UnfixedProblems::new();
     for volume in 0..layout.spaces.len() {
         let from = layout.spaces[volume].node;
-        let limit = if scope.freeing_space.contains(&layout.nodes[from].id) { layout.disk_limit.target_percent() } else { layout.disk_limit.full() };
+        let limit = if scope.freeing_space.contains(&layout.nodes[from].id) {
+            layout.disk_limit.target_percent()
+        } else {
+            layout.disk_limit.full()
+        };
         if layout.spaces[volume].room(limit) >= 0 {
             continue;
         }

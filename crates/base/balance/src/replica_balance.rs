@@ -90,7 +90,9 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     for step in [MoveRule::Both, MoveRule::One, MoveRule::Beyond] {
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
-        balance_broker_pairs(layout, measure, |layout, from, to| evening.move_one_replica(layout, from, to, step, cursors.entry((from, to)).or_default()));
+        balance_broker_pairs(layout, measure, |layout, from, to| {
+            evening.move_one_replica(layout, from, to, step, cursors.entry((from, to)).or_default())
+        });
     }
     if measure == LoadMetric::Traffic {
         swap_replicas(layout, bytes);
@@ -115,7 +117,8 @@ impl BalancePass {
     }
 
     fn keeps_earlier_goals(&self, layout: &Layout<'_>, item: &Candidate, from: usize, to: usize) -> bool {
-        let stays_balanced = |band: &BalancedRange, measure, weight| band.stays_balanced(layout.load_of(from, measure), layout.load_of(to, measure), weight);
+        let stays_balanced =
+            |band: &BalancedRange, measure, weight| band.stays_balanced(layout.load_of(from, measure), layout.load_of(to, measure), weight);
         match self.measure {
             LoadMetric::Traffic => stays_balanced(&self.bytes, LoadMetric::Bytes, item.size),
             LoadMetric::Replicas => {
@@ -159,7 +162,8 @@ impl BalancePass {
 
 /// Swaps busy replicas with quiet ones of similar size, where one move would unbalance bytes.
 fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
-    let mut shelves = candidates_by_broker(layout, LoadMetric::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
+    let mut shelves =
+        candidates_by_broker(layout, LoadMetric::Traffic, |at| layout.parts[at].rate > 0 || layout.parts[at].size > layout.small);
     shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
     let mut hopeless = BTreeSet::new();
     balance_broker_pairs(layout, LoadMetric::Traffic, |layout, from, to| {
@@ -168,8 +172,10 @@ fn swap_replicas(layout: &mut Layout<'_>, bytes: BalancedRange) {
         }
         let gap = layout.load_of(from, LoadMetric::Traffic) - layout.load_of(to, LoadMetric::Traffic);
         let offer = |it: &Candidate, from, to| Some((it.weight, (*it, layout.target_volume(it.at, from, to)?)));
-        let busy: Vec<_> = shelves[from].iter().rev().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, from, to)).take(MAX_SWAP_CANDIDATES).collect();
-        let quiet: Vec<_> = shelves[to].iter().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, to, from)).take(MAX_SWAP_CANDIDATES).collect();
+        let busy: Vec<_> =
+            shelves[from].iter().rev().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, from, to)).take(MAX_SWAP_CANDIDATES).collect();
+        let quiet: Vec<_> =
+            shelves[to].iter().take(MAX_SCANNED_REPLICAS).filter_map(|it| offer(it, to, from)).take(MAX_SWAP_CANDIDATES).collect();
         let (fuller, emptier) = (layout.load_of(from, LoadMetric::Bytes), layout.load_of(to, LoadMetric::Bytes));
         let found = find_best_swap(&busy, &quiet, gap, |(one, _), (other, _)| bytes.stays_balanced(fuller, emptier, one.size - other.size));
         let Some((gain, one, other)) = found else {

@@ -18,11 +18,13 @@ pub struct ThrottleSide {
     pub mark: &'static str,
 }
 
-pub const LEADER: ThrottleSide = ThrottleSide { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
+pub const LEADER: ThrottleSide =
+    ThrottleSide { replicas: "leader.replication.throttled.replicas", rate: "leader.replication.throttled.rate", mark: "0" };
 pub const FOLLOWER: ThrottleSide =
     ThrottleSide { replicas: "follower.replication.throttled.replicas", rate: "follower.replication.throttled.rate", mark: "0" };
 /// The log directory throttle. Its rate applies to all replicas, so the list only holds markers.
-pub const DIRECTORY: ThrottleSide = ThrottleSide { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
+pub const DIRECTORY: ThrottleSide =
+    ThrottleSide { replicas: FOLLOWER.replicas, rate: "replica.alter.log.dirs.io.max.bytes.per.second", mark: "00" };
 pub const SIDES: [ThrottleSide; 3] = [LEADER, FOLLOWER, DIRECTORY];
 
 /// The configs of a topic that list its throttled replicas.

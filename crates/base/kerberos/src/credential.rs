@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use crate::crypto::Key;
-use crate::messages::{Timestamp, RENEWABLE, TicketTimes};
+use crate::messages::{RENEWABLE, TicketTimes, Timestamp};
 use crate::principal::Principal;
 
 /// A ticket with its session key.

@@ -93,7 +93,8 @@ impl Keytab {
 
     /// Errors here and in `parse` are retriable: the file may be mid-replacement, or fds exhausted.
     fn read(&self) -> Result<Vec<u8>, Error> {
-        read_file(&self.path, MAX_FILE_BYTES).map_err(|error| Error::with_kind(Kind::Transient, &format!("cannot read {}: {error}", self.name())))
+        read_file(&self.path, MAX_FILE_BYTES)
+            .map_err(|error| Error::with_kind(Kind::Transient, &format!("cannot read {}: {error}", self.name())))
     }
 
     fn parse<'a>(&self, bytes: &'a [u8]) -> Result<Vec<RawEntry<'a>>, Error> {

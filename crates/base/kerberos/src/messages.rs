@@ -204,7 +204,10 @@ impl KdcRequest<'_> {
     }
 
     pub(crate) fn write(&self, number: u8, padata: &[TypedData]) -> Vec<u8> {
-        asn1::message(number, &[(1, asn1::int(VERSION)), (2, asn1::int(number.into())), (3, TypedData::write_padata(padata)), (4, self.body())])
+        asn1::message(
+            number,
+            &[(1, asn1::int(VERSION)), (2, asn1::int(number.into())), (3, TypedData::write_padata(padata)), (4, self.body())],
+        )
     }
 }
 

@@ -15,8 +15,8 @@ use crate::crypto::{Enctype, Key, Usage};
 use crate::kdc::RENEW;
 use crate::keytab::MAGIC;
 use crate::messages::{
-    AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, EncryptedData, KRB_ERROR, PA_ENC_TIMESTAMP, PA_ETYPE_INFO2, RENEWABLE,
-    TGS_REQ, TICKET, TicketTimes, TypedData, VERSION, read_name, write_name,
+    AS_REQ, ApRequest, ENC_AS_REP_PART, ENC_TICKET_PART, EncTicketPart, EncryptedData, KRB_ERROR, PA_ENC_TIMESTAMP, PA_ETYPE_INFO2,
+    RENEWABLE, TGS_REQ, TICKET, TicketTimes, TypedData, VERSION, read_name, write_name,
 };
 use crate::principal::Principal;
 
@@ -129,9 +129,11 @@ impl Realm {
         let EncTicketPart { flags, key, client, transited, times, authorization } = part.clone();
         let head =
             [(0, asn1::flags(flags)), (1, key.write()), (2, asn1::string(&client.realm)), (3, write_name(&client)), (4, transited.write())];
-        let plain = asn1::message(ENC_TICKET_PART, &[&head[..], &write_times(times), &[(10, TypedData::write_list(&authorization))]].concat());
+        let plain =
+            asn1::message(ENC_TICKET_PART, &[&head[..], &write_times(times), &[(10, TypedData::write_list(&authorization))]].concat());
         let (version, service_key) = &self.accounts[service];
-        let sealed = EncryptedData { key_version: Some(*version), ..EncryptedData::new(service_key, Usage::Ticket, &plain).expect("encrypted") };
+        let sealed =
+            EncryptedData { key_version: Some(*version), ..EncryptedData::new(service_key, Usage::Ticket, &plain).expect("encrypted") };
         let fields = [(0, asn1::int(VERSION)), (1, asn1::string(&service.realm)), (2, write_name(service)), (3, sealed.write())];
         let key = key.to_key("the ticket").expect("a key");
         Credential { client, service: service.clone(), key, flags, times, ticket: asn1::message(TICKET, &fields) }
@@ -214,6 +216,13 @@ pub(crate) fn encode_cache_principal(name: &Principal) -> Vec<u8> {
 pub(crate) fn encode_cache_ticket(ticket: &Credential) -> Vec<u8> {
     let Credential { client, service, key, flags, times, ticket } = ticket;
     let times = [times.start, times.start, times.end, times.renew_till].map(|time| (time as u32).to_be_bytes()).concat();
-    let head = [encode_cache_principal(client), encode_cache_principal(service), vec![0, key.enctype() as u8], with_u32_length(key.expose()), times].concat();
+    let head = [
+        encode_cache_principal(client),
+        encode_cache_principal(service),
+        vec![0, key.enctype() as u8],
+        with_u32_length(key.expose()),
+        times,
+    ]
+    .concat();
     [&head[..], &[0], &flags.to_be_bytes(), &[0; 8], &with_u32_length(ticket), &[0; 4]].concat()
 }

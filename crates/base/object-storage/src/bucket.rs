@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
-use crate::error::{Error, ErrorKind, AMBIGUOUS_CONFLICT_ERROR, Result, invalid};
+use crate::error::{AMBIGUOUS_CONFLICT_ERROR, Error, ErrorKind, Result, invalid};
 use crate::store::{Condition, Object, Store, Version};
 use crate::upload::Upload;
 

@@ -29,7 +29,7 @@ pub use crate::buffers::Buffer;
 pub use crate::cloud::aws_login::AwsLogin;
 pub use crate::cloud::s3::S3Options;
 pub use crate::cloud::transport::ConnectionSettings;
-pub use crate::error::{ErrorResponse, Error, ErrorKind};
+pub use crate::error::{Error, ErrorKind, ErrorResponse};
 pub use crate::memory::{Fault, Memory, Operation};
 pub use crate::store::{Condition, Object, Version};
 pub use crate::upload::Upload;

@@ -16,14 +16,14 @@
 mod aborts;
 mod account;
 mod blocking;
+mod crash_markers;
 mod growth;
 mod job;
 mod limits;
-mod crash_markers;
 mod threads;
 mod watcher;
 
-pub use blocking::{run_blocking, poll_blocking};
+pub use blocking::{poll_blocking, run_blocking};
+pub use crash_markers::Quarantine;
 pub use job::{Job, Jobs};
 pub use limits::{max_job_fds, memory_limit};
-pub use crash_markers::Quarantine;

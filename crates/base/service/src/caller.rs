@@ -62,7 +62,8 @@ impl Default for Caller {
 
 impl Caller {
     pub(crate) fn new(service: &'static str, address: IpAddr, line: String, login: Option<HeaderValue>) -> Caller {
-        let request = RequestInfo { service, address: address.to_canonical(), line, login, user: OnceLock::new(), denial_logged: false.into() };
+        let request =
+            RequestInfo { service, address: address.to_canonical(), line, login, user: OnceLock::new(), denial_logged: false.into() };
         Caller { request: Arc::new(request), rights: Permissions::All }
     }
 

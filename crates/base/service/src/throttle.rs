@@ -47,7 +47,11 @@ pub struct Throttle {
 
 impl Default for Throttle {
     fn default() -> Throttle {
-        Throttle { hasher: RandomState::new(), records: Mutex::default(), checks: FairSemaphore::new(MAX_CONCURRENT_CHECKS, MAX_CHECKS_PER_ADDRESS) }
+        Throttle {
+            hasher: RandomState::new(),
+            records: Mutex::default(),
+            checks: FairSemaphore::new(MAX_CONCURRENT_CHECKS, MAX_CHECKS_PER_ADDRESS),
+        }
     }
 }
 

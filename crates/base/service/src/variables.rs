@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 /// Returns the properties that the variables with this prefix set, such as `CONNECT_GROUP_ID`.
 pub fn properties(prefix: &str) -> BTreeMap<String, String> {
-    properties_from_vars(prefix, std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))))
+    properties_from_vars(
+        prefix,
+        std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
+    )
 }
 
 fn properties_from_vars(prefix: &str, variables: impl Iterator<Item = (String, String)>) -> BTreeMap<String, String> {

@@ -102,7 +102,10 @@ impl Admin {
         ApiError::check(response.error_code, response.error_message)?;
         let bindings = response.resources.into_iter().flat_map(|resource| {
             let pattern = (resource.resource_type, resource.resource_name, resource.pattern_type);
-            resource.acls.into_iter().map(move |it| to_acl_binding(pattern.clone(), it.principal, it.host, it.operation, it.permission_type))
+            resource
+                .acls
+                .into_iter()
+                .map(move |it| to_acl_binding(pattern.clone(), it.principal, it.host, it.operation, it.permission_type))
         });
         Ok(bindings.collect())
     }

@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use ottla_wire::protocol::messages::{DescribeClusterRequest, DescribeLogDirsRequest};
 
-use super::{Admin, Results, RequestTarget, authorized_operations};
+use super::{Admin, RequestTarget, Results, authorized_operations};
 use crate::cluster::{AutoCreate, Topics};
 use crate::error::{ApiError, ClientError};
 

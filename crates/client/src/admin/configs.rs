@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::{
     AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, alter_configs_request, incremental_alter_configs_request,
 };
 
-use super::{Admin, Results, RequestTarget, per_item_results};
+use super::{Admin, RequestTarget, Results, per_item_results};
 use crate::boxed::Boxed;
 use crate::error::ApiError;
 
@@ -251,24 +251,25 @@ impl Admin {
     ) -> Boxed<'a, Results<ConfigResource, Vec<ConfigEntry>>> {
         Box::pin(async move {
             let call = &self.call();
-            let requests = group_by_broker(resources.iter().cloned().map(|resource| (resource, ()))).into_iter().map(|(broker, resources)| {
-                let request = DescribeConfigsRequest {
-                    resources: resources
-                        .iter()
-                        .map(|(resource, ())| DescribeConfigsResource {
-                            resource_type: resource.type_ as i8,
-                            resource_name: resource.name.clone(),
-                            configuration_keys: keys.map(<[String]>::to_vec),
-                            ..Default::default()
-                        })
-                        .collect(),
-                    include_synonyms,
-                    include_documentation,
-                    ..Default::default()
-                };
-                let resources: Vec<ConfigResource> = resources.into_iter().map(|(resource, ())| resource).collect();
-                (resources, broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker), request)
-            });
+            let requests =
+                group_by_broker(resources.iter().cloned().map(|resource| (resource, ()))).into_iter().map(|(broker, resources)| {
+                    let request = DescribeConfigsRequest {
+                        resources: resources
+                            .iter()
+                            .map(|(resource, ())| DescribeConfigsResource {
+                                resource_type: resource.type_ as i8,
+                                resource_name: resource.name.clone(),
+                                configuration_keys: keys.map(<[String]>::to_vec),
+                                ..Default::default()
+                            })
+                            .collect(),
+                        include_synonyms,
+                        include_documentation,
+                        ..Default::default()
+                    };
+                    let resources: Vec<ConfigResource> = resources.into_iter().map(|(resource, ())| resource).collect();
+                    (resources, broker.map_or(RequestTarget::AnyBroker, RequestTarget::Broker), request)
+                });
             let mut results = BTreeMap::new();
             for (resources, outcome) in call.call_each_target("describeConfigs", requests, |_| ErrorCode::None).await {
                 let outcome = outcome.map(|response| {
@@ -302,29 +303,30 @@ impl Admin {
     ) -> Boxed<'a, Results<ConfigResource, ()>> {
         Box::pin(async move {
             let call = &self.call();
-            let requests = group_by_broker(changes.iter().map(|(resource, ops)| (resource.clone(), ops))).into_iter().map(|(broker, changes)| {
-                let config = |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
-                    name: op.name.clone(),
-                    config_operation: op.type_ as i8,
-                    value: op.value.clone(),
-                    ..Default::default()
-                };
-                let request = IncrementalAlterConfigsRequest {
-                    resources: changes
-                        .iter()
-                        .map(|(resource, ops)| incremental_alter_configs_request::AlterConfigsResource {
-                            resource_type: resource.type_ as i8,
-                            resource_name: resource.name.clone(),
-                            configs: ops.iter().map(config).collect(),
-                            ..Default::default()
-                        })
-                        .collect(),
-                    validate_only,
-                    ..Default::default()
-                };
-                let resources: Vec<ConfigResource> = changes.into_iter().map(|(resource, _)| resource).collect();
-                (resources, broker.map_or(RequestTarget::Controller, RequestTarget::Broker), request)
-            });
+            let requests =
+                group_by_broker(changes.iter().map(|(resource, ops)| (resource.clone(), ops))).into_iter().map(|(broker, changes)| {
+                    let config = |op: &AlterConfigOp| incremental_alter_configs_request::AlterableConfig {
+                        name: op.name.clone(),
+                        config_operation: op.type_ as i8,
+                        value: op.value.clone(),
+                        ..Default::default()
+                    };
+                    let request = IncrementalAlterConfigsRequest {
+                        resources: changes
+                            .iter()
+                            .map(|(resource, ops)| incremental_alter_configs_request::AlterConfigsResource {
+                                resource_type: resource.type_ as i8,
+                                resource_name: resource.name.clone(),
+                                configs: ops.iter().map(config).collect(),
+                                ..Default::default()
+                            })
+                            .collect(),
+                        validate_only,
+                        ..Default::default()
+                    };
+                    let resources: Vec<ConfigResource> = changes.into_iter().map(|(resource, _)| resource).collect();
+                    (resources, broker.map_or(RequestTarget::Controller, RequestTarget::Broker), request)
+                });
             let mut results = BTreeMap::new();
             for (resources, outcome) in call.call_each_target("incrementalAlterConfigs", requests, |_| ErrorCode::None).await {
                 let outcome = outcome.map(|response| {

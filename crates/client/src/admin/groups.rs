@@ -21,7 +21,7 @@ use ottla_wire::protocol::messages::{
 };
 use tokio::task::JoinSet;
 
-use super::{Admin, Results, fail_all_items, authorized_operations, group_offsets, per_item_results};
+use super::{Admin, Results, authorized_operations, fail_all_items, group_offsets, per_item_results};
 use crate::boxed::Boxed;
 use crate::cluster::{AutoCreate, Topics};
 use crate::committed::{OffsetAndMetadata, offset_commit_topics};
@@ -553,7 +553,8 @@ impl Admin {
             let mut results = response.groups.into_iter().flat_map(group_offsets::extract_offsets).collect_map();
             for topic in response.topics {
                 for it in topic.partitions {
-                    let offset = group_offsets::to_committed_offset(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
+                    let offset =
+                        group_offsets::to_committed_offset(it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code);
                     results.insert(TopicPartition::new(&topic.name, it.partition_index), offset);
                 }
             }

@@ -9,7 +9,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::AlterReplicaLogDirsRequest;
 use ottla_wire::protocol::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 
-use super::{Admin, Results, RequestTarget, per_item_results};
+use super::{Admin, RequestTarget, Results, per_item_results};
 use crate::error::{ApiError, ClientError};
 
 /// The replica of a partition on one broker.

@@ -246,7 +246,12 @@ impl Admin {
             let call = &self.call();
             let build = |version, timeout_ms| {
                 check_defaults(topics, version)?;
-                Ok(CreateTopicsRequest { topics: topics.iter().map(to_creatable_topic).collect(), timeout_ms, validate_only, ..Default::default() })
+                Ok(CreateTopicsRequest {
+                    topics: topics.iter().map(to_creatable_topic).collect(),
+                    timeout_ms,
+                    validate_only,
+                    ..Default::default()
+                })
             };
             let code = |response: &CreateTopicsResponse| first_error_code(response.topics.iter().map(|it| it.error_code));
             let outcome = call.call_controller("createTopics", build, code).await;

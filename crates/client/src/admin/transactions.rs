@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::{
 };
 
 use super::groups::named;
-use super::{Admin, BatchKey, Results, RequestTarget, wire_millis};
+use super::{Admin, BatchKey, RequestTarget, Results, wire_millis};
 use crate::cluster::CoordinatorKind;
 use crate::error::{ApiError, ClientError};
 

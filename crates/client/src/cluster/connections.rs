@@ -19,7 +19,7 @@ use crate::conn::{ConnectError, ConnectFailure, ConnectFailures, Connection};
 use crate::error::{ApiError, ClientError};
 use crate::lost_brokers::{self, LostBrokers};
 use crate::metadata::Broker;
-use crate::pool::{self, Pool, BrokerRank, Use, first_success};
+use crate::pool::{self, BrokerRank, Pool, Use, first_success};
 use crate::reachability::{Brokers, Reachability};
 
 /// A connection attempt must run at least this long before a timeout counts as an outage.
@@ -31,7 +31,8 @@ impl Cluster {
     /// brokers.
     pub async fn any_connection(&self) -> Result<Connection, ClientError> {
         let metadata = self.metadata();
-        let mut brokers: Vec<(BrokerRank, &Broker)> = metadata.brokers.values().map(|it| (self.inner.pool.rank_broker(it.id), it)).collect();
+        let mut brokers: Vec<(BrokerRank, &Broker)> =
+            metadata.brokers.values().map(|it| (self.inner.pool.rank_broker(it.id), it)).collect();
         // Break ties randomly, so that clients spread over the brokers and none sticks to one that
         // cannot reach the controller.
         if brokers.len() > 1 {
@@ -121,7 +122,8 @@ impl Cluster {
         let (metadata, map) = (self.metadata(), &self.inner.pool.credentials().address_map);
         let (mapped, unmapped): (Vec<&Broker>, Vec<&Broker>) =
             metadata.brokers.values().partition(|it| map.get(&it.host, it.port).is_some());
-        let unmapped = unmapped.iter().filter_map(|it| Some(pool::format_address(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
+        let unmapped =
+            unmapped.iter().filter_map(|it| Some(pool::format_address(&(it.host.clone(), u16::try_from(it.port).ok()?)))).collect();
         let brokers = Brokers { unmapped, mapped: mapped.len(), total: metadata.brokers.len() };
         self.reachability().failed(pool::format_address(server), lost_brokers::reason(failures), brokers);
     }

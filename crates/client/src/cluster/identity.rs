@@ -155,7 +155,8 @@ impl Cluster {
         of_brokers: &[ConnectFailure],
     ) -> Result<Connection, ClientError> {
         let (servers, credentials) = (&self.inner.bootstrap, self.inner.pool.credentials());
-        let note_answer = |index: usize| self.reachability().bootstrap_answered(format_address(&credentials.address_map.actual(&servers[index])));
+        let note_answer =
+            |index: usize| self.reachability().bootstrap_answered(format_address(&credentials.address_map.actual(&servers[index])));
         let Some((check, expected)) = self.expected_id() else {
             let (connection, index) = connect_any(servers, options, credentials).await?;
             note_answer(index);

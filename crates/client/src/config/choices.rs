@@ -7,7 +7,8 @@ use super::definitions::{DEFINITIONS, Definition, PropertyHandling, Type};
 
 /// Returns the properties that affect this kind of client, with the values of enumerated ones.
 pub fn properties(kind: ClientKind) -> Vec<(&'static str, &'static [&'static str])> {
-    let counts = |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, PropertyHandling::Applied | PropertyHandling::Security);
+    let counts =
+        |it: &&Definition| it.clients & kind.bit() != 0 && matches!(it.effect, PropertyHandling::Applied | PropertyHandling::Security);
     DEFINITIONS.iter().filter(counts).map(|definition| (definition.name, values(definition))).collect()
 }
 

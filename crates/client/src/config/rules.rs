@@ -50,7 +50,10 @@ impl ClientConfig {
                 PropertyHandling::Ignored { harmless, reason } if !harmless.contains(&text.as_str()) => {
                     ignored.entry(reason).or_default().push(key);
                 }
-                PropertyHandling::Applied | PropertyHandling::Security | PropertyHandling::Ignored { .. } | PropertyHandling::Refused(_) => {}
+                PropertyHandling::Applied
+                | PropertyHandling::Security
+                | PropertyHandling::Ignored { .. }
+                | PropertyHandling::Refused(_) => {}
             }
         }
         let ignored: Vec<String> = ignored.into_iter().map(|(reason, keys)| format!("{} ({reason})", keys.join(", "))).collect();

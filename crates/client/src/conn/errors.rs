@@ -46,7 +46,8 @@ impl Disconnect {
     /// variant also reports an unavailable token and a port without TLS.
     #[doc(hidden)]
     pub fn is_transient(&self) -> bool {
-        const SOCKET_ERRORS: [&str; 6] = ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
+        const SOCKET_ERRORS: [&str; 6] =
+            ["broken pipe", "closed the", "connection ", "host unreachable", "network unreachable", "timed out"];
         match self {
             Disconnect::Io(reason) => SOCKET_ERRORS.iter().any(|start| reason.to_lowercase().starts_with(start)),
             other => matches!(other, Disconnect::ClosedAtOnce | Disconnect::ClosedByPeer | Disconnect::RequestTimedOut),

@@ -9,8 +9,8 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::login::Session;
 use super::buffer_pool::BufferPool;
+use super::login::Session;
 use super::writer::Writer;
 use super::{Disconnect, OutgoingRequest, Shared, io_error_text, tls};
 

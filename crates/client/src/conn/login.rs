@@ -66,7 +66,8 @@ impl Session {
     }
 
     async fn log_in(&mut self, writer: &mut Writer) -> Result<(), Disconnect> {
-        let (mut exchange, mut message) = begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(to_disconnect)?;
+        let (mut exchange, mut message) =
+            begin_login(&self.client, &self.host, SystemClock::new().now_ms()).await.map_err(to_disconnect)?;
         let name = self.client.mechanism();
         let Handshake { is_enabled, offered } = handshake(writer, name).await?;
         if !is_enabled {

@@ -16,10 +16,10 @@
 //! Sources: `NetworkClient`, `InFlightRequests`; KIP-35, KIP-511 (ApiVersions), KIP-219
 //! (throttling).
 
+mod buffer_pool;
 mod errors;
 mod frames;
 pub(crate) mod login;
-mod buffer_pool;
 mod tls;
 mod writer;
 
@@ -188,7 +188,11 @@ impl Shared {
         EncodedRequest { api: R::KEY, version, frame: encode_request(0, Some(&self.options.client_id), request, version) }
     }
 
-    fn prepare(&self, request: EncodedRequest, has_answer: bool) -> Result<(OutgoingRequest, oneshot::Receiver<ResponseBytes>), RequestError> {
+    fn prepare(
+        &self,
+        request: EncodedRequest,
+        has_answer: bool,
+    ) -> Result<(OutgoingRequest, oneshot::Receiver<ResponseBytes>), RequestError> {
         let EncodedRequest { api, version, frame } = request;
         let mut chunks = frame.and_then(frame_chunks).map_err(|error| RequestError::Encode { api, version, error })?;
         let (sender, receiver) = oneshot::channel();

@@ -123,7 +123,12 @@ impl GroupProtocol for ConsumerProtocol {
         Box::pin(self.assign(group, response))
     }
 
-    fn on_join_complete<'a>(&'a mut self, group: &'a mut Group, _: &'a str, assignment: Bytes) -> BoxFuture<'a, Result<(), JoinInterruption>> {
+    fn on_join_complete<'a>(
+        &'a mut self,
+        group: &'a mut Group,
+        _: &'a str,
+        assignment: Bytes,
+    ) -> BoxFuture<'a, Result<(), JoinInterruption>> {
         Box::pin(self.apply_assignment(group, assignment))
     }
 
@@ -234,7 +239,8 @@ impl ConsumerProtocol {
         let mut members = Vec::new();
         for member in &response.members {
             let read = protocol::read_subscription(member.member_id.clone(), member.group_instance_id.clone(), member.metadata.clone());
-            members.push(read.map_err(|error| protocol_error(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
+            members
+                .push(read.map_err(|error| protocol_error(format!("the subscription of {} cannot be read: {error}", member.member_id)))?);
         }
         let mut wanted: Vec<String> = members.iter().flat_map(|member| member.topics.iter().cloned()).collect();
         wanted.shared_sort();

@@ -106,7 +106,13 @@ pub async fn fetch_existing(cluster: &Cluster, connection: &Connection, request:
     Ok(response)
 }
 
-async fn fetch(cluster: &Cluster, topic: &str, wanted: &[PeekRequest], max_bytes: usize, reading: ReadOptions) -> Result<Vec<PeekedBatches>, ClientError> {
+async fn fetch(
+    cluster: &Cluster,
+    topic: &str,
+    wanted: &[PeekRequest],
+    max_bytes: usize,
+    reading: ReadOptions,
+) -> Result<Vec<PeekedBatches>, ClientError> {
     let partitions: Vec<TopicPartition> = wanted.iter().map(|peek| TopicPartition::new(topic, peek.partition)).collect();
     let leaders = cluster.leaders(&partitions).await;
     let Some(first) = leaders.first() else { return Ok(Vec::new()) };

@@ -55,7 +55,9 @@ impl Consumer {
 
     fn seek_to(&self, partitions: &[TopicPartition], place: SeekTarget) -> Result<(), ConsumerError> {
         let all = if partitions.is_empty() { self.assignment() } else { partitions.to_vec() };
-        all.iter().try_for_each(|partition| self.with_partition(partition, |state| state.clear_position(partition, FetchPrerequisite::Find(place))))
+        all.iter().try_for_each(|partition| {
+            self.with_partition(partition, |state| state.clear_position(partition, FetchPrerequisite::Find(place)))
+        })
     }
 
     /// Stops returning records of these partitions, which stay assigned.

@@ -70,7 +70,11 @@ pub(super) async fn resolve_offsets(shared: &Shared, leader: i32, sought: &[Offs
     Ok(found)
 }
 
-async fn list_offsets<'a>(shared: &Shared, leader: i32, sought: impl Iterator<Item = (&'a OffsetQuery, i64)>) -> Result<ResolvedOffsets, ClientError> {
+async fn list_offsets<'a>(
+    shared: &Shared,
+    leader: i32,
+    sought: impl Iterator<Item = (&'a OffsetQuery, i64)>,
+) -> Result<ResolvedOffsets, ClientError> {
     let topics = by_topic(sought.map(|(it, timestamp)| {
         let partition = ListOffsetsPartition {
             partition_index: it.partition.partition,

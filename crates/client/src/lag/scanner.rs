@@ -69,7 +69,8 @@ impl<'a> Scanner<'a> {
                     let Some((range, max_bytes)) = requested.remove(&partition).filter(|_| data.error_code == 0) else { continue };
                     let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
                     self.bytes_left = self.bytes_left.saturating_sub(bytes.len());
-                    let (aborted, reading) = (data.aborted_transactions.unwrap_or_default(), ReadOptions { isolation_level, check_crcs: true });
+                    let (aborted, reading) =
+                        (data.aborted_transactions.unwrap_or_default(), ReadOptions { isolation_level, check_crcs: true });
                     let mut fetched = CompletedFetch::new(partition.clone(), 0, range.start, bytes, aborted, reading);
                     let Some(next) = visit_records(&partition, &mut fetched, &range, visit) else { continue };
                     has_progress |= next > range.start;
@@ -135,7 +136,12 @@ fn range_to_search(position: &Position, isolation: IsolationLevel) -> Option<Ran
 }
 
 /// Returns the offset at which the scan continues, or `None` if a batch is corrupt.
-fn visit_records(partition: &TopicPartition, fetched: &mut CompletedFetch, range: &Range<i64>, visit: &mut RecordVisitor<'_>) -> Option<i64> {
+fn visit_records(
+    partition: &TopicPartition,
+    fetched: &mut CompletedFetch,
+    range: &Range<i64>,
+    visit: &mut RecordVisitor<'_>,
+) -> Option<i64> {
     let mut next = range.start;
     while next < range.end {
         let Some(record) = fetched.next().ok()? else { break };

@@ -202,7 +202,8 @@ impl Driver {
         self.metadata_in_flight = true;
         let shared = Arc::clone(&self.shared);
         let names: Vec<String> = subscription.iter().cloned().collect();
-        self.jobs.spawn(async move { JobResult::Metadata(shared.cluster.refresh(Topics::Named(&names), shared.settings.auto_create).await) });
+        self.jobs
+            .spawn(async move { JobResult::Metadata(shared.cluster.refresh(Topics::Named(&names), shared.settings.auto_create).await) });
         now + max_age
     }
 

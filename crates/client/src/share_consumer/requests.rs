@@ -27,7 +27,12 @@ const RECORD_LIMIT: i8 = 1;
 pub(super) type PartitionAcks = BTreeMap<TopicIdPartition, Acknowledgements>;
 
 /// Builds a ShareFetch request for these partitions, with piggybacked acknowledgements.
-pub(super) fn fetch(shared: &Shared, session: &mut Session, partitions: BTreeSet<TopicIdPartition>, sent: &PartitionAcks) -> ShareFetchRequest {
+pub(super) fn fetch(
+    shared: &Shared,
+    session: &mut Session,
+    partitions: BTreeSet<TopicIdPartition>,
+    sent: &PartitionAcks,
+) -> ShareFetchRequest {
     let settings = &shared.settings;
     let share_session_epoch = session.epoch();
     let changes = session.read(partitions);

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
-use super::acquired::{AcquiredRecordIter, AcquiredItem};
+use super::acquired::{AcquiredItem, AcquiredRecordIter};
 use super::in_flight::{InFlight, PartitionAndBroker};
 use super::{ShareConsumerError, ShareRecord};
 use crate::error::ClientError;
@@ -84,7 +84,11 @@ impl State {
     }
 
     /// Queues pending acknowledgements for the driver. Returns their partitions.
-    pub(super) fn send_acknowledged(&mut self, deadline: Instant, settled: Option<&mpsc::UnboundedSender<AckResult>>) -> Vec<TopicPartition> {
+    pub(super) fn send_acknowledged(
+        &mut self,
+        deadline: Instant,
+        settled: Option<&mpsc::UnboundedSender<AckResult>>,
+    ) -> Vec<TopicPartition> {
         let mut partitions = Vec::new();
         for (origin, acknowledgements) in self.in_flight.take_acknowledged() {
             partitions.push(origin.0.topic_partition.clone());

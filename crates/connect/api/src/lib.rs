@@ -47,7 +47,9 @@ pub mod internal {
     pub use crate::gauges::{Gauge, GaugeSlot, Gauges, SampleCallback};
     pub use crate::ledger::{Discrepancy, Ledger};
     pub use crate::near_miss::find_near_miss;
-    pub use crate::nulls::{has_both_null_and_default, is_envelope, nulls_with_defaults, null_discrepancy, extract_row, table_or_topic_name};
+    pub use crate::nulls::{
+        extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults, table_or_topic_name,
+    };
     pub use crate::plugin::{Factory, PluginSpec};
     pub use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
 }

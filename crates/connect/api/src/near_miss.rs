@@ -9,7 +9,10 @@ const MAX_TYPO_CHARS: usize = 2;
 /// Returns the key from which `name` differs by one typo, or only in letter case and separators.
 pub fn find_near_miss<'a>(name: &str, keys: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let name = normalize_key(name);
-    keys.into_iter().filter_map(|key| Some((typo_distance(&name, &normalize_key(key))?, key))).min_by_key(|(size, _)| *size).map(|(_, key)| key)
+    keys.into_iter()
+        .filter_map(|key| Some((typo_distance(&name, &normalize_key(key))?, key)))
+        .min_by_key(|(size, _)| *size)
+        .map(|(_, key)| key)
 }
 
 fn normalize_key(name: &str) -> Vec<u8> {

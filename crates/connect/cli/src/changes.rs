@@ -16,7 +16,7 @@ use ottla_connect_rest::encode_segment;
 use ottla_wire::common::escape::line;
 use serde_json::{Value, json};
 
-use crate::client::{Client, json_array, connector_path, json_str};
+use crate::client::{Client, connector_path, json_array, json_str};
 
 /// Reads connector config files. The connector names must be distinct.
 pub fn read_connector_files(session: &mut Session, paths: &[String]) -> anyhow::Result<Vec<NewConnector>> {

@@ -12,7 +12,7 @@ use ottla_connect_rest::{ConfigCompat, encode_segment};
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::client::{Client, json_array, connector_path, json_str};
+use crate::client::{Client, connector_path, json_array, json_str};
 use crate::detail_table::DetailTable;
 
 /// Checks each connector config for compatibility with this program.
@@ -95,7 +95,9 @@ async fn fetch_connectors(client: &Client) -> anyhow::Result<(Vec<String>, Vec<P
     client.find(&connector_path("any", "")).await?;
     let listed = client.get("/connectors").await?;
     if !listed.is_array() {
-        return Err(Failure::new(format!("{} did not return a connector list", client.url)).advise("pass the URL of a Kafka Connect worker").into());
+        return Err(Failure::new(format!("{} did not return a connector list", client.url))
+            .advise("pass the URL of a Kafka Connect worker")
+            .into());
     }
     let mut names: Vec<String> = json_array(&listed).iter().map(|name| json_str(name).to_owned()).collect();
     names.shared_sort();

@@ -10,7 +10,7 @@ use ottla_connect_rest::encode_segment;
 use serde_json::{Value, json};
 
 use crate::changes::{check_profiles, print_message};
-use crate::client::{Client, json_array, connector_path, json_str};
+use crate::client::{Client, connector_path, json_array, json_str};
 use crate::detail_table::DetailTable;
 
 pub fn ledger_entries(status: &Value) -> &[Value] {
@@ -45,7 +45,9 @@ pub(crate) async fn run(session: &mut Session, options: &Options, client: &Clien
         return Err(Failure::new(format!("'{name}' runs in Java, which keeps no ledger")).into());
     }
     if entries.is_empty() && !client.supports_ledgers(name).await? {
-        return Err(Failure::new(format!("{} keeps no ledger", client.url)).advise("ledgers require an ottla worker, 0.2.0 or later").into());
+        return Err(Failure::new(format!("{} keeps no ledger", client.url))
+            .advise("ledgers require an ottla worker, 0.2.0 or later")
+            .into());
     }
     let about = if tables.is_empty() { String::new() } else { format!(" for {}", join_names(tables, "or")) };
     if options.has("clear") {

@@ -38,7 +38,7 @@ pub use self::options::command;
 #[doc(hidden)]
 pub mod internal {
     pub use ottla_connect_rest::encode_segment;
-    pub use ottla_connect_rest::secrets::{has_only_references, is_named_as_secret, is_connection_key, mask_url_passwords};
+    pub use ottla_connect_rest::secrets::{has_only_references, is_connection_key, is_named_as_secret, mask_url_passwords};
     pub use ottla_connect_rest::stored_secrets::without_stored_secrets;
 
     pub use crate::dead_letters::{CONSUMER_PROPERTIES, Cause, Queue, ResendJob, count_by_cause, dead_letter_topic};

@@ -6,7 +6,7 @@ use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use serde_json::json;
 
-use crate::changes::{check_profiles, print_results, print_message};
+use crate::changes::{check_profiles, print_message, print_results};
 use crate::client::{Client, connector_path, json_str};
 
 pub(crate) async fn run(session: &mut Session, options: &Options, client: &Client, names: &[String]) -> anyhow::Result<Exit> {

@@ -115,7 +115,8 @@ pub(crate) fn parse_action(options: &Options) -> Result<Option<(&'static str, &[
         if let Some(word) = words.first().filter(|word| !word.contains(['.', '/']) && !std::path::Path::new(word).exists()) {
             let names = || ACTIONS.iter().map(|action| action.name);
             let near = closest(word, names()).or(["list", "ls", "describe"].contains(&word.as_str()).then_some("status"));
-            let hint = near.map_or_else(|| format!("there are {}", args::join_names(names(), "and")), |near| format!("did you mean '{near}'?"));
+            let hint =
+                near.map_or_else(|| format!("there are {}", args::join_names(names(), "and")), |near| format!("did you mean '{near}'?"));
             return Err(Usage(format!("'{word}' is neither an action nor a file; {hint}")));
         }
         return reject_other_flags(options, "a worker", &WORKER_FLAGS).map(|()| None);

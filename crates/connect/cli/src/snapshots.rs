@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use crate::changes::{check_profiles, print_message};
-use crate::client::{Client, json_array, connector_path, json_str};
+use crate::client::{Client, connector_path, json_array, json_str};
 use crate::detail_table::DetailTable;
 
 /// How long the command waits for the task to take up a request, which stays stored regardless.
@@ -27,7 +27,8 @@ pub(crate) fn table<'a>(session: &Session, snapshots: impl Iterator<Item = (&'a 
     let [connector, name] = ["CONNECTOR", "SNAPSHOT"].map(|heading| output::text(heading).cut(Elide::Middle));
     let mut table = DetailTable::new(session, &[connector, name, output::text("STATE"), output::number("ROWS")], "ERROR");
     for (connector, it) in snapshots {
-        let cells = vec![connector.into(), json_str(&it["table"]).into(), json_str(&it["state"]).into(), or_dash(&it["rows"].as_u64()).into()];
+        let cells =
+            vec![connector.into(), json_str(&it["table"]).into(), json_str(&it["state"]).into(), or_dash(&it["rows"].as_u64()).into()];
         table.row(cells, it["error"].as_str().map(str::to_owned));
     }
     table

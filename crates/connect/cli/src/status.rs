@@ -12,7 +12,7 @@ use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
-use crate::client::{Client, json_array, connector_path, json_str};
+use crate::client::{Client, connector_path, json_array, json_str};
 use crate::detail_table::DetailTable;
 use crate::{lag, ledger, snapshots};
 
@@ -179,7 +179,10 @@ fn overview_table(session: &Session, connectors: &[Connector], lags: &BTreeMap<S
         let running = it.tasks().iter().filter(|task| task["state"] == "RUNNING").count();
         let tasks = format!("{running}/{}", it.tasks().len().max(json_array(&it.info["tasks"]).len()));
         let lag = lags.get(it.name()).map_or_else(|| if it.info["type"] == "sink" { "?" } else { MISSING }.to_owned(), i64::to_string);
-        table.row(vec![it.name().into(), json_str(&it.info["type"]).into(), state_cell(it.state()), tasks.into(), lag.into()], it.last_error());
+        table.row(
+            vec![it.name().into(), json_str(&it.info["type"]).into(), state_cell(it.state()), tasks.into(), lag.into()],
+            it.last_error(),
+        );
     }
     table
 }
@@ -191,8 +194,10 @@ fn details_table(session: &Session, connectors: &[Connector]) -> DetailTable {
         for part in it.parts().filter(|part| !part.is_null()) {
             let (task, state) = (or_dash(&part["id"].as_i64()), state_cell(json_str(&part["state"])));
             let runtime = if it.status["connector"]["runtime"] == "java" { "/java" } else { "" };
-            table
-                .row(vec![it.name().into(), task.into(), state, format!("{}{runtime}", json_str(&part["worker_id"])).into()], last_error(part));
+            table.row(
+                vec![it.name().into(), task.into(), state, format!("{}{runtime}", json_str(&part["worker_id"])).into()],
+                last_error(part),
+            );
         }
     }
     table

@@ -2,7 +2,7 @@
 
 use ottla_connect_api::Value;
 use ottla_connect_api::internal::{
-    Discrepancy, has_both_null_and_default, is_envelope, nulls_with_defaults, null_discrepancy, extract_row, table_or_topic_name,
+    Discrepancy, extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults, table_or_topic_name,
 };
 use ottla_data::json::DIALECT;
 use ottla_java::json::{self, Json};

@@ -184,7 +184,8 @@ proptest! {
 #[test]
 fn invalid_utf8_after_the_first_json_value_is_ignored() {
     let mut converter = converter("JsonConverter", &json!({"schemas.enable": "false"})).unwrap();
-    let mut read = |bytes: &'static [u8]| converter.decode(Some(&Bytes::from_static(bytes))).map(|data| to_plain_json(&data, Style::default()));
+    let mut read =
+        |bytes: &'static [u8]| converter.decode(Some(&Bytes::from_static(bytes))).map(|data| to_plain_json(&data, Style::default()));
     assert_eq!(read(b"{\"a\":1}\0\0\x01\x9b\xff").unwrap(), r#"{"a":1}"#);
     for broken in [&b"\"a\xff\""[..], b"12\xff3", b"\xff"] {
         assert!(read(broken).unwrap_err().to_string().contains("not UTF-8"));

@@ -12,7 +12,8 @@ pub(crate) fn find_lost_zero_signs(topic: &str, json: &Json<'_>, value: &Value, 
     for (cell, field) in row.values().iter().zip(row.schema().fields()).filter(|(cell, _)| has_zero(cell)) {
         if extract_json_row(json, value).and_then(|given| given.get(&field.name)).is_some_and(|given| has_lost_sign(given, cell)) {
             let suggested_fix = "if the sign matters, use AvroConverter for the topic and send those rows again";
-            let discrepancy = Discrepancy::new("negative-zero", table_or_topic_name(value, topic), "JsonConverter has read -0 as 0", suggested_fix);
+            let discrepancy =
+                Discrepancy::new("negative-zero", table_or_topic_name(value, topic), "JsonConverter has read -0 as 0", suggested_fix);
             found.push(discrepancy.in_column(&field.name));
         }
     }

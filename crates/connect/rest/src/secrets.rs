@@ -80,7 +80,8 @@ fn is_jaas_without_secrets(text: &str) -> bool {
         let Some((name, value)) = option.split_once('=') else { return false };
         let value = value.trim_matches(['"', '\'']);
         // An equals sign may belong to a second option that follows without a space.
-        is_reference(value) || (NON_SECRET_JAAS_OPTIONS.split(' ').any(|known| known == name) && !value.contains('=') && password_ranges(value).is_empty())
+        is_reference(value)
+            || (NON_SECRET_JAAS_OPTIONS.split(' ').any(|known| known == name) && !value.contains('=') && password_ranges(value).is_empty())
     };
     has_module && text.contains("${") && words.all(is_public)
 }

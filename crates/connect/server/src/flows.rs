@@ -18,8 +18,8 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::herder::{Herder, HerderError, NO_URL, SetLogLevel, HerderContext};
-use crate::rest::{self, MetricsPort, BoundListeners, RouteScope, RestServer};
+use crate::herder::{Herder, HerderContext, HerderError, NO_URL, SetLogLevel};
+use crate::rest::{self, BoundListeners, MetricsPort, RestServer, RouteScope};
 use crate::server::cluster_id;
 
 /// How long a flow waits for its target cluster at startup.
@@ -185,7 +185,10 @@ async fn configure(flow: &FlowSettings, herder: &Herder, is_starting: bool) -> a
             Ok(_) => info!("{}: stored the config of {name}", flow.name()),
             Err(HerderError::Forward { .. }) => {
                 if is_starting && stored.is_some() {
-                    warn!("{}: the leader process has a different file, which takes precedence; restart all processes with one file", flow.name());
+                    warn!(
+                        "{}: the leader process has a different file, which takes precedence; restart all processes with one file",
+                        flow.name()
+                    );
                 }
                 return Ok(true);
             }

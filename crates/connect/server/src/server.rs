@@ -19,9 +19,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
-use crate::herder::{Herder, SetLogLevel, HerderContext};
+use crate::herder::{Herder, HerderContext, SetLogLevel};
 use crate::java::{self, JavaSettings, JavaWorkers};
-use crate::rest::{self, Backend, BoundListeners, RouteScope, RestServer};
+use crate::rest::{self, Backend, BoundListeners, RestServer, RouteScope};
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
 /// How long storing a startup file's connector waits for a rebalance or a new leader.
@@ -73,8 +73,13 @@ impl Server {
             let (plugins, url) = (Arc::new(Plugins::new(settings.plugins)), ports.advertised_url().to_owned());
             let worker_id = url.split('/').nth(2).unwrap_or_default().to_owned();
             let set_log_level: SetLogLevel = Arc::new(|logger, level| _ = rest::set_level(logger, level));
-            let context =
-                HerderContext { worker_id: worker_id.clone(), url, leader_client: Some(ports.leader_client(&[])), set_log_level, announced };
+            let context = HerderContext {
+                worker_id: worker_id.clone(),
+                url,
+                leader_client: Some(ports.leader_client(&[])),
+                set_log_level,
+                announced,
+            };
             let herder = match mode {
                 Mode::Standalone => Herder::standalone(Arc::clone(&config), Arc::clone(&plugins), context),
                 Mode::Distributed => Herder::distributed(Arc::clone(&config), Arc::clone(&plugins), context)?,
@@ -87,7 +92,14 @@ impl Server {
             let backend = Arc::new(Backend { herder, config, plugins, java, worker_id, kafka_version: settings.kafka_version, cluster_id });
             let (stop, stopped) = oneshot::channel();
             let running = Some(tokio::spawn(run(Arc::clone(&backend), settings.broker_timeout, found, stopped)));
-            Ok(Server { urls: ports.urls(), serving: ports.serve(RouteScope::All(Arc::clone(&backend))), backend, running, stop, supervisor })
+            Ok(Server {
+                urls: ports.urls(),
+                serving: ports.serve(RouteScope::All(Arc::clone(&backend))),
+                backend,
+                running,
+                stop,
+                supervisor,
+            })
         })
     }
 

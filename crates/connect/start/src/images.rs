@@ -180,7 +180,8 @@ mod tests {
     fn properties_from_env(variables: &str, own: &str) -> Result<Properties> {
         let variables = parse_properties(variables);
         let folder = &|_: &str| Ok(["..data", "ca.crt", "ca.p12", "old.crt"].map(str::to_owned).to_vec());
-        Container { variable: &|name| variables.get(name).cloned(), file: &|path| Ok(format!("{path}\n")), folder }.complete(parse_properties(own))
+        Container { variable: &|name| variables.get(name).cloned(), file: &|path| Ok(format!("{path}\n")), folder }
+            .complete(parse_properties(own))
     }
 
     #[test]
@@ -204,7 +205,8 @@ mod tests {
 
     #[test]
     fn debeziums_variables_and_defaults_win_as_in_its_image() {
-        let all = properties_from_env("BOOTSTRAP_SERVERS=k:1 CONFIG_STORAGE_TOPIC=c OFFSET_STORAGE_TOPIC=o", "group.id=g linger.ms=1").unwrap();
+        let all =
+            properties_from_env("BOOTSTRAP_SERVERS=k:1 CONFIG_STORAGE_TOPIC=c OFFSET_STORAGE_TOPIC=o", "group.id=g linger.ms=1").unwrap();
         let keys = ["bootstrap.servers", "group.id", "offset.storage.topic", "status.storage.topic", "linger.ms"];
         assert_eq!(keys.map(|key| all[key].as_str()), ["k:1", "1", "o", "connect-status", "1"]);
     }
@@ -212,7 +214,10 @@ mod tests {
     #[test]
     fn unrelated_variables_do_not_override_connect_variables() {
         let own = "bootstrap.servers=k:1 config.storage.topic=c";
-        assert_eq!(properties_from_env("GROUP_ID=x CONFIG_STORAGE_TOPIC=y KAFKA_CONNECT_CONFIGURATION=z", own).unwrap(), parse_properties(own));
+        assert_eq!(
+            properties_from_env("GROUP_ID=x CONFIG_STORAGE_TOPIC=y KAFKA_CONNECT_CONFIGURATION=z", own).unwrap(),
+            parse_properties(own)
+        );
         assert_eq!(properties_from_env("GROUP_ID=x BOOTSTRAP_SERVERS=y", "").unwrap(), parse_properties(""));
     }
 

@@ -8,7 +8,7 @@ use ottla_java::decimal;
 use ottla_wire::internal::java::number::parse_double;
 use ottla_wire::internal::java::trim;
 
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(
@@ -21,7 +21,8 @@ pub(crate) const KEYS: &[ConfigKey] = &[
 ];
 
 const PURPOSE: &str = "cast types";
-const TARGET_TYPES: [Type; 8] = [Type::Int8, Type::Int16, Type::Int32, Type::Int64, Type::Float32, Type::Float64, Type::Boolean, Type::String];
+const TARGET_TYPES: [Type; 8] =
+    [Type::Int8, Type::Int16, Type::Int32, Type::Int64, Type::Float32, Type::Float64, Type::Boolean, Type::String];
 const TARGET_NAMES: &str = "INT8, INT16, INT32, INT64, FLOAT32, FLOAT64, BOOLEAN, STRING";
 
 pub(crate) struct Cast {

@@ -6,8 +6,8 @@ use std::collections::HashSet;
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Transformation, Value};
-use ottla_data::validation::{validate_value, java_class};
 use ottla_data::maps::{self, Entries};
+use ottla_data::validation::{java_class, validate_value};
 
 pub(crate) const REPLACE_NULL: ConfigKey =
     ConfigKey::new("replace.null.with.default", ConfigType::Boolean, "Whether a null becomes the default of its field.").default("true");

@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Importance, Origin, Record, Result};
 
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const KEYS: &[ConfigKey] = &[

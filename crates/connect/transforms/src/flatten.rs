@@ -3,8 +3,8 @@
 use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field, Origin, Record, Result};
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
-use ottla_data::validation::java_class;
 use ottla_data::maps::{self, Entries};
+use ottla_data::validation::java_class;
 
 use crate::common::{self, NullHandling, SideTransform};
 

@@ -7,7 +7,7 @@ use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_converters::values;
 use ottla_data::maps;
 
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 
 pub(crate) const INSERT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("header", ConfigType::String, "The name of the header.").required(),

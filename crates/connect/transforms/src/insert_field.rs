@@ -4,7 +4,7 @@ use ottla_connect_api::{Config, ConfigKey, ConfigType, ConnectError, Data, Field
 use ottla_connect_api::{Schema, SchemaRef, Struct, Type, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("topic.field", ConfigType::String, "The field for the topic. A ! at its end makes it required."),

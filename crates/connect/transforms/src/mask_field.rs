@@ -5,7 +5,7 @@ use ottla_data::validation::java_class;
 use ottla_java::decimal;
 
 use crate::cast::cast_number;
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("fields", ConfigType::List, "The fields to mask.").required(),

@@ -26,7 +26,9 @@ impl Pattern {
 
     /// The first match may be shorter than the topic, even if the whole topic matches too.
     pub fn replace_first(&self, topic: &str, replacement: &Replacement) -> Result<String> {
-        let Some(found) = self.0.find_all(topic).next().transpose().map_err(|_| backtrack_limit_error(topic))? else { return Ok(topic.to_owned()) };
+        let Some(found) = self.0.find_all(topic).next().transpose().map_err(|_| backtrack_limit_error(topic))? else {
+            return Ok(topic.to_owned());
+        };
         let mut replaced = topic[..found.place.start].to_owned();
         for part in replacement.parts(&found) {
             replaced.push_str(part);
@@ -40,9 +42,7 @@ impl Pattern {
 pub(crate) fn check_topic_bytes(bytes: usize) -> Result<()> {
     const MAX_TOPIC_BYTES: usize = 64 << 10;
     if bytes > MAX_TOPIC_BYTES {
-        return Err(ConnectError::config(format!(
-            "The new topic name would exceed {MAX_TOPIC_BYTES} bytes. Shorten the replacement."
-        )));
+        return Err(ConnectError::config(format!("The new topic name would exceed {MAX_TOPIC_BYTES} bytes. Shorten the replacement.")));
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use ottla_connect_api::{Schema, SchemaRef, Transformation, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_data::maps;
 
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 use crate::field_path::{self, SYNTAX_VERSION};
 
 pub(crate) const HOIST_KEYS: &[ConfigKey] =

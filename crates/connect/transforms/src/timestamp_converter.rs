@@ -8,7 +8,7 @@ use ottla_data::validation::java_class;
 use ottla_java::time::SimpleDateFormat;
 use ottla_java::time::calendar::DAY_MS;
 
-use crate::common::{self, NullHandling, SideTransform, REPLACE_NULL};
+use crate::common::{self, NullHandling, REPLACE_NULL, SideTransform};
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("field", ConfigType::String, "The field with the time. If it is empty, the whole key or value is the time.")

@@ -10,7 +10,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::AclOperation;
 
 use super::in_flight::BatchOutcome;
-use super::source_writer::{bad_record_error, transaction_error, is_record_error};
+use super::source_writer::{bad_record_error, is_record_error, transaction_error};
 
 fn rejection_errors(outcomes: &[BatchOutcome]) -> impl Iterator<Item = (&str, &ClientError)> {
     outcomes.iter().flat_map(|outcome| outcome.refusals.iter().map(move |refusal| (outcome.topic_of(refusal), &refusal.error)))
@@ -70,7 +70,11 @@ mod tests {
 
     fn rejected_outcome(topic: &str, error: ClientError) -> BatchOutcome {
         let record = EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
-        BatchOutcome { records: vec![Some(record)], written: vec![None], refusals: vec![RejectedRecord { index: 0, partition: None, error }] }
+        BatchOutcome {
+            records: vec![Some(record)],
+            written: vec![None],
+            refusals: vec![RejectedRecord { index: 0, partition: None, error }],
+        }
     }
 
     #[test]

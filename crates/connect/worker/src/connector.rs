@@ -46,9 +46,7 @@ async fn generate_task_configs(run: &JobContext, config: &ConnectorConfig) -> Re
             }
             Ok(extras) if extras.len() * config_bytes > MAX_TASK_CONFIGS_BYTES => {
                 let limit = MAX_TASK_CONFIGS_BYTES >> 20;
-                return Err(ConnectError::config(format!(
-                    "the task configs would exceed the limit of {limit} MiB; lower its tasks.max"
-                )));
+                return Err(ConnectError::config(format!("the task configs would exceed the limit of {limit} MiB; lower its tasks.max")));
             }
             Ok(extras) if extras.len() > max_tasks && config.values.boolean("tasks.max.enforce") => {
                 return Err(ConnectError::failed(format!(

@@ -104,8 +104,7 @@ impl ErrorHandler {
         if self.logs_each || self.last_summary.is_some_and(|moment| moment.elapsed() < SUMMARY_INTERVAL) {
             self.reporter.note(&format!("skipped a record: {cause}"));
         } else {
-            let count =
-                if self.unlogged == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unlogged) };
+            let count = if self.unlogged == 1 { "a record".to_owned() } else { format!("{} records, of which the last", self.unlogged) };
             self.reporter.warn(&format!("skipped {count}: {cause}"));
             (self.unlogged, self.last_summary) = (0, Some(Instant::now()));
         }

@@ -21,7 +21,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::reporter::{Reporter, JobId};
+use super::reporter::{JobId, Reporter};
 
 /// The maximum number of per-table entries of a task. Further ones are grouped by kind.
 const MAX_ENTRIES: usize = 1000;

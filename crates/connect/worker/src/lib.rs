@@ -6,13 +6,13 @@
 
 mod aborts;
 mod admission;
-mod initial_offsets;
 mod connector;
 mod control;
 mod counts;
 mod dead_letters;
 mod errors;
 mod in_flight;
+mod initial_offsets;
 mod ledger;
 mod log_ends;
 mod offsets;
@@ -24,9 +24,9 @@ mod resets;
 mod restarts;
 mod run;
 mod runtime;
-mod slots;
 mod sink;
 mod sink_member;
+mod slots;
 mod source;
 mod source_writer;
 mod stages;

@@ -170,7 +170,8 @@ mod tests {
     fn outcome(records: &[(&str, i32, bool)]) -> BatchOutcome {
         let mut outcome = BatchOutcome { records: Vec::new(), written: Vec::new(), refusals: Vec::new() };
         for (index, &(topic, partition, has_arrived)) in records.iter().enumerate() {
-            let record = EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
+            let record =
+                EncodedRecord { topic: topic.into(), partition: None, timestamp: None, key: None, value: None, headers: Vec::new() };
             let refusal = RejectedRecord { index, partition: Some(partition), error: ErrorCode::TopicAuthorizationFailed.into() };
             outcome.records.push(Some(record));
             outcome.written.push(has_arrived.then_some(Written { partition, offset: 0 }));

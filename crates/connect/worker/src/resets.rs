@@ -93,7 +93,9 @@ impl OffsetResets {
                     };
                 }
             }
-            ConsumerError::OffsetOutOfRange { partition, offset } => _ = self.strays.insert(partition, OutOfRange { offset, common_end: None }),
+            ConsumerError::OffsetOutOfRange { partition, offset } => {
+                _ = self.strays.insert(partition, OutOfRange { offset, common_end: None })
+            }
             ConsumerError::LogTruncation { partition, offset, end_offset } => {
                 self.strays.insert(partition, OutOfRange { offset, common_end: end_offset });
             }

@@ -6,7 +6,7 @@ use ottla_connect_api::{ConnectError, ErrorKind, Properties};
 use ottla_connect_core::config::{ResolvedConfig, WorkerConfig};
 use ottla_wire::internal::Backoff;
 
-use super::run::{RunHistory, JobContext};
+use super::run::{JobContext, RunHistory};
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// Multiplies the maximum backoff for a source that writes duplicates on each restart.
@@ -96,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_zombie_and_a_source_that_has_finished_stay_failed() {
-        for history in [RunHistory { is_zombie: true, ..RunHistory::default() }, RunHistory { is_finished: true, ..RunHistory::default() }] {
+        for history in [RunHistory { is_zombie: true, ..RunHistory::default() }, RunHistory { is_finished: true, ..RunHistory::default() }]
+        {
             assert_eq!(delays(&history, &ConnectError::failed(""), &[0]), [None]);
         }
     }

@@ -10,10 +10,10 @@ use ottla_connect_core::storage::StatusStore;
 use ottla_connect_rest::bodies::TargetState;
 use ottla_resource_limits::{Job, Jobs};
 
-use super::control::{Control, Command};
+use super::control::{Command, Control};
 use super::ledger::TaskLedger;
 use super::offsets::OffsetStore;
-use super::reporter::{Reporter, JobId};
+use super::reporter::{JobId, Reporter};
 use super::slots::Slots;
 use super::status::{RunState, StatusListener};
 

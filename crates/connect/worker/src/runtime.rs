@@ -20,12 +20,12 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use super::control::{Control, Command};
+use super::control::{Command, Control};
 use super::counts::Counts;
 use super::ledger::TaskLedger;
 use super::offsets::{OffsetChanges, OffsetStore, modify_sink_offsets, sink_offsets};
-use super::reporter::{Reporter, JobId};
-use super::run::{JobContext, WorkerShared, SourceGate};
+use super::reporter::{JobId, Reporter};
+use super::run::{JobContext, SourceGate, WorkerShared};
 use super::slots::Slots;
 use super::source::transactional_id;
 use super::status::{RunState, StatusListener, TaskId};

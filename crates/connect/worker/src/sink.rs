@@ -23,11 +23,11 @@ use tokio::time::Instant;
 use super::control::Command;
 use super::counts::Count;
 use super::dead_letters::DeadLetters;
-use super::errors::{ErrorHandler, StageError, RetryState};
+use super::errors::{ErrorHandler, RetryState, StageError};
 use super::log_ends::LogEndPoller;
 use super::poll_limit::PollLimit;
 use super::resets::ResetPolicy;
-use super::run::{RunHistory, JobContext};
+use super::run::{JobContext, RunHistory};
 use super::sink_member::Member;
 use super::stages::Stages;
 use super::status::{RunState, TaskId};
@@ -49,7 +49,8 @@ pub(super) async fn run(
 ) -> Result<()> {
     let stages = Stages::new(config)?;
     let mut properties = config.clients().properties(ClientKind::Consumer, &run.client_id("consumer"))?;
-    let policy = ResetPolicy::parse(config.clients().config_with(ClientKind::Consumer, &properties)?.string(OFFSET_RESET_KEY).unwrap_or_default());
+    let policy =
+        ResetPolicy::parse(config.clients().config_with(ClientKind::Consumer, &properties)?.string(OFFSET_RESET_KEY).unwrap_or_default());
     properties.insert(OFFSET_RESET_KEY.to_owned(), "none".to_owned());
     let client = config.clients().config_with(ClientKind::Consumer, &properties)?;
     let poll_interval = client.millis("max.poll.interval.ms");

@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout};
 use super::control::Command;
 use super::dead_letters::DeadLetters;
 use super::progress::LagOffsets;
-use super::resets::{ResetPolicy, OffsetResets};
+use super::resets::{OffsetResets, ResetPolicy};
 use super::run::JobContext;
 
 const PAUSE_IGNORED_ERROR: &str = "a paused consumer has returned records";

@@ -16,15 +16,15 @@ use ottla_connect_rest::bodies::TargetState;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::aborts;
-use super::initial_offsets::InitialOffsets;
 use super::control::Command;
 use super::counts::Count;
 use super::errors::RetryState;
-use super::in_flight::{AckedBatch, InFlight, BatchOutcome, OffsetRuns};
+use super::in_flight::{AckedBatch, BatchOutcome, InFlight, OffsetRuns};
+use super::initial_offsets::InitialOffsets;
 use super::offsets::ConnectorOffsets;
 use super::rejections::RejectionHandler;
 use super::restarts::RestartPolicy;
-use super::run::{RunHistory, JobContext};
+use super::run::{JobContext, RunHistory};
 use super::source_writer::{Writer, transaction_error};
 use super::status::{RunState, TaskId};
 

@@ -12,7 +12,7 @@ use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::storage::client_failure;
 use ottla_wire::common::topic_name;
 
-use super::errors::{ErrorHandler, StageError, RetryState};
+use super::errors::{ErrorHandler, RetryState, StageError};
 use super::in_flight::{BatchOutcome, RejectedRecord, SentBatch};
 use super::restarts::RestartPolicy;
 use super::run::JobContext;

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use ottla_client::ConsumerRecord;
-use ottla_connect_api::internal::{Chunks, Discrepancy, nulls_with_defaults, null_discrepancy, extract_row, table_or_topic_name};
+use ottla_connect_api::internal::{Chunks, Discrepancy, extract_row, null_discrepancy, nulls_with_defaults, table_or_topic_name};
 use ottla_connect_api::{
     Bytes, ConnectError, Converter, Field, Header, HeaderConverter, Origin, Record, RecordHeader, Result, SinkRecord, TopicPartition,
 };
@@ -92,7 +92,8 @@ impl Stages {
         }
         let topic = &record.topic;
         let key = self.key.plugin.encode(topic, &record.key, &mut headers).await.map_err(stage_error("KEY_CONVERTER", self.key.class))?;
-        let value = self.value.plugin.encode(topic, &record.value, &mut headers).await.map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
+        let value =
+            self.value.plugin.encode(topic, &record.value, &mut headers).await.map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
         Ok(EncodedRecord { topic: topic.clone(), partition: record.partition, timestamp: record.timestamp, key, value, headers })
     }
 
@@ -111,7 +112,8 @@ impl Stages {
     pub(super) async fn decode(&mut self, raw: &ConsumerRecord, partition: &Arc<TopicPartition>) -> Result<Option<SinkRecord>, StageError> {
         let (topic, headers) = (&raw.topic, &raw.headers);
         let key = self.key.plugin.decode(topic, raw.key.as_ref(), headers).await.map_err(stage_error("KEY_CONVERTER", self.key.class))?;
-        let value = self.value.plugin.decode(topic, raw.value.as_ref(), headers).await.map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
+        let value =
+            self.value.plugin.decode(topic, raw.value.as_ref(), headers).await.map_err(stage_error("VALUE_CONVERTER", self.value.class))?;
         let mut record = Record::new(topic.clone(), key, value);
         (record.partition, record.timestamp) = (Some(raw.partition), Some(raw.timestamp).filter(|timestamp| *timestamp >= 0));
         for header in headers {

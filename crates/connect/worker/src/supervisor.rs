@@ -13,7 +13,7 @@ use super::admission::admit;
 use super::control::Command;
 use super::reporter::JobId;
 use super::restarts::RestartPolicy;
-use super::run::{RunHistory, JobContext};
+use super::run::{JobContext, RunHistory};
 use super::{connector, sink, source};
 
 pub(super) async fn supervise(run: JobContext) {

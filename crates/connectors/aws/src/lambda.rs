@@ -4,9 +4,9 @@ use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::OnBadRecord;
-use ottla_connector_kit::batches::{BatchLimits, BatchTask, BatchItem, BatchDestination};
+use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchLimits, BatchTask};
 use ottla_connector_kit::client::{Reply, excerpt};
-use ottla_connector_kit::keys::{ConfigResult, choice, number, problem, config_error, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, config_error, number, problem, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
@@ -60,7 +60,8 @@ impl SinkConnector for LambdaSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let function = Function::new(config, context.clone()).map_err(config_error)?;
         let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
-        let limits = BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::max_put_duration(config) };
+        let limits =
+            BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::max_put_duration(config) };
         Ok(Box::new(BatchTask::new(Box::new(function), limits, OnBadRecord::new(config, config.string("behavior.on.error")), context)))
     }
 }

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Context, Result};
 use ottla_connector_kit::client::excerpt;
-use ottla_connector_kit::keys::{ConfigResult, flag, default_only, number, problem, text};
+use ottla_connector_kit::keys::{ConfigResult, default_only, flag, number, problem, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};

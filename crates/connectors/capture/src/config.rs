@@ -60,7 +60,9 @@ const KEYS: &[ConfigKey] = &[
         "base64-url-safe",
         "hex",
     ]),
-    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(NameAdjustment::NAMES),
+    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.")
+        .default("none")
+        .one_of(NameAdjustment::NAMES),
     ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(NameAdjustment::NAMES),
     ConfigKey::new("event.converting.failure.handling.mode", Text, "How to handle a value that does not fit its field.")
         .default("warn")
@@ -75,7 +77,9 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("event.processing.failure.handling.mode", Text, "How to handle a change that cannot be read.")
         .default("fail")
         .fixed("a change that cannot be read always fails the task"),
-    ConfigKey::new("table.ignore.builtin", Boolean, "Leaves out the system's tables.").default("true").fixed("system tables are never captured"),
+    ConfigKey::new("table.ignore.builtin", Boolean, "Leaves out the system's tables.")
+        .default("true")
+        .fixed("system tables are never captured"),
     ConfigKey::new("include.schema.comments", Boolean, "Puts comments into schemas.").default("false").fixed("comments are not read"),
     ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
         .default("io.debezium.schema.SchemaTopicNamingStrategy")

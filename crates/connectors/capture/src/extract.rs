@@ -173,7 +173,8 @@ impl Transformation for ExtractNewRecordState {
         let (schema, mut envelope) = match std::mem::take(&mut record.value.value) {
             Value::Struct(event) if is_envelope(event.schema()) => (event.schema().clone(), event.into_values()),
             Value::Null => {
-                let delete = |it: &FieldReference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
+                let delete =
+                    |it: &FieldReference| Header { key: it.name.clone(), data: Data::new(Schema::shared(Type::String, false), "d") };
                 record.headers.extend(self.headers.iter().filter(|it| it.field == "op").map(delete));
                 return Ok(self.keeps_tombstones.then_some(record));
             }
@@ -183,7 +184,8 @@ impl Transformation for ExtractNewRecordState {
             }
         };
         let layout = self.layouts.get(&schema, || layout(&schema, self.deletes, &self.fields, &self.headers))?;
-        let header = |it: &EnvelopeField| Header { key: it.field.name.clone(), data: Data::new(it.field.schema.clone(), it.value(&envelope)) };
+        let header =
+            |it: &EnvelopeField| Header { key: it.field.name.clone(), data: Data::new(it.field.schema.clone(), it.value(&envelope)) };
         record.headers.extend(layout.headers.iter().map(header));
         let added: Vec<Value> = layout.fields.iter().map(|found| found.value(&envelope)).collect();
         let is_delete = envelope[layout.after].is_null();

@@ -25,9 +25,9 @@ pub mod types;
 mod window;
 
 pub use config::{config_def, problems};
-pub use events::{Change, Events, DatabaseFlavor, ChangePosition, Snapshot, Source, now_nanos};
-pub use extract::{DeleteMode, KEYS as EXTRACT_KEYS, FieldReference};
-pub use filter::{Filter, Patterns, IncludeExcludeList, TableId};
+pub use events::{Change, ChangePosition, DatabaseFlavor, Events, Snapshot, Source, now_nanos};
+pub use extract::{DeleteMode, FieldReference, KEYS as EXTRACT_KEYS};
+pub use filter::{Filter, IncludeExcludeList, Patterns, TableId};
 pub use names::{NameAdjustment, sanitize_topic as legal_topic};
 use ottla_connect_api::{ConfigDef, Plugin};
 pub use outbox::recent::RecentSchemas;

@@ -85,7 +85,8 @@ impl Reselectors {
     pub fn problems_without_lookups(config: &Config) -> Vec<ConfigProblem> {
         let keys = config.list("post.processors").iter().map(|alias| prefix_of(config, alias) + RESELECT_NULLS_KEY);
         let is_on = |key: &String| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        let problem = |key: String| ConfigProblem::new(&key, format!("The log has every value, so nulls need no reselecting. Remove {key}."));
+        let problem =
+            |key: String| ConfigProblem::new(&key, format!("The log has every value, so nulls need no reselecting. Remove {key}."));
         keys.filter(is_on).map(problem).collect()
     }
 }
@@ -157,6 +158,9 @@ mod tests {
             assert_eq!(Reselectors::from_config(&config(&keys)).unwrap_err().key, key);
         }
         assert_eq!(Reselectors::problems_without_lookups(&config(listed)), []);
-        assert_eq!(Reselectors::problems_without_lookups(&config(&format!("{listed} post.processors.r.{RESELECT_NULLS_KEY}=true"))).len(), 1);
+        assert_eq!(
+            Reselectors::problems_without_lookups(&config(&format!("{listed} post.processors.r.{RESELECT_NULLS_KEY}=true"))).len(),
+            1
+        );
     }
 }

@@ -23,7 +23,9 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("key.field.name", Text, "The name of the added key field.").default("__dbz__physicalTableIdentifier"),
     ConfigKey::new("key.field.regex", Text, "A regex that extracts the key field from the original topic.").check(regex::check),
     ConfigKey::new("key.field.replacement", Text, "The field's value, in which $1 is a group."),
-    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.").default("none").one_of(NameAdjustment::NAMES),
+    ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.")
+        .default("none")
+        .one_of(NameAdjustment::NAMES),
     ConfigKey::new("logical.table.cache.size", Int, "Has no effect on records: a larger cache is always kept.").default("16"),
 ];
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use ottla_connect_api::{Config, ConfigProblem, ConnectError, Field, Result, Schema, SchemaRef, Struct, Type, Value};
 
-use crate::filter::{KeyColumn, Patterns, IncludeExcludeList, TableId, key_columns};
+use crate::filter::{IncludeExcludeList, KeyColumn, Patterns, TableId, key_columns};
 use crate::names::{self, NameAdjustment};
 use crate::types::fallback_value;
 
@@ -39,7 +39,8 @@ pub(crate) fn mask_rules(config: &Config) -> Result<Vec<(Patterns, Mask)>, Confi
         for (rest, list) in config.with_prefix(prefix) {
             let problem = |message: String| ConfigProblem::new(format!("{prefix}{rest}"), message);
             let length = rest.strip_suffix(".chars").and_then(|length| length.parse().ok()).filter(|length| *length <= MAX_MASK_CHARS);
-            let length = length.ok_or_else(|| problem(format!("Write the key as {prefix}N.chars, where N is at most {MAX_MASK_CHARS}.")))?;
+            let length =
+                length.ok_or_else(|| problem(format!("Write the key as {prefix}N.chars, where N is at most {MAX_MASK_CHARS}.")))?;
             rules.push((Patterns::parse(&list).map_err(problem)?, mask(length)));
         }
     }

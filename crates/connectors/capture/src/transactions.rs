@@ -35,7 +35,8 @@ pub(crate) struct Transactions {
 impl Transactions {
     pub(crate) fn new(topic: String) -> Transactions {
         let (text, long) = (|name| field(name, Type::String, false), |name| field(name, Type::Int64, false));
-        let block = named_struct_schema("event.block", vec![text("id"), long("total_order"), long("data_collection_order")]).with_optional(true);
+        let block =
+            named_struct_schema("event.block", vec![text("id"), long("total_order"), long("data_collection_order")]).with_optional(true);
         let collection: SchemaRef =
             named_struct_schema("event.collection", vec![text("data_collection"), long("event_count")]).with_optional(true).into();
         let collections = field("data_collections", Type::Array(collection.clone()), true);

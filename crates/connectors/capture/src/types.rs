@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use ottla_connect_api::{BigDecimal, Bytes, Config, Field, Logical, Schema, SchemaRef, Struct, Type, Value};
 use ottla_java::decimal::{parse_with_limits, to_bytes};
-use ottla_java::time::calendar::{format_date, epoch_day};
+use ottla_java::time::calendar::{epoch_day, format_date};
 
 pub const DAY_MICROS: i64 = 86_400_000_000;
 

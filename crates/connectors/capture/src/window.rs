@@ -86,7 +86,13 @@ impl Window {
 }
 
 impl OpenWindow {
-    fn note(&mut self, table: &Table, [old, new]: [Option<&[Value]>; 2], may_skip: bool, placeholder: &Placeholder) -> Result<(), RereadReason> {
+    fn note(
+        &mut self,
+        table: &Table,
+        [old, new]: [Option<&[Value]>; 2],
+        may_skip: bool,
+        placeholder: &Placeholder,
+    ) -> Result<(), RereadReason> {
         if self.identity.is_empty() {
             return Err(RereadReason::Unidentified);
         }

@@ -14,7 +14,8 @@ pub(crate) const SEED: &str = "random.seed";
 
 /// `ksql-datagen` and Confluent Cloud keys, each with its equivalent here. Confluent's tutorials
 /// use them, although the Java connector ignores them too.
-const IGNORED_KEYS: [(&str, &str); 3] = [("maxInterval", MAX_INTERVAL), ("format", "value.converter"), ("output.data.format", "value.converter")];
+const IGNORED_KEYS: [(&str, &str); 3] =
+    [("maxInterval", MAX_INTERVAL), ("format", "value.converter"), ("output.data.format", "value.converter")];
 
 pub(crate) fn config_def() -> ConfigDef {
     let not_empty = |text: &str| if text.is_empty() { Err("String must be non-empty".to_owned()) } else { Ok(()) };

@@ -8,7 +8,7 @@ use jiff::SignedDuration;
 use jiff::civil::Date;
 use ottla_connect_api::{Schema, Value};
 
-use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, to_units, date_of, parse_extended_year};
+use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, date_of, parse_extended_year, to_units};
 
 pub enum Datum<'a> {
     Boolean(bool),
@@ -98,7 +98,8 @@ fn from_iso_text<'a>(name: &str, text: &'a str) -> Datum<'a> {
 /// Debezium counts a timestamp without a zone as if it were in UTC.
 fn from_epoch_count(name: &str, count: i64) -> Datum<'static> {
     let local = |since: SignedDuration| {
-        from_infinity_sentinel(count).unwrap_or_else(|| EPOCH.checked_add(since).map_or(Datum::Far(since), |local| Datum::Moment(Moment::Local(local))))
+        from_infinity_sentinel(count)
+            .unwrap_or_else(|| EPOCH.checked_add(since).map_or(Datum::Far(since), |local| Datum::Moment(Moment::Local(local))))
     };
     match name {
         // The JDBC source uses the first sentinel of each pair, and Debezium the second.

@@ -95,7 +95,11 @@ mod tests {
         let text = "\u{feff}a\r\nä€\n\nb\rc\nunfinished";
         for piece in 1..=text.len() {
             let position = (text.len() - "unfinished".len()) as u64;
-            assert_eq!(split_in_chunks(text.as_bytes(), piece), Ok((["a", "ä€", "", "b", "c"].map(String::from).into(), position)), "{piece}");
+            assert_eq!(
+                split_in_chunks(text.as_bytes(), piece),
+                Ok((["a", "ä€", "", "b", "c"].map(String::from).into(), position)),
+                "{piece}"
+            );
         }
     }
 

@@ -19,7 +19,7 @@ use ottla_connect_api::{
     SinkOffsets, SinkRecord, SinkTask, async_trait,
 };
 
-use crate::{run_blocking, pipe};
+use crate::{pipe, run_blocking};
 
 pub(crate) fn config_def() -> ConfigDef {
     let doc = "The file to append to. Without it, the lines go to standard output.";
@@ -42,7 +42,9 @@ impl SinkConnector for FileSink {
         let name = path.clone().unwrap_or_else(|| "standard output".to_owned());
         let unopened = |error| ConnectError::failed(format!("Couldn't find or create file '{name}': {error}"));
         let named = path.clone();
-        if run_blocking(move || named.is_some_and(|path| Path::new(&path).metadata().is_ok_and(|found| found.file_type().is_fifo()))).await? {
+        if run_blocking(move || named.is_some_and(|path| Path::new(&path).metadata().is_ok_and(|found| found.file_type().is_fifo())))
+            .await?
+        {
             return Ok(Box::new(pipe::Task::open(&name, &context).await.map_err(unopened)?));
         }
         let opened = run_blocking(move || match path {

@@ -10,7 +10,7 @@ use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectErro
 use ottla_connector_datum::time;
 
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Column, Driver, ConnectOptions, Row, Session, Statement, Table, TableEntry, TableKind};
+use crate::driver::{Column, ConnectOptions, Driver, Row, Session, Statement, Table, TableEntry, TableKind};
 use crate::url::Url;
 
 pub(crate) type Drivers = &'static [&'static dyn Driver];

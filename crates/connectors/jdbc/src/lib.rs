@@ -19,8 +19,8 @@ mod url;
 use ottla_connect_api::Plugin;
 
 pub use crate::dialect::{Dialect, TableId};
-pub use crate::driver::{Cell, Column, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableKind, Unit};
-use crate::sink::{JdbcSink, Flavor};
+pub use crate::driver::{Cell, Column, ConnectOptions, Driver, Row, Session, SqlType, Statement, Table, TableEntry, TableKind, Unit};
+use crate::sink::{Flavor, JdbcSink};
 pub use crate::url::{Parameters, Server, Url};
 
 /// Returns the sink and source plugins, backed by `drivers`.

@@ -94,10 +94,15 @@ pub fn shape_error(data: &Data, message: String) -> ConnectError {
 /// if other values with the same schema could have the field.
 pub fn missing_field(data: &Data, name: &str, message: String) -> ConnectError {
     fn may_have_field(schema: &Schema, name: &str) -> bool {
-        let is_nested = |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have_field(&schema.fields()[at].schema, rest));
+        let is_nested =
+            |(first, rest): (&str, &str)| schema.index_of(first).is_some_and(|at| may_have_field(&schema.fields()[at].schema, rest));
         matches!(schema.ty, Type::Map(..)) || schema.index_of(name).is_some() || name.split_once('.').is_some_and(is_nested)
     }
-    if data.schema.as_deref().is_some_and(|schema| may_have_field(schema, name)) { ConnectError::data(message) } else { shape_error(data, message) }
+    if data.schema.as_deref().is_some_and(|schema| may_have_field(schema, name)) {
+        ConnectError::data(message)
+    } else {
+        shape_error(data, message)
+    }
 }
 
 /// Records in the ledger a record skipped because of the sink's own config.

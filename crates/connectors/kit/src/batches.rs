@@ -9,7 +9,7 @@ use ottla_connect_api::{ConnectError, Context, ErrorKind, Origin, Rejection, Res
 use ottla_wire::internal::SharedSort;
 use tokio::time::Instant;
 
-use crate::bad_records::{OnBadRecord, FatalOffsets};
+use crate::bad_records::{FatalOffsets, OnBadRecord};
 
 pub struct BatchItem {
     /// Empty if the receiver has a single URL.
@@ -92,7 +92,8 @@ impl BatchTask {
         while start < items.len() {
             let end = ends.pop().unwrap_or_else(|| start + self.batch_length(&items[start..]));
             let is_late = start > 0 && began.elapsed() >= self.limits.time_slice;
-            let sent = if is_late { Err(slow_put_error(places[start], records.len())) } else { self.receiver.send(&items[start..end]).await };
+            let sent =
+                if is_late { Err(slow_put_error(places[start], records.len())) } else { self.receiver.send(&items[start..end]).await };
             match sent {
                 Ok(()) => {}
                 Err(error) if error.kind() != ErrorKind::Data => {

@@ -28,7 +28,10 @@ pub(crate) struct NamePatterns(Option<Pattern>);
 impl NamePatterns {
     fn new(config: &Config, key: &str) -> Result<NamePatterns, ConfigProblem> {
         let pattern = Some(config.list(key).join("|")).filter(|text| !text.is_empty()).map(|text| Pattern::whole(&text));
-        pattern.transpose().map(NamePatterns).map_err(|error| ConfigProblem::new(key, format!("{key} has an invalid regular expression: {error}")))
+        pattern
+            .transpose()
+            .map(NamePatterns)
+            .map_err(|error| ConfigProblem::new(key, format!("{key} has an invalid regular expression: {error}")))
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

@@ -185,7 +185,8 @@ mod tests {
 
     #[test]
     fn java_reads_a_sync_as_the_last_record_of_its_runs() {
-        let runs = [OffsetRun { from: 0, upstream: 2, downstream: 0, count: 3 }, OffsetRun { from: 5, upstream: 7, downstream: 4, count: 2 }];
+        let runs =
+            [OffsetRun { from: 0, upstream: 2, downstream: 0, count: 3 }, OffsetRun { from: 5, upstream: 7, downstream: 4, count: 2 }];
         let (partition, (value, header)) = (TopicPartition::new("t", 1), sync_value(&runs).unwrap());
         let key = sync_key(&partition);
         assert_eq!((&key[..], &value[..]), (&b"\0\x01t\0\0\0\x01"[..], &b"\0\0\0\0\0\0\0\x08\0\0\0\0\0\0\0\x05"[..]));

@@ -87,7 +87,11 @@ mod tests {
     fn a_topic_name_reveals_its_upstream_clusters() {
         let default = policy(false, ".");
         assert_eq!(default.remote_topic("A", "B.orders"), "A.B.orders");
-        assert!(default.has_upstream_cluster("B.orders", "B") && default.has_upstream_cluster("C.B.orders", "B") && default.has_upstream_cluster("eu.1.orders", "eu.1"));
+        assert!(
+            default.has_upstream_cluster("B.orders", "B")
+                && default.has_upstream_cluster("C.B.orders", "B")
+                && default.has_upstream_cluster("eu.1.orders", "eu.1")
+        );
         assert!(!default.has_upstream_cluster("orders.B", "B") && !default.has_upstream_cluster("AB.orders", "B"));
     }
 

@@ -61,7 +61,10 @@ impl Copy {
         loop {
             if let Some((namespace, cursor)) = &mut self.cursor {
                 if self.connection.call(cursor.advance(&mut self.session)).await.map_err(|error| error.context(&namespace))? {
-                    return Ok(Some((namespace.clone(), SizedDocument::from_raw(cursor.current()).map_err(|error| error.context(&namespace))?)));
+                    return Ok(Some((
+                        namespace.clone(),
+                        SizedDocument::from_raw(cursor.current()).map_err(|error| error.context(&namespace))?,
+                    )));
                 }
                 self.cursor = None;
             }

@@ -55,8 +55,12 @@ pub(crate) fn parse_bson(bytes: &[u8]) -> Result<Document> {
     use mongodb::bson::{RawBsonRef, RawDocument};
     fn check(value: RawBsonRef<'_>, depth: usize) -> Result<()> {
         match value {
-            RawBsonRef::Document(members) => members.iter().try_for_each(|it| check(it.map_err(ConnectError::data)?.1, increment_depth(depth)?)),
-            RawBsonRef::Array(items) => items.into_iter().try_for_each(|it| check(it.map_err(ConnectError::data)?, increment_depth(depth)?)),
+            RawBsonRef::Document(members) => {
+                members.iter().try_for_each(|it| check(it.map_err(ConnectError::data)?.1, increment_depth(depth)?))
+            }
+            RawBsonRef::Array(items) => {
+                items.into_iter().try_for_each(|it| check(it.map_err(ConnectError::data)?, increment_depth(depth)?))
+            }
             RawBsonRef::JavaScriptCodeWithScope(code) => check(RawBsonRef::Document(code.scope), increment_depth(depth)?),
             _ => Ok(()),
         }
@@ -197,7 +201,9 @@ fn bson(value: &Value, depth: usize) -> Result<Bson> {
 /// Converts a type wrapper, which contains only JSON types, to JSON.
 fn wrapper_to_json(value: &Value, depth: usize) -> Result<Json> {
     Ok(match value {
-        Value::Map(entries) => entries.iter().map(|(key, it)| Ok((exact_text(key), wrapper_to_json(it, increment_depth(depth)?)?))).collect::<Result<_>>()?,
+        Value::Map(entries) => {
+            entries.iter().map(|(key, it)| Ok((exact_text(key), wrapper_to_json(it, increment_depth(depth)?)?))).collect::<Result<_>>()?
+        }
         Value::Array(items) => items.iter().map(|item| wrapper_to_json(item, increment_depth(depth)?)).collect::<Result<_>>()?,
         Value::Boolean(value) => (*value).into(),
         Value::Float64(number) => (*number).into(),

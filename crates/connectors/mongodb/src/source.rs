@@ -14,7 +14,7 @@ use crate::documents::{parse, parse_pipeline};
 use crate::json::Formatter;
 use crate::losses::LossRecorder;
 use crate::scope::{Namespace, Scope};
-use crate::stream::{Request, Stream, MAX_AWAIT_TIME};
+use crate::stream::{MAX_AWAIT_TIME, Request, Stream};
 use crate::task::{Format, Plan, Task};
 
 const COPY_PIPELINE: &str = "startup.mode.copy.existing.pipeline";
@@ -27,7 +27,8 @@ pub(crate) fn config_def() -> ConfigDef {
     let text = |name, doc| ConfigKey::new(name, ConfigType::String, doc);
     let flag = |name, default, doc| ConfigKey::new(name, ConfigType::Boolean, doc).default(default);
     let format = |name| text(name, "Whether a document becomes JSON text or BSON bytes.").default("json").one_of(&["json", "bson"]);
-    let pipeline = |name, doc| text(name, doc).default("[]").check(|text| parse_pipeline(text).map(drop).map_err(|error| error.to_string()));
+    let pipeline =
+        |name, doc| text(name, doc).default("[]").check(|text| parse_pipeline(text).map(drop).map_err(|error| error.to_string()));
     ConfigDef::new(&connection::KEYS).with_keys(&[
         text("database", "The database. The default is all."),
         text("collection", "The collection. The default is all."),
@@ -69,9 +70,7 @@ pub(crate) fn config_def() -> ConfigDef {
         ConfigKey::new("poll.await.time.ms", ConfigType::Long, "The maximum wait for events, capped at 200 ms.")
             .default("5000")
             .at_least(1),
-        ConfigKey::new("batch.size", ConfigType::Int, "The cursor batch size; 0 uses the server's default.")
-            .default("0")
-            .at_least(0),
+        ConfigKey::new("batch.size", ConfigType::Int, "The cursor batch size; 0 uses the server's default.").default("0").at_least(0),
         text("offset.partition.name", "The name of the source partition. A new name starts again."),
         default_only_key("heartbeat.interval.ms", "0"),
         default_only_key("output.schema.infer.value", "false"),
@@ -81,7 +80,11 @@ pub(crate) fn config_def() -> ConfigDef {
 fn topic_map(text: &str) -> Result<Document> {
     let parsed = if text.is_empty() { Document::new().into() } else { parse(text)? };
     let is_plain = |map: &&Document| map.iter().all(|(key, topic)| !key.starts_with('/') && topic.as_str().is_some());
-    parsed.as_document().filter(is_plain).cloned().ok_or_else(|| ConnectError::config("the topic map must use literal names, not regular expressions"))
+    parsed
+        .as_document()
+        .filter(is_plain)
+        .cloned()
+        .ok_or_else(|| ConnectError::config("the topic map must use literal names, not regular expressions"))
 }
 
 fn start_time(text: &str) -> Result<Option<Timestamp>, String> {

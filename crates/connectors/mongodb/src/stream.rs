@@ -129,7 +129,9 @@ impl Stream {
     /// Recovers if a changed pipeline filters out the resume token's event. MongoDB reports that as
     /// an unknown token, so an unfiltered stream is needed to distinguish the two cases.
     async fn try_recover(&mut self, error: Error) -> Result<()> {
-        if let Some(token) = self.token.clone().filter(|token| is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some()) {
+        if let Some(token) =
+            self.token.clone().filter(|token| is_token_not_found(&error) && !self.resumes_by_time && token_timestamp(token).is_some())
+        {
             let mut options = ChangeStreamOptions::default();
             (options.start_after, options.max_await_time) = (Some(resume_token(&token)?), Some(MAX_AWAIT_TIME));
             let outcome = match self.aggregate(options, vec![doc! {"$project": {"_id": 1}}]).await? {

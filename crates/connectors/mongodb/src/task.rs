@@ -10,11 +10,11 @@ use mongodb::bson::Document;
 use ottla_connect_api::{ConnectError, Context, JsonMap, Record, Result, SourceBatch, SourceTask, Written, async_trait};
 use ottla_wire::internal::SharedSort;
 
-use crate::copy::{SnapshotDocument, Copy};
+use crate::copy::{Copy, SnapshotDocument};
 use crate::losses::LossRecorder;
 use crate::rereads::SnapshotRequests;
 use crate::scope::Namespace;
-use crate::stream::{Stream, MAX_AWAIT_TIME, token_timestamp};
+use crate::stream::{MAX_AWAIT_TIME, Stream, token_timestamp};
 
 const BATCH_BYTES: usize = 4 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_secs(300);

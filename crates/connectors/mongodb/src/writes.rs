@@ -115,13 +115,18 @@ impl Strategy {
         let (id, model) = (parse_choice(config, ID_STRATEGY, &ID_STRATEGIES)?, parse_choice(config, WRITE_STRATEGY, &WRITE_MODELS)?);
         let list = if id == IdStrategy::PartialKey { KEY_FIELDS } else { VALUE_FIELDS };
         let (fields, deletes) = (config.list(list).to_vec(), config.boolean(DELETES));
-        if matches!(id, IdStrategy::PartialKey | IdStrategy::PartialValue) && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*']))) {
+        if matches!(id, IdStrategy::PartialKey | IdStrategy::PartialValue)
+            && (fields.is_empty() || fields.iter().any(|field| field.contains(['.', '*'])))
+        {
             return Err((list, format!("{list} must name fields of the top level")));
         }
         if deletes && !matches!(id, IdStrategy::FullKey | IdStrategy::InKey | IdStrategy::PartialKey) {
             return Err((DELETES, format!("{DELETES} needs a {ID_STRATEGY} that reads the key, such as ProvidedInKeyStrategy")));
         }
-        if model == WriteModel::ReplaceByBusinessKey && config.boolean(OVERWRITES) && matches!(id, IdStrategy::Generated | IdStrategy::Coordinates) {
+        if model == WriteModel::ReplaceByBusinessKey
+            && config.boolean(OVERWRITES)
+            && matches!(id, IdStrategy::Generated | IdStrategy::Coordinates)
+        {
             return Err((ID_STRATEGY, format!("a business key needs a {ID_STRATEGY} that reads fields, such as PartialValueStrategy")));
         }
         Ok(Strategy { id, model, overwrites: config.boolean(OVERWRITES), deletes, fields })
@@ -133,7 +138,9 @@ impl Strategy {
         let field = |from: &Document, name: &str| {
             let found = from.get(name).filter(|found| **found != Bson::Null).cloned();
             let message = || format!("the field {name} is missing, which {ID_STRATEGY} needs");
-            found.ok_or_else(|| if schema_lacks_field(source, name) { ConnectError::failed(message()) } else { ConnectError::data(message()) })
+            found.ok_or_else(
+                || if schema_lacks_field(source, name) { ConnectError::failed(message()) } else { ConnectError::data(message()) },
+            )
         };
         // As in the Java connector, the fields keep the document's order.
         let part = |from: &Document| {

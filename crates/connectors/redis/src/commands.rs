@@ -122,7 +122,9 @@ fn json(data: &Data) -> Result<Cow<'_, [u8]>> {
 fn score(data: &Data) -> Result<f64> {
     let score = str::from_utf8(&bytes(&data.value)).ok().and_then(|text| text.parse::<f64>().ok());
     score.filter(|score| !score.is_nan()).ok_or_else(|| match data.value {
-        Value::Array(_) | Value::Map(_) | Value::Struct(_) => shape_error(data, "the value must be a number; extract one with ExtractField"),
+        Value::Array(_) | Value::Map(_) | Value::Struct(_) => {
+            shape_error(data, "the value must be a number; extract one with ExtractField")
+        }
         Value::Date(_) | Value::Time(_) | Value::Timestamp(_) => shape_error(data, "the value must be a number; use TimestampConverter"),
         Value::Boolean(_) => shape_error(data, "the value must be a number"),
         _ => ConnectError::data("the value is not a number, so it cannot be a score"),
@@ -133,7 +135,9 @@ fn score(data: &Data) -> Result<f64> {
 fn ttl(record: &Record, layout: &Layout) -> Result<Option<i64>> {
     let Some(default) = layout.ttl else { return Ok(None) };
     let own = match record.headers.iter().find(|header| header.key == "redis.key.ttl") {
-        Some(header) => str::from_utf8(&bytes(&header.data.value)).ok().and_then(|text| text.parse().ok()).filter(|own| *own <= MAX_TTL_SECONDS),
+        Some(header) => {
+            str::from_utf8(&bytes(&header.data.value)).ok().and_then(|text| text.parse().ok()).filter(|own| *own <= MAX_TTL_SECONDS)
+        }
         None => Some(-1),
     };
     let own = own.ok_or_else(|| ConnectError::data("the header redis.key.ttl is not a number of seconds"))?;
@@ -150,7 +154,11 @@ mod tests {
             let packed = String::from_utf8(command.get_packed_command()).unwrap();
             packed.lines().skip(2).step_by(2).collect::<Vec<_>>().join(" ")
         };
-        Ok(build_commands(&Record::new("t", Data::schemaless(7), Data::schemaless(value)), &layout)?.iter().map(words).collect::<Vec<_>>().join("; "))
+        Ok(build_commands(&Record::new("t", Data::schemaless(7), Data::schemaless(value)), &layout)?
+            .iter()
+            .map(words)
+            .collect::<Vec<_>>()
+            .join("; "))
     }
 
     #[test]

@@ -39,7 +39,9 @@ const TYPED_SINK_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.keyspace", Text, "The prefix of keys or the key of a collection, in which ${topic} stands for the topic.")
         .default("${topic}"),
     ConfigKey::new("redis.separator", Text, "The separator between the keyspace and the record's key.").default(":"),
-    ConfigKey::new("redis.key.ttl", Long, "The seconds after which a key expires, or -1 for never.").default("-1").between(-1, MAX_TTL_SECONDS),
+    ConfigKey::new("redis.key.ttl", Long, "The seconds after which a key expires, or -1 for never.")
+        .default("-1")
+        .between(-1, MAX_TTL_SECONDS),
     ConfigKey::new("redis.multiexec", Boolean, "Whether each batch is a transaction.").default("false"),
     ConfigKey::new("redis.wait.replicas", Int, "The number of replicas that must acknowledge a batch.").default("0").at_least(0),
     ConfigKey::new("redis.wait.timeout", Long, "The longest wait for those replicas, in milliseconds.").default("1000").at_least(1),
@@ -63,7 +65,9 @@ const PLAIN_SINK_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.client.mode", Text, "The kind of server.").default("Standalone").fixed(NO_CLUSTER),
     ConfigKey::new("redis.ssl.provider", Text, "Java's library for TLS.").default("JDK").fixed("ottla has its own TLS"),
     ConfigKey::new("redis.auto.reconnect.enabled", Boolean, "Whether a task reconnects.").default("true").fixed("it always does"),
-    ConfigKey::new("redis.request.queue.size", Int, "The maximum number of queued commands.").default("2147483647").fixed("at most one batch is queued"),
+    ConfigKey::new("redis.request.queue.size", Int, "The maximum number of queued commands.")
+        .default("2147483647")
+        .fixed("at most one batch is queued"),
     ConfigKey::new("redis.socket.tcp.no.delay.enabled", Boolean, "Whether to set TCP_NODELAY.").default("true").fixed("they always do"),
     ConfigKey::new("redis.socket.keep.alive.enabled", Boolean, "Whether TCP probes an idle connection.")
         .default("false")

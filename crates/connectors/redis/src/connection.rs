@@ -21,7 +21,8 @@ pub(crate) struct Connection {
 impl Connection {
     /// Connects, logs in and selects the database.
     pub(crate) async fn open(server: &Server) -> Result<Connection> {
-        let transport = tokio::time::timeout(server.connect_limit, connect(server)).await.map_err(|_| timeout_error(server.connect_limit))??;
+        let transport =
+            tokio::time::timeout(server.connect_limit, connect(server)).await.map_err(|_| timeout_error(server.connect_limit))??;
         let info = RedisConnectionInfo::default().set_skip_set_lib_name();
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let (read, write) = transport.into_split();

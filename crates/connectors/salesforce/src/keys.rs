@@ -2,15 +2,17 @@
 
 use jiff::civil::Date;
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
-use ottla_connector_kit::keys::{ConfigResult, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, default_only, flag, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 use ottla_wire::common::topic_name;
 
 const KEYS: &[ConfigKey] = &[
-    text("salesforce.object", "The object to read, such as Account or Invoice__c.").required().check(|name| match is_soql_identifier(name) {
-        true => Ok(()),
-        false => Err("expected the API name of one object".to_owned()),
+    text("salesforce.object", "The object to read, such as Account or Invoice__c.").required().check(|name| {
+        match is_soql_identifier(name) {
+            true => Ok(()),
+            false => Err("expected the API name of one object".to_owned()),
+        }
     }),
     text("kafka.topic", "The topic. ${_ObjectType} stands for the object.").required(),
     flag("kafka.topic.lowercase", "true", "Whether the topic's name is put into lower case."),

@@ -27,7 +27,9 @@ use crate::session::Session;
 const MAX_POLL: Duration = Duration::from_millis(400);
 
 pub fn plugins() -> Vec<Plugin> {
-    vec![Plugin::source("io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector", keys::config_def, || Box::new(SalesforceSource))]
+    vec![Plugin::source("io.confluent.connect.salesforce.SalesforceBulkApiSourceConnector", keys::config_def, || {
+        Box::new(SalesforceSource)
+    })]
 }
 
 struct SalesforceSource;

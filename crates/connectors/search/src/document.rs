@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Schema, Type, Value};
-use ottla_connector_datum::time::{EPOCH, Moment, format_time, to_units, parse_extended_year};
+use ottla_connector_datum::time::{EPOCH, Moment, format_time, parse_extended_year, to_units};
 use ottla_connector_datum::{Datum, Placeholder, bit_text, debezium_name};
 use ottla_connector_kit::bad_records::shape_error;
 use ottla_connector_kit::json;
@@ -90,7 +90,9 @@ impl<'a> Writer<'a> {
         match value {
             Value::Null => self.plain(&self.record.timestamp.into()),
             Value::Date(days) => self.plain(&(i64::from(*days) * DAY_MS).into()),
-            _ if !is_read && schema.and_then(LogicalType::from_schema) == Some(LogicalType::Date) => self.write_logical_value(LogicalType::Date, schema, value),
+            _ if !is_read && schema.and_then(LogicalType::from_schema) == Some(LogicalType::Date) => {
+                self.write_logical_value(LogicalType::Date, schema, value)
+            }
             _ => self.plain(value),
         }
     }
@@ -102,7 +104,11 @@ impl<'a> Writer<'a> {
                 let fields = whole.schema().fields().iter().zip(whole.values()).enumerate();
                 Some(fields.map(|(at, (field, value))| (field.name.as_str(), Some(&*field.schema), value, form.field(at))).collect())
             }
-            (Value::Map(_), Some(Type::Map(keys, _))) if self.is_mapped && is_written_as_entry_list(keys, self.settings.has_compact_maps) => None,
+            (Value::Map(_), Some(Type::Map(keys, _)))
+                if self.is_mapped && is_written_as_entry_list(keys, self.settings.has_compact_maps) =>
+            {
+                None
+            }
             (Value::Map(entries), ty) => {
                 let values = if let Some(Type::Map(_, values)) = ty { Some(&**values) } else { None };
                 entries.iter().map(|(key, value)| Some((key.as_str()?, values, value, &Encoding::Plain))).collect()
@@ -138,7 +144,11 @@ impl<'a> Writer<'a> {
             return self.raw(json);
         }
         self.raw("null");
-        self.record_loss("unavailable-value", "an event lacks a large value and no document has it, so the field is null", Placeholder::FIX_HINT);
+        self.record_loss(
+            "unavailable-value",
+            "an event lacks a large value and no document has it, so the field is null",
+            Placeholder::FIX_HINT,
+        );
     }
 
     fn value(&mut self, schema: Option<&'a Schema>, value: &'a Value, form: &'a Encoding, earlier: Option<&RawValue>) -> Result<()> {
@@ -154,8 +164,10 @@ impl<'a> Writer<'a> {
                 (Some(members), ..) => self.object(members, earlier),
                 (None, Value::Map(entries), Some(Type::Map(keys, values))) if self.is_mapped => {
                     self.list(entries, |writer, (key, value)| {
-                        writer
-                            .object(vec![("key", Some(&**keys), key, &Encoding::Plain), ("value", Some(&**values), value, &Encoding::Plain)], None)
+                        writer.object(
+                            vec![("key", Some(&**keys), key, &Encoding::Plain), ("value", Some(&**values), value, &Encoding::Plain)],
+                            None,
+                        )
                     })
                 }
                 _ => json::write_value(schema, value, &mut self.out),

@@ -51,7 +51,9 @@ impl LogicalType {
         let is_object = ["object", "nested", "flattened", "flat_object"].contains(&ty);
         match self {
             LogicalType::Decimal => !is_object,
-            LogicalType::Date => ty.starts_with("date") && mapped["format"].as_str().is_none_or(|format| format.contains("date_optional_time")),
+            LogicalType::Date => {
+                ty.starts_with("date") && mapped["format"].as_str().is_none_or(|format| format.contains("date_optional_time"))
+            }
             LogicalType::Clock => ty == "keyword" || ty == "text",
             LogicalType::Bits => ty == "keyword",
             LogicalType::Json => is_object,
@@ -112,7 +114,9 @@ pub(crate) fn choose_encoding(name: &str, schema: &Schema, mapped: &[&Value], ma
             EncodingChoice { form: Encoding::Decoded(meaning), missing: may_map.then(|| meaning.mapping()), kept: Vec::new() }
         }
         (Some(_), _) if mapped.is_empty() => plain(Vec::new()),
-        (Some(meaning), _) if mapped.iter().all(|it| meaning.matches_mapping(it)) => EncodingChoice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) },
+        (Some(meaning), _) if mapped.iter().all(|it| meaning.matches_mapping(it)) => {
+            EncodingChoice { form: Encoding::Decoded(meaning), ..plain(Vec::new()) }
+        }
         // Users map JSON as text deliberately, for full-text search.
         (Some(LogicalType::Json), _) => plain(Vec::new()),
         (Some(_), _) => plain(vec![name.to_owned()]),

@@ -48,7 +48,9 @@ pub(crate) async fn ensure_index(cluster: &mut Cluster, settings: &Settings, nam
     let path = format!("/{}", escape(name));
     let found = cluster.call(Method::HEAD, &path, None).await?;
     match (found.status.as_u16(), &settings.naming) {
-        (404, Naming::Existing(_)) => return Err(ConnectError::failed("the mapped resource does not exist, and is never created automatically")),
+        (404, Naming::Existing(_)) => {
+            return Err(ConnectError::failed("the mapped resource does not exist, and is never created automatically"));
+        }
         (404, Naming::Index | Naming::Mapped(_)) => create(cluster, &path, None).await?,
         (404, naming) => {
             if let Naming::TemplatedStream { template, time_field, .. } = naming {

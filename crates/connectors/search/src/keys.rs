@@ -2,7 +2,7 @@
 
 use ottla_connect_api::{ConfigDef, ConfigKey};
 use ottla_connector_datum::Placeholder;
-use ottla_connector_kit::keys::{choice, flag, default_only, list, number, secret, text};
+use ottla_connector_kit::keys::{choice, default_only, flag, list, number, secret, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 

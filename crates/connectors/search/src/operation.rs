@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_connect_api::{ConnectError, Data, Origin, Record, Result, SinkRecord, Value};
-use ottla_connector_kit::bad_records::{shape_error, null_value_error};
+use ottla_connector_kit::bad_records::{null_value_error, shape_error};
 
 use crate::document::check_shape;
 use crate::settings::{IdStrategy, Settings};

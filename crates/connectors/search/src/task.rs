@@ -242,7 +242,9 @@ async fn fetch_document(cluster: &mut Cluster, (index, id): &DocumentKey) -> Res
 /// Returns whether `stored` contains all fields of `own`. An ingest pipeline may add more.
 fn contains_all_fields(stored: &Value, own: &Value) -> bool {
     match (stored, own) {
-        (Value::Object(stored), Value::Object(own)) => own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| contains_all_fields(it, own))),
+        (Value::Object(stored), Value::Object(own)) => {
+            own.iter().all(|(name, own)| stored.get(name).is_some_and(|it| contains_all_fields(it, own)))
+        }
         _ => stored == own,
     }
 }

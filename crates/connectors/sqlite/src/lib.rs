@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, Session, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, Statement, Table, TableEntry, TableId};
 use ottla_wire::internal::sync::Mutex;
 use percent_encoding::percent_decode_str;
 use rusqlite::types::{Value, ValueRef};

@@ -17,9 +17,9 @@ use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, R
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
-use crate::fields::{Fields, array_or_empty, str_or_empty, invalid_field};
+use crate::fields::{Fields, array_or_empty, invalid_field, str_or_empty};
 use crate::list::{self, SortKey};
-use crate::plan::{ChangePlan, pluralize, flag, join_with_commas};
+use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
 use crate::problem::{Cause, Result, require_all_ok, single_result, to_sentence};
 
 const MAX_ACLS: usize = 100;
@@ -39,7 +39,8 @@ fn acl_row(acl: &AclBinding) -> Value {
 /// Parses one exact ACL. Rejects ANY and the like, which a deletion would treat as wildcards.
 fn parse_acl(acl: &Value, pattern: &str, permission: &str) -> Result<AclBinding> {
     let resource_type = ResourceType::parse(acl.text("resourceType")?).filter(|it| !it.operations().is_empty());
-    let resource_type = resource_type.ok_or_else(|| invalid_field("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
+    let resource_type =
+        resource_type.ok_or_else(|| invalid_field("resourceType", "a type such as TOPIC, GROUP, CLUSTER or TRANSACTIONAL_ID"))?;
     let operation =
         AclOperation::parse(acl.text("operation")?).filter(|it| *it == AclOperation::All || resource_type.operations().contains(it));
     let names: Vec<&str> = resource_type.operations().iter().map(|it| it.name()).collect();
@@ -139,7 +140,8 @@ pub(crate) async fn create_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
 }
 
 pub(crate) async fn delete_acls(call: &ApiCall) -> Result<ChangePlan<'_>> {
-    let ((acls, rows, command), existing, admin) = (requested_acls(call, "--remove --force")?, fetch_acls(call).await?, call.admin().await?);
+    let ((acls, rows, command), existing, admin) =
+        (requested_acls(call, "--remove --force")?, fetch_acls(call).await?, call.admin().await?);
     if !acls.iter().all(|acl| existing.contains(acl)) {
         return Err(Cause::NotFound.because("there is no such ACL"));
     }
@@ -170,7 +172,8 @@ pub(crate) async fn check_access(call: &ApiCall) -> Result<Value> {
     let answer = explain_access(acls, has_networks, asked.clone(), &call.tool("kafka-acls"))?;
     let (is_allowed, rule) = (answer["allowed"] == true, &answer["decidedBy"]);
     let cells = |acl: &Value| {
-        ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"].map(|it| str_or_empty(&acl[it]).to_owned())
+        ["principal", "host", "resourceType", "name", "patternType", "operation", "permissionType"]
+            .map(|it| str_or_empty(&acl[it]).to_owned())
     };
     let mut sentences = vec![format!("{principal} {} {operation} {resource_type} {name}.", if is_allowed { "may" } else { "may not" })];
     if rule.is_null() {
@@ -208,7 +211,8 @@ pub(crate) async fn users(call: &ApiCall) -> Result<Value> {
 
 /// Returns the user, the mechanism, the existing credential's iterations and the CLI command.
 async fn credential(call: &ApiCall) -> Result<(&str, Mechanism, Option<i32>, String)> {
-    let mechanism = Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
+    let mechanism =
+        Mechanism::from_name(call.text("mechanism")?).ok_or_else(|| invalid_field("mechanism", "SCRAM-SHA-256 or SCRAM-SHA-512"))?;
     let (user, users) = (call.name("user")?, credentials(call).await?);
     let iterations = users.get(user).into_iter().flatten().find(|(name, _)| *name == mechanism.name()).map(|(_, iterations)| *iterations);
     Ok((user, mechanism, iterations, format!("{} --alter --entity-type users{}", call.tool("kafka-configs"), flag("entity-name", user))))
@@ -225,8 +229,9 @@ pub(crate) async fn set_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (user, mechanism, old, command) = credential(call).await?;
     let (name, iterations) = (mechanism.name(), old.unwrap_or(mechanism.min_iterations()));
     let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Upsertion { mechanism, iterations, password }])].into();
-    let apply =
-        async move { single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password.")) };
+    let apply = async move {
+        single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("User '{user}' has the new password."))
+    };
     // Omit the password from the CLI command, which then prompts for it.
     let command = command + &flag("add-config", format!("{name}=[iterations={iterations}]"));
     let plan = ChangePlan::new(format!("User '{user}' will get a new password for {name}."), command, Box::pin(apply));
@@ -239,8 +244,9 @@ pub(crate) async fn delete_user(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let name = mechanism.name();
     old.ok_or_else(|| Cause::NotFound.because(format!("user '{user}' has no password for {name}")))?;
     let request = [(user.to_owned(), vec![UserScramCredentialAlteration::Deletion { mechanism }])].into();
-    let apply =
-        async move { single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted.")) };
+    let apply = async move {
+        single_result(admin.alter_user_scram_credentials(&request).await).map(|()| format!("The password of '{user}' was deleted."))
+    };
     let plan = ChangePlan::new(
         format!("The password of user '{user}' for {name} will be deleted."),
         command + &flag("delete-config", name),
@@ -277,6 +283,7 @@ pub(crate) async fn alter_quotas(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let effect = format!("The quotas of {} will change: {}.", whom.join(" with "), changes.join(", "));
     let request = [ClientQuotaAlteration { entity, ops }];
     single_result(admin.alter_client_quotas(&request, true).await)?;
-    let apply = async move { single_result(admin.alter_client_quotas(&request, false).await).map(|()| "The quotas were changed.".to_owned()) };
+    let apply =
+        async move { single_result(admin.alter_client_quotas(&request, false).await).map(|()| "The quotas were changed.".to_owned()) };
     Ok(ChangePlan::new(effect, command, Box::pin(apply)))
 }

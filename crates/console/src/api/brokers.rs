@@ -10,9 +10,9 @@ use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
-use crate::fields::{Fields, long_as_string, invalid_field};
+use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::MAX_ROWS;
-use crate::plan::{ChangePlan, pluralize, flag, join_with_commas};
+use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
 use crate::problem::{Cause, Problem, Result, require_all_ok};
 
 fn quorum_json(info: &QuorumInfo) -> Value {
@@ -94,7 +94,9 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (admin, is_unclean) = (call.admin().await?, word == "unclean");
     let election = if is_unclean { ElectionType::Unclean } else { ElectionType::Preferred };
     let topics = match (name, chosen) {
-        (Some(name), Some(partition)) => describe_partition(call, name, partition).await.and(call.topic(name).await.map(|topic| vec![topic]))?,
+        (Some(name), Some(partition)) => {
+            describe_partition(call, name, partition).await.and(call.topic(name).await.map(|topic| vec![topic]))?
+        }
         (Some(name), None) => vec![call.topic(name).await?],
         (None, Some(_)) => return Err(invalid_field("topic", "given with a partition")),
         (None, None) => {
@@ -144,8 +146,12 @@ pub(crate) async fn elect(call: &ApiCall) -> Result<ChangePlan<'_>> {
         let count = pluralize(results.len(), "partition");
         require_all_ok(results).map(|()| format!("{count} got a new leader."))
     };
-    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Leader", "Election"], rows).pin_offsets(shown);
-    Ok(plan.warn(is_unclean.then_some("Records that the new leader lacks are lost")).require_confirmation(is_unclean.then(|| name.unwrap_or(word))))
+    let plan = ChangePlan::new(effect, command, Box::pin(apply))
+        .with_table(&["Topic", "Partition", "Leader", "Election"], rows)
+        .pin_offsets(shown);
+    Ok(plan
+        .warn(is_unclean.then_some("Records that the new leader lacks are lost"))
+        .require_confirmation(is_unclean.then(|| name.unwrap_or(word))))
 }
 
 pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
@@ -184,8 +190,9 @@ pub(crate) async fn reassign(call: &ApiCall) -> Result<ChangePlan<'_>> {
         .collect();
     let (count, verb) = (pluralize(moves.len(), "partition"), if cancels { "cancelled" } else { "started" });
     let effect = format!("The move of {count} will be {verb}.");
-    let apply =
-        async move { require_all_ok(admin.alter_partition_reassignments(&targets).await).map(|()| format!("The move of {count} was {verb}.")) };
+    let apply = async move {
+        require_all_ok(admin.alter_partition_reassignments(&targets).await).map(|()| format!("The move of {count} was {verb}."))
+    };
     let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Topic", "Partition", "Replicas", "New replicas"], rows);
     Ok(plan.warn(warnings).about(moves.iter().map(|(partition, ..)| partition.topic.as_str())))
 }

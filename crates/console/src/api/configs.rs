@@ -99,15 +99,21 @@ pub(crate) async fn alter(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let commands = commands.into_iter().filter(|(_, configs)| !configs.is_empty());
     let command =
         commands.map(|(verb, configs)| call.short(verb, &[&entity[..], &configs[..]].concat(), "")).collect::<Vec<_>>().join("\n");
-    let effect =
-        format!("{} of {what} will change: {}.", pluralize(changes.len(), "config"), changes.keys().cloned().collect::<Vec<_>>().join(", "));
+    let effect = format!(
+        "{} of {what} will change: {}.",
+        pluralize(changes.len(), "config"),
+        changes.keys().cloned().collect::<Vec<_>>().join(", ")
+    );
     let confirm = (!losses.is_empty()).then_some(if name.is_empty() { "all brokers" } else { name });
     let request = [(resource, operations)].into();
     single_result(admin.incremental_alter_configs(&request, true).await)?;
     let apply = async move {
         single_result(admin.incremental_alter_configs(&request, false).await).map(|()| format!("The configs of {what} were changed."))
     };
-    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Config", "Now", "Then"], rows).warn(losses).require_confirmation(confirm);
+    let plan = ChangePlan::new(effect, command, Box::pin(apply))
+        .with_table(&["Config", "Now", "Then"], rows)
+        .warn(losses)
+        .require_confirmation(confirm);
     Ok(match noun {
         "topic" if confirm.is_some() => plan.warn(dependents::collect_warnings(call, name).await?).pin_topic(name, keeper),
         "topic" => plan.pin_topic(name, keeper),

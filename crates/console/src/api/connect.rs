@@ -10,8 +10,8 @@ use hyper::Method;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::{ClientKind, Consumer};
 use ottla_connect_cli::internal::{
-    CONSUMER_PROPERTIES, Queue, ResendJob, count_by_cause, dead_letter_topic, encode_segment, sink_group_id, has_only_references, is_named_as_secret,
-    ledger_entries, is_connection_key, snapshots_of, state_of, mask_url_passwords,
+    CONSUMER_PROPERTIES, Queue, ResendJob, count_by_cause, dead_letter_topic, encode_segment, has_only_references, is_connection_key,
+    is_named_as_secret, ledger_entries, mask_url_passwords, sink_group_id, snapshots_of, state_of,
 };
 use ottla_wire::common::escape::shell_word;
 use ottla_wire::internal::SharedSort;
@@ -20,9 +20,9 @@ use tokio::time::timeout;
 
 use super::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
-use crate::fields::{Fields, array_or_empty, long_as_string, str_or_empty, invalid_field};
-use crate::list::{self, SortKey, MAX_ROWS};
-use crate::plan::{ChangePlan, pluralize, flag};
+use crate::fields::{Fields, array_or_empty, invalid_field, long_as_string, str_or_empty};
+use crate::list::{self, MAX_ROWS, SortKey};
+use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Result};
 use crate::records::fetch::{FetchSpec, first_record};
 use crate::rest::RestClient;
@@ -84,7 +84,8 @@ fn task_progress(numbers: &Value) -> Value {
 async fn connector_row(call: &ApiCall, info: &Value, status: &Value, progress: &Value, snapshot: Option<&Snapshot>) -> Value {
     let trace = |part: &Value| part["trace"].as_str().map(mask_url_passwords);
     let task = |it: &Value| {
-        let (worker, progress) = (str_or_empty(&it["worker_id"]), task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]));
+        let (worker, progress) =
+            (str_or_empty(&it["worker_id"]), task_progress(&progress[str_or_empty(&info["name"])][it["id"].to_string()]));
         json!({"id": it["id"], "state": it["state"], "worker": worker, "trace": trace(it), "lastError": last_error(it), "progress": progress})
     };
     let group = sink_group(info, snapshot);
@@ -148,9 +149,12 @@ struct SecretKeys(BTreeSet<String>);
 
 impl SecretKeys {
     async fn fetch(rest: &RestClient, config: &Value) -> SecretKeys {
-        let keys =
-            async { rest.get(&format!("/connector-plugins/{}/config", encode_path_segment(str_or_empty(&config[CLASS]))?)).await }.await.unwrap_or_default();
-        SecretKeys(array_or_empty(&keys).iter().filter(|key| key["type"] == "PASSWORD").map(|key| str_or_empty(&key["name"]).to_owned()).collect())
+        let keys = async { rest.get(&format!("/connector-plugins/{}/config", encode_path_segment(str_or_empty(&config[CLASS]))?)).await }
+            .await
+            .unwrap_or_default();
+        SecretKeys(
+            array_or_empty(&keys).iter().filter(|key| key["type"] == "PASSWORD").map(|key| str_or_empty(&key["name"]).to_owned()).collect(),
+        )
     }
 
     /// Returns the redacted value, or `None` if all of it is secret.
@@ -167,7 +171,8 @@ impl SecretKeys {
 
 pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let (rest, name) = (call.clients().connect().await?, call.name("connector")?);
-    let paths = [connector_path(call, "")?, connector_path(call, "/status")?, connector_path(call, "/topics")?, connector_path(call, "/offsets")?];
+    let paths =
+        [connector_path(call, "")?, connector_path(call, "/status")?, connector_path(call, "/topics")?, connector_path(call, "/offsets")?];
     let (info, status, topics, offsets, progress, snapshot) = tokio::join!(
         rest.get(&paths[0]),
         rest.get(&paths[1]),
@@ -241,15 +246,22 @@ impl ConfigEdit {
             let problem = Cause::Invalid.because(format!("changing '{address}' could send the stored '{secret}' to another server"));
             return Err(problem.advise("type that secret again"));
         }
-        let class = Some(str_or_empty(&config[CLASS]).trim()).filter(|class| !class.is_empty()).ok_or_else(|| invalid_field(CLASS, "given"))?;
-        let checked = write_access.send(Method::PUT, &format!("/connector-plugins/{}/config/validate", encode_path_segment(class)?), Some(&config)).await?;
+        let class =
+            Some(str_or_empty(&config[CLASS]).trim()).filter(|class| !class.is_empty()).ok_or_else(|| invalid_field(CLASS, "given"))?;
+        let checked = write_access
+            .send(Method::PUT, &format!("/connector-plugins/{}/config/validate", encode_path_segment(class)?), Some(&config))
+            .await?;
         Ok(ConfigEdit { stored, config, secrets, checked })
     }
 
     fn errors(&self) -> Vec<(&str, String)> {
         let mut errors = Vec::new();
         for value in array_or_empty(&self.checked["configs"]).iter().map(|key| &key["value"]) {
-            errors.extend(array_or_empty(&value["errors"]).iter().map(|error| (str_or_empty(&value["name"]), mask_url_passwords(str_or_empty(error)))));
+            errors.extend(
+                array_or_empty(&value["errors"])
+                    .iter()
+                    .map(|error| (str_or_empty(&value["name"]), mask_url_passwords(str_or_empty(error)))),
+            );
         }
         errors
     }
@@ -276,7 +288,8 @@ async fn paused_warning(call: &ApiCall, rest: &RestClient) -> Result<Option<Stri
 
 pub(crate) async fn configure(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (rest, name, is_new) = (call.clients().connect().await?, call.name("connector")?, call.flag("isNew")?);
-    let (edit, write_access, path) = (ConfigEdit::check(call, rest).await?, call.clients().write_access(rest).await?, connector_path(call, "/config")?);
+    let (edit, write_access, path) =
+        (ConfigEdit::check(call, rest).await?, call.clients().write_access(rest).await?, connector_path(call, "/config")?);
     match (&edit.stored, edit.errors().first()) {
         (Some(_), _) if is_new => {
             return Err(Cause::Failed.because(format!("the connector '{name}' exists")).advise("choose another name"));
@@ -340,7 +353,9 @@ async fn open_dead_letter_queue(call: &ApiCall, rest: &RestClient) -> Result<Que
     let (info, admin) = (rest.get(&connector_path(call, "")?).await?, call.admin().await?);
     dead_letter_topic(&info)?;
     if rest.get("/").await?["kafka_cluster_id"].as_str() != admin.cluster().metadata().cluster_id.as_deref() {
-        return Err(Cause::Failed.because("the Connect worker and the console use different clusters").advise("start a console for the worker's cluster"));
+        return Err(Cause::Failed
+            .because("the Connect worker and the console use different clusters")
+            .advise("start a console for the worker's cluster"));
     }
     let consumer = Consumer::new(&call.clients().config(ClientKind::Consumer, &CONSUMER_PROPERTIES)?).await?;
     Ok(Queue::from_info(&info, admin.clone(), consumer).await?)

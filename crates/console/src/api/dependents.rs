@@ -82,7 +82,8 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     let ask = async |text: String| rest.ask(Method::POST, "/ksql", &json!({"ksql": text})).await;
     for (noun, list) in [("stream", "streams"), ("table", "tables")] {
         let all = ask(format!("SHOW {};", list.to_uppercase())).await?;
-        let names: Vec<&str> = array_or_empty(&all[0][list]).iter().filter(|it| it["topic"] == topic).map(|it| str_or_empty(&it["name"])).collect();
+        let names: Vec<&str> =
+            array_or_empty(&all[0][list]).iter().filter(|it| it["topic"] == topic).map(|it| str_or_empty(&it["name"])).collect();
         for name in &names {
             described.push(ask(format!("DESCRIBE `{}`;", name.replace('`', "``"))).await?);
         }
@@ -90,7 +91,11 @@ async fn sql(call: &ApiCall, topic: &str) -> Result<Vec<String>> {
     }
     for (field, verb) in [("readQueries", "read"), ("writeQueries", "written")] {
         let queries = described.iter().flat_map(|it| array_or_empty(&it[0]["sourceDescription"][field]));
-        sentences.extend(sentence_with_names(&format!("Topic '{topic}' is {verb} by"), "query", queries.map(|it| str_or_empty(&it["id"])).collect()));
+        sentences.extend(sentence_with_names(
+            &format!("Topic '{topic}' is {verb} by"),
+            "query",
+            queries.map(|it| str_or_empty(&it["id"])).collect(),
+        ));
     }
     Ok(sentences)
 }

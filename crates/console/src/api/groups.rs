@@ -12,9 +12,9 @@ use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
 use crate::call::ApiCall;
-use crate::fields::{Fields, long_as_string, invalid_field};
+use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::{self, SortKey};
-use crate::plan::{ChangePlan, pluralize, flag, join_with_commas};
+use crate::plan::{ChangePlan, flag, join_with_commas, pluralize};
 use crate::problem::{Cause, Problem, Result, require_all_ok, single_result};
 use crate::snapshot::Group;
 
@@ -56,7 +56,8 @@ pub(crate) async fn details(call: &ApiCall) -> Result<Value> {
     let group = view.snapshot.group(name).ok_or_else(|| view.stale.clone().unwrap_or_else(|| group_not_found(name)))?;
     let mut current = GroupStatus::clone(group);
     if view.stale.is_none() {
-        let mut lookups = LookupLimits { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: view.snapshot.unreadable_topics().clone() };
+        let mut lookups =
+            LookupLimits { timeout: LOOKUP_TIMEOUT, max_bytes: LOOKUP_BYTES, denied: view.snapshot.unreadable_topics().clone() };
         lookups.next_records(call.admin().await?, std::slice::from_mut(&mut current)).await;
     }
     let offset = |(partition, status): &(TopicPartition, PartitionStatus)| {
@@ -108,9 +109,10 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
         "earliest" => (ResetTo::Earliest, " --to-earliest".to_owned()),
         "latest" => (ResetTo::Latest, " --to-latest".to_owned()),
         "offset" => call.offset("value").map(|offset| (ResetTo::Offset(offset), flag("to-offset", offset)))?,
-        "shift" => {
-            call.maybe_long("value")?.map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by))).ok_or_else(|| invalid_field("value", "given"))?
-        }
+        "shift" => call
+            .maybe_long("value")?
+            .map(|by| (ResetTo::ShiftBy(by), flag("shift-by", by)))
+            .ok_or_else(|| invalid_field("value", "given"))?,
         _ => call.offset("value").map(|time| (ResetTo::Since(time), flag("to-datetime", ottla_cli::time::TimeFormat::Utc.text(time))))?,
     };
     let kind = require_inactive(call, name).await?;
@@ -150,8 +152,10 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let shifts = || new.iter().filter_map(|(partition, offset)| Some(offset.saturating_sub(*old.get(partition)?)));
     let [skipped, repeated] = [1, -1].map(|sign: i64| shifts().map(|shift| shift.saturating_mul(sign).max(0)).fold(0, i64::saturating_add));
     let warnings = [(skipped, "will never be read"), (repeated, "will be read again")];
-    let warnings =
-        warnings.into_iter().filter(|(count, _)| *count > 0).map(|(count, outcome)| format!("At most {} {outcome}", pluralize(count, "record")));
+    let warnings = warnings
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, outcome)| format!("At most {} {outcome}", pluralize(count, "record")));
     let forgets = (kind == GroupType::Share).then_some("All records from the new offsets on are delivered again, also acknowledged ones");
     let keeps_state = (kind == GroupType::Streams && repeated > 0).then_some(
         "The application keeps its state, so its counts and sums get these records twice; kafka-streams-application-reset resets that \
@@ -182,7 +186,8 @@ pub(crate) async fn reset(call: &ApiCall) -> Result<ChangePlan<'_>> {
 pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (name, admin) = (call.name("group")?, call.admin().await?);
     let kind = require_inactive(call, name).await?;
-    let apply = async move { single_result(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
+    let apply =
+        async move { single_result(admin.delete_groups(&[name.to_owned()]).await).map(|()| format!("Group '{name}' was deleted.")) };
     let command = cli_command(call, kind, name, ["delete", "--delete"], "");
     let plan = ChangePlan::new(format!("Group '{name}' will be deleted, with its offsets."), command, Box::pin(apply));
     let warning = match kind {

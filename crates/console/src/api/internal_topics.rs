@@ -20,10 +20,13 @@ pub(crate) async fn check_action(call: &ApiCall, topic: &str, touch: TopicAction
     let refused =
         |keeper: TopicOwner, what: &str| Cause::ReadOnly.because(format!("{}, so the console does not {what} '{topic}'", keeper.purpose()));
     match (keeper, touch) {
-        (Some(it @ TopicOwner::SqlCommands), TopicAction::Write) => Err(refused(it, "write to").advise("run the statement on the SQL page")),
-        (Some(it @ (TopicOwner::SqlCommands | TopicOwner::ConnectConfigs | TopicOwner::ConnectOffsets | TopicOwner::ConnectStates)), TopicAction::Declare) => {
-            Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets"))
+        (Some(it @ TopicOwner::SqlCommands), TopicAction::Write) => {
+            Err(refused(it, "write to").advise("run the statement on the SQL page"))
         }
+        (
+            Some(it @ (TopicOwner::SqlCommands | TopicOwner::ConnectConfigs | TopicOwner::ConnectOffsets | TopicOwner::ConnectStates)),
+            TopicAction::Declare,
+        ) => Err(refused(it, "let SQL use").advise("open the topic's records, which are shown without their secrets")),
         (Some(TopicOwner::ConnectConfigs), _) => call.clients().require_connectors_allowed().map(|()| keeper),
         _ => Ok(keeper),
     }

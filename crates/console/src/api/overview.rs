@@ -78,8 +78,8 @@ fn check_result(page: &str, total: usize, names: &[&str], [state, advice]: [&str
     } else {
         "unknown"
     };
-    let summary =
-        (status == "ok").then(|| if total == 0 { "none exists yet".to_owned() } else { format!("{}, none {state}", pluralize(total, page)) });
+    let summary = (status == "ok")
+        .then(|| if total == 0 { "none exists yet".to_owned() } else { format!("{}, none {state}", pluralize(total, page)) });
     json!({"name": format!("{page}s"), "status": status, "summary": summary, "findings": Vec::from_iter(finding), "notChecked": not_checked})
 }
 
@@ -151,8 +151,10 @@ async fn connectors_check(call: &ApiCall) -> Value {
         "Read their traces, remove the causes, and restart them."
     };
     let troubled: Vec<&str> = all.clone().filter(|(_, it)| is_degraded(&it["status"])).map(|(name, _)| name.as_str()).collect();
-    let differing: Vec<&str> = all.clone().filter(|(_, it)| !ledger_entries(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
-    let mut check = check_result("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
+    let differing: Vec<&str> =
+        all.clone().filter(|(_, it)| !ledger_entries(&it["status"]).is_empty()).map(|(name, _)| name.as_str()).collect();
+    let mut check =
+        check_result("connector", all.count(), &failed, ["failed", advice], asked.as_ref().err().cloned().into_iter().collect());
     let words = ["unassigned, or with an error in the last 2 minutes", "Look at the tasks and their last errors."];
     let of_ledgers = ["with data that was changed or missed", "The ledger has the fix for each table and column."];
     add_warning(&mut check, finding("warning", "connector", &troubled, words));

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, invalid_field};
-use crate::plan::{ChangePlan, pluralize, flag};
+use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Problem, Result};
 use crate::records::fetch::{self, TxnOutcome};
 use crate::records::formats::Format;
@@ -66,7 +66,10 @@ async fn encode_key_or_value(call: &ApiCall, typed: &PartSchema<'_>, original: O
 fn headers(call: &ApiCall, original: &[RecordHeader]) -> Result<Vec<RecordHeader>> {
     let bytes = |text: &str| Bytes::copy_from_slice(text.as_bytes());
     let header = |header: &Value| match header.as_u64() {
-        Some(at) => original.get(at as usize).cloned().ok_or_else(|| invalid_field("headers", "new headers, or indexes of the original record's headers")),
+        Some(at) => original
+            .get(at as usize)
+            .cloned()
+            .ok_or_else(|| invalid_field("headers", "new headers, or indexes of the original record's headers")),
         None => Ok(RecordHeader { key: bytes(header.text("name")?), value: header.maybe_text("value")?.map(bytes) }),
     };
     call.items("headers")?.iter().map(header).collect()
@@ -262,7 +265,8 @@ pub(crate) async fn resend(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let home = (to == from && record.key == original.key).then_some(partition);
     record.partition = home.filter(|_| record.key.is_none());
     let others = [
-        matches!(outcome, TxnOutcome::Aborted | TxnOutcome::Open).then_some("Its transaction was not committed, but all consumers will get the copy"),
+        matches!(outcome, TxnOutcome::Aborted | TxnOutcome::Open)
+            .then_some("Its transaction was not committed, but all consumers will get the copy"),
         record.key.is_some().then_some("The copy becomes the latest record of its key"),
     ];
     let what = format!("{copy} of the record at offset {offset} of {from}-{partition}");

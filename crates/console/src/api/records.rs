@@ -11,11 +11,11 @@ use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use crate::call::{ApiCall, Download, EventStream};
-use crate::fields::{Fields, long_as_string, invalid_field};
+use crate::fields::{Fields, invalid_field, long_as_string};
 use crate::list::{DEFAULT_ROWS, MAX_ROWS};
 use crate::problem::{Cause, Result};
 use crate::records::csv;
-use crate::records::fetch::{self, OffsetBounds, TxnOutcome, FetchSpec};
+use crate::records::fetch::{self, FetchSpec, OffsetBounds, TxnOutcome};
 use crate::records::matcher::{ExportFormat, Matcher};
 use crate::records::scan::{Row, Scan};
 
@@ -207,7 +207,8 @@ pub(crate) async fn latest_by_key(call: &ApiCall, events: &EventStream) -> Resul
     }
     let mut rows = Vec::new();
     for (&(_, partition), &offset) in latest.iter().skip(first).take(limit) {
-        let (found, _) = fetch::first_record(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
+        let (found, _) =
+            fetch::first_record(admin.cluster(), &topic.name, FetchSpec { partition, offset, max_bytes: 1, is_stable: true }).await?;
         // The record may have been compacted away since the scan.
         if let Some((record, outcome)) = found.filter(|(record, _)| record.offset == offset) {
             rows.push(judge.row(&record, outcome).await);

@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use super::internal_topics::{self, TopicAction};
 use super::{configs, dependents};
 use crate::call::ApiCall;
-use crate::fields::{Fields, long_as_string, invalid_field};
-use crate::list::{self, SortKey, MAX_ROWS};
-use crate::plan::{ChangePlan, pluralize, flag};
+use crate::fields::{Fields, invalid_field, long_as_string};
+use crate::list::{self, MAX_ROWS, SortKey};
+use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Result, require_all_ok, single_result};
 use crate::snapshot::{Group, Topic};
 
@@ -90,8 +90,11 @@ pub(crate) async fn producers(call: &ApiCall) -> Result<Value> {
 
 pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let (name, partitions, admin) = (call.name("topic")?, call.maybe_int("partitions")?, call.admin().await?);
-    let replicas =
-        call.maybe_int("replicas")?.map(i16::try_from).transpose().map_err(|_| invalid_field("replicas", "at most the number of brokers"))?;
+    let replicas = call
+        .maybe_int("replicas")?
+        .map(i16::try_from)
+        .transpose()
+        .map_err(|_| invalid_field("replicas", "at most the number of brokers"))?;
     let configs: BTreeMap<String, String> =
         configs::parse_config_values(call, "configs")?.into_iter().filter_map(|(key, value)| Some((key, value?))).collect_map();
     let mut flags = String::new();
@@ -103,8 +106,9 @@ pub(crate) async fn create(call: &ApiCall) -> Result<ChangePlan<'_>> {
         [NewTopic { name: name.to_owned(), num_partitions: partitions, replication_factor: replicas, configs, ..NewTopic::default() }];
     let checked = single_result(admin.create_topics(&topics, true).await)?;
     let size = checked.num_partitions.or(partitions).zip(checked.replication_factor.or(replicas));
-    let size = size
-        .map(|(partitions, replicas)| format!(" with {} and {} of each", pluralize(partitions, "partition"), pluralize(replicas, "replica")));
+    let size = size.map(|(partitions, replicas)| {
+        format!(" with {} and {} of each", pluralize(partitions, "partition"), pluralize(replicas, "replica"))
+    });
     let apply = async move { single_result(admin.create_topics(&topics, false).await).map(|_| format!("Topic '{name}' was created.")) };
     Ok(ChangePlan::new(format!("Topic '{name}' will be created{}.", size.unwrap_or_default()), command, Box::pin(apply)))
 }
@@ -152,7 +156,8 @@ pub(crate) async fn truncate(call: &ApiCall) -> Result<ChangePlan<'_>> {
         require_all_ok(admin.delete_records(&doomed.into_iter().map(|(partition, offsets)| (partition, offsets.end)).collect()).await)?;
         Ok(format!("At most {count} were deleted."))
     };
-    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Partition", "First offset", "New first offset", "Records"], rows);
+    let plan =
+        ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Partition", "First offset", "New first offset", "Records"], rows);
     Ok(plan
         .warn(["They cannot be restored, and groups that have not read them never will"])
         .warn(dependents::collect_warnings(call, name).await?)
@@ -170,7 +175,8 @@ pub(crate) async fn delete(call: &ApiCall) -> Result<ChangePlan<'_>> {
     let keeper = internal_topics::check_action(call, name, TopicAction::Alter).await?;
     let effect = format!("Topic '{name}' will be deleted, with all records in its {}.", pluralize(topic.partitions.len(), "partition"));
     let command = call.short("topics delete", &[name], "");
-    let apply = async move { single_result(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
+    let apply =
+        async move { single_result(admin.delete_topics(&[name.to_owned()]).await).map(|()| format!("Topic '{name}' was deleted.")) };
     Ok(ChangePlan::new(effect, command, Box::pin(apply))
         .warn(["The records cannot be restored"])
         .warn(dependents::collect_warnings(call, name).await?)

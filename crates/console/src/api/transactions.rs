@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::call::ApiCall;
 use crate::fields::{Fields, long_as_string};
 use crate::list::MAX_ROWS;
-use crate::plan::{ChangePlan, pluralize, flag};
+use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Problem, Result, single_result};
 use crate::work::now_ms;
 
@@ -58,7 +58,8 @@ async fn find_open_in_partitions(
 
 pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     let (admin, mut gaps, mut ids) = (call.admin().await?, Vec::new(), Vec::new());
-    for listed in admin.list_transactions(&ListTransactionsFilter { states: OPEN_STATES.into(), ..Default::default() }).await?.into_values() {
+    for listed in admin.list_transactions(&ListTransactionsFilter { states: OPEN_STATES.into(), ..Default::default() }).await?.into_values()
+    {
         match listed {
             Ok(listed) => ids.extend(listed.into_iter().map(|it| it.transactional_id)),
             Err(error) if error.is_unsupported_version() => return Err(error.into()),
@@ -67,7 +68,8 @@ pub(crate) async fn list(call: &ApiCall) -> Result<Value> {
     }
     let described = admin.describe_transactions(&ids).await.into_iter().filter_map(|(id, it)| Some((id, it.ok()?)));
     let described: Vec<_> = described.filter(|(_, it)| OPEN_STATES.contains(&it.state)).collect();
-    let open = find_open_in_partitions(call, admin, described.iter().flat_map(|(_, it)| it.topic_partitions.clone()).collect(), &mut gaps).await?;
+    let open =
+        find_open_in_partitions(call, admin, described.iter().flat_map(|(_, it)| it.topic_partitions.clone()).collect(), &mut gaps).await?;
     let ends =
         admin.list_offsets(&open.iter().map(|(it, _)| (it.clone(), OffsetSpec::Latest)).collect(), IsolationLevel::ReadUncommitted).await;
     let held = |(partition, state): &(TopicPartition, ProducerState)| {
@@ -135,7 +137,9 @@ pub(crate) async fn abort(call: &ApiCall) -> Result<ChangePlan<'_>> {
         state.ok_or_else(|| Cause::NotFound.because(format!("no open transaction starts at offset {start} of {topic_partition}")))?;
     // Aborting a live transaction in one partition would break its atomicity.
     if filter_hanging(admin, vec![(topic_partition.clone(), state.clone())]).await?.is_empty() {
-        return Err(Cause::Failed.because("the transaction does not hang: its coordinator knows it").advise("abort it by its transactional id"));
+        return Err(Cause::Failed
+            .because("the transaction does not hang: its coordinator knows it")
+            .advise("abort it by its transactional id"));
     }
     let effect =
         format!("The transaction of producer {} that starts at offset {start} of {topic_partition} will be aborted.", state.producer_id);

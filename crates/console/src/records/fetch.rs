@@ -45,7 +45,11 @@ pub(crate) struct OffsetBounds {
 }
 
 /// Returns the offset bounds of `chosen` or all partitions, and a note on unreadable partitions.
-pub(crate) async fn bounds(admin: &Admin, topic: &TopicMetadata, chosen: Option<i32>) -> Result<(BTreeMap<i32, OffsetBounds>, Option<String>)> {
+pub(crate) async fn bounds(
+    admin: &Admin,
+    topic: &TopicMetadata,
+    chosen: Option<i32>,
+) -> Result<(BTreeMap<i32, OffsetBounds>, Option<String>)> {
     if let Some(partition) = chosen.filter(|partition| topic.partition(*partition).is_none()) {
         return Err(Cause::NotFound.because(format!("topic '{}' has no partition {partition}", topic.name)));
     }
@@ -243,8 +247,9 @@ impl Batch<'_> {
     fn transaction(&self) -> Option<(i64, Option<TxnOutcome>)> {
         let BatchContent::Batch(view) = &self.content else { return None };
         let marker = view.header().is_control().then(|| view.records_within(DECOMPRESSION_LIMITS).next()?.ok()?.key).flatten();
-        let txn_outcome = marker
-            .map(|key| if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { TxnOutcome::Aborted } else { TxnOutcome::Committed });
+        let txn_outcome = marker.map(|key| {
+            if ControlRecordType::parse(&key) == Some(ControlRecordType::Abort) { TxnOutcome::Aborted } else { TxnOutcome::Committed }
+        });
         view.header().is_transactional().then_some((view.header().producer_id, txn_outcome))
     }
 
@@ -281,7 +286,11 @@ impl Batch<'_> {
 }
 
 /// Fetches once, and returns the first record at or after the offset and the response size.
-pub(crate) async fn first_record(cluster: &Cluster, topic: &str, wanted: FetchSpec) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
+pub(crate) async fn first_record(
+    cluster: &Cluster,
+    topic: &str,
+    wanted: FetchSpec,
+) -> Result<(Option<(ConsumerRecord, TxnOutcome)>, usize)> {
     first_record_before(cluster, topic, wanted, wanted.offset).await
 }
 

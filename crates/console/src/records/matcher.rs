@@ -11,7 +11,7 @@ use serde_json::Value;
 use super::fetch::TxnOutcome;
 use super::filter::parse_searches;
 use super::formats::{Format, Formats};
-use super::secrets::{hidden, copy_denied};
+use super::secrets::{copy_denied, hidden};
 use super::{csv, show};
 use crate::call::ApiCall;
 use crate::fields::Fields;
@@ -55,7 +55,8 @@ impl Matcher {
     pub(crate) fn read(call: &ApiCall) -> Result<Matcher> {
         let formats = Formats::read(call)?;
         let searches = parse_searches(call.value("filter"), Format::read(call, "keyFormat", Format::AUTO)?)?;
-        let lens = |search| RecordInspector::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
+        let lens =
+            |search| RecordInspector::with_deserializers(call.clients().registry().ok(), search, formats.parts.map(Format::deserializer));
         Ok(Matcher {
             lenses: searches.iter().map(|search| lens(Some(search))).collect(),
             viewer: lens(None),
@@ -138,12 +139,18 @@ impl Matcher {
         if self.spent.as_mut().is_some_and(|[all, _]| std::mem::take(all) > MAX_TIME_FOR_FETCH) {
             return Err(Cause::Limit.because("the condition takes more than a minute for the records of one fetch").advise("simplify it"));
         }
-        self.lenses.iter().find_map(RecordInspector::failure).map_or(Ok(()), |failure| Err(Cause::Limit.because(failure).advise("simplify it")))
+        self.lenses
+            .iter()
+            .find_map(RecordInspector::failure)
+            .map_or(Ok(()), |failure| Err(Cause::Limit.because(failure).advise("simplify it")))
     }
 
     /// Returns why the filter may have missed records.
     pub(crate) fn incomplete_reason(&self) -> Option<String> {
-        self.lenses.iter().find_map(RecordInspector::outage).map(|why| to_sentence(&format!("some records were filtered without their schemas: {why}")))
+        self.lenses
+            .iter()
+            .find_map(RecordInspector::outage)
+            .map(|why| to_sentence(&format!("some records were filtered without their schemas: {why}")))
     }
 
     /// Returns decoding warnings, and hints on why nothing matched, such as a misspelt field.

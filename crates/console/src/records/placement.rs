@@ -20,7 +20,7 @@ use super::matcher::Matcher;
 use super::scan::Scan;
 use super::secrets;
 use crate::call::ApiCall;
-use crate::plan::{pluralize, join_with_commas};
+use crate::plan::{join_with_commas, pluralize};
 use crate::problem::{Cause, Result};
 
 /// The timeouts of the key search. Tombstones get longer, as a misplaced one does more harm.
@@ -32,7 +32,8 @@ const MIN_DETECTION_ODDS: usize = 100;
 
 type Partitioner = fn(&[u8], usize) -> i32;
 
-const PARTITIONERS: [(&str, Partitioner); 3] = [("Java's producer", partition_for_key), ("librdkafka", crc32_partition), ("Sarama", fnv1a_partition)];
+const PARTITIONERS: [(&str, Partitioner); 3] =
+    [("Java's producer", partition_for_key), ("librdkafka", crc32_partition), ("Sarama", fnv1a_partition)];
 
 /// Source: librdkafka's `consistent_random`, the default of kcat and of the clients built on it.
 fn crc32_partition(key: &[u8], partitions: usize) -> i32 {
@@ -86,7 +87,8 @@ impl KeySearch {
         let ((bounds, note), mut judge) = (fetch::bounds(admin, topic, None).await?, Matcher::read(call)?);
         let mut scan = Scan::new(admin, topic, true, bounds, 1);
         while !scan.is_over() {
-            let mut observe_record = |record: &ConsumerRecord, txn_outcome, _| self.observe_record(record, txn_outcome, topic.partitions.len());
+            let mut observe_record =
+                |record: &ConsumerRecord, txn_outcome, _| self.observe_record(record, txn_outcome, topic.partitions.len());
             scan.read(&mut judge, Some(&mut observe_record)).await?;
         }
         note.or(scan.notes.pop()).map_or(Ok(()), |note| Err(Cause::Failed.because(note)))

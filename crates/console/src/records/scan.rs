@@ -16,9 +16,9 @@ use ottla_wire::internal::SharedSort;
 use serde_json::{Value, json};
 
 use super::cursor::Cursor;
-use super::fetch::{OffsetBounds, TxnOutcome, FetchedPartition, FetchSpec, fetch};
+use super::fetch::{FetchSpec, FetchedPartition, OffsetBounds, TxnOutcome, fetch};
 use super::matcher::Matcher;
-use crate::fields::{long_as_string, invalid_field};
+use crate::fields::{invalid_field, long_as_string};
 use crate::problem::{Cause, Problem, Result, single_result};
 
 /// The total fetch size per round, over all partitions.
@@ -304,7 +304,13 @@ impl<'a> Scan<'a> {
         Ok(())
     }
 
-    async fn process_fetch(&mut self, lane: &mut PartitionScan, fetched: &FetchedPartition, judge: &mut Matcher, observer: &mut Option<Observer<'_>>) {
+    async fn process_fetch(
+        &mut self,
+        lane: &mut PartitionScan,
+        fetched: &FetchedPartition,
+        judge: &mut Matcher,
+        observer: &mut Option<Observer<'_>>,
+    ) {
         let batches = fetched.batches();
         let Some(first) = batches.first() else {
             lane.batch_bytes = (lane.batch_bytes * 8).min(ROUND_BYTES);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ottla_cli::secret_text::HIDDEN;
 use ottla_client::ConsumerRecord;
 use ottla_connect_cli::internal::{mask_url_passwords, without_stored_secrets};
-use ottla_sql_language::{mask_secrets, is_secret_name};
+use ottla_sql_language::{is_secret_name, mask_secrets};
 use ottla_tools::internal::keeper::{TopicOwner, is_sql_command_topic};
 use serde_json::Value;
 
@@ -48,7 +48,8 @@ pub(crate) fn redacted_parts(topic: &str, key: &[u8], value: &[u8]) -> Option<[O
 
 /// Returns the record without its secrets, or `None` if it has none.
 pub(crate) fn hidden(record: &ConsumerRecord) -> Option<ConsumerRecord> {
-    let [key, value] = redacted_parts(&record.topic, record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default())?;
+    let [key, value] =
+        redacted_parts(&record.topic, record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or_default())?;
     Some(ConsumerRecord { key: key.or_else(|| record.key.clone()), value: value.or_else(|| record.value.clone()), ..record.clone() })
 }
 

@@ -2,7 +2,7 @@
 
 use ottla_client::{ConsumerRecord, RecordHeader};
 use ottla_record_tools::lens::RecordInspector;
-use ottla_record_tools::readable::{self, TokenKind, Layout};
+use ottla_record_tools::readable::{self, Layout, TokenKind};
 use ottla_record_tools::to_print::{DataFormat, PrintableRecord};
 use ottla_wire::common::escape;
 use serde_json::{Value, json};
@@ -106,8 +106,7 @@ fn headers(record: &ConsumerRecord, format: Format, layout: Layout, room: fn(usi
 /// Renders a record for the list view. It must be the current record of `lens`.
 pub(crate) fn row(record: &ConsumerRecord, txn_outcome: TxnOutcome, lens: &RecordInspector, formats: Formats) -> Value {
     let seen = lens.view(record);
-    let mut row =
-        json!({"partition": record.partition, "offset": long_as_string(record.offset), "time": long_as_string(record.timestamp), "undecoded": lens.problem()});
+    let mut row = json!({"partition": record.partition, "offset": long_as_string(record.offset), "time": long_as_string(record.timestamp), "undecoded": lens.problem()});
     for (at, part) in [seen.key.zip(record.key.as_ref()), seen.value.zip(record.value.as_ref())].into_iter().enumerate() {
         let format = formats.parts[at];
         let pieces = |bytes| TextSpans::from_bytes(bytes, format, Layout::OneLine, MAX_LIST_BYTES);
@@ -134,7 +133,9 @@ fn editable_text(seen: &PrintableRecord<'_>, at: usize, format: Format) -> Value
         (DataFormat::Json(Some(_)), _) => (escape::escaped(&String::from_utf8_lossy(bytes), &['\n', '\t']).into_owned(), "schema"),
         (DataFormat::Json(None), _) => (String::from_utf8_lossy(bytes).replace('"', ""), format.name()),
         (DataFormat::Bytes, Some(text)) => (text.to_owned(), Format::TEXT.name()),
-        (DataFormat::Bytes, None) => (TextSpans::from_bytes(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name()),
+        (DataFormat::Bytes, None) => {
+            (TextSpans::from_bytes(bytes, Format::HEX, Layout::OneLine, 2 * MAX_DETAIL_BYTES + 2).text(), Format::HEX.name())
+        }
     };
     json!({"text": text, "as": format})
 }

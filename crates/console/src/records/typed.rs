@@ -11,7 +11,7 @@ use ottla_record_tools::record_json::ParsedRecord;
 use ottla_schema::{CodecOptions, SchemaType, limits};
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, Part, NoWriteRules, RegisteredSchema, Registry, SchemaId,
+    DISABLE_RULES_HINT, Decoded, Decoder, Encoder, Framed, IdLocation, NoWriteRules, Part, RegisteredSchema, Registry, SchemaId,
 };
 use tokio::time::timeout;
 
@@ -90,7 +90,9 @@ impl<'a> PartSchema<'a> {
             let latest = match &registry {
                 Err(_) => Ok(None),
                 Ok(registry) => match timeout(REGISTRY_TIMEOUT, registry.latest(&subject)).await {
-                    Err(_) => Err(Cause::Unreachable.because("the schema registry has not answered in time").advise("check that the registry is running")),
+                    Err(_) => Err(Cause::Unreachable
+                        .because("the schema registry has not answered in time")
+                        .advise("check that the registry is running")),
                     Ok(found) => found.map_err(Problem::from),
                 },
             };
@@ -213,7 +215,9 @@ async fn recent_record(call: &ApiCall, topic: &TopicMetadata) -> Option<ParsedRe
 /// Returns the warnings about records that the topic's consumers may not be able to read.
 pub(crate) async fn warnings(call: &ApiCall, topic: &TopicMetadata, parts: &[PartSchema<'_>; 2], records: &[ParsedRecord]) -> Vec<String> {
     let (neighbour, mut warnings) = (timeout(REGISTRY_TIMEOUT, recent_record(call, topic)).await.ok().flatten(), Vec::new());
-    for typed @ PartSchema { part, subject, .. } in parts.iter().filter(|it| records.iter().any(|record| key_or_value(record, it.part).is_some())) {
+    for typed @ PartSchema { part, subject, .. } in
+        parts.iter().filter(|it| records.iter().any(|record| key_or_value(record, it.part).is_some()))
+    {
         warnings.extend(typed.write_warning.get().cloned());
         let names = |record: &ParsedRecord| key_or_value(record, *part).map(|bytes| has_schema_id(*part, &record.headers, bytes));
         let (count, schema) = match typed.count_mismatches(records).await {

@@ -54,7 +54,8 @@ fn nan_to_none(value: &f32) -> Option<f64> {
 pub(super) fn samples_to_keep(times: &[i64], now_ms: i64) -> Vec<bool> {
     let mut last = i64::MIN;
     let is_kept = |(at, &time): (usize, &i64)| {
-        let is_kept = time > now_ms - HISTORY_MS && (at + RECENT_SAMPLES > times.len() || time >= last.saturating_add(DOWNSAMPLE_INTERVAL_MS));
+        let is_kept =
+            time > now_ms - HISTORY_MS && (at + RECENT_SAMPLES > times.len() || time >= last.saturating_add(DOWNSAMPLE_INTERVAL_MS));
         last = if is_kept { time } else { last };
         is_kept
     };

@@ -175,7 +175,8 @@ impl Sampler {
         let began = Instant::now();
         let found: Result<Value> = async { Ok(ottla_tools::internal::health(&self.clients.config(ClientKind::Admin, &[])?).await?) }.await;
         // Back off after an authorization failure, because the brokers log each one.
-        let pause = if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { MAX_REFRESH_DELAY } else { next_refresh_delay(began) };
+        let pause =
+            if found.as_ref().is_ok_and(ottla_tools::internal::health_was_denied) { MAX_REFRESH_DELAY } else { next_refresh_delay(began) };
         self.health.send_replace(Some((Arc::new(found), Instant::now() + pause)));
         self.is_checking.store(false, Ordering::Relaxed);
     }

@@ -11,12 +11,12 @@
 mod data;
 mod decimal;
 mod error;
-pub mod validation;
 pub mod java_text;
 pub mod json;
 pub mod maps;
 pub mod registry;
 mod schema;
+pub mod validation;
 mod value;
 
 pub use bigdecimal::BigDecimal;

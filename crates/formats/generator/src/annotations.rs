@@ -5,7 +5,10 @@
 use bigdecimal::{BigDecimal, Signed, ToPrimitive, Zero};
 use ottla_java::json::Json;
 
-use crate::template::{Counter, RangeBound, SteppedRange, DEFAULT_RANGE_WIDTH, Template, LengthRange, StringTemplate, parse_decimal, array_items, unit_for_scale};
+use crate::template::{
+    Counter, DEFAULT_RANGE_WIDTH, LengthRange, RangeBound, SteppedRange, StringTemplate, Template, array_items, parse_decimal,
+    unit_for_scale,
+};
 
 pub(crate) const ANNOTATION_KEY: &str = "arg.properties";
 /// The maximum number of random digits in a decimal, chosen to fit in 64 bits.
@@ -94,7 +97,9 @@ impl<'a> Annotations<'a> {
         };
         let limits = |name: &str, bound: i64, is_exclusive: bool| {
             let of_type = RangeBound { value: BigDecimal::from(bound) * &unit, is_exclusive: false };
-            Ok::<_, String>(Vec::from_iter(number_member(range, name)?.map(|value| RangeBound { value, is_exclusive }).into_iter().chain([of_type])))
+            Ok::<_, String>(Vec::from_iter(
+                number_member(range, name)?.map(|value| RangeBound { value, is_exclusive }).into_iter().chain([of_type]),
+            ))
         };
         let (lower, upper) = (limits("min", bounds.0, false)?, limits("max", bounds.1, true)?);
         SteppedRange::from_bounds(unit, &lower, &upper).map(Template::Number).ok_or_else(empty_range_error)

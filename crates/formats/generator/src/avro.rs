@@ -11,8 +11,10 @@ use ottla_schema::avro::write_default;
 use ottla_schema::excerpt_with_limit;
 
 use crate::UnionEncoding;
-use crate::annotations::{Annotations, ANNOTATION_KEY};
-use crate::template::{DAY_SECONDS, Id, LETTERS, Member, DEFAULT_RANGE_WIDTH, Template, Templates, LengthRange, DEFAULT_TIME_RANGE_SECS, UUID, array_items};
+use crate::annotations::{ANNOTATION_KEY, Annotations};
+use crate::template::{
+    DAY_SECONDS, DEFAULT_RANGE_WIDTH, DEFAULT_TIME_RANGE_SECS, Id, LETTERS, LengthRange, Member, Template, Templates, UUID, array_items,
+};
 
 /// The maximum decimal scale that the codec accepts as a number.
 const MAX_SCALE: i64 = ottla_schema::limits::AVRO_DIGITS as i64;
@@ -37,7 +39,10 @@ fn warn_of_annotated_fields(text: &str, warnings: &mut Vec<String>) {
     let Ok(mut schema) = json::read(text, Dialect::STANDARD) else { return };
     schema.edit(&mut |json| {
         for field in array_items(&json["fields"]).iter().filter(|field| field.get(ANNOTATION_KEY).is_some()) {
-            warnings.push(format!("{}: {ANNOTATION_KEY} has no effect on a field; move it into the type", describe_location(field["name"].as_str())));
+            warnings.push(format!(
+                "{}: {ANNOTATION_KEY} has no effect on a field; move it into the type",
+                describe_location(field["name"].as_str())
+            ));
         }
     });
 }
@@ -72,7 +77,8 @@ impl<'a> SchemaCompiler<'a> {
     }
 
     fn warn_of_unused(&mut self, annotations: &Annotations<'_>, field: Option<&str>) {
-        let warning = |name| format!("{}: {} in {ANNOTATION_KEY} has no effect here", describe_location(field), excerpt_with_limit(name, 80));
+        let warning =
+            |name| format!("{}: {} in {ANNOTATION_KEY} has no effect here", describe_location(field), excerpt_with_limit(name, 80));
         self.shapes.warnings.extend(annotations.unused().map(warning));
     }
 
@@ -106,13 +112,21 @@ impl<'a> SchemaCompiler<'a> {
             Kind::Fixed(16) if logical == Some("uuid") => Template::text(UUID, None)?,
             Kind::Fixed(size) => Template::text(LETTERS, Some(LengthRange::between(*size, *size)))?,
             Kind::Enum(enumeration) if enumeration.symbols.is_empty() => return Err("the enum has no symbols".to_owned()),
-            Kind::Enum(enumeration) => Template::Literals(enumeration.symbols.iter().map(|it| Json::String(it.into()).to_string()).collect()),
-            Kind::Array(items) => {
-                Template::List { first: Vec::new(), items: self.template_id(*items, field), size: annotations.length()?.unwrap_or(LengthRange::OF_LIST) }
+            Kind::Enum(enumeration) => {
+                Template::Literals(enumeration.symbols.iter().map(|it| Json::String(it.into()).to_string()).collect())
             }
+            Kind::Array(items) => Template::List {
+                first: Vec::new(),
+                items: self.template_id(*items, field),
+                size: annotations.length()?.unwrap_or(LengthRange::OF_LIST),
+            },
             Kind::Map(values) => {
                 let keys = self.keys(annotations, field)?;
-                Template::Map { keys, values: self.template_id(*values, field), size: annotations.length()?.unwrap_or(LengthRange::OF_LIST) }
+                Template::Map {
+                    keys,
+                    values: self.template_id(*values, field),
+                    size: annotations.length()?.unwrap_or(LengthRange::OF_LIST),
+                }
             }
             Kind::Record(record) => {
                 let fields = record.fields.iter();

@@ -10,7 +10,10 @@ use indexmap::IndexMap;
 use ottla_java::json::{self, Dialect, Json};
 use ottla_schema::{Dependency, excerpt_with_limit};
 
-use crate::template::{Id, LETTERS, RangeBound, Member, SteppedRange, Template, Templates, LengthRange, StringTemplate, DEFAULT_TIME_RANGE_SECS, UUID, parse_decimal, array_items, unit_for_scale};
+use crate::template::{
+    DEFAULT_TIME_RANGE_SECS, Id, LETTERS, LengthRange, Member, RangeBound, SteppedRange, StringTemplate, Template, Templates, UUID,
+    array_items, parse_decimal, unit_for_scale,
+};
 
 /// The maximum number of subschemas to visit. Nested `oneOf` and `anyOf` can grow exponentially.
 const MAX_STEPS: usize = 500_000;
@@ -43,7 +46,8 @@ pub(crate) fn compile_templates(text: &str, dependencies: &[Dependency]) -> Resu
     let read = |text| json::read(text, Dialect::STANDARD).map_err(|error| error.to_string());
     let root = read(text)?;
     let others = dependencies.iter().map(|it| Ok((it.name.as_str(), read(&it.text)?))).collect::<Result<Vec<_>, String>>()?;
-    let mut reader = SchemaCompiler { others: &others, shapes: Templates::default(), known: HashMap::new(), waiting: Vec::new(), steps: MAX_STEPS };
+    let mut reader =
+        SchemaCompiler { others: &others, shapes: Templates::default(), known: HashMap::new(), waiting: Vec::new(), steps: MAX_STEPS };
     reader.template_id(vec![Subschema { json: &root, document: &root }], Vec::new())?;
     while let Some((id, all)) = reader.waiting.pop() {
         let shape = reader.shape(&all)?;
@@ -91,11 +95,14 @@ impl<'a> AllOf<'a> {
 
     /// Returns the JSON types allowed by all of the subschemas.
     fn types(&self) -> Vec<&'a str> {
-        let listed =
-            |place: Subschema<'a>| Vec::from_iter(place.json.as_str().into_iter().chain(array_items(place.json).iter().filter_map(Json::as_str)));
+        let listed = |place: Subschema<'a>| {
+            Vec::from_iter(place.json.as_str().into_iter().chain(array_items(place.json).iter().filter_map(Json::as_str)))
+        };
         let lists: Vec<Vec<&str>> = self.keyword_values("type").map(listed).collect();
         if lists.is_empty() {
-            return vec![TYPE_HINTS.iter().find(|(keyword, _)| self.keyword_values(keyword).next().is_some()).map_or("string", |hint| hint.1)];
+            return vec![
+                TYPE_HINTS.iter().find(|(keyword, _)| self.keyword_values(keyword).next().is_some()).map_or("string", |hint| hint.1),
+            ];
         }
         let allows = |list: &Vec<&str>, name: &str| list.contains(&name) || (name == "integer" && list.contains(&"number"));
         let mut types = lists.concat();
@@ -203,14 +210,18 @@ impl<'a> SchemaCompiler<'a> {
         if let Some(constant) = all.keyword_values("const").next() {
             return Ok(Template::Literals(vec![constant.json.to_string()]));
         }
-        if let Some(values) = all.keyword_values("enum").map(|it| array_items(it.json)).filter(|values| !values.is_empty()).min_by_key(|it| it.len()) {
+        if let Some(values) =
+            all.keyword_values("enum").map(|it| array_items(it.json)).filter(|values| !values.is_empty()).min_by_key(|it| it.len())
+        {
             return Ok(Template::Literals(values.iter().map(Json::to_string).collect()));
         }
         let is_open = |list: &Subschema<'_>| !array_items(list.json).is_empty() && !all.decided.contains(&list.json.address());
         let mut branches = Vec::new();
         if let Some(list) = all.keyword_values("oneOf").chain(all.keyword_values("anyOf")).find(is_open) {
             for alternative in list.items() {
-                branches.push(self.template_id([&all.parts[..], &[alternative]].concat(), [&all.decided[..], &[list.json.address()]].concat())?);
+                branches.push(
+                    self.template_id([&all.parts[..], &[alternative]].concat(), [&all.decided[..], &[list.json.address()]].concat())?,
+                );
             }
             return Ok(Template::OneOf(branches));
         }
@@ -239,10 +250,16 @@ impl<'a> SchemaCompiler<'a> {
     fn array(&mut self, all: &AllOf<'a>) -> Result<Template, String> {
         let is_list = |place: &Subschema<'_>| matches!(place.json, Json::Array(_));
         let tuple = all.keyword_values("prefixItems").chain(all.keyword_values("items")).find(is_list);
-        let first =
-            tuple.into_iter().flat_map(Subschema::items).map(|item| self.template_id(vec![item], Vec::new())).collect::<Result<Vec<_>, _>>()?;
-        let rest: Vec<_> =
-            all.keyword_values("items").filter(|it| !is_list(it)).chain(tuple.and_then(|_| all.keyword_values("additionalItems").next())).collect();
+        let first = tuple
+            .into_iter()
+            .flat_map(Subschema::items)
+            .map(|item| self.template_id(vec![item], Vec::new()))
+            .collect::<Result<Vec<_>, _>>()?;
+        let rest: Vec<_> = all
+            .keyword_values("items")
+            .filter(|it| !is_list(it))
+            .chain(tuple.and_then(|_| all.keyword_values("additionalItems").next()))
+            .collect();
         let usual = if first.is_empty() { LengthRange::OF_LIST } else { LengthRange::between(first.len(), first.len()) };
         Ok(Template::List { first, items: self.template_id(rest, Vec::new())?, size: all.size(["minItems", "maxItems"], usual) })
     }

@@ -76,7 +76,8 @@ impl Generator {
         };
         // Some strings, such as enum symbols, must not be randomized.
         let mut random = Random::new(0);
-        let fits = (0..TRIAL_RECORD_COUNT).all(|_| varied.record(&mut random).is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok()));
+        let fits =
+            (0..TRIAL_RECORD_COUNT).all(|_| varied.record(&mut random).is_ok_and(|record| codec.encode(&record, &mut Vec::new()).is_ok()));
         Generator::new(if fits { varied.shapes } else { samples::infer_templates(&samples, StringMode::Kept)? }, Some(codec))
     }
 

@@ -6,7 +6,10 @@ use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use ottla_java::json::{Dialect, Json, Parser};
 
-use crate::template::{DAY_SECONDS, Id, RangeBound, Member, SteppedRange, Template, Templates, LengthRange, StringTemplate, UUID, parse_decimal, array_items, unit_for_scale};
+use crate::template::{
+    DAY_SECONDS, Id, LengthRange, Member, RangeBound, SteppedRange, StringTemplate, Template, Templates, UUID, array_items, parse_decimal,
+    unit_for_scale,
+};
 
 const DIALECT: Dialect = Dialect { max_depth: 64, ..Dialect::STANDARD };
 /// A single sample this large may be an epoch timestamp, so it is varied only slightly.
@@ -153,7 +156,8 @@ fn object_template(values: &[&Json<'_>], texts: StringMode, shapes: &mut Templat
     let is_envelope = by_name.len() == 2 && by_name.contains_key("payload");
     let mut members = Vec::new();
     for (name, found) in by_name {
-        let shape = if is_envelope && name == "schema" { shapes.add(literal_template(&found)) } else { add_inferred(&found, texts, shapes)? };
+        let shape =
+            if is_envelope && name == "schema" { shapes.add(literal_template(&found)) } else { add_inferred(&found, texts, shapes)? };
         members.push(Member { name: name.to_owned(), shape, is_optional: found.len() < values.len() });
     }
     Ok(Template::Object(members))

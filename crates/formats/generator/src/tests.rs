@@ -154,7 +154,8 @@ fn an_invalid_annotation_fails_and_an_unused_one_warns() {
         {"name": "a", "type": {"type": "int", "arg.properties": {"regex": "a"}}},
         {"name": "b", "type": "int", "arg.properties": {"options": [1]}},
     ]);
-    let idle = generator(SchemaType::Avro, &json!({"type": "record", "name": "R", "fields": fields}).to_string(), UnionEncoding::Bare).unwrap();
+    let idle =
+        generator(SchemaType::Avro, &json!({"type": "record", "name": "R", "fields": fields}).to_string(), UnionEncoding::Bare).unwrap();
     let beside = "field b: arg.properties has no effect on a field; move it into the type";
     assert_eq!(idle.warnings(), ["field a: regex in arg.properties has no effect here", beside]);
 }
@@ -197,7 +198,9 @@ fn json_schemas_give_varied_records() {
         assert!(distinct(&records(&mut generator, 10)).len() > 1, "{schema}");
     }
     let impossible = json!({"properties": {"a": {"type": "integer", "minimum": 2, "maximum": 1}}, "required": ["a"]});
-    assert!(generator(SchemaType::Json, &impossible.to_string(), UnionEncoding::Bare).err().unwrap().starts_with("none of 200 random records"));
+    assert!(
+        generator(SchemaType::Json, &impossible.to_string(), UnionEncoding::Bare).err().unwrap().starts_with("none of 200 random records")
+    );
 
     let others = [Dependency { name: "id.json".to_owned(), text: r#"{"const": 7}"#.into() }];
     let schema = ottla_schema::parse(SchemaType::Json, r#"{"$ref": "id.json"}"#, &others, Strictness::Stored).unwrap();

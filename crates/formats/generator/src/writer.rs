@@ -8,7 +8,7 @@ use ottla_java::json;
 use ottla_wire::common::random::Random;
 
 use crate::pattern::{MatchBuilder, UNLIMITED};
-use crate::template::{Id, Member, SteppedRange, ROOT, Template, Templates, LengthRange, StringTemplate};
+use crate::template::{Id, LengthRange, Member, ROOT, SteppedRange, StringTemplate, Template, Templates};
 
 /// The work budget for one record. One step is about one byte.
 const MAX_STEPS: usize = 16 << 20;

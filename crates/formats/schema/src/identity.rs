@@ -313,7 +313,10 @@ mod tests {
         let rule = json!({"name": "n", "doc": "d", "type": "CEL", "tags": ["t"], "params": {"k": "v"}, "expr": "e", "onSuccess": "s",
             "onFailure": "f", "disabled": true});
         let rule_set = RuleSet::from_json(&json!({"domainRules": [rule], "enableAt": "ALL"})).unwrap();
-        assert_eq!(Guid::compute("x", &[], None, Some(&rule_set)), Guid::compute("x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL", &[], None, None));
+        assert_eq!(
+            Guid::compute("x", &[], None, Some(&rule_set)),
+            Guid::compute("x\u{1}ndTRANSFORMWRITEREADCELtkvesf\u{1}ALL", &[], None, None)
+        );
         assert_eq!(RuleSet::from_json(&rule_set.to_json()), Ok(rule_set));
     }
 }

@@ -25,7 +25,8 @@ use std::sync::Arc;
 
 pub use self::excerpt::excerpt_with_limit;
 pub use self::model::{
-    BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, Incompatibility, FIELD_NAME_SEPARATOR, Schema, SchemaError, SchemaType, Strictness,
+    BYTES_MARK, Codec, CodecError, CodecOptions, Dependency, FIELD_NAME_SEPARATOR, Incompatibility, Schema, SchemaError, SchemaType,
+    Strictness,
 };
 
 /// Parses a schema. `dependencies` lists its transitive references in dependency order.

@@ -162,7 +162,8 @@ impl Properties<'_> {
             Some(near) => format!("{key} (did you mean {near}?)"),
             None => key.clone(),
         };
-        let is_known = |key: &str| key == URL || KNOWN_PROPERTIES.contains(&unprefixed_name(key)) || unprefixed_name(key).starts_with("ssl.");
+        let is_known =
+            |key: &str| key == URL || KNOWN_PROPERTIES.contains(&unprefixed_name(key)) || unprefixed_name(key).starts_with("ssl.");
         let unknown: Vec<String> = self.0.keys().filter(|key| !is_known(key)).map(with_hint).collect();
         (!unknown.is_empty()).then(|| format!("these properties of the schema registry have no effect: {}", unknown.join(", ")))
     }

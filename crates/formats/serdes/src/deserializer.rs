@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use ottla_schema::avro::{Resolver, ExtraFields};
+use ottla_schema::avro::{ExtraFields, Resolver};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{Codec, CodecOptions, SchemaType, limits};
 use ottla_wire::internal::sync::Mutex;
@@ -105,7 +105,8 @@ impl<T> Deserializer<T> {
     pub async fn deserialize(&self, topic: &str, headers: &[RecordHeader], bytes: Option<&[u8]>) -> Result<Option<T>, SerdesError> {
         let Some(bytes) = bytes else { return Ok(None) };
         let part = self.core.part;
-        let unnamed = || SerdesError::Record(format!("the {} has no schema id in its prefix or in the header {}", part.name(), part.header()));
+        let unnamed =
+            || SerdesError::Record(format!("the {} has no schema id in its prefix or in the header {}", part.name(), part.header()));
         let framed = Framed::read(part, headers, bytes).ok_or_else(unnamed)?;
         let writer = match self.core.cached(topic, framed.id) {
             Some(writer) => writer?,
@@ -145,7 +146,9 @@ impl UntypedCore {
     fn writer(&self, schema: &ResolvedSchema) -> Result<WriterSchema> {
         let parse = |expected| expect_type(schema.registered.schema.schema_type, expected).and_then(|()| schema.parse());
         Ok(match &self.format {
-            Format::Avro(own) => WriterSchema::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, ExtraFields::Drop)),
+            Format::Avro(own) => {
+                WriterSchema::Avro(Resolver::new(&avro::types(&*parse(SchemaType::Avro)?)?, &own.types, ExtraFields::Drop))
+            }
             Format::Protobuf(name) => {
                 let schema = parse(SchemaType::Protobuf)?;
                 WriterSchema::Protobuf(message_path(&*schema, name.as_deref())?, schema)

@@ -3,11 +3,11 @@
 pub use crate::avro::resolve_avro;
 pub use crate::cache::Cache;
 pub use crate::config::{
-    RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_credential, is_auth_property, is_registry_property, registry_properties,
+    RULES_DISABLED, RegistryConfig, URL, USER_INFO, is_auth_property, is_credential, is_registry_property, registry_properties,
 };
 pub use crate::decoder::{Decoded, Decoder, unknown_fields_notice};
 pub use crate::encoder::Encoder;
-pub use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version};
+pub use crate::entities::{CompatibilityResult, Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Version};
 pub use crate::error::BoxedFuture;
 pub use crate::files::{SchemaFile, SharedFile, Side, load_schema};
 pub use crate::local::{LocalSchema, PublishMode};
@@ -21,5 +21,5 @@ pub use crate::writers::{WriterSchemaCache, fetch as fetch_writer};
 
 /// Checks a producer's records against their schemas.
 pub mod validation {
-    pub use crate::validation::{Attempt, Rule, TopicValidator, Validator, BatchValidity, is_validation_error};
+    pub use crate::validation::{Attempt, BatchValidity, Rule, TopicValidator, Validator, is_validation_error};
 }

@@ -206,7 +206,9 @@ impl<'a> ImportPublisher<'a> {
         }
         if let Some(schema) = schema.filter(|_| choices.len() > 1) {
             for choice in choices {
-                if none_if_inaccessible(self.registry.look_up(&qualify_reference(&self.home, choice), schema, self.normalize).await)?.is_some() {
+                if none_if_inaccessible(self.registry.look_up(&qualify_reference(&self.home, choice), schema, self.normalize).await)?
+                    .is_some()
+                {
                     return Ok(choice.clone());
                 }
             }
@@ -221,7 +223,8 @@ impl<'a> ImportPublisher<'a> {
             return Ok(name.clone());
         }
         let Some(unshared) = unshared else { return Ok(subject.clone()) };
-        let is_taken = is_used(&unshared) || none_if_inaccessible(self.registry.versions(&qualify_reference(&self.home, subject), false).await)?.is_some();
+        let is_taken = is_used(&unshared)
+            || none_if_inaccessible(self.registry.versions(&qualify_reference(&self.home, subject), false).await)?.is_some();
         Ok(if is_taken { unshared } else { subject.clone() })
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use hyper::Method;
 use ottla_schema::compatibility::Level;
-use ottla_schema::names::{has_context, qualify_reference, is_in_other_context};
+use ottla_schema::names::{has_context, is_in_other_context, qualify_reference};
 use ottla_schema::{Dependency, limits};
 use ottla_wire::internal::sync::Mutex;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::cache::Cache;
 use crate::config::RegistryConfig;
-use crate::entities::{Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, CompatibilityResult, Version, as_i32};
+use crate::entities::{CompatibilityResult, Reference, References, RegisteredSchema, ResolvedSchema, SchemaText, Version, as_i32};
 use crate::error::{BoxedFuture, Result, SerdesError, excerpt};
 use crate::transport::Transport;
 use crate::url::RegistryUrl;
@@ -96,7 +96,9 @@ impl Registry {
     }
 
     pub async fn versions(&self, subject: &str, deleted: bool) -> Result<Vec<i32>> {
-        let answer = self.get(with_query(format!("/subjects/{}/versions", encode_path_segment(subject)?), &[query_flag("deleted", deleted)])).await?;
+        let answer = self
+            .get(with_query(format!("/subjects/{}/versions", encode_path_segment(subject)?), &[query_flag("deleted", deleted)]))
+            .await?;
         self.list(answer, |version| as_i32(&version))
     }
 
@@ -106,7 +108,12 @@ impl Registry {
     }
 
     /// Like [`Registry::version`], but never falls back to a same-named subject in another context.
-    pub fn version_in_context<'a>(&'a self, subject: &'a str, version: Version, deleted: bool) -> BoxedFuture<'a, Result<RegisteredSchema>> {
+    pub fn version_in_context<'a>(
+        &'a self,
+        subject: &'a str,
+        version: Version,
+        deleted: bool,
+    ) -> BoxedFuture<'a, Result<RegisteredSchema>> {
         Box::pin(async move {
             let found = self.version(subject, version, deleted).await?;
             Ok(with_default_context(Some(subject), self.confine(subject, found).await?))
@@ -137,7 +144,8 @@ impl Registry {
 
     /// Returns the subjects and versions that have the schema with this id.
     pub async fn usages(&self, id: i32, subject: Option<&str>, deleted: bool) -> Result<Vec<(String, i32)>> {
-        let answer = self.get(with_query(format!("/schemas/ids/{id}/versions"), &[("subject", subject), query_flag("deleted", deleted)])).await?;
+        let answer =
+            self.get(with_query(format!("/schemas/ids/{id}/versions"), &[("subject", subject), query_flag("deleted", deleted)])).await?;
         self.list(answer, |usage| Some((usage["subject"].as_str()?.to_owned(), as_i32(&usage["version"])?)))
     }
 
@@ -194,7 +202,13 @@ impl Registry {
     }
 
     /// Checks compatibility with one version, or with those that the subject's level requires.
-    pub async fn compatibility(&self, subject: &str, version: Option<Version>, schema: &SchemaText, normalize: bool) -> Result<CompatibilityResult> {
+    pub async fn compatibility(
+        &self,
+        subject: &str,
+        version: Option<Version>,
+        schema: &SchemaText,
+        normalize: bool,
+    ) -> Result<CompatibilityResult> {
         let version = version.map(|version| format!("/{version}")).unwrap_or_default();
         let path = format!("/compatibility/subjects/{}/versions{version}", encode_path_segment(subject)?);
         let path = with_query(path, &[query_flag("verbose", true), query_flag("normalize", normalize)]);
@@ -210,7 +224,8 @@ impl Registry {
     }
 
     pub async fn delete_version(&self, subject: &str, version: i32, permanent: bool) -> Result<()> {
-        let path = with_query(format!("/subjects/{}/versions/{version}", encode_path_segment(subject)?), &[query_flag("permanent", permanent)]);
+        let path =
+            with_query(format!("/subjects/{}/versions/{version}", encode_path_segment(subject)?), &[query_flag("permanent", permanent)]);
         self.change(Method::DELETE, path, None).await.map(drop)
     }
 

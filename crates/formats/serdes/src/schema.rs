@@ -87,7 +87,10 @@ fn build_import(file: &FileDescriptor, imports: &mut Vec<Import>) -> Result<Impo
             let printed = build_import(&dependency, imports)?;
             imports.push(printed);
         }
-        needs.push(UnversionedRef { name: dependency.name().to_owned(), import: imports.iter().position(|known| known.name == dependency.name()) });
+        needs.push(UnversionedRef {
+            name: dependency.name().to_owned(),
+            import: imports.iter().position(|known| known.name == dependency.name()),
+        });
     }
     Ok(Import::named(file.name(), protobuf::descriptor_text(file).map_err(invalid_schema)?.into(), needs))
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_schema::avro::binary::strip_length_prefix;
-use ottla_schema::avro::{Resolver, ExtraFields};
+use ottla_schema::avro::{ExtraFields, Resolver};
 use ottla_schema::compatibility::Policy;
 use ottla_schema::{Codec, CodecOptions, SchemaType};
 use ottla_wire::internal::sync::Mutex;
@@ -102,7 +102,10 @@ impl<T> Serializer<T> {
         T: prost::Message,
     {
         schema.require_type(SchemaType::Protobuf)?;
-        Ok(Serializer { core: UntypedCore::new(registry, schema, None), write: Box::new(|value, out| value.encode(out).map_err(invalid_record)) })
+        Ok(Serializer {
+            core: UntypedCore::new(registry, schema, None),
+            write: Box::new(|value, out| value.encode(out).map_err(invalid_record)),
+        })
     }
 
     /// Creates a JSON serializer for a serde type. Values that violate the schema are rejected.

@@ -133,7 +133,11 @@ impl<'a> Framed<'a> {
 
     /// Like [`Framed::message`], for readers that cannot warn: missing indexes are accepted only if
     /// the schema has one top-level message. `has_message` tests a path, only for unusual records.
-    pub fn unambiguous_message<'b>(&self, buffer: &'b mut PathBuffer, has_message: impl Fn(&[i32]) -> bool) -> Result<(&'b [i32], &'a [u8])> {
+    pub fn unambiguous_message<'b>(
+        &self,
+        buffer: &'b mut PathBuffer,
+        has_message: impl Fn(&[i32]) -> bool,
+    ) -> Result<(&'b [i32], &'a [u8])> {
         match (self.message(buffer), self.payload_without_indexes()) {
             (stated, None) => stated,
             (Ok((path, data)), _) if has_message(path) => Ok((path, data)),
@@ -157,8 +161,8 @@ impl Frame {
     }
 
     pub(crate) fn new_header(part: Part, guid: Option<Guid>, path: &[i32]) -> Result<Frame> {
-        let guid =
-            guid.ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the schema id must be a prefix of the data".to_owned()))?;
+        let guid = guid
+            .ok_or_else(|| SerdesError::Config("this registry has no GUIDs, so the schema id must be a prefix of the data".to_owned()))?;
         let value = append_message_indexes([&[1][..], &guid.0].concat(), path);
         let header = RecordHeader { key: Bytes::from_static(part.header().as_bytes()), value: Some(value.into()) };
         Ok(Frame { prefix: Vec::new(), header: Some(header) })

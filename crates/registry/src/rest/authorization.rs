@@ -62,7 +62,11 @@ fn require_on_topic(call: &ApiRequest, operation: AclOperation, subject: &str) -
 }
 
 fn require(store: &Store, call: &ApiRequest, operation: AclOperation, subject: &str) -> Result<()> {
-    if operation == AclOperation::Describe && can_see_subject(store, call, subject) { Ok(()) } else { require_on_topic(call, operation, subject) }
+    if operation == AclOperation::Describe && can_see_subject(store, call, subject) {
+        Ok(())
+    } else {
+        require_on_topic(call, operation, subject)
+    }
 }
 
 pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Version) -> Result<()> {
@@ -73,7 +77,11 @@ pub(super) fn require_version(store: &Store, call: &ApiRequest, version: &Versio
 pub(super) fn visible_version_with_id<'a>(store: &'a Store, call: &ApiRequest, version: &'a Arc<Version>) -> Result<&'a Arc<Version>> {
     let others = store.context_of(&version.subject).into_iter().flat_map(|context| context.versions_holding_id(version.id));
     let why = || format!("{} may describe no topic that has the schema {}; ask an administrator for that ACL", call.caller, version.id);
-    [version].into_iter().chain(others).find(|holder| can_see_version(store, call, holder)).ok_or_else(|| forbidden_error(call.caller.deny(why())))
+    [version]
+        .into_iter()
+        .chain(others)
+        .find(|holder| can_see_version(store, call, holder))
+        .ok_or_else(|| forbidden_error(call.caller.deny(why())))
 }
 
 pub(super) fn check(store: &Store, call: &ApiRequest, need: Permission) -> Result<()> {

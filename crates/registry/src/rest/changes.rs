@@ -44,7 +44,10 @@ fn parse_registration(store: &Store, call: &ApiRequest, body: &Value) -> Result<
 
 fn tag_list(fields: Fields<'_>, name: &str) -> Result<Vec<EntityTags>> {
     let entries = fields.list(name).map_err(ApiError::bad_request)?;
-    entries.iter().map(|entry| EntityTags::from_json(entry).map_err(|cause| ApiError::bad_request(format!("In '{name}': {cause}")))).collect()
+    entries
+        .iter()
+        .map(|entry| EntityTags::from_json(entry).map_err(|cause| ApiError::bad_request(format!("In '{name}': {cause}"))))
+        .collect()
 }
 
 /// Handles a registration without parsing or writing, if possible.
@@ -54,7 +57,8 @@ pub(super) fn register_fast_path(store: &Store, call: &ApiRequest) -> Option<Str
     if tagging.edits() || tagging.source(store, &subject).is_some() {
         return None;
     }
-    let version = reads::find_identical_version(store, call, &subject, &content).filter(|_| !store.config(&subject).adds_metadata_or_rules())?;
+    let version =
+        reads::find_identical_version(store, call, &subject, &content).filter(|_| !store.config(&subject).adds_metadata_or_rules())?;
     Some(bodies::serialize(&bodies::registration_response(&version, &version.content)))
 }
 

@@ -1,12 +1,12 @@
 //! The REST API. This file dispatches requests: it catches up with the topic, takes the write lock
 //! or forwards to the leader, and moves slow work off the connection threads.
 
+mod authorization;
 mod bodies;
 mod call;
 mod changes;
 mod media;
 mod reads;
-mod authorization;
 mod routes;
 #[cfg(test)]
 mod tests;
@@ -24,10 +24,10 @@ use ottla_service::routes::list_methods;
 use ottla_service::shares::FairSemaphore;
 use serde_json::json;
 
-use self::call::ApiRequest;
 use self::authorization::Permission;
+use self::call::ApiRequest;
 pub(crate) use self::routes::rules;
-use self::routes::{WriteHandler, RouteMatch, Handler};
+use self::routes::{Handler, RouteMatch, WriteHandler};
 use crate::backend::{Backend, WriteError};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::{Cache, Schemas};
@@ -58,7 +58,12 @@ impl Router {
         let cache = Cache::new(backend.store().read().settings().cache_size);
         // Use at least two workers, so that one slow schema cannot block all others.
         let workers = std::thread::available_parallelism().map_or(2, NonZero::get).clamp(2, 8);
-        Router(Arc::new(Api { backend, cache, workers: FairSemaphore::new(workers, workers), changes: FairSemaphore::new(usize::from(u16::MAX), 2) }))
+        Router(Arc::new(Api {
+            backend,
+            cache,
+            workers: FairSemaphore::new(workers, workers),
+            changes: FairSemaphore::new(usize::from(u16::MAX), 2),
+        }))
     }
 
     pub(crate) async fn answer(&self, request: Request<Bytes>) -> Response {

@@ -10,7 +10,7 @@ use ottla_wire::internal::{Collect, SharedSort};
 use serde_json::{Value, json};
 
 use super::call::ApiRequest;
-use super::{bodies, authorization};
+use super::{authorization, bodies};
 use crate::rules::error::{ApiError, INVALID_SCHEMA, Result};
 use crate::rules::parser::{ParsePurpose, Schemas};
 use crate::rules::{compatibility, lookup};
@@ -75,8 +75,9 @@ pub(super) fn version_text(schemas: Schemas<'_>, call: &ApiRequest) -> Result<St
 pub(super) fn referenced_by(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     let store = schemas.read();
     let (version, with_deleted) = (requested_version(&store, call, true)?, call.flag("deleted"));
-    let referrers =
-        store.referrers(&version).filter(|referrer| (with_deleted || !referrer.deleted) && authorization::can_see_version(&store, call, referrer));
+    let referrers = store
+        .referrers(&version)
+        .filter(|referrer| (with_deleted || !referrer.deleted) && authorization::can_see_version(&store, call, referrer));
     let ids: BTreeSet<_> = referrers.map(|referrer| (names::context_of(&referrer.subject), referrer.id)).collect_set();
     to_json_array(call.page(ids, store.settings().schema_search)?.map(|(_, id)| id))
 }
@@ -85,7 +86,8 @@ pub(super) fn latest_with_metadata(schemas: Schemas<'_>, call: &ApiRequest) -> R
     let store = schemas.read();
     let (subject, with_deleted) = (call.subject(&store), call.flag("deleted"));
     let wanted: BTreeMap<_, _> = call.texts("key").zip(call.texts("value")).collect_map();
-    let fits = |content: &SchemaContent| content.metadata.is_some() && wanted.iter().all(|(key, value)| content.property(key) == Some(value));
+    let fits =
+        |content: &SchemaContent| content.metadata.is_some() && wanted.iter().all(|(key, value)| content.property(key) == Some(value));
     let version = store.versions(&subject).rfind(|version| (with_deleted || !version.deleted) && fits(&version.content)).cloned();
     let version = version.ok_or_else(|| lookup::not_found_error(&store, &subject, with_deleted, ApiError::schema_not_found()))?;
     authorization::require_version(&store, call, &version)?;
@@ -111,7 +113,11 @@ pub(super) fn look_up_fast_path(store: &Store, call: &ApiRequest) -> Option<Stri
 
 pub(super) fn look_up(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     let subject = call.subject(&schemas.read());
-    render_version(schemas, call, &lookup::by_schema(schemas, &subject, &requested_content(call)?, call.flag("normalize"), call.flag("deleted"))?)
+    render_version(
+        schemas,
+        call,
+        &lookup::by_schema(schemas, &subject, &requested_content(call)?, call.flag("normalize"), call.flag("deleted"))?,
+    )
 }
 
 pub(super) fn compatibility(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
@@ -171,8 +177,11 @@ fn versions_with_id<'a>(store: &'a Store, call: &ApiRequest) -> Result<Vec<&'a A
     let context = context.ok_or_else(ApiError::schema_not_found)?;
     let mut subjects: Vec<_> = context.versions_holding_id(id).map(|version| &version.subject).collect();
     subjects.dedup();
-    let (versions_holding_id, with_deleted) = (subjects.into_iter().filter_map(|subject| context.subject_version_with_id(id, subject)), call.flag("deleted"));
-    Ok(versions_holding_id.filter(|version| (with_deleted || !version.deleted) && authorization::can_see_version(store, call, version)).collect())
+    let (versions_holding_id, with_deleted) =
+        (subjects.into_iter().filter_map(|subject| context.subject_version_with_id(id, subject)), call.flag("deleted"));
+    Ok(versions_holding_id
+        .filter(|version| (with_deleted || !version.deleted) && authorization::can_see_version(store, call, version))
+        .collect())
 }
 
 pub(super) fn subjects_of_id(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
@@ -189,9 +198,9 @@ pub(super) fn versions_of_id(schemas: Schemas<'_>, call: &ApiRequest) -> Result<
 /// Returns one version of each context that has the requested GUID.
 fn versions_with_guid<'a>(store: &'a Store, call: &ApiRequest) -> impl Iterator<Item = &'a Arc<Version>> + use<'a> {
     let guid = Guid::parse(call.segment(2));
-    store
-        .contexts()
-        .filter_map(move |(_, context)| context.versions_holding_id(context.ids_of(guid?).next()?.0).find(|version| Some(version.guid) == guid))
+    store.contexts().filter_map(move |(_, context)| {
+        context.versions_holding_id(context.ids_of(guid?).next()?.0).find(|version| Some(version.guid) == guid)
+    })
 }
 
 pub(super) fn schema_by_guid(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
@@ -204,7 +213,9 @@ pub(super) fn schema_by_guid(schemas: Schemas<'_>, call: &ApiRequest) -> Result<
 }
 
 pub(super) fn ids_of_guid(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
-    to_json_array(versions_with_guid(&schemas.read(), call).map(|version| json!({"context": names::context_of(&version.subject), "id": version.id})))
+    to_json_array(
+        versions_with_guid(&schemas.read(), call).map(|version| json!({"context": names::context_of(&version.subject), "id": version.id})),
+    )
 }
 
 pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
@@ -234,7 +245,10 @@ pub(super) fn all_schemas(schemas: Schemas<'_>, call: &ApiRequest) -> Result<Str
         rule_type.is_none_or(|rule_type| version.content.rule_set.as_ref().is_some_and(|rules| rules.has_rule_of_type(rule_type)))
     };
     let page: Vec<_> = call
-        .page(versions.filter(has_rule).filter(|version| authorization::can_see_version(&store, call, version)), store.settings().schema_search)?
+        .page(
+            versions.filter(has_rule).filter(|version| authorization::can_see_version(&store, call, version)),
+            store.settings().schema_search,
+        )?
         .cloned()
         .collect();
     drop(store);
@@ -259,7 +273,9 @@ pub(super) fn mode(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
 
 pub(super) fn contexts(schemas: Schemas<'_>, call: &ApiRequest) -> Result<String> {
     let (store, prefix) = (schemas.read(), call.text("contextPrefix").unwrap_or_default());
-    to_json_array(call.page(store.contexts().map(|(name, _)| name).filter(|name| name.starts_with(prefix)), store.settings().context_search)?)
+    to_json_array(
+        call.page(store.contexts().map(|(name, _)| name).filter(|name| name.starts_with(prefix)), store.settings().context_search)?,
+    )
 }
 
 /// Handles the associations query that newer serializers use to choose a subject. If `_schemas`

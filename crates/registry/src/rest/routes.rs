@@ -5,8 +5,8 @@ use ottla_service::caller::AclOperation::{AlterConfigs, Delete, Describe, Write}
 use ottla_service::routes::{self, CHANGES, MAY_CHANGE, NoRoute, READS, Route, Rules, route, segments};
 
 use self::Handler::{ById, ClusterId, Constant, LookUp, Register, SlowRead};
-use super::call::ApiRequest;
 use super::authorization::Permission::{self, Nothing, Scope, Subject};
+use super::call::ApiRequest;
 use super::{changes, reads};
 use crate::rules::error::{ApiError, Result};
 use crate::rules::parser::Schemas;

@@ -23,7 +23,12 @@ pub(crate) fn parse_policy(name: Option<&str>) -> Result<Policy> {
 }
 
 /// Returns the incompatibilities with the `earlier` versions, which are sorted oldest first.
-pub(crate) fn find_incompatibilities(schemas: Schemas<'_>, subject: &str, new: &ParsedSchema, earlier: &[Arc<Version>]) -> Result<Vec<String>> {
+pub(crate) fn find_incompatibilities(
+    schemas: Schemas<'_>,
+    subject: &str,
+    new: &ParsedSchema,
+    earlier: &[Arc<Version>],
+) -> Result<Vec<String>> {
     let store = schemas.read();
     let config = store.config(subject);
     let validate_fields = config.validate_fields.unwrap_or(store.settings().validate_fields);

@@ -9,7 +9,7 @@ use ottla_schema::names::{self, ANY_CONTEXT, DEFAULT_CONTEXT};
 use ottla_schema::{Schema, SchemaType, Strictness};
 
 use super::error::{ApiError, INVALID_SCHEMA, Result};
-use super::parser::{ParsedSchema, ParsePurpose, Schemas};
+use super::parser::{ParsePurpose, ParsedSchema, Schemas};
 use crate::store::Store;
 use crate::store::config::Config;
 use crate::store::version::{SchemaContent, Version};
@@ -38,7 +38,10 @@ pub(crate) fn by_number(store: &Store, subject: &str, number: i32, with_deleted:
 /// Returns a version with the id in exactly this subject or context.
 pub(crate) fn by_id_in_scope<'a>(store: &'a Store, id: i32, scope: &str) -> Option<&'a Arc<Version>> {
     let context = store.context_of(scope)?;
-    context.subject_version_with_id(id, if names::split(scope).1.is_empty() { &context.versions_holding_id(id).next()?.subject } else { scope })
+    context.subject_version_with_id(
+        id,
+        if names::split(scope).1.is_empty() { &context.versions_holding_id(id).next()?.subject } else { scope },
+    )
 }
 
 /// Finds a version by schema id. An unqualified subject is only a hint for choosing the context.
@@ -58,7 +61,13 @@ pub(crate) fn find_identical(store: &Store, subject: &str, content: &SchemaConte
 }
 
 /// Finds a subject's version by its schema, for `POST /subjects/{subject}`.
-pub(crate) fn by_schema(schemas: Schemas<'_>, subject: &str, content: &SchemaContent, normalize: bool, with_deleted: bool) -> Result<Version> {
+pub(crate) fn by_schema(
+    schemas: Schemas<'_>,
+    subject: &str,
+    content: &SchemaContent,
+    normalize: bool,
+    with_deleted: bool,
+) -> Result<Version> {
     if !content.is_blank() {
         let store = schemas.read();
         let subjects: Vec<_> =

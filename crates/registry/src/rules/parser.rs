@@ -51,7 +51,13 @@ impl<'a> Schemas<'a> {
     }
 
     /// Converts a schema to its canonical or normalized text, and resolves its reference versions.
-    pub(crate) fn canonicalize(self, subject: &str, content: &SchemaContent, purpose: ParsePurpose, normalize: bool) -> Result<ParsedSchema> {
+    pub(crate) fn canonicalize(
+        self,
+        subject: &str,
+        content: &SchemaContent,
+        purpose: ParsePurpose,
+        normalize: bool,
+    ) -> Result<ParsedSchema> {
         if content.is_blank() {
             return Err(ApiError::invalid_schema("Empty schema"));
         }
@@ -62,7 +68,8 @@ impl<'a> Schemas<'a> {
         let validates = is_new && config.validate_new_schemas.unwrap_or(store.settings().validate_new_schemas);
         let validates_fields = is_new && config.validate_fields.unwrap_or(store.settings().validate_fields);
         for reference in content.references.iter_mut().filter(|reference| reference.version == -1) {
-            reference.version = store.version(&names::resolve_relative(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
+            reference.version =
+                store.version(&names::resolve_relative(subject, &reference.subject), -1, false).map_or(-1, |latest| latest.number);
         }
         drop(store);
 
@@ -70,7 +77,8 @@ impl<'a> Schemas<'a> {
         let is_strict = validates || is_new && content.schema_type != SchemaType::Avro.name();
         let mut schema = self.parse(subject, &content, if is_strict { Strictness::New } else { Strictness::Stored }, !validates)?;
         if validates_fields {
-            let dependencies = resolve_references(&self.read(), subject, &content.references, true).map_err(|cause| invalid(&content, &cause))?;
+            let dependencies =
+                resolve_references(&self.read(), subject, &content.references, true).map_err(|cause| invalid(&content, &cause))?;
             strict::check(&*schema, &dependencies).map_err(|error| invalid(&content, &error.to_string()))?;
         }
         if (normalize || config.normalize == Some(true)) && !imports {
@@ -99,7 +107,8 @@ impl<'a> Schemas<'a> {
     fn parse(self, subject: &str, content: &SchemaContent, strictness: Strictness, with_deleted: bool) -> Result<Arc<dyn Schema>> {
         let schema_type = SchemaType::from_name(&content.schema_type)
             .ok_or_else(|| ApiError::invalid_schema(format!("Invalid schema type {}", content.schema_type)))?;
-        let dependencies = resolve_references(&self.read(), subject, &content.references, with_deleted).map_err(|cause| invalid(content, &cause))?;
+        let dependencies =
+            resolve_references(&self.read(), subject, &content.references, with_deleted).map_err(|cause| invalid(content, &cause))?;
         self.cache.parse(schema_type, &content.text, &dependencies, strictness).map_err(|error| invalid(content, &error.to_string()))
     }
 }
@@ -109,7 +118,12 @@ pub(crate) fn invalid(content: &SchemaContent, cause: &str) -> ApiError {
 }
 
 /// Resolves references transitively, in dependency order. Visiting each name once breaks cycles.
-fn resolve_references(store: &Store, subject: &str, references: &[Reference], with_deleted: bool) -> std::result::Result<Vec<Dependency>, String> {
+fn resolve_references(
+    store: &Store,
+    subject: &str,
+    references: &[Reference],
+    with_deleted: bool,
+) -> std::result::Result<Vec<Dependency>, String> {
     let mut dependencies = Vec::new();
     let mut seen = HashMap::new();
     let mut path = vec![(subject, references.iter(), None)];

@@ -258,8 +258,10 @@ impl Store {
     /// Returns the subjects that a `subjectPrefix` selects, sorted within each context.
     pub(crate) fn subjects<'a>(&'a self, prefix: &str) -> impl Iterator<Item = (&'a Arc<str>, &'a Versions)> + use<'a> {
         let prefix = prefix.to_owned();
-        let starts =
-            self.contexts.iter().filter_map(move |(name, context)| Some((context, names::join(name, names::prefix_within_context(&prefix, name)?))));
+        let starts = self
+            .contexts
+            .iter()
+            .filter_map(move |(name, context)| Some((context, names::join(name, names::prefix_within_context(&prefix, name)?))));
         starts.flat_map(|(context, start)| context.subjects_with_prefix(start))
     }
 

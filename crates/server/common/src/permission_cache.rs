@@ -46,8 +46,9 @@ impl PermissionCache {
         };
         let mut rights = self.0.lock();
         rights.take_if(|rights| rights.version != version || rights.principal != *principal);
-        let rights =
-            rights.get_or_insert_with(|| Box::new(CachedPermissions { version, principal: Arc::clone(principal), topics: HashMap::new(), bytes: 0 }));
+        let rights = rights.get_or_insert_with(|| {
+            Box::new(CachedPermissions { version, principal: Arc::clone(principal), topics: HashMap::new(), bytes: 0 })
+        });
         if rights.topics.get(resource.name).is_some_and(|bits| bits & bit != 0) {
             return Ok(());
         }

@@ -12,8 +12,8 @@ use ottla_wire::protocol::api_key::{Api, ApiKey};
 use ottla_wire::protocol::messages::api_versions_response::ApiVersion;
 use tokio::task::AbortHandle;
 
-use crate::quota_usage::QuotaUsage;
 use crate::permission_cache::PermissionCache;
+use crate::quota_usage::QuotaUsage;
 pub use ottla_security::principal::Principal;
 use ottla_security::security_protocol::SecurityProtocol;
 

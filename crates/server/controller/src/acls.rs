@@ -48,7 +48,10 @@ impl Controller {
                 records.push(to_acl_record(Uuid::random(&mut self.random), it.clone()));
             }
             if records.len() > MAX_RECORDS_PER_OPERATION {
-                return ControllerResult::without_records(reject_create_acls(request, ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)));
+                return ControllerResult::without_records(reject_create_acls(
+                    request,
+                    ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE),
+                ));
             }
             results.push(AclCreationResult::default());
         }

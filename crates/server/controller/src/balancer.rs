@@ -123,7 +123,8 @@ impl Controller {
             return None;
         }
         let default_directory = |id: i32| self.default_directory(id);
-        let change = self.partition_change_builder(topic, one.name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
+        let change =
+            self.partition_change_builder(topic, one.name.partition, partition, &acceptable, &default_directory, self.min_isr(topic));
         let (target_removing, target_adding) = (Vec::new(), Vec::new());
         PartitionChange { election: Election::Online, target_isr: isr, target_replicas: replicas, target_removing, target_adding, ..change }
             .build()
@@ -139,9 +140,10 @@ impl Controller {
             let foreign = throttle_markers::entries(present).filter(|entry| !throttle_markers::has_marker(CONTROLLER_MARK, entry));
             let value = foreign.chain(own.iter().map(String::as_str)).collect::<Vec<_>>().join(",");
             if throttle_markers::is_wildcard(present) || value.len() > MAX_VALUE_LENGTH {
-                outcome
-                    .unthrottled
-                    .insert(name.clone(), format!("its {list} is {}", if throttle_markers::is_wildcard(present) { "*" } else { "too long" }));
+                outcome.unthrottled.insert(
+                    name.clone(),
+                    format!("its {list} is {}", if throttle_markers::is_wildcard(present) { "*" } else { "too long" }),
+                );
             } else {
                 records.push(config_record(&topic, list, Some(value).filter(|value| !value.is_empty())));
             }

@@ -320,7 +320,9 @@ impl Controller {
             BrokerState::Unfenced if request.want_fence && request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced if request.want_fence => BrokerState::Fenced,
             BrokerState::Unfenced if request.want_shut_down && self.leads_anything(request.broker_id) => BrokerState::ControlledShutdown,
-            BrokerState::Unfenced if request.want_shut_down && self.can_hand_over_gradually(request.broker_id) => BrokerState::ControlledShutdown,
+            BrokerState::Unfenced if request.want_shut_down && self.can_hand_over_gradually(request.broker_id) => {
+                BrokerState::ControlledShutdown
+            }
             BrokerState::Unfenced if request.want_shut_down => BrokerState::ShutdownNow,
             BrokerState::Unfenced => BrokerState::Unfenced,
             BrokerState::ControlledShutdown

@@ -31,7 +31,8 @@ static EMPTY_CONFIGS: Configs = Configs::new();
 
 const COMPACTION_LAG: &str = "min.compaction.lag.ms";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const CHECKED_CONFIGS: [&str; 7] = [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, REMOTE_STORAGE_ENABLE];
+const CHECKED_CONFIGS: [&str; 7] =
+    [MIN_ISR, TIMESTAMP_TYPE, "retention.ms", "retention.bytes", CLEANUP_POLICY, COMPACTION_LAG, REMOTE_STORAGE_ENABLE];
 
 /// A change of a config that a rule may forbid.
 enum RiskyChange {
@@ -152,7 +153,10 @@ impl Controller {
     /// Compares the configs of a topic, a broker and the cluster before and after a change.
     fn risks(&self, before: [&Configs; 3], after: [&Configs; 3]) -> Vec<(String, RiskyChange)> {
         let judged = |[topic, broker, cluster]: [&Configs; 3]| {
-            self.schema.effective_topic_configs(topic, broker, cluster).into_iter().filter(|config| CHECKED_CONFIGS.contains(&config.name.as_str()))
+            self.schema
+                .effective_topic_configs(topic, broker, cluster)
+                .into_iter()
+                .filter(|config| CHECKED_CONFIGS.contains(&config.name.as_str()))
         };
         judged(before).zip(judged(after)).filter_map(|(before, after)| self.risk(&before, &after).map(|risk| (after.name, risk))).collect()
     }
@@ -171,7 +175,8 @@ impl Controller {
         let is_unknown = |config: &EffectiveConfig| config.source == DEFAULT && self.image.cluster.broker(self.node_id).is_none();
         // Assume the worst if the old value is an unresolved reference such as `${env:NAME}`.
         if name == MIN_ISR {
-            return (is_unknown(before) || parse_replica_count(new) < old.parse().unwrap_or(usize::MAX)).then(|| RiskyChange::MinIsr(parse_replica_count(new)));
+            return (is_unknown(before) || parse_replica_count(new) < old.parse().unwrap_or(usize::MAX))
+                .then(|| RiskyChange::MinIsr(parse_replica_count(new)));
         }
         let is_added = |policy: &str| !policy.is_empty() && old.split(',').all(|had| trim(had) != policy);
         let (keeps_all, keeps_less) = match name {

@@ -14,7 +14,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::*;
 
 use super::api_error::{ApiError, to_api_error};
-use super::config_names::{MIN_ISR, LOG_REMOTE_STORAGE_ENABLE};
+use super::config_names::{LOG_REMOTE_STORAGE_ENABLE, MIN_ISR};
 use super::config_policy::PendingConfigs;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
@@ -232,7 +232,8 @@ impl Controller {
                 && resource.type_ == ConfigResourceType::Broker
                 && record.value.as_ref().is_some_and(|value| is_provider_reference(value) && existing.get(&record.name) != Some(value))
             {
-                let text = format!("{} needs a plain value, because the controller does not resolve config provider references.", record.name);
+                let text =
+                    format!("{} needs a plain value, because the controller does not resolve config provider references.", record.name);
                 return Err(ApiError::new(ErrorCode::InvalidConfig, text));
             }
             if record.name == CORDONED_LOG_DIRS

@@ -37,7 +37,12 @@ impl Decision {
         let is_warning = change_kinds.has(ChangeKind::FailedDirectory)
             || (change_kinds.has(ChangeKind::Fenced) && !is_stopping)
             || (has_others && (change_kinds.has(ChangeKind::Offline) || change_kinds.has(ChangeKind::ElectedUnclean)));
-        Some(Decision { text: change_kinds.text(), cause: describe_cause(controller, operation, &change_kinds), partitions: change_kinds.partitions, is_warning })
+        Some(Decision {
+            text: change_kinds.text(),
+            cause: describe_cause(controller, operation, &change_kinds),
+            partitions: change_kinds.partitions,
+            is_warning,
+        })
     }
 
     /// Describes the [first records](Controller::activation_records) of a controller.

@@ -86,8 +86,10 @@ impl Controller {
         }
         let acceptable = |id: i32| self.image.cluster.is_active(id) && self.has_online_replica(partition, id);
         let default_directory = |id: i32| self.default_directory(id);
-        let change =
-            PartitionChange { election, ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic)) };
+        let change = PartitionChange {
+            election,
+            ..self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic))
+        };
         match (change.build(), election) {
             (Some(record), _) => {
                 records.push(record);

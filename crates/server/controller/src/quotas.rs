@@ -166,7 +166,9 @@ fn validate_entity(entity: &ClientQuotaEntity, unresolvable: &BTreeSet<String>) 
             // The missing space matches Kafka's message.
             Err(invalid_request("Invalid quota entity combination, IP entity shouldnot be combined with User or ClientId"))
         }
-        Some(Some(address)) if unresolvable.contains(address) => Err(invalid_request(format!("{address} is not a valid IP or resolvable host."))),
+        Some(Some(address)) if unresolvable.contains(address) => {
+            Err(invalid_request(format!("{address} is not a valid IP or resolvable host.")))
+        }
         _ => Ok(()),
     }
 }

@@ -30,7 +30,10 @@ impl Controller {
             let partitions = topic.partitions.iter().map(|partition| {
                 let changed = self.reassign(&topic.name, partition, request.allow_replication_factor_change).and_then(|record| {
                     if conflicts.contains(&(topic.name.as_str(), partition.partition_index)) {
-                        return Err(ApiError::new(ErrorCode::InvalidRequest, "The request has conflicting replica assignments for this partition."));
+                        return Err(ApiError::new(
+                            ErrorCode::InvalidRequest,
+                            "The request has conflicting replica assignments for this partition.",
+                        ));
                     }
                     if records.len() >= MAX_RECORDS_PER_OPERATION {
                         return Err(ApiError::new(ErrorCode::PolicyViolation, topics::TOO_LARGE_MESSAGE));

@@ -125,7 +125,8 @@ impl Controller {
             return Some(format!("Broker {}", broker.id));
         }
         let is_able = |id: i32| {
-            cluster.broker(id).is_some() || cluster.controllers.get(&id).is_some_and(|voter| voter.supported_features.contains_key(VALIDATION_FEATURE))
+            cluster.broker(id).is_some()
+                || cluster.controllers.get(&id).is_some_and(|voter| voter.supported_features.contains_key(VALIDATION_FEATURE))
         };
         self.other_voters.iter().find(|&&id| !is_able(id)).map(|id| format!("Controller {id}"))
     }

@@ -438,7 +438,8 @@ fn configs_are_set_appended_and_deleted() {
         let configs = cluster.controller.configs_of(&ConfigResource::topic("a")).clone();
         (ErrorCode::from_code(answer.error_code), answer.error_message, configs)
     };
-    let (code, _, configs) = change(alter_configs_request(2, "a", &[("cleanup.policy", 2, Some("compact")), ("retention.ms", 0, Some("5"))]));
+    let (code, _, configs) =
+        change(alter_configs_request(2, "a", &[("cleanup.policy", 2, Some("compact")), ("retention.ms", 0, Some("5"))]));
     assert_eq!((code, configs["cleanup.policy"].as_str(), configs["retention.ms"].as_str()), (ErrorCode::None, "delete,compact", "5"));
     let (code, _, configs) = change(alter_configs_request(2, "a", &[("cleanup.policy", 3, Some("delete")), ("retention.ms", 1, None)]));
     assert_eq!((code, configs["cleanup.policy"].as_str(), configs.get("retention.ms")), (ErrorCode::None, "compact", None));
@@ -737,7 +738,9 @@ fn enabling_unclean_election_elects_a_leader_in_the_next_pass() {
     let now = |cluster: &Cluster| cluster.controller.image().topics.partition("a", 0).expect("a partition").leader;
     assert!(!cluster.run(Controller::elect_unclean_leaders));
     assert_eq!(now(&cluster), NO_LEADER, "nobody in sync is alive");
-    cluster.run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))])));
+    cluster.run(|controller| {
+        controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("unclean.leader.election.enable", 0, Some("true"))]))
+    });
     assert!(!cluster.run(Controller::elect_unclean_leaders));
     assert_eq!(now(&cluster), follower);
 }
@@ -908,7 +911,8 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
 fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
-    cluster.run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("min.insync.replicas", 0, Some("2"))])));
+    cluster
+        .run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("min.insync.replicas", 0, Some("2"))])));
     let new_disk = Uuid::from_u128(1 << 90);
     let request = BrokerRegistrationRequest { log_dirs: vec![new_disk], ..registration(2, 2, cluster.epoch(2)) };
     cluster.controller.expire_session(2);

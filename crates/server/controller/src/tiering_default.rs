@@ -13,7 +13,8 @@ impl Controller {
     pub(super) fn maybe_tier_new_topic(&self, topic: &str, configs: &mut BTreeMap<String, String>) {
         let (broker, cluster) =
             (self.configs_of(&ConfigResource::broker(self.node_id)), self.configs_of(&ConfigResource::broker_default()));
-        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(REMOTE_STORAGE_ENABLE) {
+        if self.topic_policy.tiers_new_topics([broker, cluster]) && !topic.starts_with("__") && !configs.contains_key(REMOTE_STORAGE_ENABLE)
+        {
             let policy = self.schema.effective_topic_value(CLEANUP_POLICY, configs, broker, cluster).unwrap_or_default();
             if !policy.contains("compact") {
                 configs.insert(REMOTE_STORAGE_ENABLE.to_owned(), "true".to_owned());

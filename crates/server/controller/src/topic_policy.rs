@@ -25,7 +25,8 @@ const MAX_PARTITIONS: &str = "topic.policy.max.partitions";
 const NAME_PATTERN_CONFIG: &str = "topic.policy.name.pattern";
 const EXEMPT_TOPICS_CONFIG: &str = "topic.policy.exempt.pattern";
 const PROTECTED_TOPICS_CONFIG: &str = "topic.policy.protected.pattern";
-pub const CONFIG_NAMES: [&str; 6] = [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG];
+pub const CONFIG_NAMES: [&str; 6] =
+    [MIN_REPLICAS, MIN_ISR, MAX_PARTITIONS, NAME_PATTERN_CONFIG, EXEMPT_TOPICS_CONFIG, PROTECTED_TOPICS_CONFIG];
 
 /// A policy setting's value, and its properties line for error messages.
 #[derive(Clone, Debug)]
@@ -84,8 +85,9 @@ impl TopicPolicy {
                 "topic.policy.* stops only the deletion of records on this node; every controller needs these settings too".to_owned(),
             );
         }
-        (self.protected.is_some() && !is_broker)
-            .then(|| format!("{PROTECTED_TOPICS_CONFIG} does not stop the deletion of records on this node; every broker needs the setting too"))
+        (self.protected.is_some() && !is_broker).then(|| {
+            format!("{PROTECTED_TOPICS_CONFIG} does not stop the deletion of records on this node; every broker needs the setting too")
+        })
     }
 
     /// Warns about each `|` alternative of the protection pattern that matches no topic. They are
@@ -95,7 +97,9 @@ impl TopicPolicy {
         for alternative in split_alternatives(rule.line.split_once('=').map_or("", |(_, text)| text)) {
             let Ok(pattern) = Pattern::whole(alternative) else { continue };
             if !image.topics.iter().any(|topic| pattern.is_match(topic.name.as_str()).unwrap_or(true)) {
-                warn!("'{alternative}' in {PROTECTED_TOPICS_CONFIG} protects no topic; it is a regular expression that must match the whole name");
+                warn!(
+                    "'{alternative}' in {PROTECTED_TOPICS_CONFIG} protects no topic; it is a regular expression that must match the whole name"
+                );
             }
         }
     }

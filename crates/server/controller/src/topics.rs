@@ -492,7 +492,9 @@ impl Controller {
         for (name, id) in &doomed {
             let partitions = self.image.topics.topic_by_id(*id).map_or(0, |topic| topic.partition_count());
             let allowed = match records.len() < MAX_RECORDS_PER_OPERATION {
-                true => self.topic_policy.check_destructive_change(name, "it cannot be deleted").and_then(|()| apply_quota(quota, partitions)),
+                true => {
+                    self.topic_policy.check_destructive_change(name, "it cannot be deleted").and_then(|()| apply_quota(quota, partitions))
+                }
                 false => Err(ApiError::new(ErrorCode::PolicyViolation, TOO_LARGE_MESSAGE)),
             };
             if allowed.is_ok() {

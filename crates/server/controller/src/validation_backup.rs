@@ -108,11 +108,14 @@ impl Controller {
                     if config.resource_type == ConfigResourceType::Topic.code() && validation_configs::contains(&config.name) =>
                 {
                     let topic_id = self.image.topics.topic(&config.resource_name).map(|topic| topic.id).or(created);
-                    let is_due = |id: &Uuid| config.value.is_some() || topic_backup_entries(&self.image, *id).any(|entry| entry.name == config.name);
+                    let is_due =
+                        |id: &Uuid| config.value.is_some() || topic_backup_entries(&self.image, *id).any(|entry| entry.name == config.name);
                     backups.extend(topic_id.filter(is_due).map(|topic_id| backup_record(topic_id, &config.name, config.value.clone())));
                 }
                 MetadataRecord::RemoveTopic(topic) => {
-                    backups.extend(topic_backup_entries(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)));
+                    backups.extend(
+                        topic_backup_entries(&self.image, topic.topic_id).map(|entry| backup_record(entry.topic_id, entry.name, None)),
+                    );
                 }
                 _ => {}
             }

@@ -34,7 +34,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::timers::Now;
-use reads::{ReadOperation, Read, PendingReads, View};
+use reads::{PendingReads, Read, ReadOperation, View};
 use shard_task::ShardTask;
 
 /// Identifies a waiting request.

@@ -164,9 +164,9 @@ pub async fn handle(role: &Role, peer: &Peer, frame: Bytes) -> Result<ThrottledR
     };
     let handled = match &ctx.account {
         None => work.await.map(|reply| ThrottledReply { reply, throttle_ms: 0 }),
-        Some(account) => {
-            TimedFuture::new(work, Arc::clone(account)).await.map(|reply| ThrottledReply { reply, throttle_ms: node.quotas.settle(&ctx, true) })
-        }
+        Some(account) => TimedFuture::new(work, Arc::clone(account))
+            .await
+            .map(|reply| ThrottledReply { reply, throttle_ms: node.quotas.settle(&ctx, true) }),
     };
     let kind = (ctx.api, ctx.connection.fetches_as_follower());
     node.metrics.requests.handled(kind, ctx.api_version, ctx.request_bytes, started.elapsed(), ctx.waited.duration());

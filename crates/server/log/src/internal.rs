@@ -11,7 +11,7 @@ pub use crate::storage::check::accept_loss::accept_loss;
 pub use crate::storage::dir_health::stall::{StallLevel, is_any_stalled};
 use crate::storage::errors::StorageError;
 pub use crate::storage::fs::calls::{Call, step};
-pub use crate::storage::hangs::{HangLimits, HangWatchdog, HangReport};
+pub use crate::storage::hangs::{HangLimits, HangReport, HangWatchdog};
 pub use crate::storage::log::repair::{RepairError, Source};
 use crate::storage::log_dirs;
 pub use crate::storage::log_dirs::rebuild::LogRebuild;
@@ -21,12 +21,16 @@ use ottla_wire::common::uuid::Uuid;
 
 /// Detection and reporting of corrupt log data.
 pub mod damage {
-    pub use crate::storage::damage::{Damage, DamageStats, tick_verification_window, report_damage, subscribe_to_damage, start_verifying_recent_writes, report};
+    pub use crate::storage::damage::{
+        Damage, DamageStats, report, report_damage, start_verifying_recent_writes, subscribe_to_damage, tick_verification_window,
+    };
 }
 
 /// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
 pub mod unapplied {
-    pub use crate::metadata::config::unapplied::{DROPPED_CONFIGS_WARNING, PROVIDERS, target_broker_id, is_provider_reference, secret_reference_warning, warnings};
+    pub use crate::metadata::config::unapplied::{
+        DROPPED_CONFIGS_WARNING, PROVIDERS, is_provider_reference, secret_reference_warning, target_broker_id, warnings,
+    };
 }
 
 /// The interface between tiered storage and a log.

@@ -110,7 +110,12 @@ pub(crate) fn merge_results(
     alterations.iter().zip(verdicts).map(|(alteration, verdict)| verdict.unwrap_or_else(|| answer(alteration))).collect()
 }
 
-fn check(config: &DynamicConfig, via: RequestRoute<'_>, alteration: &Alteration<'_>, authorize: Authorize<'_>) -> Result<Option<ResourceResult>, ResourceResult> {
+fn check(
+    config: &DynamicConfig,
+    via: RequestRoute<'_>,
+    alteration: &Alteration<'_>,
+    authorize: Authorize<'_>,
+) -> Result<Option<ResourceResult>, ResourceResult> {
     let mut names = BTreeSet::new();
     if !alteration.changes.iter().all(|change| names.insert(change.name)) {
         return Err(invalid_request("Error due to duplicate config keys".to_owned()));
@@ -298,7 +303,9 @@ mod tests {
         let config = DynamicConfig::new(Arc::new(BrokerConfig::from_properties(&Properties::new()).expect("valid")));
         let changes = changes.iter().map(|&(name, operation, value)| Change { name, operation, value }).collect();
         let alteration = Alteration { resource_type: resource.0, resource_name: resource.1, replaces_all: false, changes };
-        let [verdict] = &preprocess(&config, RequestRoute::Broker, &[alteration], &|_| Ok(()))[..] else { panic!("one resource, one verdict") };
+        let [verdict] = &preprocess(&config, RequestRoute::Broker, &[alteration], &|_| Ok(()))[..] else {
+            panic!("one resource, one verdict")
+        };
         verdict.clone().map(|(code, text)| (code, text.unwrap_or_default()))
     }
 
@@ -372,7 +379,10 @@ mod tests {
 
     #[test]
     fn malformed_changes_are_refused() {
-        assert_eq!(validation_error((2, "t"), &[("a", SET, Some("1")), ("a", DELETE, None)]), invalid("Error due to duplicate config keys"));
+        assert_eq!(
+            validation_error((2, "t"), &[("a", SET, Some("1")), ("a", DELETE, None)]),
+            invalid("Error due to duplicate config keys")
+        );
         assert_eq!(validation_error((2, "t"), &[("a", SET, None), ("b", APPEND, None)]), invalid("Null value not supported for : a, b"));
         assert_eq!(validation_error((4, "1"), &[("log.retention.ms", 9, Some("1"))]), invalid("Unknown operations type 9"));
     }
@@ -392,7 +402,10 @@ mod tests {
             validation_error((8, "1"), &[("kafka.server", SET, Some("DEBUG"))]),
             Some((ErrorCode::InvalidConfig, "Logger kafka.server does not exist!".to_owned()))
         );
-        assert_eq!(validation_error((8, "1"), &[("root", DELETE, None)]), invalid("Removing the log level of the root logger is not allowed"));
+        assert_eq!(
+            validation_error((8, "1"), &[("root", DELETE, None)]),
+            invalid("Removing the log level of the root logger is not allowed")
+        );
     }
 
     #[test]

@@ -88,7 +88,8 @@ pub(crate) async fn run(node: Arc<Node>) {
     }
     let (mut images, mut leader, mut shutdown) = (node.metadata.subscribe(), node.controller.leader(), node.shutdown_signal());
     let unknown = QuorumLeader { id: -1, epoch: -1, address: None };
-    let mut watch = BrokerMonitor { node: Arc::clone(&node), leader: unknown, predecessor: None, brokers: BTreeMap::new(), probes: JoinSet::new() };
+    let mut watch =
+        BrokerMonitor { node: Arc::clone(&node), leader: unknown, predecessor: None, brokers: BTreeMap::new(), probes: JoinSet::new() };
     loop {
         watch.follow_leader(&leader.borrow_and_update());
         let image = Arc::clone(&images.borrow_and_update());
@@ -141,7 +142,8 @@ impl BrokerMonitor {
     fn follow_brokers(&mut self, image: &MetadataImage) {
         self.brokers.retain(|&(id, epoch), _| image.cluster.broker(id).is_some_and(|broker| broker.epoch == epoch && !broker.fenced));
         for broker in image.cluster.brokers.values().filter(|broker| broker.id != self.node.node_id() && !broker.fenced) {
-            let new = || WatchedBroker { address: None, is_probed: false, next_probe: Instant::now(), pause: INITIAL_BACKOFF, has_warned: false };
+            let new =
+                || WatchedBroker { address: None, is_probed: false, next_probe: Instant::now(), pause: INITIAL_BACKOFF, has_warned: false };
             self.brokers.entry((broker.id, broker.epoch)).or_insert_with(new);
         }
     }
@@ -170,9 +172,12 @@ impl BrokerMonitor {
             };
             let ports = [address].into_iter().chain(predecessor(id).filter(|_| !connections.is_lost(id))).collect();
             let living = self.brokers.iter().filter(|((id, _), _)| connections.has(*id));
-            let references = living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(REFERENCE_BROKERS).collect();
+            let references =
+                living.filter_map(|(&(id, _), watched)| Some((id, watched.address.clone()?))).take(REFERENCE_BROKERS).collect();
             let node = Arc::clone(&self.node);
-            self.probes.spawn(async move { (process, ProbeResult::Examined { has_ended: end_session_if_dead(&node, process, ports, references).await }) });
+            self.probes.spawn(async move {
+                (process, ProbeResult::Examined { has_ended: end_session_if_dead(&node, process, ports, references).await })
+            });
         }
         self.brokers.iter_mut().filter(|(process, _)| begun.contains(process)).for_each(|(_, watched)| watched.is_probed = true);
         next
@@ -228,7 +233,12 @@ async fn first_reachable_address(addresses: Vec<Address>) -> Option<Address> {
 
 /// Ends a suspected broker's session if all its `ports` refuse connections while the live reference
 /// brokers do not. Returns whether it did.
-async fn end_session_if_dead(node: &Node, (broker_id, broker_epoch): BrokerIdAndEpoch, ports: Vec<Address>, references: Vec<(i32, Address)>) -> bool {
+async fn end_session_if_dead(
+    node: &Node,
+    (broker_id, broker_epoch): BrokerIdAndEpoch,
+    ports: Vec<Address>,
+    references: Vec<(i32, Address)>,
+) -> bool {
     for address in &ports {
         if probe_listener(address).await != ConnectResult::Refuses {
             return false;

@@ -40,8 +40,10 @@ pub mod internal {
 
     /// The interfaces through which the executable supplies schema validation to a node.
     pub mod schema_validation {
-        pub use ottla_control_plane::schema_validation::validator::{ValidationAttempt, ValidatorFactory, TopicValidator, Validator, SchemaCheck};
-        pub use ottla_controller::schema_validation::{Rule, ValidationRules, Strategy};
+        pub use ottla_control_plane::schema_validation::validator::{
+            SchemaCheck, TopicValidator, ValidationAttempt, Validator, ValidatorFactory,
+        };
+        pub use ottla_controller::schema_validation::{Rule, Strategy, ValidationRules};
     }
 
     /// Returns the hidden subcommand with which a node runs a co-located service.

@@ -1,7 +1,7 @@
 //! Builds the tiered storage report for `ottla health` and the metrics, without any I/O.
 
 use ottla_data_plane::context::Broker;
-use ottla_tiered_storage::report::{PartitionReport, TierSizes, TierReport};
+use ottla_tiered_storage::report::{PartitionReport, TierReport, TierSizes};
 use ottla_tiering::PartitionStatus;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;

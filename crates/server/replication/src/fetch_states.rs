@@ -213,8 +213,11 @@ impl FetchStates {
         let (Some(followed), Some(rebuilds)) = (self.followed.get(&key), self.rebuilds.get_mut(&key)) else { return };
         let Some((cause, Ok(outcome))) = rebuilds.running.as_mut().map(|(cause, outcome)| (*cause, outcome.try_recv())) else { return };
         let (now_ms, failures) = (self.host.clock.monotonic_ms(), if outcome.is_ok() { 0 } else { rebuilds.failures + 1 });
-        *rebuilds =
-            Rebuilds { running: None, next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_CHECK_INTERVAL_MS }, failures };
+        *rebuilds = Rebuilds {
+            running: None,
+            next_skip_ms: now_ms + if failures > 1 { SKIP_AFTER_FAILURES_MS } else { SKIP_CHECK_INTERVAL_MS },
+            failures,
+        };
         let Err(problem) = outcome else { return self.begin(key) };
         let name = followed.partition.topic_partition();
         // The first attempt often fails because the remote segment list lags slightly.
@@ -240,7 +243,9 @@ impl FetchStates {
     pub(crate) fn restart(&mut self, key: PartitionKey, start: Result<i64, ErrorCode>, end: Result<i64, ErrorCode>) {
         let (Some(followed), Some(asked)) = (self.followed.get_mut(&key), self.session.position(key)) else { return };
         let restarted = match (start, end) {
-            (Ok(start), Ok(end)) => require_new_position(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end)),
+            (Ok(start), Ok(end)) => {
+                require_new_position(Some(asked), followed.partition.restart_as_follower(followed.leader_epoch, start, end))
+            }
             (Err(error), _) | (_, Err(error)) => Err(PartitionAppendError::Refused(error)),
         };
         followed.is_start_settled |= restarted.is_ok();

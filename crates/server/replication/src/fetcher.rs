@@ -40,7 +40,7 @@ use super::host::Host;
 use super::leader_session::{INTERRUPT_FETCH_EPOCH, PartitionKey};
 use super::partition::Partition;
 use super::tier::RemoteTier;
-use super::tier_rebuild::{RebuildCause, LeaderClient, Rebuilder};
+use super::tier_rebuild::{LeaderClient, RebuildCause, Rebuilder};
 
 /// After working this long, a fetcher yields to other tasks.
 const YIELD_AFTER_MS: u64 = 2;
@@ -148,7 +148,12 @@ struct Backlog(BTreeMap<PartitionKey, (Arc<Partition>, i32)>);
 
 impl Backlog {
     /// Returns the changes to apply now, in order, with at most `limit` new out-of-sync replicas.
-    fn admit(&mut self, changes: BTreeMap<PartitionKey, AssignmentChange>, broker_id: i32, limit: usize) -> Vec<(PartitionKey, AssignmentChange)> {
+    fn admit(
+        &mut self,
+        changes: BTreeMap<PartitionKey, AssignmentChange>,
+        broker_id: i32,
+        limit: usize,
+    ) -> Vec<(PartitionKey, AssignmentChange)> {
         let mut due = Vec::new();
         for (key, change) in changes {
             match change {
@@ -328,8 +333,12 @@ impl Fetcher {
         } else if let Some(hurry_timeout_ms) = self.copies.session.hurry_timeout_ms() {
             let hurried = Box::pin(async {
                 let replica_state = request.replica_state.clone();
-                let hurry =
-                    FetchRequest { replica_state, session_id: request.session_id, session_epoch: INTERRUPT_FETCH_EPOCH, ..Default::default() };
+                let hurry = FetchRequest {
+                    replica_state,
+                    session_id: request.session_id,
+                    session_epoch: INTERRUPT_FETCH_EPOCH,
+                    ..Default::default()
+                };
                 // Every leader rejects this request, so its response is ignored.
                 let _ = self.send(&hurry).await;
                 std::future::pending::<()>().await;

@@ -48,7 +48,8 @@ impl GroupCommit {
         log_dir.pop();
         let new_queue = || Arc::new(SyncQueue { runtime: runtime.clone(), clock: Arc::clone(&self.clock), state: Mutex::default() });
         let queue = Arc::clone(self.queues.lock().entry(log_dir).or_insert_with(new_queue));
-        let timer = Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(NO_FLUSH_SCHEDULED) });
+        let timer =
+            Arc::new(FlushTimer { queue: Arc::clone(&queue), log: Arc::downgrade(&log), at_ms: AtomicU64::new(NO_FLUSH_SCHEDULED) });
         log.set_syncer(Arc::new(PartitionSyncer { queue, partition: Arc::downgrade(partition), timer }));
     }
 }

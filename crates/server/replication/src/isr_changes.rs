@@ -12,11 +12,11 @@ use ottla_wire::protocol::messages::{AlterPartitionRequest, AlterPartitionRespon
 use tokio::time::MissedTickBehavior;
 use tracing::{debug, warn};
 
-use super::stall_bypass::{self, BypassableWork};
 use super::host::Host;
 use super::leader::IsrChange;
 use super::partition::{AcceptedIsr, Partition};
 use super::replicas::Replicas;
+use super::stall_bypass::{self, BypassableWork};
 
 /// The backoff after a top-level AlterPartition error.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
@@ -61,7 +61,8 @@ fn apply_response(host: &Arc<Host>, changes: &Changes, response: &AlterPartition
         changes.iter().for_each(|(partition, _)| host.request_isr_change(partition.topic_partition()));
         return true;
     }
-    let results = changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), find_partition_result(response, partition))));
+    let results =
+        changes.iter().map(|(partition, change)| (Arc::clone(partition), (change.clone(), find_partition_result(response, partition))));
     let repeated = for_each(host, results, |partition, (change, result)| {
         result.clone().is_none_or(|result| partition.end_isr_change(change, result)).then(|| Arc::clone(partition))
     });

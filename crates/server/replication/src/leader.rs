@@ -253,8 +253,9 @@ impl Followers {
         if is_near(moment.registration.leader) {
             return None;
         }
-        let has_records =
-            |follower: &&FollowerProgress| follower.log_start_offset <= reader.fetch_offset && reader.fetch_offset <= follower.log_end_offset;
+        let has_records = |follower: &&FollowerProgress| {
+            follower.log_start_offset <= reader.fetch_offset && reader.fetch_offset <= follower.log_end_offset
+        };
         let in_sync = self.progress.iter().filter(|follower| moment.registration.isr.contains(&follower.replica_id));
         let near = in_sync.filter(has_records).filter(|follower| is_near(follower.replica_id));
         let best = near.max_by_key(|follower| (follower.log_end_offset, follower.last_caught_up_ms, follower.replica_id));

@@ -14,11 +14,10 @@
 //! Source: Kafka's `ReplicaManager`, `Partition`.
 
 pub mod append_queue;
-mod fetch_states;
 pub(crate) mod counters;
 pub(crate) mod damage;
-mod stall_bypass;
 mod fencing;
+mod fetch_states;
 pub mod fetcher;
 pub mod follower;
 mod gaps;
@@ -34,6 +33,7 @@ pub mod replica_log;
 pub mod replicas;
 #[cfg(test)]
 mod sim;
+mod stall_bypass;
 mod stray_comparison;
 pub mod throttle;
 #[doc(hidden)]

@@ -16,14 +16,14 @@
 //! fsync. As with Kafka's defaults, a power failure on all in-sync replicas can lose records. With
 //! `flush.messages=1`, a replica counts a record only after its fsync.
 
-mod last_copy;
 mod following;
 mod isr;
+mod last_copy;
+#[doc(hidden)]
+pub mod leader_wait;
 mod reads;
 mod stalls;
 mod state_lock;
-#[doc(hidden)]
-pub mod leader_wait;
 mod syncs;
 mod tiering;
 
@@ -46,9 +46,9 @@ use super::host::Host;
 use super::leader::{Followers, Moment};
 use super::replica_log::ReplicaLog;
 use super::waiters::{Registration, Waiter, WaiterSet};
-use last_copy::LastCopyTracker;
 pub use following::FetchedRecords;
 pub use isr::AcceptedIsr;
+use last_copy::LastCopyTracker;
 pub use reads::{FetchOutcome, FetchParams};
 use state_lock::StateLock;
 use syncs::SyncState;
@@ -141,8 +141,15 @@ impl<L: ReplicaLog> Partition<L> {
         // Errors can be ignored here, because they take the log directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
         let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), LastCopyTracker::new(registration.leader_epoch));
-        let state =
-            State { log, registration, gone: false, leading_since: None, lost_leadership_ms: None, followers: None, tier_status: TierStatus::Unknown };
+        let state = State {
+            log,
+            registration,
+            gone: false,
+            leading_since: None,
+            lost_leadership_ms: None,
+            followers: None,
+            tier_status: TierStatus::Unknown,
+        };
         let partition = Partition {
             host: Arc::clone(host),
             topic_partition,

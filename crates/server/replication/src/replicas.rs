@@ -11,12 +11,12 @@
 //! - A log that may exist in an offline directory is never recreated empty.
 
 mod changes;
+mod disk_reserve;
 #[doc(hidden)]
 pub mod peers;
 mod strays;
 mod switch_off;
 mod tiers;
-mod disk_reserve;
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeSet, HashMap};
@@ -241,8 +241,9 @@ impl Replicas {
         if !self.host.take_missing_log() {
             return;
         }
-        let is_missing =
-            |partition: &Arc<Partition>| partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(partition_key(partition)));
+        let is_missing = |partition: &Arc<Partition>| {
+            partition.is_stalled() || (partition.log().is_err() && !self.tiers.is_refused(partition_key(partition)))
+        };
         let missing: Vec<_> = self.partitions().into_iter().filter(is_missing).collect();
         if !missing.is_empty() {
             self.host.note_missing_log();
@@ -423,7 +424,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
         let tier_config = self.tier_config(image, &topic.name);
-        if self.try_apply_tier_config(topic, topic_partition, tier_config, false) {
+        if self.apply_tier_config_or_reject(topic, topic_partition, tier_config, false) {
             return None;
         }
         let assigned = assigned_directory(registration, self.host.broker_id);

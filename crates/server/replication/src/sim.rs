@@ -199,7 +199,6 @@ impl Sim {
         self.messages.push((self.now_ms + delay_ms, message));
     }
 
-
     fn registered(&self) -> Arc<PartitionRegistration> {
         let newest = self.metadata.last().and_then(|metadata| metadata.partition.as_ref());
         Arc::clone(newest.expect("the partition is never deleted"))
@@ -280,7 +279,6 @@ impl Sim {
         }
         Ok(change.isr.iter().map(|&(id, _)| id).collect())
     }
-
 
     /// Applies the metadata up to index `next` on a broker.
     fn publish(&mut self, id: i32, next: usize) {
@@ -384,7 +382,6 @@ impl Sim {
             }
         }
     }
-
 
     fn step(&mut self) {
         self.now_ms += self.random.below(4);
@@ -585,7 +582,9 @@ fn run_simulation(seed: u64, sabotage: InjectedBug) {
 
 #[test]
 fn committed_records_survive_random_histories() {
-    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| run_simulation(seed, InjectedBug::None));
+    histories::play("replication::sim::committed_records_survive_random_histories", HISTORIES, |seed| {
+        run_simulation(seed, InjectedBug::None)
+    });
 }
 
 #[test]

@@ -22,7 +22,10 @@ pub(super) fn segments(stray: &Path) -> Result<Vec<PathBuf>, InspectError> {
 
 /// Reads one chunk. Returns the headers of its non-empty batches and the next position, or `None`
 /// at the end of the log. Blocks.
-pub(super) fn read_chunk(segments: &[PathBuf], (index, from): StrayPosition) -> Result<Option<(Vec<BatchHeader>, StrayPosition)>, InspectError> {
+pub(super) fn read_chunk(
+    segments: &[PathBuf],
+    (index, from): StrayPosition,
+) -> Result<Option<(Vec<BatchHeader>, StrayPosition)>, InspectError> {
     let Some(segment) = segments.get(index) else { return Ok(None) };
     let file = LogFile::open(segment)?;
     let (mut batches, mut headers) = (file.batches(from, u64::MAX), Vec::new());

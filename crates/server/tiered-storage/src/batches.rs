@@ -68,9 +68,8 @@ impl BatchCursor {
             return Err(self.invalid_batch(format!("a batch claims to have {size} bytes")));
         }
         if first < self.next_offset || last < first || last > self.end_offset {
-            return Err(
-                self.invalid_batch(format!("a batch has the offsets {first} to {last}, outside {} to {}", self.next_offset, self.end_offset))
-            );
+            return Err(self
+                .invalid_batch(format!("a batch has the offsets {first} to {last}, outside {} to {}", self.next_offset, self.end_offset)));
         }
         Ok(header)
     }
@@ -81,7 +80,11 @@ impl BatchCursor {
     }
 
     fn compare_crc(&self, header: &BatchHeader, crc: u32) -> Result<(), InvalidBatch> {
-        if crc == header.crc { Ok(()) } else { Err(self.invalid_batch(format!("the batch with offset {} has a wrong CRC", header.base_offset))) }
+        if crc == header.crc {
+            Ok(())
+        } else {
+            Err(self.invalid_batch(format!("the batch with offset {} has a wrong CRC", header.base_offset)))
+        }
     }
 
     /// Verifies and advances past the batches within `max_bytes` that start below `upper_offset`.

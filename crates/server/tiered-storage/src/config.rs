@@ -115,7 +115,8 @@ impl Config {
             self.keys = Some(Keys::load(settings.values)?);
         } else if active.or(ids).is_some() {
             let keys = Keys::load(settings.values);
-            let effect = keys.as_ref().map_or_else(|error| format!("are not used ({error})"), |_| "are used only to read older segments".to_owned());
+            let effect =
+                keys.as_ref().map_or_else(|error| format!("are not used ({error})"), |_| "are used only to read older segments".to_owned());
             self.warnings.push(format!("rsm.config.encryption.enabled is false, so the keys of encryption.key.pairs {effect}"));
             self.keys = keys.ok();
         }
@@ -132,7 +133,8 @@ impl Config {
         let [manifests, indexes, _] = &mut self.limits;
         manifests.max_entries = settings.number("fetch.manifest.cache.size", -1..=i64::MAX)?;
         indexes.max_bytes = settings.number("fetch.indexes.cache.size", -1..=i64::MAX)?;
-        self.read_ahead = settings.number("fetch.chunk.cache.prefetch.max.size", 0..=i64::from(i32::MAX))?.unwrap_or(DEFAULT_READ_AHEAD_BYTES);
+        self.read_ahead =
+            settings.number("fetch.chunk.cache.prefetch.max.size", 0..=i64::from(i32::MAX))?.unwrap_or(DEFAULT_READ_AHEAD_BYTES);
         self.budget = DEFAULT_CACHE_BYTES;
         let instead = format!("chunks are cached in {} MiB of memory", DEFAULT_CACHE_BYTES >> 20);
         if let Some(class) = settings.text("fetch.chunk.cache.class").filter(|class| !class.ends_with("MemoryChunkCache")) {

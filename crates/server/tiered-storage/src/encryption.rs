@@ -160,7 +160,8 @@ impl DataKey {
         let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(TAG_MISMATCH)?;
         plain.clear();
         plain.extend_from_slice(rest);
-        let len = self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), plain).map_err(|_| TAG_MISMATCH)?.len();
+        let len =
+            self.key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(&self.aad), plain).map_err(|_| TAG_MISMATCH)?.len();
         plain.truncate(len);
         Ok(plain.as_slice())
     }
@@ -168,7 +169,8 @@ impl DataKey {
 
 pub(crate) fn random_bytes<const N: usize>() -> Result<[u8; N], RemoteError> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(|error| RemoteError::Key(format!("failed to get random bytes from the operating system: {error}")))?;
+    getrandom::fill(&mut bytes)
+        .map_err(|error| RemoteError::Key(format!("failed to get random bytes from the operating system: {error}")))?;
     Ok(bytes)
 }
 

@@ -5,7 +5,7 @@ mod tests;
 
 use bytes::Bytes;
 
-use crate::batches::{SegmentVerifier, BatchCursor};
+use crate::batches::{BatchCursor, SegmentVerifier};
 use crate::layout::{self, Layout};
 use crate::manifest::Manifest;
 use crate::segment::{IndexType, SegmentMetadata};

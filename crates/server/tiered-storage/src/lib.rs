@@ -30,4 +30,4 @@ pub use history::{History, OpenTxn};
 pub use layout::Layout;
 pub use log_starts::LogStarts;
 pub use segment::{AbortedTxn, IndexType, ListedSegment, SegmentData, SegmentMetadata};
-pub use storage::{AIVEN_CLASS, VerifiedBatches, FoundRecord, LOCAL_CLASS, RemoteStorage};
+pub use storage::{AIVEN_CLASS, FoundRecord, LOCAL_CLASS, RemoteStorage, VerifiedBatches};

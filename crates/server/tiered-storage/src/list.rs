@@ -12,7 +12,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use ottla_wire::common::uuid::Uuid;
 
-pub use self::view::{RetentionResult, DeletableSegment, Retention, SegmentSpan, ReplicaView};
+pub use self::view::{DeletableSegment, ReplicaView, Retention, RetentionResult, SegmentSpan};
 use crate::records::{Event, SegmentState, is_valid_segment};
 use crate::segment::SegmentMetadata;
 

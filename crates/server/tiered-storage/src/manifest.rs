@@ -150,7 +150,10 @@ impl Manifest {
             custom_metadata: None,
             txn_index_empty: index_sizes[4] == 0,
         };
-        require((0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX, "the manifest has invalid offsets")?;
+        require(
+            (0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX,
+            "the manifest has invalid offsets",
+        )?;
         require(epochs_ascend(&segment.leader_epochs), "its leader epochs are out of order")?;
         Ok(Manifest { segment, chunks, index_sizes, encryption, additions })
     }
@@ -194,7 +197,9 @@ fn chunks_from_json(json: json::Chunks, is_compressed: bool, is_encrypted: bool)
         require(json.r#type == "variable" && index.count() <= MAX_CHUNKS, INVALID_CHUNK_SIZES)?;
         let packed = decode_base64(&json.transformed_chunks.ok_or(INVALID_CHUNK_SIZES)?)?;
         let max_size = zstd::zstd_safe::compress_bound(chunk_size.min(file_size) as usize) as u64 + overhead;
-        index.stored = StoredChunkSizes::Compressed { ends: chunks::unpack_sizes(&packed, index.count() as usize, max_size).ok_or(INVALID_CHUNK_SIZES)? };
+        index.stored = StoredChunkSizes::Compressed {
+            ends: chunks::unpack_sizes(&packed, index.count() as usize, max_size).ok_or(INVALID_CHUNK_SIZES)?,
+        };
     } else {
         require(json == chunks_to_json(&index), INVALID_CHUNK_SIZES)?;
     }

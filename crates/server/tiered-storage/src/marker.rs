@@ -63,9 +63,10 @@ pub fn url(storage: &RemoteStorage) -> String {
 /// Returns the marker, and the precondition that makes [`write()`] a compare-and-swap.
 pub async fn read(storage: &RemoteStorage) -> Result<(MarkerState, Condition), RemoteError> {
     match storage.bucket().get_versioned(&storage.auxiliary_object_key(OBJECT_NAME), MAX_BYTES).await {
-        Ok((bytes, version)) => {
-            Ok((OwnerMarker::parse(&bytes).map_or_else(|| MarkerState::Damaged(crc32c::crc32c(&bytes)), MarkerState::Marker), Condition::Unchanged(version)))
-        }
+        Ok((bytes, version)) => Ok((
+            OwnerMarker::parse(&bytes).map_or_else(|| MarkerState::Damaged(crc32c::crc32c(&bytes)), MarkerState::Marker),
+            Condition::Unchanged(version),
+        )),
         Err(error) if error.is_not_found() => Ok((MarkerState::Nothing, Condition::Absent)),
         Err(error) => Err(RemoteError::Unavailable(error.to_string())),
     }
@@ -198,7 +199,9 @@ impl OwnerLog {
             MarkerState::Marker(it) if !self.tokens.values().any(|token| *token == it.token) => {
                 foreign("belongs to another cluster with the same id, such as a clone or its original".to_owned(), &it.token)
             }
-            MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => foreign(format!("shows that {WRONG_BUCKET_MESSAGE}"), &it.token),
+            MarkerState::Marker(it) if self.store_id.is_some_and(|id| id != it.store_id) => {
+                foreign(format!("shows that {WRONG_BUCKET_MESSAGE}"), &it.token)
+            }
             MarkerState::Marker(_) => OwnerStatus::Ours,
         }
     }
@@ -216,7 +219,12 @@ mod tests {
     fn only_the_cluster_with_the_token_owns_its_first_store() {
         let (mut notes, id) = (OwnerLog::default(), Uuid::from_u128);
         assert_eq!(notes.judge(&MarkerState::Nothing, "a"), OwnerStatus::Free);
-        for note in [OwnerRecord::from_token(1, 0, id(5)), OwnerRecord::from_token(2, 0, id(6)), OwnerRecord::from_store_id(id(1), id(8)), OwnerRecord::from_store_id(id(2), id(9))] {
+        for note in [
+            OwnerRecord::from_token(1, 0, id(5)),
+            OwnerRecord::from_token(2, 0, id(6)),
+            OwnerRecord::from_store_id(id(1), id(8)),
+            OwnerRecord::from_store_id(id(2), id(9)),
+        ] {
             notes.apply(&note);
         }
         assert_eq!(notes.judge(&MarkerState::Marker(marker("a", 1, 5)), "a"), OwnerStatus::Ours);

@@ -27,7 +27,7 @@ use crate::encryption::{self, Keys};
 use crate::error::RemoteError;
 use crate::layout::{self, LOCAL_FOLDER, Layout};
 use crate::segment::SegmentMetadata;
-pub use read::{VerifiedBatches, FoundRecord};
+pub use read::{FoundRecord, VerifiedBatches};
 
 /// The values of `remote.log.storage.manager.class.name` whose objects ottla reads and writes.
 pub const AIVEN_CLASS: &str = "io.aiven.kafka.tieredstorage.RemoteStorageManager";
@@ -248,9 +248,7 @@ impl RemoteStorage {
 }
 
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RemoteError> {
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| RemoteError::Unavailable(format!("a remote segment task failed: {error}")))
+    tokio::task::spawn_blocking(work).await.map_err(|error| RemoteError::Unavailable(format!("a remote segment task failed: {error}")))
 }
 
 /// Extracts the prefixed plug-in settings, or returns all properties if none has the prefix.

@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use tokio::time::{sleep, timeout};
 
 use super::status::QUIET_FAILURES;
-use super::{MAX_SEGMENTS_PER_BATCH, Key, Tiering, text};
+use super::{Key, MAX_SEGMENTS_PER_BATCH, Tiering, text};
 
 /// How many intervals other brokers wait before taking over the cleanup from the leader of
 /// `__remote_log_owner`, which may be an Apache Kafka broker.
@@ -80,7 +80,10 @@ async fn run_cleanup_round(tiering: &Tiering, swept: &mut BTreeSet<Uuid>) -> Res
 }
 
 /// Records deleted topics in `__remote_log_owner`, removes restored ones, and returns the entries.
-async fn sync_deletion_records(tiering: &Tiering, listed: &BTreeMap<Uuid, (String, Vec<Key>)>) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
+async fn sync_deletion_records(
+    tiering: &Tiering,
+    listed: &BTreeMap<Uuid, (String, Vec<Key>)>,
+) -> Result<BTreeMap<Uuid, DeletedTopic>, String> {
     let mut noted = tiering.deleted_topics().await?;
     // A newly observed deletion overwrites any existing record, which may predate a topic restore.
     let mut unverified = tiering.tier.updates.deleted_topics.lock().clone();
@@ -111,7 +114,8 @@ async fn delete(tiering: &Tiering, topic_id: Uuid, name: &str, partitions: &[Key
     let is_gone = || !exists(tiering, topic_id) && !tiering.tier.updates.deleted_topics.lock().contains_key(&topic_id);
     for &key in partitions {
         loop {
-            let oldest: Vec<SegmentMetadata> = tiering.tier.lists.with(key, |list| list.segments().take(MAX_SEGMENTS_PER_BATCH).collect())?;
+            let oldest: Vec<SegmentMetadata> =
+                tiering.tier.lists.with(key, |list| list.segments().take(MAX_SEGMENTS_PER_BATCH).collect())?;
             if oldest.is_empty() || !is_gone() {
                 break;
             }

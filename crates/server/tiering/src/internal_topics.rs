@@ -173,7 +173,8 @@ impl InternalTopics {
         let leader = topic.partition(index).and_then(|it| image.cluster.broker(it.leader));
         let leader = leader.ok_or_else(|| format!("{name}-{index} has no leader"))?;
         let endpoint = leader.listener(&self.listener).ok_or_else(|| format!("broker {} has no listener {}", leader.id, self.listener))?;
-        let response = self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, RESPONSE_TIMEOUT).await;
+        let response =
+            self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, RESPONSE_TIMEOUT).await;
         response.map_err(|error| format!("broker {} does not serve {name}: {error}", leader.id))
     }
 
@@ -222,7 +223,12 @@ impl InternalTopics {
     }
 
     /// Reads partitions that have the same leader, and returns a result for each.
-    pub(super) async fn fetch(&self, topic: &TopicImage, cursors: &[Cursor], waits: bool) -> Result<Vec<Result<FetchResult, String>>, String> {
+    pub(super) async fn fetch(
+        &self,
+        topic: &TopicImage,
+        cursors: &[Cursor],
+        waits: bool,
+    ) -> Result<Vec<Result<FetchResult, String>>, String> {
         let led: Option<Vec<Arc<Partition>>> = cursors.iter().map(|cursor| self.led(topic, cursor.partition)).collect();
         let results = match led {
             Some(partitions) => fetch_local(&partitions, cursors, waits).await,
@@ -235,7 +241,12 @@ impl InternalTopics {
         Ok(results.collect())
     }
 
-    async fn fetch_remote(&self, topic: &TopicImage, cursors: &[Cursor], waits: bool) -> Result<Vec<Result<FetchResult, ErrorCode>>, String> {
+    async fn fetch_remote(
+        &self,
+        topic: &TopicImage,
+        cursors: &[Cursor],
+        waits: bool,
+    ) -> Result<Vec<Result<FetchResult, ErrorCode>>, String> {
         let wanted = |cursor: &Cursor| FetchPartition {
             partition: cursor.partition,
             current_leader_epoch: leader_epoch(topic, cursor.partition),
@@ -254,7 +265,9 @@ impl InternalTopics {
             let data = response.responses.iter().flat_map(|it| &it.partitions).find(|it| it.partition_index == cursor.partition);
             let data = data.ok_or(ErrorCode::ThrottlingQuotaExceeded)?;
             match ErrorCode::from_code(data.error_code) {
-                ErrorCode::None if data.diverging_epoch.end_offset >= 0 || data.log_start_offset > cursor.start_offset => Ok(FetchResult::Truncated),
+                ErrorCode::None if data.diverging_epoch.end_offset >= 0 || data.log_start_offset > cursor.start_offset => {
+                    Ok(FetchResult::Truncated)
+                }
                 ErrorCode::None => {
                     let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
                     Ok(FetchResult::Records { bytes, high_watermark: data.high_watermark })

@@ -6,11 +6,11 @@
 //! Invariant: no partition, log or segment list lock is held during an object store request.
 
 mod deleted_topics;
+mod internal_topics;
 mod limits;
 mod lists;
 mod log_starts;
 mod marker_searches;
-mod internal_topics;
 mod ownership;
 mod replica;
 mod status;
@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_log::internal::tier::ReplicaHistory;
-use ottla_tiered_storage::list::{SegmentList, SegmentSpan, ReplicaView};
+use ottla_tiered_storage::list::{ReplicaView, SegmentList, SegmentSpan};
 use ottla_tiered_storage::records::{Event, SegmentState};
 use ottla_tiered_storage::{ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::internal::Backoff;
@@ -29,8 +29,8 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use self::limits::Limits;
 use self::internal_topics::InternalTopics;
+use self::limits::Limits;
 pub use self::ownership::clone_detection::incarnation_at;
 use self::ownership::{Ownership, clone_detection};
 use self::replica::Replica;

@@ -179,7 +179,9 @@ impl Shard {
                 }
             }
             Ok(None) => {}
-            Err(reason) => tiering.warnings.warn_limited(&format!("offset {} of {METADATA_TOPIC}-{index} is skipped", record.offset), &reason),
+            Err(reason) => {
+                tiering.warnings.warn_limited(&format!("offset {} of {METADATA_TOPIC}-{index} is skipped", record.offset), &reason)
+            }
         });
         self.progress.send_replace(progress);
         if progress.is_ready() && !before.is_ready() {
@@ -303,7 +305,13 @@ async fn read(tiering: Arc<Tiering>, topic: Arc<TopicImage>, shards: Vec<Arc<Sha
     }
 }
 
-async fn read_once(tiering: &Tiering, topics: &InternalTopics, topic: &TopicImage, shards: &[Arc<Shard>], waits: bool) -> Result<(), String> {
+async fn read_once(
+    tiering: &Tiering,
+    topics: &InternalTopics,
+    topic: &TopicImage,
+    shards: &[Arc<Shard>],
+    waits: bool,
+) -> Result<(), String> {
     let cursors: Vec<Cursor> = shards.iter().map(|shard| shard.progress().cursor).collect();
     let mut outcome = Ok(());
     for (at, fetched) in topics.fetch(topic, &cursors, waits).await?.into_iter().enumerate() {

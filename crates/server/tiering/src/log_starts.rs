@@ -25,7 +25,10 @@ impl Tiering {
 
     pub(super) async fn log_starts(&self, partition: &Partition) -> Result<LogStarts, String> {
         let (topic_id, index) = partition_key(partition);
-        timeout(STORE_TIMEOUT, LogStarts::read(self.storage(), topic_id, index)).await.map_err(|_| "the store does not answer")?.map_err(text)
+        timeout(STORE_TIMEOUT, LogStarts::read(self.storage(), topic_id, index))
+            .await
+            .map_err(|_| "the store does not answer")?
+            .map_err(text)
     }
 
     /// Persists `offset` as the partition's log start offset in the object store.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use ottla_log::internal::tier::{ReplicaHistory, LocalSegment};
+use ottla_log::internal::tier::{LocalSegment, ReplicaHistory};
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
@@ -206,7 +206,8 @@ async fn run_round(tiering: &Tiering, replica: &Replica, role: Role, memory: &mu
         memory.due_ms = Some(tiering.clock.monotonic_ms() + tiering.interval().as_millis() as u64);
         return;
     };
-    let mut round = TieringRound { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
+    let mut round =
+        TieringRound { tiering, replica, role, history: log.history(), log, local: Vec::new(), highest_remote_offset: -1, memory };
     if inherits {
         return round.take(Step::Inherit).await;
     }

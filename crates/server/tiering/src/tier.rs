@@ -104,7 +104,9 @@ impl RemoteTier for Tier {
         Box::pin(async move {
             self.lists.ready(partition_key(partition)).await;
             let choice = Random::from_entropy().next_u64() as usize;
-            let Some(segment) = self.lists.with(partition_key(partition), |list| list.holding(epoch, offset, choice))? else { return Ok(None) };
+            let Some(segment) = self.lists.with(partition_key(partition), |list| list.holding(epoch, offset, choice))? else {
+                return Ok(None);
+            };
             let end = self.download_end(&segment).await;
             self.count(&segment.topic, |counters| {
                 counters.rebuild_requests += 1;
@@ -120,7 +122,8 @@ impl RemoteTier for Tier {
             tiering.check_store(false).await?;
             let (epochs, log_end_offset) = (&end.epochs()?, end.next_offset);
             let spans = self.lists.with(partition_key(partition), |list| {
-                let view = ReplicaView { list, epochs, log_start_offset: offset, local_log_start_offset: offset, log_end_offset, without: &[] };
+                let view =
+                    ReplicaView { list, epochs, log_start_offset: offset, local_log_start_offset: offset, log_end_offset, without: &[] };
                 view.spans_covering(offset..log_end_offset)
             })?;
             let spans = spans.ok_or_else(|| format!("not all records from offset {offset} on are listed as uploaded"))?;

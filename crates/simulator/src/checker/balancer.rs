@@ -1,7 +1,7 @@
 //! Checks the moves of the controller's balancer, identified by their throttle config markers.
 
 use anyhow::Result;
-use ottla_balance::throttle_markers::{self, FOLLOWER, CONTROLLER_MARK};
+use ottla_balance::throttle_markers::{self, CONTROLLER_MARK, FOLLOWER};
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration};
 
 use crate::violation::require;
@@ -15,7 +15,10 @@ pub(super) fn starts_balancer_move(
     new: &PartitionRegistration,
 ) -> bool {
     let list = before.configs.value(&ConfigResource::topic(topic), FOLLOWER.replicas).unwrap_or_default();
-    let is_marked = |id: &i32| throttle_markers::entries(list).any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it) && throttle_markers::parse_entry(it) == Some((index, *id)));
+    let is_marked = |id: &i32| {
+        throttle_markers::entries(list)
+            .any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it) && throttle_markers::parse_entry(it) == Some((index, *id)))
+    };
     let keeps_factor = new.adding_replicas.len() == new.removing_replicas.len();
     !old.is_reassigning() && new.is_reassigning() && keeps_factor && new.adding_replicas.iter().all(is_marked)
 }

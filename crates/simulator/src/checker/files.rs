@@ -8,7 +8,7 @@ use anyhow::Result;
 use ottla_log::storage::checkpoint::{RECOVERY_POINT_CHECKPOINT, read_offsets_or_none};
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{PartitionKey, Node, InvariantChecker, segments};
+use super::{InvariantChecker, Node, PartitionKey, segments};
 use crate::violation::require;
 
 /// Returns the partition of a live or to-be-deleted replica directory.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use super::objects::RemoteObjects;
 use super::retention::Retention;
-use super::segments::{RecordKind, Record, Records};
+use super::segments::{Record, RecordKind, Records};
 use crate::violation::Violation;
 
 #[derive(Default)]
@@ -68,7 +68,8 @@ impl ReferenceLog {
         let is_compacted = || match record.kind {
             RecordKind::Plain => record.value.is_none() || is_replaced(),
             RecordKind::Transactional(producer_id) => {
-                first_transaction_outcome(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false) || is_replaced()
+                first_transaction_outcome(self.records.range(offset..).chain(replica.range(offset..)), producer_id) == Some(false)
+                    || is_replaced()
             }
             RecordKind::Marker { .. } => true,
         };
@@ -136,7 +137,9 @@ impl ReferenceLog {
             match record.kind {
                 RecordKind::Plain => visible.extend([(offset, record)]),
                 RecordKind::Transactional(producer_id) => open.entry(producer_id).or_default().push((offset, record)),
-                RecordKind::Marker { producer_id, commits } => visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default()),
+                RecordKind::Marker { producer_id, commits } => {
+                    visible.extend(open.remove(&producer_id).filter(|_| commits).unwrap_or_default())
+                }
             }
         }
         visible
@@ -181,7 +184,10 @@ mod tests {
     fn missing_and_divergent_records_are_detected() {
         assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "3"), (3, "c", "4")]), None);
         assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (2, "a", "3")]), Some("committed_records_survive"));
-        assert_eq!(violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]), Some("no_offset_is_given_twice"));
+        assert_eq!(
+            violated_invariant(ReferenceLog::default(), &[(0, "a", "1"), (1, "b", "2"), (2, "a", "4")]),
+            Some("no_offset_is_given_twice")
+        );
     }
 
     #[test]

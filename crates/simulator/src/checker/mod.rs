@@ -34,7 +34,7 @@ use self::ledger::ReferenceLog;
 use self::metadata::Metadata;
 use self::reports::ClientReports;
 use self::retention::Limits;
-use self::segments::{RecordKind, Record, Records};
+use self::segments::{Record, RecordKind, Records};
 use self::sessions::FetchOmission;
 use self::tap::{Observation, TrafficDecoder};
 use crate::damage::Damage;
@@ -305,14 +305,15 @@ impl InvariantChecker {
     }
 
     fn check_fetch_omission(&mut self, node: &Node, key: PartitionKey, omission: FetchOmission) -> Result<()> {
-        let is_remote =
-            matches!(omission, FetchOmission::Starved { offset, .. } | FetchOmission::OutOfRange(offset) if self.is_remote(node, key, offset));
+        let is_remote = matches!(omission, FetchOmission::Starved { offset, .. } | FetchOmission::OutOfRange(offset) if self.is_remote(node, key, offset));
         let Some(ledger) = self.ledgers.get_mut(&key) else { return Ok(()) };
         match omission {
             FetchOmission::Skipped(offsets) => {
                 if let Some((offset, ..)) = ledger.find_mismatch(&Records::new(), offsets.start, offsets.end) {
-                    ledger
-                        .suspect_violation("fetches_skip_nothing", format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end));
+                    ledger.suspect_violation(
+                        "fetches_skip_nothing",
+                        format!("node {} answers a fetch without {offset}, up to {}", node.id, offsets.end),
+                    );
                 }
             }
             FetchOmission::OutOfRange(offset) => {
@@ -484,7 +485,10 @@ impl InvariantChecker {
                 ledger.records.entry(offset).or_insert_with(|| record.clone());
             }
             if ledger.records.get(&offset) != Some(&record) {
-                ledger.suspect_violation("acknowledged_records_survive", format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id));
+                ledger.suspect_violation(
+                    "acknowledged_records_survive",
+                    format!("node {} acknowledges {record:?} at {offset}, but lacks it", node.id),
+                );
                 ledger.lost.push((offset, record));
             }
         }
@@ -513,7 +517,9 @@ impl InvariantChecker {
     /// Fails if a suspected violation is not explained by any election so far.
     pub(crate) fn check_suspected_violations(&self) -> Result<()> {
         let live = self.ledgers.iter().filter(|(key, ledger)| self.exists(**key) && !ledger.may_lose);
-        live.filter_map(|(_, ledger)| ledger.suspect_violation.clone()).next().map_or(Ok(()), |suspect_violation| Err(suspect_violation.into()))
+        live.filter_map(|(_, ledger)| ledger.suspect_violation.clone())
+            .next()
+            .map_or(Ok(()), |suspect_violation| Err(suspect_violation.into()))
     }
 
     /// Runs the checks that were deferred until convergence. `nodes` are the live nodes.
@@ -545,8 +551,10 @@ impl InvariantChecker {
             // A reassignment before the data loss may have deleted the former replica.
             let replicas = image.topics.topic_by_id(key.0).and_then(|topic| topic.partition(key.1)).map(|partition| &partition.replicas);
             let Some(node) = node.filter(|node| replicas.is_some_and(|replicas| replicas.contains(&node.id))) else { continue };
-            let places = segments::quarantine_dirs(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
-            let is_kept = places.into_iter().any(|place| segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record));
+            let places =
+                segments::quarantine_dirs(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
+            let is_kept =
+                places.into_iter().any(|place| segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record));
             require!(
                 is_kept || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
                 "committed_records_are_set_aside",

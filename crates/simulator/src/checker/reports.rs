@@ -90,7 +90,9 @@ impl ClientReports {
                 return Err(crate::violation::Violation { invariant, detail: format!("{value} was never committed at {place:?}") }.into());
             }
         }
-        for ledger in ledgers.iter().filter(|ledger| !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT_TOPIC) {
+        for ledger in
+            ledgers.iter().filter(|ledger| !ledger.may_have_lost && !ledger.topic.starts_with("__") && ledger.topic != OUTPUT_TOPIC)
+        {
             let duplicate = ledger.duplicate();
             require!(duplicate.is_none(), "no_record_comes_twice", "{}-{} at {duplicate:?}", ledger.topic, ledger.partition);
         }

@@ -72,7 +72,8 @@ impl Session {
             let waits = wanted.offset < wanted.readable_below && !served.contains(key);
             wanted.passed_over = if waits { wanted.passed_over + usize::from(!served.is_empty()) } else { 0 };
             omissions.extend(
-                (wanted.passed_over > max_skips).then_some((*key, FetchOmission::Starved { offset: wanted.offset, times: wanted.passed_over })),
+                (wanted.passed_over > max_skips)
+                    .then_some((*key, FetchOmission::Starved { offset: wanted.offset, times: wanted.passed_over })),
             );
         }
         omissions

@@ -120,8 +120,10 @@ impl TrafficDecoder {
                 decode_response_header(&mut reader, key, version)?;
                 match asked {
                     PendingRequest::Produce(body) => {
-                        claims
-                            .extend(observe_produce(ProduceRequest::from_bytes(body, version)?, ProduceResponse::decode(&mut reader, version)?)?);
+                        claims.extend(observe_produce(
+                            ProduceRequest::from_bytes(body, version)?,
+                            ProduceResponse::decode(&mut reader, version)?,
+                        )?);
                     }
                     PendingRequest::Fetch(request) => {
                         let response = FetchResponse::decode(&mut reader, version)?;

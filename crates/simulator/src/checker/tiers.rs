@@ -19,7 +19,7 @@ use ottla_wire::protocol::messages::RemoteLogSegmentMetadataUpdateRecord;
 use super::ledger::{ReferenceLog, first_transaction_outcome};
 use super::retention::Limits;
 use super::segments::{self, RecordKind, Records};
-use super::{PartitionKey, Node, InvariantChecker, objects};
+use super::{InvariantChecker, Node, PartitionKey, objects};
 use crate::load::{OUTPUT_TOPIC, REMOTE_METADATA};
 use crate::violation::{Violation, require};
 
@@ -67,7 +67,10 @@ impl ReferenceLog {
     fn offloaded(&mut self, node: i32, offsets: Range<i64>) {
         self.offloaded_below = self.offloaded_below.max(offsets.end);
         if let Some(offset) = self.first_missing_remote_offset(offsets) {
-            self.suspect_violation("records_are_on_disk_or_in_the_store", format!("node {node} gives up {offset}, which is not whole in the store"));
+            self.suspect_violation(
+                "records_are_on_disk_or_in_the_store",
+                format!("node {node} gives up {offset}, which is not whole in the store"),
+            );
         }
     }
 
@@ -77,7 +80,10 @@ impl ReferenceLog {
             (None, true) => Some("uploads"),
             (Some(gone), false) => {
                 if let Some(offset) = self.first_missing_remote_offset(gone.offsets.start..gone.offsets.end.min(self.offloaded_below)) {
-                    self.suspect_violation("records_are_on_disk_or_in_the_store", format!("the segment {id} is deleted, but {offset} has left a disk"));
+                    self.suspect_violation(
+                        "records_are_on_disk_or_in_the_store",
+                        format!("the segment {id} is deleted, but {offset} has left a disk"),
+                    );
                 }
                 (gone.offsets.end <= self.deletable_below).then_some("expiries")
             }
@@ -87,7 +93,10 @@ impl ReferenceLog {
 
     pub(super) fn check_log_start(&mut self, node: i32, log_start_offset: i64) {
         if let Some((offset, ..)) = self.find_mismatch(&Records::new(), 0, log_start_offset).filter(|_| self.was_tiered) {
-            self.suspect_violation("the_log_start_obeys_retention", format!("node {node} starts at {log_start_offset}, but {offset} is retained"));
+            self.suspect_violation(
+                "the_log_start_obeys_retention",
+                format!("node {node} starts at {log_start_offset}, but {offset} is retained"),
+            );
         }
     }
 
@@ -97,8 +106,10 @@ impl ReferenceLog {
         let mut read = Records::new();
         for batch in Batches::new(batches).map_while(Result::ok) {
             if batch.verify_crc().is_err() {
-                return self
-                    .suspect_violation("remote_reads_are_true", format!("node {node} serves a damaged batch at {}", batch.header().base_offset));
+                return self.suspect_violation(
+                    "remote_reads_are_true",
+                    format!("node {node} serves a damaged batch at {}", batch.header().base_offset),
+                );
             }
             read.extend(segments::decode_records(&batches.slice_ref(batch.bytes())));
         }
@@ -112,7 +123,10 @@ impl ReferenceLog {
             let lasts = |first: i64| first <= offset && read.range(first..offset).all(|(_, between)| between.kind != abort);
             let is_dropped = aborted.iter().any(|&(of, first)| of == producer_id && lasts(first));
             if first_transaction_outcome(self.records.range(offset..), producer_id) == Some(is_dropped) {
-                return self.suspect_violation("aborted_records_stay_hidden", format!("node {node} names {aborted:?}, which is wrong for {offset}"));
+                return self.suspect_violation(
+                    "aborted_records_stay_hidden",
+                    format!("node {node} names {aborted:?}, which is wrong for {offset}"),
+                );
             }
         }
     }
@@ -198,7 +212,8 @@ impl InvariantChecker {
         if let Some(directory) = segment.parent()
             && let Some(ledger) = self.reference_log_for_dir(directory).filter(|ledger| ledger.was_tiered)
             && let [local_start] = segments::base_offsets(directory)[..]
-            && let Some(start) = segments::read_leader_epochs(directory, &node.damage).into_keys().next().filter(|start| *start < local_start)
+            && let Some(start) =
+                segments::read_leader_epochs(directory, &node.damage).into_keys().next().filter(|start| *start < local_start)
         {
             ledger.offloaded(node.id, start..local_start);
             self.record_coverage("rebuilds");
@@ -217,7 +232,14 @@ impl InvariantChecker {
     }
 
     /// Checks batches that a node has returned to a consumer.
-    pub(super) fn served(&mut self, node: &Node, key: PartitionKey, batches: &Bytes, aborted: Option<&AbortedTransactions>, counts_as: &'static str) {
+    pub(super) fn served(
+        &mut self,
+        node: &Node,
+        key: PartitionKey,
+        batches: &Bytes,
+        aborted: Option<&AbortedTransactions>,
+        counts_as: &'static str,
+    ) {
         if batches.first_chunk().is_some_and(|first| self.is_remote(node, key, i64::from_be_bytes(*first))) {
             self.ledgers.entry(key).and_modify(|ledger| ledger.check_remote_read(node.id, batches, aborted));
             self.record_coverage(counts_as);

@@ -209,7 +209,9 @@ impl Disk {
             }
         }
         if !directories.is_empty() {
-            self.persist_dir_changes(|change| change.at < sync.at && change.names.iter().any(|((parent, _), _)| directories.contains(parent)));
+            self.persist_dir_changes(|change| {
+                change.at < sync.at && change.names.iter().any(|((parent, _), _)| directories.contains(parent))
+            });
         }
     }
 

@@ -272,7 +272,11 @@ impl Kernel {
             NextAction::Handle(signal) => Some(signal),
             NextAction::Return(result) => {
                 if let Some(signal) = process.pending_signal.take() {
-                    tracee.run_substitute_syscall(&thread.registers, libc::SYS_tgkill, [process.first_thread.id(), tracee.id(), signal as u64])?;
+                    tracee.run_substitute_syscall(
+                        &thread.registers,
+                        libc::SYS_tgkill,
+                        [process.first_thread.id(), tracee.id(), signal as u64],
+                    )?;
                 }
                 tracee.answer(&thread.registers, result)?;
                 None

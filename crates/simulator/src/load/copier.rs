@@ -10,7 +10,7 @@ use ottla_client::{ClientError, ClientKind, Producer, ProducerRecord, Transactio
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{INPUT_TOPIC, OUTPUT_TOPIC, Report, ClientTask, pause};
+use super::{ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, Report, pause};
 use crate::chance::pick;
 
 pub(super) async fn copy(task: &ClientTask, number: u8) -> Result<()> {

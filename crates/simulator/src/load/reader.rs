@@ -7,7 +7,7 @@ use ottla_client::consumer::{Consumer, ConsumerRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{RecordPosition, Report, ClientTask, pause, record_position, text};
+use super::{ClientTask, RecordPosition, Report, pause, record_position, text};
 
 async fn poll(consumer: &Consumer) -> Result<Vec<ConsumerRecord>> {
     let records = consumer.poll(Duration::from_millis(500)).await?;

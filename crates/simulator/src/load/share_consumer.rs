@@ -8,7 +8,7 @@ use ottla_client::share_consumer::{AcknowledgeType, ShareConsumer, ShareRecord};
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
 
-use super::{INPUT_TOPIC, Report, ClientTask, pause, record_position, text};
+use super::{ClientTask, INPUT_TOPIC, Report, pause, record_position, text};
 
 pub(super) async fn run_share_consumer(task: &ClientTask) -> Result<()> {
     let mut random = Random::from_entropy();

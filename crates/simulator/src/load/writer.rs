@@ -8,7 +8,7 @@ use ottla_client::{ClientKind, Producer, ProducerRecord, RecordHeader};
 use ottla_wire::common::random::Random;
 use tokio::task::JoinSet;
 
-use super::{INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, ClientTask, pause};
+use super::{ClientTask, INPUT_TOPIC, OUTPUT_TOPIC, RecordPosition, Report, SMALL_FETCH_BYTES, pause};
 
 pub(super) async fn write(task: ClientTask) -> Result<()> {
     let mut writers = JoinSet::new();

@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
 
+use crate::checker::PartitionKey;
+use crate::checker::segments::list_dir;
 use crate::kernel::disk::Health;
 use crate::kernel::network::Host;
 use crate::load::{OFFSETS_TOPIC, TIERING_TOPICS};
 use crate::machine::Machine;
 use crate::plan::{BROKER_PORT, CONTROLLER_PORT, MIN_INSYNC_REPLICAS};
-use crate::checker::PartitionKey;
-use crate::checker::segments::list_dir;
 use crate::world::World;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,13 +84,21 @@ impl<'a> ClusterHealth<'a> {
         ClusterHealth { world, image: world.checker.image(), suspects, disks }
     }
 
-    pub(super) fn due_probe_targets(&self, remote_reads: &BTreeMap<PartitionKey, Range<i64>>, is_due: impl Fn(&Guarantee) -> bool) -> Vec<ProbeTarget> {
+    pub(super) fn due_probe_targets(
+        &self,
+        remote_reads: &BTreeMap<PartitionKey, Range<i64>>,
+        is_due: impl Fn(&Guarantee) -> bool,
+    ) -> Vec<ProbeTarget> {
         let mut due_probe_targets = Vec::new();
         for machine in self.world.machines.iter().filter(|machine| self.is_healthy(machine)) {
             let roles = [(&self.world.plan.brokers, BROKER_PORT), (&self.world.plan.controllers, CONTROLLER_PORT)];
             let duties =
                 roles.into_iter().filter(|(ids, _)| ids.contains(&machine.node_id)).map(|(_, port)| Guarantee::Answer(machine.host, port));
-            due_probe_targets.extend(duties.filter(&is_due).map(|duty| ProbeTarget { duty, target_node: Some((machine.host, true)), must_succeed: true }));
+            due_probe_targets.extend(duties.filter(&is_due).map(|duty| ProbeTarget {
+                duty,
+                target_node: Some((machine.host, true)),
+                must_succeed: true,
+            }));
         }
         let has_quorum = self.has_quorum();
         let damaged: Vec<_> = self.world.machines.iter().flat_map(|machine| &machine.damage).filter_map(|it| it.offsets.as_ref()).collect();
@@ -102,7 +110,9 @@ impl<'a> ClusterHealth<'a> {
                 let mut duties: Vec<Guarantee> = reads.collect();
                 duties.extend(remote_reads.get(&key).map(|offsets| Guarantee::Read(key, offsets.start, offsets.end - 1)));
                 duties.extend((!topic.name.starts_with("__")).then_some(Guarantee::Acknowledge(key)));
-                duties.extend([Guarantee::TellOffsets(key), Guarantee::DescribeGroup(key)].into_iter().filter(|_| topic.name == OFFSETS_TOPIC));
+                duties.extend(
+                    [Guarantee::TellOffsets(key), Guarantee::DescribeGroup(key)].into_iter().filter(|_| topic.name == OFFSETS_TOPIC),
+                );
                 duties.retain(&is_due);
                 if !duties.is_empty() {
                     due_probe_targets.extend(self.targets_of(&format!("{}-{index}", topic.name), key, partition, has_quorum, duties));
@@ -112,7 +122,14 @@ impl<'a> ClusterHealth<'a> {
         due_probe_targets
     }
 
-    fn targets_of(&self, name: &str, key: PartitionKey, partition: &PartitionRegistration, has_quorum: bool, duties: Vec<Guarantee>) -> Vec<ProbeTarget> {
+    fn targets_of(
+        &self,
+        name: &str,
+        key: PartitionKey,
+        partition: &PartitionRegistration,
+        has_quorum: bool,
+        duties: Vec<Guarantee>,
+    ) -> Vec<ProbeTarget> {
         let is_healthy = |id: &i32| self.machine(*id).is_some_and(|machine| self.is_healthy_for(machine, name));
         let leader = self.machine(partition.leader);
         let leads_soundly = is_healthy(&partition.leader);
@@ -125,7 +142,9 @@ impl<'a> ClusterHealth<'a> {
         let is_whole = self.world.damaged_segment(key).is_none_or(|(index, damage)| {
             let is_source = |other: usize| self.is_healthy_for(&self.world.machines[other], name);
             !lacks_store
-                && self.world.can_repair(index, damage, |other| is_source(other) && partition.isr.contains(&self.world.machines[other].id()))
+                && self
+                    .world
+                    .can_repair(index, damage, |other| is_source(other) && partition.isr.contains(&self.world.machines[other].id()))
         });
         let serves = has_quorum && finds_leader && has_enough && is_whole;
         // A coordinator that has loaded its groups can serve reads without any other node.

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::Result;
 use ottla_wire::internal::Collect;
 
-use self::guarantees::{Guarantee, ClusterHealth};
+use self::guarantees::{ClusterHealth, Guarantee};
 use self::probes::Probes;
 use crate::chance::random_in;
 use crate::kernel::network::Host;
@@ -64,7 +64,8 @@ pub(crate) fn probe_availability(world: &mut World<'_>, suspects: &[Host], durat
         }
         probes.send(world, &due_probe_targets)?;
         world.run_for(100 * MILLISECOND)?;
-        let tried = due_probe_targets.iter().filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
+        let tried =
+            due_probe_targets.iter().filter(|debt| !debt.must_succeed && probes.has_failed(&debt.duty)).map(|debt| debt.duty.clone());
         for duty in tried.collect::<Vec<_>>().into_iter().chain(probes.collect(world)?) {
             owed_since.remove(&duty);
             done.insert(duty, world.kernel.now_ns);

@@ -17,12 +17,12 @@ use ottla_wire::protocol::messages::offset_fetch_request::OffsetFetchRequestGrou
 use ottla_wire::protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use ottla_wire::protocol::messages::{ApiVersionsRequest, DescribeGroupsRequest, FetchRequest, OffsetFetchRequest, ProduceRequest};
 
-use super::guarantees::{ProbeTarget, Guarantee};
+use super::guarantees::{Guarantee, ProbeTarget};
+use crate::checker::PartitionKey;
 use crate::kernel::network::{Host, SocketId, address_of};
 use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 use crate::load::SMALL_FETCH_BYTES;
 use crate::plan::{BROKER_PORT, OFFSETS_PARTITIONS};
-use crate::checker::PartitionKey;
 use crate::world::World;
 
 const PROBE_HOST: Host = 99;
@@ -82,11 +82,18 @@ impl Probes {
                 Guarantee::Acknowledge(key) => writes.entry((host, is_sound)).or_default().push(key),
                 Guarantee::Read(key, first, last) => self.read(world, host, key, first, last)?,
                 Guarantee::TellOffsets((_, index)) => {
-                    let groups = vec![OffsetFetchRequestGroup { group_id: find_group_for_partition(index)?, topics: None, ..Default::default() }];
+                    let groups =
+                        vec![OffsetFetchRequestGroup { group_id: find_group_for_partition(index)?, topics: None, ..Default::default() }];
                     self.ask(world, broker, &OffsetFetchRequest { groups, ..Default::default() }, 8, duty)?;
                 }
                 Guarantee::DescribeGroup((_, index)) => {
-                    self.ask(world, broker, &DescribeGroupsRequest { groups: vec![find_group_for_partition(index)?], ..Default::default() }, 5, duty)?;
+                    self.ask(
+                        world,
+                        broker,
+                        &DescribeGroupsRequest { groups: vec![find_group_for_partition(index)?], ..Default::default() },
+                        5,
+                        duty,
+                    )?;
                 }
             }
         }
@@ -123,7 +130,10 @@ impl Probes {
         let request = ProduceRequest { acks: -1, timeout_ms: 2000, topic_data, ..Default::default() };
         self.call(world, (host, BROKER_PORT), (&request, 13), keys.iter().copied().map(Guarantee::Acknowledge).collect(), |response| {
             let all = response.responses.iter().flat_map(|topic| topic.partition_responses.iter().map(|answer| (topic.topic_id, answer)));
-            all.map(|(topic_id, answer)| (Guarantee::Acknowledge((topic_id, answer.index)), ProbeResult::from_error_code(answer.error_code))).collect()
+            all.map(|(topic_id, answer)| {
+                (Guarantee::Acknowledge((topic_id, answer.index)), ProbeResult::from_error_code(answer.error_code))
+            })
+            .collect()
         })
     }
 

@@ -119,7 +119,8 @@ impl Store {
             let mut possible =
                 self.illnesses.iter().filter(|it| it.store_fault.affects(operation) && it.only_for.is_none_or(|host| host == from));
             let store_fault = possible.find(|it| self.random.one_in(it.one_in)).map(|it| it.store_fault);
-            let most_ns = if store_fault == Some(StoreFault::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
+            let most_ns =
+                if store_fault == Some(StoreFault::Slow) { pick(&mut self.random, &[1, 4, 20]) * SECOND } else { self.max_latency_ns };
             let exchange = CompletedRequest { from, operation, keys: s3::keys(&request), store_fault, status: None };
             self.pending.push(PendingRequest { due_ns: now_ns + self.random.below(most_ns), socket, request, exchange });
         }

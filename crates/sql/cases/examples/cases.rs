@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::ExitCode;
 
-use ottla_sql_cases::{Options, CaseStatus, run};
+use ottla_sql_cases::{CaseStatus, Options, run};
 
 fn main() -> std::io::Result<ExitCode> {
     let (mut arguments, mut options, mut paths) = (std::env::args().skip(1), Options::default(), Vec::new());

@@ -90,7 +90,9 @@ fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
         (Json::Number(text), Value::Decimal(actual)) if text.parse::<i64>().is_ok() => {
             actual.fractional_digit_count() <= 0 && expected.as_decimal().is_some_and(|expected| expected == **actual)
         }
-        (Json::String(text) | Json::Number(text), Value::Decimal(actual)) => decimal::parse(text).is_some_and(|it| is_same_decimal(&it, actual)),
+        (Json::String(text) | Json::Number(text), Value::Decimal(actual)) => {
+            decimal::parse(text).is_some_and(|it| is_same_decimal(&it, actual))
+        }
         (Json::Number(text), Value::Float64(actual)) => is_within_tolerance(text, *actual),
         (Json::Number(text), Value::Float32(actual)) => text.parse() == Ok(*actual) || is_within_tolerance(text, f64::from(*actual)),
         (Json::Number(_), _) => {
@@ -102,7 +104,8 @@ fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
             whole.is_some() && whole == expected.as_decimal().map(|number| decimal::long_value(&number))
         }
         (Json::Array(expected), Value::Array(actual)) => {
-            expected.len() == actual.len() && expected.iter().zip(actual).all(|(expected, actual)| matches_at_depth(expected, actual, depth + 2))
+            expected.len() == actual.len()
+                && expected.iter().zip(actual).all(|(expected, actual)| matches_at_depth(expected, actual, depth + 2))
         }
         (Json::Object(expected), Value::Struct(_) | Value::Map(_)) => {
             let actual: HashMap<String, &Value> = match actual {
@@ -111,7 +114,8 @@ fn matches_at_depth(expected: &Json, actual: &Value, depth: usize) -> bool {
                 _ => HashMap::new(),
             };
             let member = |name: &str| actual.get(name).filter(|value| !value.is_null()).or_else(|| actual.get(&name.to_uppercase()));
-            expected.len() == actual.len() && expected.iter().all(|(name, it)| matches_at_depth(it, member(name).unwrap_or(&&Value::Null), depth + 1))
+            expected.len() == actual.len()
+                && expected.iter().all(|(name, it)| matches_at_depth(it, member(name).unwrap_or(&&Value::Null), depth + 1))
         }
         _ => false,
     }

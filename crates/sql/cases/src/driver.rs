@@ -54,7 +54,8 @@ impl Driver {
         for topic in self.driver.topics() {
             let (records, seen) = (self.driver.records(topic), self.seen.entry(topic.to_owned()).or_default());
             for RawRecord { key, value, timestamp, headers, .. } in records.iter().skip(std::mem::replace(seen, records.len())).cloned() {
-                written.push((topic.to_owned(), TopicRecord { key: key.map(Into::into), value: value.map(Into::into), timestamp, headers }));
+                written
+                    .push((topic.to_owned(), TopicRecord { key: key.map(Into::into), value: value.map(Into::into), timestamp, headers }));
             }
         }
         Ok(written)

@@ -9,7 +9,7 @@ use regex::Regex;
 
 use crate::case::{Case, parse_records};
 use crate::json::Getters;
-use crate::outcome::{Outcome, Summary, CaseStatus};
+use crate::outcome::{CaseStatus, Outcome, Summary};
 use crate::schedule::{Job, TIME_LIMIT, run_all};
 use crate::test_env::read_text;
 use crate::{local, rest, script};
@@ -50,7 +50,8 @@ pub fn run_files(statements: &Path, inputs: Option<&Path>, outputs: &Path) -> Re
     let about = |file: &Path, reason| format!("cannot read {}: {reason}", file.display());
     let read = |file: &Path, field: &str| {
         let json = read_text(file).and_then(|text| crate::json::parse_with_comments(&text));
-        let found = json.and_then(|json| json.get(field).map_or(Err(format!("the field '{field}' is missing")), |_| parse_records(&json, field)));
+        let found =
+            json.and_then(|json| json.get(field).map_or(Err(format!("the field '{field}' is missing")), |_| parse_records(&json, field)));
         found.map_err(|reason| about(file, reason))
     };
     let script = read_text(statements).map_err(|reason| about(statements, reason))?;

@@ -19,9 +19,9 @@ mod records;
 mod rest;
 mod schedule;
 mod script;
+mod test_env;
 #[cfg(test)]
 mod tests;
-mod test_env;
 
 pub use self::files::{Options, run, run_files};
-pub use self::outcome::{Outcome, Summary, CaseStatus};
+pub use self::outcome::{CaseStatus, Outcome, Summary};

@@ -35,7 +35,13 @@ impl From<String> for CaseError {
 
 pub(crate) fn run(case: &Case) -> Result<(), String> {
     let expected = case.json.object("expectedException")?;
-    let mut run = LocalCaseRun { case, world: TestEnv::from_case(case)?.0, queries: IndexMap::new(), written: BTreeMap::new(), incidents: Vec::new() };
+    let mut run = LocalCaseRun {
+        case,
+        world: TestEnv::from_case(case)?.0,
+        queries: IndexMap::new(),
+        written: BTreeMap::new(),
+        incidents: Vec::new(),
+    };
     match (run.statements().and_then(|()| run.queries()), expected) {
         (Err(CaseError::Failure(reason)), _) => Err(reason),
         (Err(CaseError::Error(forms)), None) => Err(forms.into_iter().next().unwrap_or_default()),
@@ -142,7 +148,9 @@ impl LocalCaseRun<'_> {
             let expected: Vec<_> = case.outputs.iter().filter(|record| record.topic == *topic).collect();
             check_topic(topic, &expected, &actual, Checks { headers: true, zero_timestamps: !case.inputs.is_empty() })?;
         }
-        case.json.object("post")?.map_or(Ok(()), |post| post::check_post_conditions(post, &world.engine, &self.known_topics(), &*world.registry))
+        case.json
+            .object("post")?
+            .map_or(Ok(()), |post| post::check_post_conditions(post, &world.engine, &self.known_topics(), &*world.registry))
     }
 
     /// Lists the topics. Internal topics are included only after a query has written to them.

@@ -20,7 +20,12 @@ pub(crate) struct KnownTopic<'a> {
     pub(crate) given: Option<&'a CaseTopic>,
 }
 
-pub(crate) fn check_post_conditions(post: &Json, engine: &Engine, topics: &[KnownTopic<'_>], registry: &dyn SchemaRegistry) -> Result<(), String> {
+pub(crate) fn check_post_conditions(
+    post: &Json,
+    engine: &Engine,
+    topics: &[KnownTopic<'_>],
+    registry: &dyn SchemaRegistry,
+) -> Result<(), String> {
     for expected in post.list("sources")? {
         let name = expected.required("name")?;
         let source = engine.source(name).ok_or_else(|| format!("there is no source {name}"))?;

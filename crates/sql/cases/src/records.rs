@@ -11,7 +11,7 @@ use ottla_data::{BigDecimal, Logical, SchemaRef, Struct, Type, Value};
 use ottla_java::decimal;
 use ottla_serdes::internal::Framed;
 use ottla_sql::{Engine, QueryTopic, Source, WindowType};
-use ottla_sql_formats::internal::{SchemaCodec, rescale_exact, message_name, options_of, unregistered_schema};
+use ottla_sql_formats::internal::{SchemaCodec, message_name, options_of, rescale_exact, unregistered_schema};
 use ottla_sql_formats::{Format, FormatSpec, Part, SchemaRegistry, SchemaType, StoredSchema, subject};
 use ottla_sql_language::{Column, SqlType, double_text};
 use ottla_wire::internal::java::number::parse_double;
@@ -79,7 +79,9 @@ impl Codec<'_> {
             }
             (None, ..) | (_, None, None) => {}
             (_, Some(_), None) => return Err(format!("an input of '{}' needs a window", record.topic)),
-            (_, None, Some(_)) => return Err(format!("an input record for '{}' has a window, but the source is not windowed", record.topic)),
+            (_, None, Some(_)) => {
+                return Err(format!("an input record for '{}' has a window, but the source is not windowed", record.topic));
+            }
         }
         Ok(TopicRecord {
             key,
@@ -126,7 +128,9 @@ impl Codec<'_> {
                 };
                 let physical = SchemaCodec::from_message_name(&stored, message_name(spec), options(spec)).map_err(text_of)?;
                 let mut bytes = if format.uses_registry() { physical.prefix().to_vec() } else { Vec::new() };
-                physical.write(&to_connect(json, physical.schema().ok_or("the registered schema has no type")?)?, &mut bytes).map_err(text_of)?;
+                physical
+                    .write(&to_connect(json, physical.schema().ok_or("the registered schema has no type")?)?, &mut bytes)
+                    .map_err(text_of)?;
                 bytes
             }
         }))
@@ -150,7 +154,8 @@ impl Codec<'_> {
             (format, _) => {
                 let frame = Framed::read(part, &[], bytes).ok_or("the record has no schema id")?;
                 let stored = self.registry.schema(frame.id, Some(&subject(&self.layout.name, part))).map_err(text_of)?;
-                let stored = stored.filter(|it| Some(it.schema.schema_type) == format.schema_type()).ok_or("the record has an invalid schema id")?;
+                let stored =
+                    stored.filter(|it| Some(it.schema.schema_type) == format.schema_type()).ok_or("the record has an invalid schema id")?;
                 let mut buffer = [0; _];
                 let is_protobuf = stored.schema.schema_type == SchemaType::Protobuf;
                 let (path, data) = if is_protobuf { frame.message(&mut buffer).map_err(text_of)? } else { (&[][..], frame.data()) };

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use crate::outcome::{Outcome, Summary, CaseStatus};
+use crate::outcome::{CaseStatus, Outcome, Summary};
 
 pub(crate) const TIME_LIMIT: Duration = Duration::from_secs(30);
 /// Higher than a small machine's core count, because REST cases mostly wait.

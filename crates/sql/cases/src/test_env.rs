@@ -93,7 +93,11 @@ impl TestEnv {
         let own = schemas.into_iter().map(|((topic, part), (schema, id))| (subject(&topic, part), schema, id));
         for (subject, schema, id) in references.chain(own) {
             let id = id.map_or_else(|| world.registry.register(&subject, &schema), |id| world.registry.import(&subject, &schema, id));
-            presets.push(PresetSchema { id: id.map_err(|error| format!("cannot register the schema of {subject}: {error}"))?, subject, schema });
+            presets.push(PresetSchema {
+                id: id.map_err(|error| format!("cannot register the schema of {subject}: {error}"))?,
+                subject,
+                schema,
+            });
         }
         Ok((world, presets))
     }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{Options, Outcome, CaseStatus, run, run_files};
+use crate::{CaseStatus, Options, Outcome, run, run_files};
 
 fn run_paths(paths: &[PathBuf], options: &Options) -> Result<Vec<Outcome>, String> {
     let mut all = Vec::new();

@@ -7,11 +7,11 @@ use ottla_sql::Properties;
 use ottla_sql_language::standard::parse_query;
 use ottla_sql_language::{Grammar, SqlError, SqlResult, split};
 use ottla_sql_server::DEFAULT_PORT;
-use ottla_sql_topics::{AnyType, normalize_for_direct, is_ad_hoc, sources_in, ensure_semicolon};
+use ottla_sql_topics::{AnyType, ensure_semicolon, is_ad_hoc, normalize_for_direct, sources_in};
 
+use crate::diagnostic;
 use crate::direct::DirectBackend;
 use crate::options::{DIRECT_FLAGS, REMOTE_FLAGS};
-use crate::diagnostic;
 use crate::remote::RemoteBackend;
 use crate::screen::Screen;
 

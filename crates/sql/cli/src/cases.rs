@@ -7,7 +7,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::Format;
 use ottla_cli::session::Session;
-use ottla_sql_cases::{Outcome, CaseStatus};
+use ottla_sql_cases::{CaseStatus, Outcome};
 use ottla_wire::common::escape;
 
 pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) -> anyhow::Result<Exit> {
@@ -23,7 +23,8 @@ pub(crate) fn run(session: &mut Session, options: &Options, paths: &[String]) ->
     } else {
         let paths: Vec<PathBuf> = paths.iter().map(PathBuf::from).collect();
         let filter = options.value("filter")?.map(str::to_owned);
-        let settings = ottla_sql_cases::Options { filter, program: ottla_wire::internal::process::executable_path().ok(), only_sql: is_ksql };
+        let settings =
+            ottla_sql_cases::Options { filter, program: ottla_wire::internal::process::executable_path().ok(), only_sql: is_ksql };
         let mut report =
             |outcome: &Outcome| written = std::mem::replace(&mut written, Ok(())).and_then(|()| print(session, outcome, is_ksql, false));
         ottla_sql_cases::run(&paths, &settings, &mut report).map(|summary| {

@@ -17,7 +17,10 @@ pub(crate) fn format_json(cell: &Cell, depth: Option<usize>) -> String {
         (Cell::Array(items), None) => format!("[{}]", join_strings(items.iter().map(|item| format_json(item, None)), ",")),
         (Cell::Array(items), _) => format!("[{} ]", join_strings(items.iter().map(|item| format!(" {}", format_json(item, depth))), ",")),
         (Cell::Object(members), None) => {
-            format!("{{{}}}", join_strings(members.iter().map(|(name, value)| format!("{}:{}", quoted(name), format_json(value, None))), ","))
+            format!(
+                "{{{}}}",
+                join_strings(members.iter().map(|(name, value)| format!("{}:{}", quoted(name), format_json(value, None))), ",")
+            )
         }
         (Cell::Object(members), _) if members.is_empty() => "{ }".to_owned(),
         (Cell::Object(members), Some(depth)) => {

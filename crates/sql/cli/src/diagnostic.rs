@@ -55,7 +55,8 @@ fn excerpt(statement: &str, place: Span) -> Option<String> {
     let (before, rest) = (before.rsplit('\n').next()?, rest.lines().next().unwrap_or_default());
     let (blamed, after) = rest.split_at_checked((place.end.saturating_sub(place.start) as usize).min(rest.len()))?;
     let head = |text: &str| text.char_indices().nth(CONTEXT_CHARS).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]));
-    let tail = before.char_indices().nth_back(CONTEXT_CHARS).map_or_else(|| before.to_owned(), |(start, _)| format!("…{}", &before[start..]));
+    let tail =
+        before.char_indices().nth_back(CONTEXT_CHARS).map_or_else(|| before.to_owned(), |(start, _)| format!("…{}", &before[start..]));
     let [before, blamed, after] = [tail, head(blamed), head(after)].map(|text| printable(&text.replace('\t', " ")));
     Some(format!("  {before}{blamed}{after}\n  {}{}", " ".repeat(before.width()), "^".repeat(blamed.width().max(1))))
 }

@@ -101,7 +101,9 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             screen.line("For detailed information on a Query run: EXPLAIN <Query ID>;")
         }
         "properties" => print_properties(screen, entity),
-        "variables" => print_table(screen, &sort_by_fields(&entity["variables"], &["name"]), &[("Variable Name", "name"), ("Value", "value")]),
+        "variables" => {
+            print_table(screen, &sort_by_fields(&entity["variables"], &["name"]), &[("Variable Name", "name"), ("Value", "value")])
+        }
         "type_list" => {
             let types = entity["types"].as_object().into_iter().flatten();
             let mut rows: Vec<Vec<String>> = types.map(|(name, schema)| vec![name.clone(), type_text(schema)]).collect();
@@ -109,7 +111,11 @@ fn print_one(screen: &mut Screen, entity: &Value) -> io::Result<()> {
             screen.table(&["Type Name", "Schema"], &rows)
         }
         "function_names" => {
-            print_table(screen, &sort_by_fields(&entity["functions"], &["category", "name"]), &[("Function Name", "name"), ("Category", "category")])?;
+            print_table(
+                screen,
+                &sort_by_fields(&entity["functions"], &["category", "name"]),
+                &[("Function Name", "name"), ("Category", "category")],
+            )?;
             screen.line("For detailed information about a function, run: DESCRIBE FUNCTION <Function Name>;")
         }
         "describe_function" => print_function(screen, entity),
@@ -209,10 +215,18 @@ fn print_source(screen: &mut Screen, source: &Value) -> io::Result<()> {
     }
     let get = |member: &str| text(&source[member]);
     print_labeled(screen, "Type", &get("type"))?;
-    print_labeled(screen, "Timestamp field", source["timestamp"].as_str().filter(|name| !name.is_empty()).unwrap_or("Not set - using <ROWTIME>"))?;
+    print_labeled(
+        screen,
+        "Timestamp field",
+        source["timestamp"].as_str().filter(|name| !name.is_empty()).unwrap_or("Not set - using <ROWTIME>"),
+    )?;
     print_labeled(screen, "Key format", &get("keyFormat"))?;
     print_labeled(screen, "Value format", &get("valueFormat"))?;
-    print_labeled(screen, "Kafka topic", &format!("{} (partitions: {}, replication: {})", get("topic"), get("partitions"), get("replication")))?;
+    print_labeled(
+        screen,
+        "Kafka topic",
+        &format!("{} (partitions: {}, replication: {})", get("topic"), get("partitions"), get("replication")),
+    )?;
     print_labeled(screen, "Statement", &(get("statement") + "\n"))?;
     print_fields(screen, source)?;
     print_section(screen, "Sources that have a DROP constraint on this source", items(&source["sourceConstraints"]).iter().map(text))?;

@@ -1,7 +1,7 @@
 //! Draws result tables: ottla's style, which fits the terminal without truncating, and the two
 //! styles of ksqlDB's CLI.
 
-use ottla_cli::output::{COLUMN_GAP, Tone, paint, split_by_width, printable};
+use ottla_cli::output::{COLUMN_GAP, Tone, paint, printable, split_by_width};
 use unicode_width::UnicodeWidthStr;
 
 /// The minimum column width. If the columns still do not fit, each is printed on its own line.

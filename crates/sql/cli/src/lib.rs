@@ -12,13 +12,13 @@
 mod backend;
 mod cases;
 mod cell;
+mod diagnostic;
 mod direct;
 mod entities;
 mod grid;
 mod history;
 mod options;
 mod prompt;
-mod diagnostic;
 mod remote;
 mod screen;
 mod script;
@@ -46,8 +46,11 @@ use self::shell::Shell;
 /// Runs `ottla sql`. `words` are the arguments after the command name.
 pub fn main(words: Vec<OsString>) -> ExitCode {
     let is_ksql = words.first().is_some_and(|first| first == "--as-ksql") && !words.iter().any(|word| word == "test");
-    let mut session =
-        if is_ksql { Session::from_process("ksql".to_owned(), Exit::FAILURE) } else { Session::from_process("ottla sql".to_owned(), Exit(2)) };
+    let mut session = if is_ksql {
+        Session::from_process("ksql".to_owned(), Exit::FAILURE)
+    } else {
+        Session::from_process("ottla sql".to_owned(), Exit(2))
+    };
     let result = run(&mut session, words);
     session.conclude(result).into()
 }

@@ -124,9 +124,7 @@ fn parse_shell_action(options: &Options) -> Result<Action<'_>, Usage> {
     }
     match statements[..] {
         [_, _, ..] => Err(Usage::new("put all statements into one pair of quotes, as in: ottla sql 'SELECT * FROM orders'")),
-        [word] if word.ends_with(".sql") && !word.contains(' ') => {
-            Err(Usage(format!("use --file to run a SQL file: --file {word}")))
-        }
+        [word] if word.ends_with(".sql") && !word.contains(' ') => Err(Usage(format!("use --file to run a SQL file: --file {word}"))),
         _ => Ok(Action::Shell { url: urls.pop(), statements: statements.pop() }),
     }
 }

@@ -20,7 +20,7 @@ use rustyline::validate::{ValidationContext, ValidationResult, Validator};
 use rustyline::{CompletionType, Config, Editor, Helper};
 
 use crate::backend::Backend;
-use crate::history::{MAX_ENTRIES, History};
+use crate::history::{History, MAX_ENTRIES};
 use crate::script;
 use crate::shell::Shell;
 

@@ -24,8 +24,8 @@ use ottla_sql_topics::ServerCatalog;
 use serde_json::{Value, json};
 
 use crate::cell::{self, Cell, member};
-use crate::entities::{self, items, text};
 use crate::diagnostic;
+use crate::entities::{self, items, text};
 use crate::screen::Screen;
 use crate::script::begins_with;
 
@@ -138,7 +138,8 @@ impl RemoteBackend {
             }
             (_, Some(message)) => {
                 let number = |name: &str| body["place"][name].as_u64().and_then(|number| u32::try_from(number).ok());
-                let place = number("line").zip(number("column")).and_then(|(line, column)| diagnostic::word_span_at(statement, line, column));
+                let place =
+                    number("line").zip(number("column")).and_then(|(line, column)| diagnostic::word_span_at(statement, line, column));
                 SqlError { message: message.to_owned(), place: place.or_else(|| diagnostic::parse_error_span(message, statement)) }.into()
             }
             (_, None) => Failure::new(format!("{} returned HTTP {status} and does not appear to be a SQL server", self.url))

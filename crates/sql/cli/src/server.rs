@@ -12,7 +12,7 @@ use ottla_service::loggers::{self, LogFormat};
 use ottla_service::rest_config::{listeners, securing};
 use ottla_service::signals::StopSignals;
 use ottla_service::{open_files, variables};
-use ottla_sql_server::{DEFAULT_PORT, JAVA_OPTIONS, Server, ENV_PREFIX, java_properties, overlay};
+use ottla_sql_server::{DEFAULT_PORT, ENV_PREFIX, JAVA_OPTIONS, Server, java_properties, overlay};
 
 pub(crate) fn run(session: &mut Session, options: &Options, file: Option<&str>) -> anyhow::Result<Exit> {
     ottla_wire::internal::adopt_java_options(JAVA_OPTIONS);

@@ -23,7 +23,7 @@ use crate::backend::Backend;
 use crate::history::History;
 use crate::screen::Screen;
 use crate::script::{self, COMMANDS, Step, begins_with};
-use crate::{entities, diagnostic};
+use crate::{diagnostic, entities};
 
 const MAX_NESTING: usize = 16;
 
@@ -157,7 +157,9 @@ impl<'a> Shell<'a> {
             (_, Backend::Remote(_)) if is_query && self.screen.format == Format::Plain => {
                 self.screen.line(if is_print { "Topic printing ceased" } else { "Query terminated" })?;
             }
-            (StepOutcome::Stopped(_), Backend::Remote(_)) if !is_query => self.screen.warn("interrupted; the statement may still take effect")?,
+            (StepOutcome::Stopped(_), Backend::Remote(_)) if !is_query => {
+                self.screen.warn("interrupted; the statement may still take effect")?
+            }
             _ => {}
         }
         Ok(done)

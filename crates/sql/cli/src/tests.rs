@@ -6,10 +6,10 @@ use proptest::prelude::*;
 use unicode_width::UnicodeWidthStr;
 
 use crate::cell;
+use crate::diagnostic::{format_error, parse_error_span};
 use crate::grid::{Grid, ksql_heading, ksql_row};
 use crate::history::strip_url_credentials;
 use crate::prompt::completions;
-use crate::diagnostic::{parse_error_span, format_error};
 use crate::script::{Step, is_complete, split_steps};
 
 #[test]
@@ -49,8 +49,9 @@ fn ksqldb_style_rows_wrap_or_truncate() {
 
 #[test]
 fn an_error_points_at_its_word_and_shows_no_secret() {
-    let refuse =
-        |message: &str, statement: &str| format_error(&SqlError { message: message.to_owned(), place: parse_error_span(message, statement) }, statement);
+    let refuse = |message: &str, statement: &str| {
+        format_error(&SqlError { message: message.to_owned(), place: parse_error_span(message, statement) }, statement)
+    };
     assert_eq!(refuse("line 2:6: no", "SELECT\n'日',\tnope;"), "line 2:6: no\n  '日', nope;\n        ^^^^\n");
     assert_eq!(refuse("Line: 1, Col: 1: no", "SET 'password' = 'x';"), "Line: 1, Col: 1: no\n");
     assert_eq!(strip_url_credentials("server https://ann:p@w@host/a@b 'x@y'"), "server https://host/a@b 'x@y'");

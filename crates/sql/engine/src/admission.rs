@@ -6,16 +6,16 @@ use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, 
 use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
 use crate::command::{Command, VERSION};
-use crate::command::{InferredSchemas, InferredSchema};
+use crate::command::{InferredSchema, InferredSchemas};
+use crate::feature_flags;
 use crate::persistent::PersistentQuery;
 use crate::plan::{ExternalEffects, Plan, SchemaRegistration};
 use crate::source::Source;
 use crate::statements::change::{CatalogChange, StatementEnv};
-use crate::statements::create::{required_topic, declared_columns, declared_format};
+use crate::statements::create::{declared_columns, declared_format, required_topic};
 use crate::statements::upgrade::mismatched_columns;
 use crate::statements::with_clause::{WithClause, prefixed_property};
 use crate::statements::{command_id, plan_change};
-use crate::feature_flags;
 use crate::topic_settings::{self, RequestedTopic};
 use crate::topics::{Topics, require_topic};
 use crate::wording::{join_commas, reject_at};
@@ -68,7 +68,9 @@ fn fetch_schemas(statement: &Statement, situation: StatementEnv<'_>) -> SqlResul
                 *schema = columns_from_registry(create, part, situation).map_err(|error| error.at(create.name.place))?;
             }
         }
-        Statement::CreateAsSelect(create) if KEY_AND_VALUE.iter().any(|part| create.properties.get(&prefixed_property(*part, "SCHEMA_ID")).is_some()) => {
+        Statement::CreateAsSelect(create)
+            if KEY_AND_VALUE.iter().any(|part| create.properties.get(&prefixed_property(*part, "SCHEMA_ID")).is_some()) =>
+        {
             let Some(sink) = plan_change(statement, situation)?.put else { return Ok(schemas) };
             let with = WithClause::from_create(&create.properties, false)?;
             for (part, schema) in KEY_AND_VALUE.into_iter().zip(&mut schemas) {
@@ -110,7 +112,12 @@ fn columns_from_registry(create: &CreateSource, part: Part, situation: Statement
 }
 
 /// Looks up the sink schema that a query names by id. It must begin with the query's columns.
-fn fetch_sink_schema_by_id(sink: &Source, part: Part, topic: Option<&str>, situation: StatementEnv<'_>) -> SqlResult<Option<InferredColumns>> {
+fn fetch_sink_schema_by_id(
+    sink: &Source,
+    part: Part,
+    topic: Option<&str>,
+    situation: StatementEnv<'_>,
+) -> SqlResult<Option<InferredColumns>> {
     let (spec, columns) = format_and_columns(sink, part);
     if spec.schema_id().is_none() {
         return Ok(None);
@@ -167,7 +174,8 @@ fn plan_effects(
             fill_in_defaults(create, source);
         }
         (Statement::CreateAsSelect(create), Some(source), _) => {
-            let wanted = RequestedTopic::from_clause(WithClause::from_create(&create.properties, false)?, source, create.query.window.as_ref())?;
+            let wanted =
+                RequestedTopic::from_clause(WithClause::from_create(&create.properties, false)?, source, create.query.window.as_ref())?;
             let origin = change.started.as_ref().map_or(&source.topic, |query| &query.sources[0].topic);
             effects.new_topic = topic_settings::plan_sink_topic(&mut create.properties, wanted, origin, situation.settings, topics)?;
             effects.registrations = plan_registrations(source, schemas, situation)?;

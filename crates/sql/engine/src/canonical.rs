@@ -21,7 +21,9 @@ impl Engine {
             for item in &mut query.select {
                 let SelectItem::Single { expression, alias } = item else { continue };
                 alias.get_or_insert_with(|| match &expression.kind {
-                    ExprKind::Column { source: Some(source), name } if owners(name).len() > 1 => Identifier::new(join_column_name(source, name)),
+                    ExprKind::Column { source: Some(source), name } if owners(name).len() > 1 => {
+                        Identifier::new(join_column_name(source, name))
+                    }
                     ExprKind::Column { name, .. } => Identifier::new(name.clone()),
                     _ => Identifier::new(aliases.of(expression)),
                 });

@@ -18,9 +18,7 @@ impl SchemaRegistry for DryRunRegistry {
     fn schema(&self, id: SchemaId, subject: Option<&str>) -> Result<Option<StoredSchema>, RegistryError> {
         match subject {
             // An INSERT fetches the latest schema, then looks it up again by id.
-            Some(subject) if id == SchemaId::Id(DRY_RUN_ID) && self.changed.iter().any(|(name, _)| name == subject) => {
-                self.latest(subject)
-            }
+            Some(subject) if id == SchemaId::Id(DRY_RUN_ID) && self.changed.iter().any(|(name, _)| name == subject) => self.latest(subject),
             _ => self.real.schema(id, subject),
         }
     }

@@ -12,6 +12,7 @@ use crate::analysis::{Analysis, QueryKind};
 use crate::catalog::Catalog;
 use crate::command::{Command, InferredSchemas, VERSION};
 use crate::explain::Explanation;
+use crate::feature_flags;
 use crate::insert::{Inserter, NewRecord};
 use crate::persistent::PersistentQuery;
 use crate::plan::Plan;
@@ -23,7 +24,6 @@ use crate::source::Source;
 use crate::source_reader::{AdHocSettings, SourceReader};
 use crate::statements::change::{AppliedCommand, CatalogChange, StatementEnv};
 use crate::statements::plan_change;
-use crate::feature_flags;
 use crate::topics::{DryRunTopics, Topics};
 use crate::transient::{PlanContext, TransientQuery};
 
@@ -116,7 +116,13 @@ impl Engine {
 
     /// Dry run: plans and applies without registering schemas. Use a clone of the engine to
     /// validate a whole request first.
-    pub fn dry_run(&mut self, statement: &Statement, text: &str, session: &Properties, topics: &DryRunTopics<'_>) -> SqlResult<AppliedCommand> {
+    pub fn dry_run(
+        &mut self,
+        statement: &Statement,
+        text: &str,
+        session: &Properties,
+        topics: &DryRunTopics<'_>,
+    ) -> SqlResult<AppliedCommand> {
         let plan = self.plan(statement, text, session, topics)?;
         plan.create_topic(topics)?;
         plan.delete_topic(topics)?;

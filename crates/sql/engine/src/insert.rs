@@ -7,11 +7,11 @@ use ottla_sql_functions::{Meter, resolve_constant};
 use ottla_sql_language::ast::{Identifier, InsertValues, SourceKind};
 use ottla_sql_language::{Column, Namespace, ROWTIME, SqlError, SqlResult, SqlType, Value, is_pseudo_column, quoted};
 
+use crate::feature_flags::check_writable;
 use crate::metastore::Metastore;
 use crate::planner::context::Registry;
 use crate::properties::{INSERT_VALUES, Settings};
 use crate::source::Source;
-use crate::feature_flags::check_writable;
 use crate::wording::{join_commas, lowercase_kind, reject_at};
 
 /// A record to produce, partitioned by the murmur2 hash of its key.
@@ -107,7 +107,9 @@ impl Inserter {
                 Some((index, column)) if column.namespace == Namespace::Key => key[index] = resolve(&column.sql_type)?,
                 Some((index, column)) => value[index] = resolve(&column.sql_type)?,
                 None if &**name == ROWTIME => timestamp = resolve(&SqlType::BigInt)?.as_i64().unwrap_or(timestamp),
-                None if is_pseudo_column(name) => return reject_at(*place, format!("Inserting into column {} is not allowed.", quoted(name))),
+                None if is_pseudo_column(name) => {
+                    return reject_at(*place, format!("Inserting into column {} is not allowed.", quoted(name)));
+                }
                 None => return reject_at(*place, format!("Column name {} does not exist.", quoted(name))),
             }
         }

@@ -14,10 +14,13 @@
 
 mod admission;
 mod analysis;
+mod canonical;
 mod catalog;
 mod command;
+mod dry_run;
 mod engine;
 mod explain;
+mod feature_flags;
 mod insert;
 mod metastore;
 mod persistent;
@@ -27,15 +30,12 @@ mod processing_log;
 mod properties;
 mod property_map;
 mod pull;
-mod dry_run;
 mod run;
 mod source;
 mod source_reader;
-mod canonical;
 mod statements;
 mod step;
 mod streams_properties;
-mod feature_flags;
 #[cfg(test)]
 mod tests;
 mod topic_settings;
@@ -59,5 +59,5 @@ pub use self::run::rows::header_column;
 pub use self::source::{QueryTopic, Source, TimestampColumn, WindowInfo, WindowType};
 pub use self::source_reader::{AdHocSettings, SourceReader};
 pub use self::statements::change::AppliedCommand;
-pub use self::topics::{MemoryTopics, NewTopic, DryRunTopics, TopicInfo, Topics};
+pub use self::topics::{DryRunTopics, MemoryTopics, NewTopic, TopicInfo, Topics};
 pub use self::transient::{FinalRows, OutputRow, TransientQuery};

@@ -45,7 +45,8 @@ impl Metastore {
             [only] if only.name.chars().any(char::is_lowercase) => format!("\nDid you mean \"{}\"? {QUOTE_HINT}", only.name),
             [only] => format!("\nDid you mean {}? Hint: try removing double quotes from the source name.", only.name),
             _ => {
-                let names = join_with_conjunction(alike.iter().map(|source| format!("\"{}\" ({})", source.name, source.kind.keyword())), "or");
+                let names =
+                    join_with_conjunction(alike.iter().map(|source| format!("\"{}\" ({})", source.name, source.kind.keyword())), "or");
                 format!("\nDid you mean {}? {QUOTE_HINT}", if alike.len() > 2 { names.replace(") or \"", "), or \"") } else { names })
             }
         }

@@ -7,8 +7,8 @@ use ottla_sql_language::{Span, SqlError, SqlResult};
 use ottla_wire::internal::SharedSort;
 
 use crate::command::Command;
-use crate::planner::context::Registry;
 use crate::dry_run::DryRunRegistry;
+use crate::planner::context::Registry;
 use crate::topics::{NewTopic, Topics};
 
 pub struct Plan {

@@ -119,7 +119,9 @@ pub fn session_property(name: &str) -> Option<&str> {
     match find(name) {
         Some(property) => (property.reach != PropertyScope::Server).then_some(name),
         None if FUNCTION_PROPERTIES.contains(&name) => Some(name),
-        None => streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::strip_client_prefix),
+        None => {
+            streams_name(name).filter(|name| crate::streams_properties::is_known(name)).map(crate::streams_properties::strip_client_prefix)
+        }
     }
 }
 

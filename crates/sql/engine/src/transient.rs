@@ -156,8 +156,12 @@ impl TransientQuery {
 }
 
 fn is_scalable(query: &Query, analysis: &Analysis, around: PlanContext<'_>) -> bool {
-    let mut columns =
-        analysis.selected_exprs().map(|(expression, _)| expression).chain(&analysis.filter).flat_map(|each| each.walk()).filter_map(column_name);
+    let mut columns = analysis
+        .selected_exprs()
+        .map(|(expression, _)| expression)
+        .chain(&analysis.filter)
+        .flat_map(|each| each.walk())
+        .filter_map(column_name);
     around.settings.is_on(SCALABLE_PUSH)
         && query.emit == Some(Emit::Changes)
         && !(analysis.scope.is_join() || analysis.is_aggregation || !analysis.partition_by.is_empty())

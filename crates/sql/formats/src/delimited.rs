@@ -10,7 +10,7 @@ use ottla_wire::internal::java::number::parse_double;
 use crate::decimals;
 use crate::error::RecordError;
 use crate::format::{FormatSpec, parse_delimiter, property};
-use crate::layout::{Input, RowCodec, from_base64, type_mismatch, time};
+use crate::layout::{Input, RowCodec, from_base64, time, type_mismatch};
 
 pub(crate) struct Delimited {
     columns: Vec<Column>,
@@ -113,7 +113,9 @@ impl RowCodec for Delimited {
         }
         match self.columns.len() {
             expected if expected == count => Ok(row),
-            expected => Err(RecordError::bad_record(format!("Column count mismatch on deserialization. expected: {expected}, got: {count}"))),
+            expected => {
+                Err(RecordError::bad_record(format!("Column count mismatch on deserialization. expected: {expected}, got: {count}")))
+            }
         }
     }
 

@@ -27,7 +27,9 @@ pub use ottla_serdes::internal::{Part, Reference, SchemaId, SchemaText};
 
 pub use self::error::{ErrorCause, RecordError, RegistryError};
 pub use self::format::{Format, FormatSpec, Wrapping, avro_key_schema_name, parse_delimiter, property};
-pub use self::guess::{SchemaGuess, UsedFields, InferredType, Member, StringContent, OmittedFieldFinder, Projection, Sample, SchemaDrift, guess, is_blank};
+pub use self::guess::{
+    InferredType, Member, OmittedFieldFinder, Projection, Sample, SchemaDrift, SchemaGuess, StringContent, UsedFields, guess, is_blank,
+};
 pub use self::json::{RowBuffer, Transcoder};
 pub use self::registry::{HttpRegistry, MemoryRegistry, SchemaRegistry, StoredSchema, subject};
 pub use self::schemas::{InferredColumns, infer, schema_of};

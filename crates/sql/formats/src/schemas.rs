@@ -8,7 +8,7 @@ use ottla_sql_language::{Column, Field, Namespace, SqlError, SqlResult, SqlType}
 
 use crate::format::{Format, FormatSpec, property};
 use crate::layout::format_columns;
-use crate::registered::{DEFAULT_PRECISION, PRECISION, SchemaCodec, message_name, options_of, generate_schema};
+use crate::registered::{DEFAULT_PRECISION, PRECISION, SchemaCodec, generate_schema, message_name, options_of};
 use crate::registry::{SchemaRegistry, StoredSchema, subject};
 
 /// Returns the schema that ksqlDB registers for these columns, or `None` if the format uses no
@@ -113,7 +113,8 @@ fn not_found(topic: Option<&str>, id: Option<i32>, part: Part) -> SqlError {
 }
 
 pub(crate) fn columns_of(stored: &StoredSchema, part: Part, spec: &FormatSpec, keeps_case: bool) -> SqlResult<Vec<Column>> {
-    let physical = SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
+    let physical =
+        SchemaCodec::from_message_name(stored, message_name(spec), options_of(spec)).map_err(|error| SqlError::new(error.message))?;
     let schema = physical.schema().ok_or_else(|| SqlError::new("the schema allows values of every type"))?;
     let root = sql_type(schema, keeps_case)?.ok_or_else(|| SqlError::new("Unsupported type at root of schema"))?;
     let fields = match root {

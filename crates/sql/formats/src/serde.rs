@@ -13,7 +13,7 @@ use crate::format::{Format, FormatSpec};
 use crate::json::{Json, Transcoder};
 use crate::kafka::Kafka;
 use crate::layout::{Input, RowCodec, format_columns};
-use crate::registered::{RegistryCodec, LenientJsonSrCodec, ProtobufNoSrCodec};
+use crate::registered::{LenientJsonSrCodec, ProtobufNoSrCodec, RegistryCodec};
 use crate::registry::SchemaRegistry;
 use crate::schemas::spec_for_insert;
 
@@ -163,7 +163,10 @@ fn layout(
     Ok(Some(match spec.format {
         Format::None | Format::Kafka if columns.is_empty() => return Ok(None),
         Format::None => {
-            return Err(SqlError::new(format!("The 'NONE' format can only be used when no columns are defined. Got: {}", format_columns(columns))));
+            return Err(SqlError::new(format!(
+                "The 'NONE' format can only be used when no columns are defined. Got: {}",
+                format_columns(columns)
+            )));
         }
         Format::Kafka => Arc::new(Kafka::new(columns, spec.is_strict)?),
         Format::Delimited => Arc::new(Delimited::new(spec, columns)?),

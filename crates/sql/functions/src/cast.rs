@@ -9,8 +9,8 @@ use ottla_wire::internal::java::{number, trim};
 
 use crate::arguments::{double, items};
 use crate::failure::{Failure, Outcome, fail};
-use crate::limits::{add_size, add_element_size};
-use crate::time::{parse_date, parse_partial_timestamp, parse_time, time_text, format_timestamp};
+use crate::limits::{add_element_size, add_size};
+use crate::time::{format_timestamp, parse_date, parse_partial_timestamp, parse_time, time_text};
 use crate::{decimal, java};
 
 #[derive(Clone, Copy, PartialEq)]

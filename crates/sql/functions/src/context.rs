@@ -5,7 +5,7 @@ use std::sync::Arc;
 use ottla_sql_language::Value;
 
 use crate::budget::{Budget, Meter, OverBudget, size_of};
-use crate::failure::{Failure, Outcome, FailureCallback, fail};
+use crate::failure::{Failure, FailureCallback, Outcome, fail};
 use crate::limits::{self, MAX_WORK_BYTES};
 
 pub(crate) type Code = Arc<dyn Fn(&mut Context) -> Outcome + Send + Sync>;

@@ -1,8 +1,8 @@
 //! Decimal type inference, arithmetic and rescaling.
 
 use bigdecimal::{BigDecimal, RoundingMode, Zero};
-pub(crate) use ottla_java::decimal::{double_value, long_value, to_plain_string, to_java_string};
-use ottla_java::decimal::{parse_with_limits, set_scale, integer_digit_count};
+pub(crate) use ottla_java::decimal::{double_value, long_value, to_java_string, to_plain_string};
+use ottla_java::decimal::{integer_digit_count, parse_with_limits, set_scale};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{MAX_PRECISION, SqlResult, SqlType, Value};
 

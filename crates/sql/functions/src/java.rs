@@ -6,14 +6,14 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
-pub(crate) use ottla_java::string::{compare_text, from_utf16, utf16_len, substring};
+pub(crate) use ottla_java::string::{compare_text, from_utf16, substring, utf16_len};
 use ottla_sql_language::{Entries, SqlType, Value};
 use ottla_wire::internal::java::hash;
 
 use crate::decimal;
 use crate::failure::{Failure, Outcome, fail};
 use crate::limits::{push_bounded, push_list};
-use crate::time::{format_time, format_date, format_timestamp};
+use crate::time::{format_date, format_time, format_timestamp};
 
 /// Compares like Java's `compareTo`: NaN is the largest double, and bytes are signed.
 pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {

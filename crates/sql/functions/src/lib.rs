@@ -34,14 +34,14 @@ mod signature;
 mod tests;
 mod time;
 
-pub use budget::{Budget, MemoryReservation, LARGE_ROW_MIN_BYTES, LARGE_ROWS_BYTES, Meter, OverBudget, ROW_BYTES, ROW_TIMEOUT, row_bytes};
+pub use budget::{Budget, LARGE_ROW_MIN_BYTES, LARGE_ROWS_BYTES, MemoryReservation, Meter, OverBudget, ROW_BYTES, ROW_TIMEOUT, row_bytes};
 pub use cast::{can_coerce, coerce};
 pub use catalog::{function, functions};
 pub use compile::{Aggregate, CompiledExpr, Compiler, TableFunction, resolve_constant};
-pub use decimal::{rescale_to_type, has_decimals};
+pub use decimal::{has_decimals, rescale_to_type};
 pub use failure::{Failure, FailureCallback};
 pub use function::{Function, FunctionKind, Parameter, Variant};
 pub use limits::MAX_VALUE_BYTES;
 pub use memory::bytes_of;
 pub use settings::Settings;
-pub use time::{TimestampFormat, format_time, format_date, parse_partial_timestamp, time_text, format_timestamp};
+pub use time::{TimestampFormat, format_date, format_time, format_timestamp, parse_partial_timestamp, time_text};

@@ -37,7 +37,9 @@ pub(crate) fn add_size(value: &Value, total: &mut usize) -> Outcome<()> {
         Value::Bytes(bytes) => *total += bytes.len(),
         Value::Decimal(number) => *total += number.as_bigint_and_scale().0.bits() as usize / 3,
         Value::Array(items) | Value::Struct(items) => items.iter().try_for_each(|item| add_element_size(item, total))?,
-        Value::Map(entries) => entries.iter().try_for_each(|(key, value)| add_element_size(key, total).and_then(|()| add_size(value, total)))?,
+        Value::Map(entries) => {
+            entries.iter().try_for_each(|(key, value)| add_element_size(key, total).and_then(|()| add_size(value, total)))?
+        }
         _ => {}
     }
     check_bytes(*total)

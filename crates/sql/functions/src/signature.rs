@@ -207,7 +207,12 @@ impl Signature {
 }
 
 /// Resolves overloads as ksqlDB does: an exact match, or else the only match after casts.
-pub(crate) fn resolve_overload<'a>(name: &str, signatures: &'a [Signature], actuals: &[ArgType], may_cast: bool) -> SqlResult<&'a Signature> {
+pub(crate) fn resolve_overload<'a>(
+    name: &str,
+    signatures: &'a [Signature],
+    actuals: &[ArgType],
+    may_cast: bool,
+) -> SqlResult<&'a Signature> {
     let taking = |may_cast| signatures.iter().filter(|signature| signature.accepts_args(actuals, may_cast)).collect::<Vec<_>>();
     let mut candidates = Some(taking(false)).filter(|exact| !exact.is_empty()).unwrap_or_else(|| taking(may_cast));
     candidates.shared_sort_by_key(|signature| std::cmp::Reverse(signature.rank()));

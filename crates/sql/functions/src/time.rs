@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-pub use ottla_java::time::calendar::{format_time, format_date, format_timestamp};
 use ottla_java::time::calendar::{epoch_day, month_length};
+pub use ottla_java::time::calendar::{format_date, format_time, format_timestamp};
 use ottla_java::time::{DateTimeFormatter, ZoneId};
 
 use crate::failure::{Failure, Outcome};

@@ -379,7 +379,13 @@ impl Display for Statement {
             Self::Define { name, value } => write!(f, "DEFINE {name}={}", string(value)),
             Self::Undefine { name } => write!(f, "UNDEFINE {name}"),
             Self::AssertTopic { topic, exists, properties, timeout } => {
-                write!(f, "ASSERT {}TOPIC {}{properties}{}", text_if(!exists, "NOT EXISTS "), string(topic), optional(" TIMEOUT ", *timeout))
+                write!(
+                    f,
+                    "ASSERT {}TOPIC {}{properties}{}",
+                    text_if(!exists, "NOT EXISTS "),
+                    string(topic),
+                    optional(" TIMEOUT ", *timeout)
+                )
             }
             Self::AssertSchema { subject, id, exists, timeout } => {
                 let subject = optional(" SUBJECT ", subject.as_deref().map(string));

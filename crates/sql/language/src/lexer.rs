@@ -151,7 +151,9 @@ fn scan_while(bytes: &[u8], from: usize, test: impl Fn(u8) -> bool) -> usize {
 fn scan(text: &str) -> (TokenKind, usize) {
     let bytes = text.as_bytes();
     match bytes {
-        [b' ' | b'\t' | b'\r' | b'\n', ..] => (TokenKind::Whitespace, scan_while(bytes, 0, |byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))),
+        [b' ' | b'\t' | b'\r' | b'\n', ..] => {
+            (TokenKind::Whitespace, scan_while(bytes, 0, |byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n')))
+        }
         [b'-', b'-', rest @ ..] => {
             let kind = if rest.starts_with(b"@") { TokenKind::Directive } else { TokenKind::Comment };
             (kind, scan_while(bytes, 2, |byte| !matches!(byte, b'\r' | b'\n')))

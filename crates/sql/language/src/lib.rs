@@ -23,7 +23,7 @@ mod value;
 pub use bigdecimal::BigDecimal;
 pub use error::{Span, SqlError, SqlResult};
 pub use format::{format_expression, literal_text};
-pub use mask::{mask_secrets, is_secret_name};
+pub use mask::{is_secret_name, mask_secrets};
 pub use name::{Name, Quoting, quoted, quoted_if_needed};
 pub use ottla_java::double::double_text;
 pub use parser::{

@@ -16,10 +16,7 @@ pub enum SqlType {
     Integer,
     BigInt,
     Double,
-    Decimal {
-        precision: u32,
-        scale: u32,
-    },
+    Decimal { precision: u32, scale: u32 },
     String,
     Bytes,
     Date,

@@ -8,13 +8,17 @@ use ottla_sql_language::ast::{Interval, Properties};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
+use crate::api_error::{ASSERTION_FAILED, ApiError, BAD_STATEMENT, Result, SERVER_ERROR, blocking};
 use crate::node::Node;
-use crate::api_error::{ASSERTION_FAILED, BAD_STATEMENT, ApiError, Result, SERVER_ERROR, blocking};
 
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
 /// Polls until `objection` returns `None`, or the timeout expires.
-async fn poll_until_ok<F: Future<Output = Result<Option<String>>>>(node: &Node, wait: Option<Interval>, objection: impl Fn() -> F) -> Result<()> {
+async fn poll_until_ok<F: Future<Output = Result<Option<String>>>>(
+    node: &Node,
+    wait: Option<Interval>,
+    objection: impl Fn() -> F,
+) -> Result<()> {
     let wait = wait.map_or(node.config.assert_timeout, |wait| Duration::from_millis(wait.millis().unsigned_abs()));
     if wait > MAX_WAIT {
         return Err(ApiError::new(BAD_STATEMENT, "The TIMEOUT of an assertion may be 10 MINUTES at most."));
@@ -63,7 +67,8 @@ pub(crate) async fn assert_schema(
     exists: bool,
     wait: Option<Interval>,
 ) -> Result<Value> {
-    let registry = node.registry_of(caller)?.ok_or_else(|| ApiError::new(BAD_STATEMENT, "ASSERT SCHEMA needs ksql.schema.registry.url."))?;
+    let registry =
+        node.registry_of(caller)?.ok_or_else(|| ApiError::new(BAD_STATEMENT, "ASSERT SCHEMA needs ksql.schema.registry.url."))?;
     let named =
         subject.iter().map(|subject| format!(" subject name {subject}")).chain(id.map(|id| format!(" id {id}"))).collect::<String>();
     let objection = || {

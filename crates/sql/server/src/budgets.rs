@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ottla_resource_limits::{max_job_fds, memory_limit};
 use ottla_service::rest_config::keys::Keys;
-use ottla_service::shares::{ClientKey, Share, FairQuota};
-use ottla_sql_functions::{Budget, MemoryReservation, LARGE_ROWS_BYTES, OverBudget, ROW_BYTES, ROW_TIMEOUT};
+use ottla_service::shares::{ClientKey, FairQuota, Share};
+use ottla_sql_functions::{Budget, LARGE_ROWS_BYTES, MemoryReservation, OverBudget, ROW_BYTES, ROW_TIMEOUT};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::api_error::{BAD_STATEMENT, ApiError, TOO_MANY_REQUESTS};
+use crate::api_error::{ApiError, BAD_STATEMENT, TOO_MANY_REQUESTS};
 
 pub(crate) const QUERY_BYTES_KEY: &str = "ksql.query.memory.max.bytes";
 const PULL_TIMEOUT: &str = "ksql.query.pull.timeout.ms";
@@ -92,7 +92,10 @@ impl Budgets {
         files.0.push(taken.ok_or_else(|| {
             let (needed, free, all) = (demand.files(), self.free_files.available_permits(), self.open_files);
             let cause = format!("The query needs up to {needed} open files, and only {free} of {all} are free");
-            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."))
+            ApiError::new(
+                TOO_MANY_REQUESTS,
+                format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."),
+            )
         })?);
         Ok(())
     }
@@ -103,7 +106,10 @@ impl Budgets {
         self.reserve_files(&mut files, demand)?;
         files.1 = Some(self.client_files.take(client, demand.files()).ok_or_else(|| {
             let cause = format!("Your queries would exceed the per-client limit of {} open files", self.client_files.per_client_limit());
-            ApiError::new(TOO_MANY_REQUESTS, format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."))
+            ApiError::new(
+                TOO_MANY_REQUESTS,
+                format!("{cause}. Terminate a query, or raise the open file limit, from which {OPEN_FILES} is derived."),
+            )
         })?);
         Ok(files)
     }

@@ -5,7 +5,9 @@ use ottla_service::endpoint::Pending;
 use ottla_sql::Properties;
 use ottla_wire::common::errors::one_line;
 
-use crate::config::{CONNECT_URL, DEFAULT_PORT, JAVA_OPTIONS, InheritedSecurity, REGISTRY, REGISTRY_USER, STREAMS_PREFIX, ENV_PREFIX, prefixed};
+use crate::config::{
+    CONNECT_URL, DEFAULT_PORT, ENV_PREFIX, InheritedSecurity, JAVA_OPTIONS, REGISTRY, REGISTRY_USER, STREAMS_PREFIX, prefixed,
+};
 use crate::layers::{java_properties, overlay};
 use crate::server::Server;
 

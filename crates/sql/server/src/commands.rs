@@ -20,10 +20,10 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::{error, info, warn};
 
+use crate::api_error::{ApiError, BAD_STATEMENT, CATCH_UP_TIMEOUT, Result, SERVER_ERROR};
 use crate::config::Config;
 use crate::kafka::Kafka;
-use crate::ledger::{Action, Entry, FORMAT_VERSION, EntryOutcome, Ledger};
-use crate::api_error::{BAD_STATEMENT, CATCH_UP_TIMEOUT, ApiError, Result, SERVER_ERROR};
+use crate::ledger::{Action, Entry, EntryOutcome, FORMAT_VERSION, Ledger};
 
 const FETCH_MAX_WAIT: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
@@ -131,10 +131,7 @@ impl CommandTopic {
         };
         self.topic.read(position, wait, &mut take).await?;
         if let count @ 1.. = self.ledger().strays - strays {
-            warn!(
-                "Skipped {count} records of the command topic {} that are not statements; only servers should write to it",
-                self.name()
-            );
+            warn!("Skipped {count} records of the command topic {} that are not statements; only servers should write to it", self.name());
         }
         taken.map_err(ReadError::Broken)
     }
@@ -200,7 +197,10 @@ impl CommandTopic {
                     return Err(degraded_error(&format!("The command topic {} does not exist any more", self.name())));
                 }
                 Err(ReadError::Unavailable(error)) => {
-                    attempts.pause(error).await.map_err(|error| ApiError::new(CATCH_UP_TIMEOUT, format!("Cannot read the command topic: {error}")))?;
+                    attempts
+                        .pause(error)
+                        .await
+                        .map_err(|error| ApiError::new(CATCH_UP_TIMEOUT, format!("Cannot read the command topic: {error}")))?;
                 }
                 Err(broken) => return Err(degraded_error(&format!("The command topic {} {broken}", self.name()))),
             }

@@ -126,7 +126,11 @@ pub(crate) struct InheritedSecurity {
 }
 
 impl Config {
-    pub(crate) fn read(mut given: Properties, lent: &InheritedSecurity, warnings: &mut Vec<String>) -> anyhow::Result<(Config, ListenerConfig)> {
+    pub(crate) fn read(
+        mut given: Properties,
+        lent: &InheritedSecurity,
+        warnings: &mut Vec<String>,
+    ) -> anyhow::Result<(Config, ListenerConfig)> {
         let shown = given.clone();
         warnings.extend(config_providers::resolve_strictly(&mut given, |_| true)?);
         given.retain(|key, _| !key.starts_with("config.providers"));
@@ -145,7 +149,10 @@ impl Config {
         let mut config = Config {
             given: shown,
             registry: prefixed(REGISTRY, keys.take(&|key| key.strip_prefix(REGISTRY))),
-            connect: read_connect_config(keys, lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::uses_cluster_users))?,
+            connect: read_connect_config(
+                keys,
+                lent.has_own_connect || !ports.options.logins.as_ref().is_some_and(Logins::uses_cluster_users),
+            )?,
             processing_log: processing_log(keys, &service_id)?,
             queries_file: keys.text("ksql.queries.file"),
             command_replicas: keys.number("ksql.internal.topic.replicas")?.unwrap_or(3),
@@ -180,7 +187,11 @@ impl Config {
         }
         if let Some((key, _)) = keys.0.iter().find(|(_, value)| !value.trim().is_empty()) {
             let hint = suggest::closest(key, default_properties().into_iter().map(|(name, _)| name));
-            bail!("{} is not supported; {}", escape::line(key), hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?")));
+            bail!(
+                "{} is not supported; {}",
+                escape::line(key),
+                hint.map_or("remove it".to_owned(), |near| format!("did you mean {near}?"))
+            );
         }
         config.engine.extend(prefixed(STREAMS_PREFIX, config.streams.clone()));
         Ok((config, ports))
@@ -214,7 +225,12 @@ fn is_client_tls(key: &str) -> bool {
     key.starts_with("ssl.") && !key.starts_with("ssl.client.auth")
 }
 
-fn read_listeners(keys: &mut Keys, lent: &InheritedSecurity, brokers_have_tls: bool, warnings: &mut Vec<String>) -> anyhow::Result<ListenerConfig> {
+fn read_listeners(
+    keys: &mut Keys,
+    lent: &InheritedSecurity,
+    brokers_have_tls: bool,
+    warnings: &mut Vec<String>,
+) -> anyhow::Result<ListenerConfig> {
     if brokers_have_tls && !keys.0.get("listeners").is_some_and(|urls| urls.to_ascii_lowercase().contains("https:")) {
         keys.0.retain(|key, _| !is_client_tls(key));
     }
@@ -235,7 +251,13 @@ fn read_listeners(keys: &mut Keys, lent: &InheritedSecurity, brokers_have_tls: b
     });
     Ok(ListenerConfig {
         listeners: listeners::read(keys, host.as_deref().unwrap_or("localhost"), DEFAULT_PORT, warnings)?,
-        options: Options { name: "sql", names: AllowedHosts { key: "host.name", ..AllowedHosts::default() }, logins, cors: access::cors(keys)?, limits },
+        options: Options {
+            name: "sql",
+            names: AllowedHosts { key: "host.name", ..AllowedHosts::default() },
+            logins,
+            cors: access::cors(keys)?,
+            limits,
+        },
         advertised,
         host_name: keys.text("host.name"),
     })
@@ -263,7 +285,13 @@ fn read_connect_config(keys: &mut Keys, forwards_credentials: bool) -> anyhow::R
         bail!("{CONNECT_URL} must be a URL such as http://localhost:8083; a login belongs in {CONNECT_USER}");
     }
     let authorization = user.map(|user| HeaderValue::try_from(format!("Basic {}", STANDARD.encode(user)))).transpose()?;
-    Ok(Some(ConnectConfig { url: url.trim_end_matches('/').to_owned(), authorization, forwards_credentials, tls: tls.map(Arc::new), timeout }))
+    Ok(Some(ConnectConfig {
+        url: url.trim_end_matches('/').to_owned(),
+        authorization,
+        forwards_credentials,
+        tls: tls.map(Arc::new),
+        timeout,
+    }))
 }
 
 fn processing_log(keys: &mut Keys, service_id: &str) -> anyhow::Result<ProcessingLogConfig> {

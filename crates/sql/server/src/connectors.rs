@@ -10,8 +10,8 @@ use ottla_sql_language::literal_text;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::{Map, Value, json};
 
+use crate::api_error::{ApiError, BAD_STATEMENT, FORBIDDEN, Result, SERVER_ERROR};
 use crate::config::{CONNECT_URL, CONNECT_USER, ConnectConfig};
-use crate::api_error::{BAD_STATEMENT, FORBIDDEN, ApiError, Result, SERVER_ERROR};
 
 const JDBC_SOURCE: &str = "io.confluent.connect.jdbc.JdbcSourceConnector";
 
@@ -97,7 +97,9 @@ impl ConnectClient<'_> {
                 FORBIDDEN,
                 format!("{doing}: Connect rejected your credentials. Request an account there, or ask the operator to set {CONNECT_USER}."),
             )),
-            status => Err(failed(&format!("it answers {status}: {}", body["message"].as_str().unwrap_or("invalid JSON response from Connect")))),
+            status => {
+                Err(failed(&format!("it answers {status}: {}", body["message"].as_str().unwrap_or("invalid JSON response from Connect"))))
+            }
         }
     }
 

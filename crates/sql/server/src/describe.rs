@@ -6,7 +6,7 @@ use std::sync::Arc;
 use ottla_client::admin::{ListGroupsFilter, OffsetSpec};
 use ottla_service::caller::Caller;
 use ottla_sql::{Engine, Explanation, PersistentQuery, Properties, Source, default_properties};
-use ottla_sql_functions::{Function, FunctionKind, function, functions, format_timestamp};
+use ottla_sql_functions::{Function, FunctionKind, format_timestamp, function, functions};
 use ottla_sql_language::ast::{Identifier, Listing, SourceKind};
 use ottla_sql_language::{SqlError, is_secret_name};
 use ottla_streams::StreamsError;
@@ -14,14 +14,14 @@ use ottla_streams::internal::dropped_by_reason;
 use ottla_wire::internal::Collect;
 use serde_json::{Map, Value, json};
 
+use crate::api_error::{ApiError, Result, SERVER_ERROR, blocking};
 use crate::config::STREAMS_PREFIX;
 use crate::json::{fields, schema_info};
 use crate::kafka::partitions_of;
 use crate::lag::lag;
 use crate::node::Node;
-use crate::persistent::QueryStatus;
-use crate::api_error::{ApiError, Result, SERVER_ERROR, blocking};
 use crate::permissions::{can_manage_query, can_see_query, can_see_topic};
+use crate::persistent::QueryStatus;
 use crate::session::Session;
 use crate::transients::Transient;
 use crate::windows;
@@ -312,7 +312,8 @@ fn persistent_query(node: &Node, query: &PersistentQuery) -> Value {
 
 pub(crate) fn query(node: &Node, caller: &Caller, id: &Identifier) -> Result<Value> {
     let persistent = node.view().engine.query(&id.name).map(|query| persistent_query(node, query));
-    match persistent.or_else(|| push_query(node, &*node.transients.find(&id.name).filter(|transient| can_manage_query(caller, transient))?)) {
+    match persistent.or_else(|| push_query(node, &*node.transients.find(&id.name).filter(|transient| can_manage_query(caller, transient))?))
+    {
         Some(description) => Ok(json!({ "@type": "queryDescription", "queryDescription": description })),
         None => refuse(id, format!("Query with id:{} does not exist, use SHOW QUERIES to view the full set of queries.", id.name)),
     }

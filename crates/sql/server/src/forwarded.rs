@@ -15,9 +15,9 @@ use serde_json::value::RawValue;
 use tokio::runtime::Handle;
 use tokio::time::timeout;
 
+use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 use crate::json::read_row;
 use crate::plans::PullPlan;
-use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 
 /// Responses up to this size are cheap enough to parse on the request thread.
 const MAX_INLINE_PARSE_BYTES: usize = 64 << 10;

@@ -40,7 +40,10 @@ impl GuaranteeSelector {
             (None, None) => self.probe_transactions(kafka, query).await,
             (_, conflict) => conflict,
         };
-        GuaranteeChoice { is_exactly_once: obstacle.is_none(), warning: obstacle.map(|obstacle| at_least_once_warning(&query.id, &obstacle)) }
+        GuaranteeChoice {
+            is_exactly_once: obstacle.is_none(),
+            warning: obstacle.map(|obstacle| at_least_once_warning(&query.id, &obstacle)),
+        }
     }
 
     /// Probes with the query's transactional id prefix. Returns why transactions fail, if so.
@@ -114,8 +117,9 @@ mod tests {
 
     #[test]
     fn each_property_that_rules_out_transactions_is_named() {
-        let conflict_of =
-            |lines: &str| exactly_once_conflict(&ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}")).unwrap());
+        let conflict_of = |lines: &str| {
+            exactly_once_conflict(&ottla_wire::common::properties::parse(&format!("bootstrap.servers=h:1\n{lines}")).unwrap())
+        };
         for (line, named) in [
             ("consumer.isolation.level=read_uncommitted", "isolation.level"),
             ("commit.interval.ms=10000", "commit.interval.ms"),

@@ -5,14 +5,14 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
 use ottla_security::internal::read_text;
-use ottla_sql::{Engine, Properties, DryRunTopics};
+use ottla_sql::{DryRunTopics, Engine, Properties};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::{StatementText, SqlResult};
+use ottla_sql_language::{SqlResult, StatementText};
 use ottla_wire::internal::Collect;
 
+use crate::api_error::{ApiError, BAD_STATEMENT};
 use crate::config::Config;
 use crate::kafka::Kafka;
-use crate::api_error::{BAD_STATEMENT, ApiError};
 use crate::session::{Session, split_statements};
 
 type Step<'a> = &'a dyn Fn(&mut Engine, &Statement, &str, &Properties) -> SqlResult<ottla_sql::AppliedCommand>;

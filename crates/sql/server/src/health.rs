@@ -14,9 +14,9 @@ use serde_json::{Map, Value, json};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
+use crate::api_error::{ApiError, NOT_FOUND, Result};
 use crate::lag::lag;
 use crate::node::Node;
-use crate::api_error::{NOT_FOUND, ApiError, Result};
 
 /// The ksqlDB version that the server is compatible with. Clients check it.
 const KSQLDB_VERSION: &str = "8.5.0";
@@ -145,7 +145,8 @@ pub(crate) async fn metrics(node: &Node, format: Format) -> String {
         "Persistent queries by their state.",
         ["RUNNING", "PAUSED", "ERROR", "UNRESPONSIVE"].map(in_state),
     );
-    let each = |value: fn(&crate::persistent::QueryStatus) -> f64| queries.iter().map(move |(id, seen)| (Labels::one("query", id), value(seen)));
+    let each =
+        |value: fn(&crate::persistent::QueryStatus) -> f64| queries.iter().map(move |(id, seen)| (Labels::one("query", id), value(seen)));
     text.counter("ottla_sql_query_records", "Records that a query has processed.", each(|seen| seen.counters().processed as f64));
     text.counter("ottla_sql_query_failures", "How often a query has failed.", each(|seen| seen.failures as f64));
     text.gauge(

@@ -16,11 +16,11 @@ use ottla_sql_language::{Column, Namespace, ROWTIME, SqlType, Value};
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::query_response::{DELIMITED, MediaType};
+use crate::api_error::{ApiError, BAD_REQUEST, BAD_STATEMENT, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
 use crate::json::{ValueOrigin, read_object, read_value, sql_name};
-use crate::node::{Node, CatalogView};
-use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result, SERVER_ERROR, SHUTTING_DOWN, blocking, response};
+use crate::node::{CatalogView, Node};
 use crate::permissions;
+use crate::query_response::{DELIMITED, MediaType};
 use crate::session::{Arguments, Session, read_body};
 
 const MAX_LINE_BYTES: usize = 16 << 20;

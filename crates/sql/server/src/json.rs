@@ -5,7 +5,7 @@ use std::io::Write;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use ottla_sql_functions::{coerce, format_date, time_text, format_timestamp};
+use ottla_sql_functions::{coerce, format_date, format_timestamp, time_text};
 use ottla_sql_language::{BigDecimal, Column, Namespace, Row, SqlType, Value, parse_expression};
 use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number;
@@ -119,7 +119,8 @@ pub(crate) fn read_value(json: &RawValue, sql_type: &SqlType, sender: ValueOrigi
                 let as_json = |json: String| read_value(&RawValue::from_string(json).ok()?, keys, sender);
                 as_json(json!(key).to_string()).or_else(|| as_json(key.to_owned()))
             };
-            let entries = parse_ordered_entries(text)?.into_iter().map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)));
+            let entries =
+                parse_ordered_entries(text)?.into_iter().map(|(key, value)| Some((read_key(&key)?, read_value(value, values, sender)?)));
             entries.collect::<Option<Vec<_>>>().map(Value::map)
         }
         SqlType::Struct(fields) => {

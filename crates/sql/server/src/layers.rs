@@ -13,7 +13,8 @@ const SCRIPT_KEYS: [&str; 2] = ["ksql.log.dir", "ksql.server.install.dir"];
 /// keys do not, because unprefixed they configure the listeners.
 pub fn overlay(all: &mut Properties, above: impl IntoIterator<Item = (String, String)>) -> anyhow::Result<()> {
     let (above, mut below) = (above.into_iter().collect::<Properties>(), all.clone());
-    let is_replaced = |key: &str| key.strip_prefix(STREAMS_PREFIX).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."));
+    let is_replaced =
+        |key: &str| key.strip_prefix(STREAMS_PREFIX).is_some_and(|short| above.contains_key(short) && !short.starts_with("ssl."));
     below.extend(all.extract_if(.., |key, _| is_replaced(key)).map(|(key, value)| (key[STREAMS_PREFIX.len()..].to_owned(), value)));
     securing::check_overlay(&below, &above)?;
     all.extend(above);

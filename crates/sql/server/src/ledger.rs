@@ -169,7 +169,10 @@ mod tests {
         for (offset, value) in [&first, &second].into_iter().enumerate() {
             ledger.take(offset as i64, value).unwrap();
         }
-        assert!(matches!((ledger.outcome_of("a"), ledger.outcome_of("b")), (Some(EntryOutcome::Accepted { offset: 0, .. }), Some(EntryOutcome::Lost))));
+        assert!(matches!(
+            (ledger.outcome_of("a"), ledger.outcome_of("b")),
+            (Some(EntryOutcome::Accepted { offset: 0, .. }), Some(EntryOutcome::Lost))
+        ));
         assert_eq!(ledger.engine.types().map(|(name, _)| &**name).collect::<Vec<_>>(), ["A"]);
     }
 

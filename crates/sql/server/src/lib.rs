@@ -18,10 +18,10 @@
 //!
 //! This crate has no API: any release may change it, and the crate `ottla` does not re-export it.
 
-mod query_response;
+mod api_error;
 mod assertions;
-mod colocated;
 mod budgets;
+mod colocated;
 mod commands;
 mod config;
 mod confinement;
@@ -42,17 +42,17 @@ mod leftovers;
 mod look_up;
 mod node;
 mod outbox;
+mod permissions;
 mod persistent;
 mod plans;
 mod print;
 mod processing_log;
 mod pull;
 mod push;
-mod api_error;
+mod query_response;
 mod registries;
 mod rest;
 mod retries;
-mod permissions;
 mod select;
 mod server;
 mod session;
@@ -62,6 +62,6 @@ mod transients;
 mod windows;
 
 pub use colocated::SERVICE;
-pub use config::{DEFAULT_PORT, JAVA_OPTIONS, SUBSTITUTION_KEY, ENV_PREFIX};
+pub use config::{DEFAULT_PORT, ENV_PREFIX, JAVA_OPTIONS, SUBSTITUTION_KEY};
 pub use layers::{java_properties, overlay};
 pub use server::{Server, StartError};

@@ -11,12 +11,12 @@ use tokio::runtime::Handle;
 use tokio::sync::SemaphorePermit;
 use tokio::time::timeout_at;
 
-use crate::query_response::Event;
+use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
 use crate::config::Config;
 use crate::forwarded::RemoteRows;
 use crate::json::to_forwarded_value;
 use crate::outbox::Outbox;
-use crate::api_error::{ApiError, Result, SERVER_ERROR, unavailable};
+use crate::query_response::Event;
 
 /// The limits on the first batch of rows.
 pub(crate) const FIRST_BATCH_ROWS: usize = 64;

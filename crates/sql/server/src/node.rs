@@ -12,6 +12,7 @@ use ottla_sql_formats::SchemaRegistry;
 use ottla_wire::internal::sync::RwLock;
 use tokio::sync::watch;
 
+use crate::api_error::{ApiError, BAD_STATEMENT, Result};
 use crate::commands::CommandTopic;
 use crate::config::Config;
 use crate::connectors::Connectors;
@@ -21,7 +22,6 @@ use crate::ledger::Ledger;
 use crate::persistent::{QuerySupervisor, declared_topics};
 use crate::plans::Plans;
 use crate::processing_log;
-use crate::api_error::{BAD_STATEMENT, ApiError, Result};
 use crate::registries::Registries;
 use crate::transients::Transients;
 

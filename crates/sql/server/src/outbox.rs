@@ -10,9 +10,9 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Semaphore, mpsc};
 
-use crate::query_response::{RowReservation, Event};
-use crate::config::Config;
 use crate::api_error::Result;
+use crate::config::Config;
+use crate::query_response::{Event, RowReservation};
 
 /// The number of small events that are queued before backpressure applies.
 const MAX_QUEUED: usize = 256;

@@ -18,11 +18,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{error, info, warn};
 
+use crate::api_error::ApiError;
 use crate::budgets::{FileDemand, FilePermits};
 use crate::config::Config;
 use crate::confinement::QueryGuard;
 use crate::kafka::Kafka;
-use crate::api_error::ApiError;
 use crate::retries::RestartPolicy;
 use crate::{first_offsets, leftovers};
 
@@ -194,7 +194,9 @@ impl QuerySupervisor {
         while tasks.try_join_next().is_some() {}
         runs.retain(|_, run| !run.seen.borrow().has_ended);
         let ids: BTreeSet<_> = desired_queries.iter().map(|(query, ..)| &query.id).collect_set();
-        runs.iter().filter(|(id, _)| !ids.contains(id)).for_each(|(_, run)| _ = run.desired.send_replace(DesiredState::Retire(Arc::clone(declared))));
+        runs.iter()
+            .filter(|(id, _)| !ids.contains(id))
+            .for_each(|(_, run)| _ = run.desired.send_replace(DesiredState::Retire(Arc::clone(declared))));
         for (query, is_paused, resumes) in &desired_queries {
             let desired = DesiredState::Run { query: Arc::clone(query), is_paused: *is_paused };
             let Some(run) = runs.get_mut(&query.id) else {
@@ -279,7 +281,12 @@ impl QuerySupervisor {
     }
 }
 
-async fn supervise(query_env: Arc<QueryEnv>, application: String, mut desired_rx: watch::Receiver<DesiredState>, seen: watch::Sender<QueryStatus>) {
+async fn supervise(
+    query_env: Arc<QueryEnv>,
+    application: String,
+    mut desired_rx: watch::Receiver<DesiredState>,
+    seen: watch::Sender<QueryStatus>,
+) {
     let mut files = FilePermits::default();
     let config = &query_env.config;
     let (pauses, mut failures) = (Backoff::new(config.first_retry, config.longest_retry), 0);
@@ -311,7 +318,8 @@ async fn supervise(query_env: Arc<QueryEnv>, application: String, mut desired_rx
         if began.elapsed() > config.longest_retry {
             failures = 0;
         }
-        let pause = (!retries.should_stop_restarting(&failure, began.elapsed(), confinement.restart_would_duplicate())).then(|| pauses.exact(failures));
+        let pause = (!retries.should_stop_restarting(&failure, began.elapsed(), confinement.restart_would_duplicate()))
+            .then(|| pauses.exact(failures));
         let failure = match pause {
             Some(pause) => {
                 error!("The query {} has failed, and starts again in {pause:?}: {failure}", query.id);

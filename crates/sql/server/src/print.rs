@@ -11,19 +11,19 @@ use ottla_serdes::internal::{Decoded, Decoder, Part, unknown_fields_notice};
 use ottla_service::caller::AclOperation;
 use ottla_sql::WindowInfo;
 use ottla_sql_formats::{SchemaRegistry, SchemaType};
-use ottla_sql_functions::{format_time, format_date};
+use ottla_sql_functions::{format_date, format_time};
 use ottla_sql_language::ast::Print;
 use ottla_wire::common::escape;
 use ottla_wire::internal::java::number;
 use tokio::time::sleep;
 
-use crate::query_response::{QueryResponse, Event};
+use crate::api_error::{ApiError, BAD_STATEMENT, Result, SERVER_ERROR, blocking};
 use crate::budgets::FileDemand;
 use crate::kafka::{Kafka, partitions_of};
 use crate::node::Node;
 use crate::outbox::Outbox;
-use crate::api_error::{BAD_STATEMENT, ApiError, Result, SERVER_ERROR, blocking};
 use crate::permissions::can_see_topic;
+use crate::query_response::{Event, QueryResponse};
 use crate::session::Session;
 
 const NO_DATA: &str = "¯\\_(ツ)_/¯ - no data processed";
@@ -49,8 +49,10 @@ pub(crate) async fn start(node: &Arc<Node>, session: &Session, print: Print, tex
         return Err(ApiError::new(BAD_STATEMENT, format!("The topic {} is internal; read it with kafka-console-consumer.", print.topic)));
     }
     let slot = node.transients.admit(caller.holder(), "print", text, None, node.config.push_limit)?;
-    let files =
-        node.config.budgets.reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
+    let files = node
+        .config
+        .budgets
+        .reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks: 0 })?;
     let (consumer, partitions) =
         (Consumer::new(&node.kafka.consumer_config().map_err(to_api_error)?).await.map_err(to_api_error)?, partitions_of(&topic));
     consumer.assign(partitions.clone());

@@ -17,15 +17,15 @@ use ottla_wire::internal::Collect;
 use serde_json::json;
 use tokio::task::JoinSet;
 
-use crate::query_response::{QueryResponse, DELIMITED, Event};
+use crate::api_error::{ApiError, BAD_REQUEST, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
 use crate::config::PULL_LIMIT;
-use crate::forwarded::{RemoteRows, PeerResponse};
+use crate::forwarded::{PeerResponse, RemoteRows};
 use crate::look_up::{FIRST_BATCH_ROWS, LookUp, to_api_error};
 use crate::node::Node;
 use crate::outbox::Outbox;
-use crate::plans::PullPlan;
-use crate::api_error::{BAD_REQUEST, ApiError, Result, SERVER_ERROR, TOO_MANY_REQUESTS, blocking, unavailable};
 use crate::permissions;
+use crate::plans::PullPlan;
+use crate::query_response::{DELIMITED, Event, QueryResponse};
 use crate::session::Arguments;
 
 /// The request property with the partitions of a forwarded query, which is not forwarded again.
@@ -43,7 +43,8 @@ impl ForwardedPart {
         let property = |name| arguments.request_properties.as_ref()?.get(name);
         let Some(list) = property(PARTITIONS_PROPERTY) else { return Ok(None) };
         let numbers = list.as_str().and_then(|list| list.split(',').map(|number| number.parse().ok()).collect());
-        let partitions = numbers.ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS_PROPERTY} must be a comma-separated list of numbers.")))?;
+        let partitions = numbers
+            .ok_or_else(|| ApiError::new(BAD_REQUEST, format!("{PARTITIONS_PROPERTY} must be a comma-separated list of numbers.")))?;
         Ok(Some(ForwardedPart { partitions, application: property(APPLICATION_PROPERTY).and_then(|it| it.as_str()).map(str::to_owned) }))
     }
 }
@@ -82,8 +83,10 @@ pub(crate) async fn run(node: &Node, pull: &Arc<PullPlan>, share: Option<Forward
                 owners.retain(|owner| wanted.contains(&owner.partition));
             }
             for owner in owners.iter().filter(|owner| !owner.is_local) {
-                let active =
-                    owner.active.as_ref().ok_or_else(|| unavailable(format_args!("partition {} is not assigned to any server", owner.partition)))?;
+                let active = owner
+                    .active
+                    .as_ref()
+                    .ok_or_else(|| unavailable(format_args!("partition {} is not assigned to any server", owner.partition)))?;
                 remote.entry(active.to_string()).or_default().push(owner.partition);
             }
             owners.iter().filter(|owner| owner.is_local).map(|owner| owner.partition).collect()
@@ -109,7 +112,8 @@ pub(crate) async fn run(node: &Node, pull: &Arc<PullPlan>, share: Option<Forward
     if is_complete(&ready) {
         return Ok(QueryResponse { head, ready, more: None });
     }
-    let (mut permit, (outbox, more)) = (acquire_permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
+    let (mut permit, (outbox, more)) =
+        (acquire_permit(node, caller)?, Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&query.schema))));
     if is_short && !query.is_plain {
         let events = outbox.events.clone();
         (ready, look_up, permit) = blocking(move || Ok((look_up.first_rows(|| !events.is_closed())?, look_up, permit))).await?;

@@ -11,14 +11,14 @@ use ottla_streams::{Streams, StreamsError};
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
-use crate::query_response::{QueryResponse, COMPLETED, Event, LIMIT_REACHED};
+use crate::api_error::{ApiError, BAD_STATEMENT, NOT_READY, Result, SERVER_ERROR};
 use crate::budgets::FileDemand;
 use crate::confinement::QueryGuard;
 use crate::kafka::Kafka;
 use crate::node::Node;
 use crate::outbox::Outbox;
-use crate::api_error::{BAD_STATEMENT, NOT_READY, ApiError, Result, SERVER_ERROR};
 use crate::permissions;
+use crate::query_response::{COMPLETED, Event, LIMIT_REACHED, QueryResponse};
 
 const TOPIC_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -102,8 +102,10 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     check_topics(&node.kafka, &query.sources).await?;
     let query_env = &node.persistent.query_env;
     let stateful_tasks = query_env.stateful_tasks(query.max_stateful_tasks(), &query.sources).await;
-    let files =
-        node.config.budgets.reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks })?;
+    let files = node
+        .config
+        .budgets
+        .reserve_client_files(&caller.holder(), &FileDemand { clients: 1, brokers: node.kafka.brokers(), stateful_tasks })?;
     let schema = Arc::new(query.schema.clone());
     let (outbox, more) = Outbox::new(&node.config, caller.holder(), Some(Arc::clone(&schema)));
     let left = AtomicU64::new(query.limit.map_or(u64::MAX, u64::from));
@@ -115,8 +117,8 @@ pub(crate) async fn start(node: &Arc<Node>, caller: &Caller, query: TransientQue
     let id = format!("_confluent-ksql-{}{}", node.config.service_id, slot.transient.id);
     let log = log_with_query_id(&query_env.log, slot.transient.id.clone());
     let streams = Streams::new(id, |app| query.build(app, &log, Arc::new(move |row| rows.take(row))));
-    let streams =
-        query_env.configure_app(hosted(streams, confinement.clone()), properties_of(&query), &query.sources, |topic| query.from_beginning(topic));
+    let streams = query_env
+        .configure_app(hosted(streams, confinement.clone()), properties_of(&query), &query.sources, |topic| query.from_beginning(topic));
     // Transient queries leave nothing in the cluster, so disable the dead letter queue.
     let streams = streams.property("errors.dead.letter.queue.topic.name", "");
     let streams = if query.ends { streams.until_end() } else { streams.without_group() }.start().await.map_err(to_api_error)?;

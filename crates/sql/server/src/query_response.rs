@@ -17,8 +17,8 @@ use ottla_sql_language::{Column, LogicalSchema, Row, SqlType};
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
+use crate::api_error::{ApiError, BAD_STATEMENT, Result, SERVER_ERROR, response};
 use crate::json::{fields, write_list, write_row, write_string};
-use crate::api_error::{BAD_STATEMENT, ApiError, Result, SERVER_ERROR, response};
 
 /// The size at which a chunk of the response body is sent.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -76,7 +76,8 @@ const PROTOBUF: &str = "application/vnd.ksql.v1+protobuf";
 impl MediaType {
     /// Negotiates the media type from `Accept`. `/query` has the older defaults.
     pub(crate) fn negotiate(headers: &HeaderMap, is_older_route: bool) -> MediaType {
-        let (for_json, usual) = if is_older_route { (MediaType::Objects, MediaType::Objects) } else { (MediaType::Array, MediaType::Delimited) };
+        let (for_json, usual) =
+            if is_older_route { (MediaType::Objects, MediaType::Objects) } else { (MediaType::Array, MediaType::Delimited) };
         let mut listed = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
         let known = listed.find_map(|name| match name.trim() {
             DELIMITED => Some(MediaType::Delimited),
@@ -127,8 +128,15 @@ struct BodyWriter {
 
 impl BodyWriter {
     fn new(media: MediaType, head: Option<(String, Arc<LogicalSchema>)>) -> Result<BodyWriter> {
-        let mut writer =
-            BodyWriter { media, schema: None, protobuf: None, is_separated: true, is_ended: false, out: Vec::with_capacity(512), charge: None };
+        let mut writer = BodyWriter {
+            media,
+            schema: None,
+            protobuf: None,
+            is_separated: true,
+            is_ended: false,
+            out: Vec::with_capacity(512),
+            charge: None,
+        };
         let Some((id, schema)) = head else { return Ok(BodyWriter { media: MediaType::Delimited, ..writer }) };
         writer.out.extend((media != MediaType::Delimited).then_some(b'['));
         match media {
@@ -163,7 +171,8 @@ impl BodyWriter {
         if self.is_ended {
             return;
         }
-        let (schema, has_objects, is_last) = (self.schema.clone(), matches!(self.media, MediaType::Objects | MediaType::Protobuf), event.is_last());
+        let (schema, has_objects, is_last) =
+            (self.schema.clone(), matches!(self.media, MediaType::Objects | MediaType::Protobuf), event.is_last());
         let columns = schema.as_ref().map_or(&[][..], |schema| &schema.columns);
         match event {
             Event::Row(row) => match self.protobuf.as_ref().map(|serde| serde.to_bytes("", &row)) {
@@ -233,7 +242,11 @@ impl QueryResponse {
         let is_nested = self.head.as_ref().is_some_and(|(_, schema)| {
             schema.columns.iter().any(|column| matches!(column.sql_type, SqlType::Array(_) | SqlType::Map(..) | SqlType::Struct(_)))
         });
-        let writer = if is_nested && self.more.is_some() { run_blocking(|| BodyWriter::new(media, self.head)) } else { BodyWriter::new(media, self.head) };
+        let writer = if is_nested && self.more.is_some() {
+            run_blocking(|| BodyWriter::new(media, self.head))
+        } else {
+            BodyWriter::new(media, self.head)
+        };
         let mut writer = writer.map_err(|error| ApiError::new(BAD_STATEMENT, error.message))?;
         self.ready.into_iter().for_each(|event| writer.write(event));
         let mut response = response(content_type, writer.take(ends_with_message));

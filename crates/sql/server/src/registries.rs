@@ -11,8 +11,8 @@ use ottla_sql::Properties;
 use ottla_sql_formats::HttpRegistry;
 use ottla_wire::internal::sync::Mutex;
 
-use crate::config::{REGISTRY, REGISTRY_USER};
 use crate::api_error::{ApiError, Result, SERVER_ERROR};
+use crate::config::{REGISTRY, REGISTRY_USER};
 
 /// The limit on per-caller clients, each of which has a thread and a schema cache.
 const MAX_CALLERS: usize = 32;

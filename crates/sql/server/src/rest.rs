@@ -15,8 +15,8 @@ use percent_encoding::percent_decode_str;
 use serde::Deserialize;
 use tracing::{debug, warn};
 
+use crate::api_error::{ApiError, BAD_REQUEST, NOT_FOUND, Result, SHUTTING_DOWN, json_response};
 use crate::node::Node;
-use crate::api_error::{BAD_REQUEST, NOT_FOUND, ApiError, Result, SHUTTING_DOWN, json_response};
 use crate::session::{check_name, read_body};
 use crate::{health, inserts, permissions, select, statements, termination};
 

@@ -11,13 +11,13 @@ use ottla_sql::Select;
 use ottla_sql_language::ast::{ExprKind, Query, SelectItem, SourceKind, Statement};
 use percent_encoding::percent_decode_str;
 
-use crate::query_response::{QueryResponse, MediaType, close_with_error};
+use crate::api_error::{ApiError, BAD_REQUEST, BAD_STATEMENT, Result, blocking};
 use crate::node::Node;
 use crate::plans::PullPlan;
 use crate::pull::ForwardedPart;
-use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result, blocking};
+use crate::query_response::{MediaType, QueryResponse, close_with_error};
 use crate::session::{Arguments, Session, read_body, split_statements};
-use crate::{print, pull, push, permissions};
+use crate::{permissions, print, pull, push};
 
 /// Requests below this size are parsed inline without delaying others.
 const MAX_INLINE_REQUEST_BYTES: usize = 4_096;

@@ -17,13 +17,13 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+use crate::api_error::{ApiError, SHUTTING_DOWN};
 use crate::commands::CommandTopic;
 use crate::config::{Config, InheritedSecurity, ListenerConfig};
 use crate::connectors::Connectors;
 use crate::kafka::Kafka;
-use crate::node::{ServerCounters, Node, CatalogView};
-use crate::persistent::{QuerySupervisor, QueryEnv, declared_topics};
-use crate::api_error::{ApiError, SHUTTING_DOWN};
+use crate::node::{CatalogView, Node, ServerCounters};
+use crate::persistent::{QueryEnv, QuerySupervisor, declared_topics};
 use crate::registries::Registries;
 use crate::rest::Rest;
 use crate::session::Session;
@@ -171,8 +171,8 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let (connectors, config) = (Connectors::new(config.connect.take()), Arc::new(config));
     let registries = Registries::new(&config.registry, lent.has_registry_login)?;
     let registry = registries.own.clone().map(|registry| registry as Arc<dyn SchemaRegistry>);
-    let engine =
-        Engine::new(&config.engine, registry.clone())?.with_budgets(config.budgets.client_rows.clone(), config.budgets.persistent_rows.clone());
+    let engine = Engine::new(&config.engine, registry.clone())?
+        .with_budgets(config.budgets.client_rows.clone(), config.budgets.persistent_rows.clone());
     let bound = if config.queries_file.is_none() { Some(bind(&mut ports, &config).await?) } else { None };
     let pool = StreamsPool::connect(config.streams.clone(), std::thread::available_parallelism().map_or(1, usize::from)).await?;
     let (kafka, counts) = (Kafka::connect(&config.streams).await?, ServerCounters::default());
@@ -197,7 +197,10 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
         let load = move || headless::load(config.queries_file.as_deref().unwrap_or_default(), engine, &kafka, &config, &groups);
         let engine = tokio::task::spawn_blocking(load).await??;
         for query in engine.queries().filter(|query| !query.has_own_guarantee) {
-            warn!("{}", guarantee::at_least_once_warning(&query.id, "it is in a queries file, where the server cannot store that decision"));
+            warn!(
+                "{}",
+                guarantee::at_least_once_warning(&query.id, "it is in a queries file, where the server cannot store that decision")
+            );
         }
         server.persistent.reconcile(engine.queries().map(|query| (Arc::clone(query), false, 0)).collect(), &declared_topics(&engine));
         return Ok(server);
@@ -226,7 +229,8 @@ async fn start(properties: Properties, lent: InheritedSecurity) -> anyhow::Resul
     let following = tokio::spawn(async move { follower.commands.follow(position, |ledger| follower.follow(ledger)).await });
     let api = Arc::new(Rest { node: Arc::clone(&node) });
     let serving = tokio::spawn(http_server::serve(api, ports.options, listeners, Box::pin(async { _ = closed.await })));
-    (server.urls, server.served) = (urls, Some(ServingState { node: Arc::clone(&node), following, serving, close_ports: Some(close_ports) }));
+    (server.urls, server.served) =
+        (urls, Some(ServingState { node: Arc::clone(&node), following, serving, close_ports: Some(close_ports) }));
     let (log, is_new) = (&node.config.processing_log, node.commands.ledger().counted == 0);
     if let Some((stream, topic)) = log.stream.as_ref().zip(log.topic.as_ref()).filter(|_| is_new) {
         statements::run(&node, &processing_log::create_stream_sql(stream, topic), Session::default())

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use ottla_service::caller::Caller;
 use ottla_sql::{Properties, check_property, session_property};
 use ottla_sql_language::ast::Statement;
-use ottla_sql_language::{Grammar, StatementText, Span, SqlError, TypeRegistry, Variables, split, substitute};
+use ottla_sql_language::{Grammar, Span, SqlError, StatementText, TypeRegistry, Variables, split, substitute};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+use crate::api_error::{ApiError, BAD_REQUEST, BAD_STATEMENT, Result};
 use crate::config::{Config, STREAMS_PREFIX, SUBSTITUTION_KEY};
-use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, ApiError, Result};
 
 const MAX_STATEMENTS: usize = 10_000;
 const MAX_VARIABLES_BYTES: usize = 16 << 20;
@@ -141,7 +141,10 @@ impl Session {
             Statement::Define { name, value } => {
                 self.defined_bytes += value.len();
                 if self.defined_bytes > MAX_VARIABLES_BYTES {
-                    return Err(ApiError::new(BAD_STATEMENT, format!("The variables of a request must not exceed {MAX_VARIABLES_BYTES} bytes.")));
+                    return Err(ApiError::new(
+                        BAD_STATEMENT,
+                        format!("The variables of a request must not exceed {MAX_VARIABLES_BYTES} bytes."),
+                    ));
                 }
                 self.variables.define(name, value);
             }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_resource_limits::poll_blocking;
 use ottla_service::caller::Caller;
-use ottla_sql::{AppliedCommand, Engine, PersistentQuery, Plan, DryRunTopics, QueryStartParams};
+use ottla_sql::{AppliedCommand, DryRunTopics, Engine, PersistentQuery, Plan, QueryStartParams};
 use ottla_sql_language::ast::Statement;
 use ottla_sql_language::mask_secrets;
 use serde_json::{Value, json};
@@ -15,12 +15,12 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
+use crate::api_error::{ApiError, BAD_REQUEST, BAD_STATEMENT, CATCH_UP_TIMEOUT, Result, WRONG_ROUTE, blocking};
 use crate::budgets::FilePermits;
 use crate::connectors::warning;
 use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
 use crate::persistent::declared_topics;
-use crate::api_error::{BAD_REQUEST, BAD_STATEMENT, CATCH_UP_TIMEOUT, ApiError, Result, WRONG_ROUTE, blocking};
 use crate::session::{Arguments, Session, read_body, split_statements};
 use crate::{assertions, describe, first_offsets, inserts, permissions};
 
@@ -37,7 +37,8 @@ pub(crate) async fn handle_request(node: &Arc<Node>, body: &[u8], caller: Caller
 
 async fn read_and_run(node: &Arc<Node>, body: &[u8], caller: Caller) -> Result<Value> {
     let arguments: Arguments = read_body(body)?;
-    let script = arguments.sql.as_deref().ok_or_else(|| ApiError::new(BAD_REQUEST, "The request must contain statements in the \"ksql\" field."))?;
+    let script =
+        arguments.sql.as_deref().ok_or_else(|| ApiError::new(BAD_REQUEST, "The request must contain statements in the \"ksql\" field."))?;
     if let Some(offset) = arguments.command_sequence_number {
         node.commands.await_offset(offset).await?;
     }
@@ -212,7 +213,9 @@ async fn execute_parsed(node: &Arc<Node>, statement: Statement, text: &str, sess
         Statement::AssertTopic { topic, exists, properties, timeout } => {
             assertions::assert_topic(node, &topic, exists, &properties, timeout).await?
         }
-        Statement::AssertSchema { subject, id, exists, timeout } => assertions::assert_schema(node, caller, subject, id, exists, timeout).await?,
+        Statement::AssertSchema { subject, id, exists, timeout } => {
+            assertions::assert_schema(node, caller, subject, id, exists, timeout).await?
+        }
         _ => return Err(ApiError::new(BAD_STATEMENT, "This statement is only allowed in the shell or in a test file.")),
     }))
 }
@@ -225,7 +228,12 @@ struct ProvisionedPlan {
 
 /// Reparses (a type may have changed) and plans a statement, then creates its topic and subjects.
 /// Returns `None` if the topic was created concurrently.
-fn plan_and_provision(node: &Node, mut engine: Engine, text: &str, Session { caller, properties, .. }: &Session) -> Result<Option<ProvisionedPlan>> {
+fn plan_and_provision(
+    node: &Node,
+    mut engine: Engine,
+    text: &str,
+    Session { caller, properties, .. }: &Session,
+) -> Result<Option<ProvisionedPlan>> {
     let topics = node.kafka.topics();
     let statement = engine.parse(text)?;
     // Authorize again: the catalog may have changed since the first check.
@@ -334,7 +342,10 @@ async fn append_command(node: &Arc<Node>, text: &str, session: &Session, perform
             return Ok(StoreOutcome::Accepted { plan, offset, applied });
         }
     }
-    Err(ApiError::from_status(hyper::StatusCode::SERVICE_UNAVAILABLE, "The statement repeatedly conflicted with writes from other servers. Try again."))
+    Err(ApiError::from_status(
+        hyper::StatusCode::SERVICE_UNAVAILABLE,
+        "The statement repeatedly conflicted with writes from other servers. Try again.",
+    ))
 }
 
 /// Deletes the topics created for a rejected statement, unless the winning statement uses them.

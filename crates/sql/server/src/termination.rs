@@ -11,9 +11,9 @@ use ottla_wire::internal::Collect;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::api_error::{ApiError, BAD_REQUEST, Result, SERVER_ERROR, blocking};
 use crate::ledger::{Action, EntryOutcome};
 use crate::node::Node;
-use crate::api_error::{BAD_REQUEST, ApiError, Result, SERVER_ERROR, blocking};
 use crate::permissions;
 use crate::session::read_body;
 

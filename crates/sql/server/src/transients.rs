@@ -9,8 +9,8 @@ use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
-use crate::config::PUSH_LIMIT;
 use crate::api_error::{ApiError, Result, TOO_MANY_PUSH_QUERIES};
+use crate::config::PUSH_LIMIT;
 
 pub(crate) struct Transient {
     pub(crate) id: String,
@@ -72,7 +72,8 @@ impl Transients {
             let Some(newest) = newest.filter(|it| counts[&it.owner] > counts.get(&owner).map_or(1, |own| own + 1)).cloned() else {
                 return Err(ApiError::new(TOO_MANY_PUSH_QUERIES, format!("{full}. End one, or raise {PUSH_LIMIT}.")));
             };
-            let message = format!("{full}, most of them yours, so this query was evicted for another client. Close a query, or raise {PUSH_LIMIT}.");
+            let message =
+                format!("{full}, most of them yours, so this query was evicted for another client. Close a query, or raise {PUSH_LIMIT}.");
             newest.end(Err(ApiError::new(TOO_MANY_PUSH_QUERIES, message)));
             all.remove(&newest.id);
         }

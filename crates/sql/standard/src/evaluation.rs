@@ -80,7 +80,9 @@ impl Frame {
             (Kind::Or, _) => self.connect(arguments, true),
             (Kind::Not, [value]) => Ok(self.evaluate(value)?.as_bool().map(|value| !value).into()),
             (Kind::IsNull, [value]) => Ok(self.evaluate(value)?.is_null().into()),
-            (Kind::Compare(operator), [left, right]) => Ok(apply_comparison(*operator, &self.evaluate(left)?, &self.evaluate(right)?).into()),
+            (Kind::Compare(operator), [left, right]) => {
+                Ok(apply_comparison(*operator, &self.evaluate(left)?, &self.evaluate(right)?).into())
+            }
             (Kind::Case, [whens @ .., default]) => {
                 for pair in whens.chunks_exact(2) {
                     if self.holds(&pair[0])? {

@@ -82,7 +82,12 @@ impl Expr {
     }
 
     /// Builds a strict call: NULL if any argument is NULL.
-    pub(crate) fn strict_call(name: &str, ty: Type, arguments: Vec<Expr>, body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static) -> Expr {
+    pub(crate) fn strict_call(
+        name: &str,
+        ty: Type,
+        arguments: Vec<Expr>,
+        body: impl Fn(&[Value]) -> Outcome + Send + Sync + 'static,
+    ) -> Expr {
         Expr::call(Function::new(name, body), ty, arguments)
     }
 

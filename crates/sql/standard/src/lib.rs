@@ -16,6 +16,7 @@
 mod aggregates;
 mod bind;
 mod encoding;
+mod error;
 mod evaluation;
 mod expression;
 mod function;
@@ -25,7 +26,6 @@ mod operators;
 mod ordering;
 mod plan;
 mod planned;
-mod error;
 mod rewrite;
 mod run;
 mod tables;
@@ -33,10 +33,10 @@ mod tables;
 mod tests;
 mod types;
 
+pub use self::error::PlanError;
 pub use self::limits::Limits;
 pub use self::operators::is_time_text;
 pub use self::planned::{PlannedQuery, plan};
-pub use self::error::PlanError;
 pub use self::tables::{Entry, Host, Role, Scan, Table, TableColumn};
 pub use self::types::Type;
 

@@ -17,7 +17,9 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Ordering {
         (Value::Decimal(left), Value::Decimal(right)) => left.cmp(right),
         (Value::String(left), Value::String(right)) => left.cmp(right),
         (Value::Bytes(left), Value::Bytes(right)) => left.cmp(right),
-        (Value::Array(left), Value::Array(right)) | (Value::Struct(left), Value::Struct(right)) => compare_sequences(left.iter(), right.iter()),
+        (Value::Array(left), Value::Array(right)) | (Value::Struct(left), Value::Struct(right)) => {
+            compare_sequences(left.iter(), right.iter())
+        }
         (Value::Map(left), Value::Map(right)) => {
             compare_sequences(left.iter().flat_map(|(key, value)| [key, value]), right.iter().flat_map(|(key, value)| [key, value]))
         }

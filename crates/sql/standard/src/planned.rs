@@ -5,9 +5,9 @@ use ottla_sql_language::LogicalSchema;
 use ottla_sql_language::standard::Query;
 
 use crate::bind::{BoundQuery, bind};
+use crate::error::PlanError;
 use crate::limits::Limits;
 use crate::plan::QueryPlan;
-use crate::error::PlanError;
 use crate::rewrite::rewrite;
 use crate::run::run;
 use crate::tables::{Host, Scan, Table};

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use ottla_sql_language::SqlError;
 use ottla_sql_language::lexer::tokens;
 use ottla_sql_language::standard::{Query, parse_query};
-use ottla_sql_standard::{Limits, PlannedQuery, PlanError, plan};
+use ottla_sql_standard::{Limits, PlanError, PlannedQuery, plan};
 
 use crate::attempt::{Attempt, RestartQuery};
+use crate::inferred::InferredTopic;
 use crate::mentions::ColumnUsage;
 use crate::naming::resolve_tables;
-use crate::inferred::InferredTopic;
 use crate::run::QueryContext;
 use crate::table::Table;
 use crate::worker::Event;
@@ -57,7 +57,12 @@ fn warn_of_open_transactions(run: &QueryContext<'_>, tables: &[Table]) -> anyhow
 }
 
 /// Plans a query, first searching more records for columns that are missing or all NULL.
-fn plan_with_resampling(run: &QueryContext<'_>, query: &Query, tables: &mut [Table], mentions: &ColumnUsage) -> anyhow::Result<PlannedQuery> {
+fn plan_with_resampling(
+    run: &QueryContext<'_>,
+    query: &Query,
+    tables: &mut [Table],
+    mentions: &ColumnUsage,
+) -> anyhow::Result<PlannedQuery> {
     let interest = &mentions.interest;
     'guess: loop {
         for table in &mut *tables {

@@ -6,19 +6,19 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use anyhow::bail;
-use ottla_sql_formats::{UsedFields, OmittedFieldFinder};
+use ottla_sql_formats::{OmittedFieldFinder, UsedFields};
 use ottla_sql_language::Row;
 use ottla_sql_standard::{Entry, Host, PlannedQuery, Scan, TableColumn};
 
 use crate::cluster::{OffsetRanges, count_offsets};
 use crate::coverage::Coverage;
-use crate::decoder::{Decoder, DecodeOutcome};
-use crate::layout::Layout;
+use crate::decoder::{DecodeOutcome, Decoder};
 use crate::inferred::SMALL_TOPIC_RECORDS;
+use crate::layout::Layout;
 use crate::output::Output;
 use crate::reading::MergeReader;
 use crate::run::QueryContext;
-use crate::table::{Table, SamplingStop};
+use crate::table::{SamplingStop, Table};
 
 /// Limits on checking unread records against the inferred schema, which delays the first row.
 const MAX_CHECKED_RECORDS: u64 = 1_000_000;
@@ -148,7 +148,13 @@ impl<'a> Attempt<'a> {
         }
         for task in open {
             let mut reading = self.run.read(&task.spans, false)?;
-            self.tables[task.scan.table].sample_more(&mut reading, &task.columns, &self.interest, SamplingStop::Bytes(MAX_CHECKED_BYTES), self.run)?;
+            self.tables[task.scan.table].sample_more(
+                &mut reading,
+                &task.columns,
+                &self.interest,
+                SamplingStop::Bytes(MAX_CHECKED_BYTES),
+                self.run,
+            )?;
         }
         Err(RestartQuery.into())
     }

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_java::json::Json;
-use ottla_sql_functions::{format_time, format_date, format_timestamp};
+use ottla_sql_functions::{format_date, format_time, format_timestamp};
 use ottla_sql_language::{SqlType, Value, double_text};
 
 pub type Cell = Json<'static>;

@@ -41,7 +41,10 @@ impl Shape {
 
 impl Coverage {
     pub(crate) fn from_source(source: &Source) -> Coverage {
-        Coverage { key: Shape::new(&source.key_format, source.schema.key()), value: Shape::new(&source.value_format, source.schema.value()) }
+        Coverage {
+            key: Shape::new(&source.key_format, source.schema.key()),
+            value: Shape::new(&source.value_format, source.schema.value()),
+        }
     }
 
     /// Covers only registry formats. The plain JSON reader detects unknown fields itself.

@@ -7,7 +7,7 @@ use std::mem::take;
 use std::sync::Arc;
 
 use ottla_sql::{Source, SourceReader, header_column};
-use ottla_sql_formats::{ErrorCause, Format, FormatSpec, SchemaGuess, UsedFields, Projection, RecordError, is_blank};
+use ottla_sql_formats::{ErrorCause, Format, FormatSpec, Projection, RecordError, SchemaGuess, UsedFields, is_blank};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, Name, Namespace, Row, SqlType, Value};
 use ottla_sql_standard::is_time_text;

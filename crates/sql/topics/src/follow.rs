@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::bail;
 use ottla_client::ConsumerRecord;
 use ottla_sql::{FinalRows, Incident, IncidentKind, MemoryTopics, OutputRow, ProcessingLog, TransientQuery};
-use ottla_sql_formats::{UsedFields, OmittedFieldFinder};
+use ottla_sql_formats::{OmittedFieldFinder, UsedFields};
 use ottla_sql_language::SqlError;
 use ottla_sql_language::ast::{Emit, Identifier, Interval, Query, SelectItem, SourceKind, Statement, TimeUnit, Within};
 use ottla_sql_language::standard::parse_query;

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use ottla_sql::Source;
-use ottla_sql_formats::{SchemaGuess, UsedFields, InferredType, StringContent, Part, Sample, SchemaRegistry, guess, infer};
+use ottla_sql_formats::{InferredType, Part, Sample, SchemaGuess, SchemaRegistry, StringContent, UsedFields, guess, infer};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Name, Quoting, SqlResult, is_system_column, quoted_if_needed};
 use ottla_sql_standard::is_time_text;
@@ -134,7 +134,9 @@ impl InferredTopic {
 
     /// Whether the query uses, without a cast, a column seen only with integers.
     pub(crate) fn has_integers(&self, mentions: &ColumnUsage) -> bool {
-        self.named(&mentions.interest).iter().any(|(name, kind)| **kind == InferredType::BigInt && mentions.uncast.contains(&name.to_uppercase()))
+        self.named(&mentions.interest)
+            .iter()
+            .any(|(name, kind)| **kind == InferredType::BigInt && mentions.uncast.contains(&name.to_uppercase()))
     }
 
     /// Warns about fields that cannot be columns because their names are reserved.

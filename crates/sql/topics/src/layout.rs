@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_sql::{Source, WindowType};
-use ottla_sql_formats::{SchemaGuess, InferredType, Member, OmittedFieldFinder};
+use ottla_sql_formats::{InferredType, Member, OmittedFieldFinder, SchemaGuess};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_language::{Column, PSEUDO_COLUMNS, WINDOWEND, WINDOWSTART};
 use ottla_sql_standard::{Role, TableColumn, Type};

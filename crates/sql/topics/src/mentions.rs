@@ -83,7 +83,8 @@ fn is_cast(mut before: &[Token<'_>], after: &[Token<'_>]) -> bool {
 /// Returns whether three tokens may contain a `*` projection or start a column alias list.
 fn takes_unnamed_columns(words: &[Token<'_>]) -> bool {
     let [first, second, third] = words else { return false };
-    let is_star = second.is("*") && (is_path_separator(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));
+    let is_star =
+        second.is("*") && (is_path_separator(first) || third.is(",") || third.is(")") || third.is("EXCLUDE") || is_keyword(third));
     let is_alias = third.is("(") && is_name(second) && (first.is("AS") || first.kind != TokenKind::Symbol && !is_keyword(first));
     is_star && !first.is("(") || is_alias && (first.is("AS") || !is_keyword(second))
 }

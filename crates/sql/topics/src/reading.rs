@@ -15,7 +15,7 @@ use ottla_client::protocol::batch::TimestampType;
 use ottla_client::{ConsumerRecord, RecordHeader, TopicPartition};
 use ottla_sql_formats::Part;
 
-use crate::cluster::{Cluster, POLL_TIMEOUT, OffsetRanges, count_offsets};
+use crate::cluster::{Cluster, OffsetRanges, POLL_TIMEOUT, count_offsets};
 use crate::confinement::Confinement;
 use crate::worker::{Progress, Worker};
 
@@ -140,7 +140,12 @@ pub(crate) struct MergeReader<'a> {
 }
 
 impl<'a> MergeReader<'a> {
-    pub(crate) fn new(cluster: &'a Cluster, worker: &'a Worker, spans: &OffsetRanges, keeps_headers: bool) -> anyhow::Result<MergeReader<'a>> {
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        worker: &'a Worker,
+        spans: &OffsetRanges,
+        keeps_headers: bool,
+    ) -> anyhow::Result<MergeReader<'a>> {
         let lane = |(partition, span): (&TopicPartition, &Range<i64>)| PartitionBuffer {
             partition: partition.clone(),
             topic: partition.topic.as_str().into(),
@@ -251,7 +256,8 @@ impl<'a> MergeReader<'a> {
         for lane in self.lanes.iter_mut().filter(|lane| !lane.is_fetched()) {
             let position = consumer.position(&lane.partition).await?;
             has_moved |= std::mem::replace(&mut lane.position, position) != position;
-            let pauses = lane.is_fetched() || lane.bytes.len() - lane.front + lane.waiting.len() * size_of::<BufferedRecord>() >= MAX_WAITING_BYTES;
+            let pauses =
+                lane.is_fetched() || lane.bytes.len() - lane.front + lane.waiting.len() * size_of::<BufferedRecord>() >= MAX_WAITING_BYTES;
             match (std::mem::replace(&mut lane.is_paused, pauses), pauses) {
                 (false, true) => consumer.pause(std::slice::from_ref(&lane.partition))?,
                 (true, false) => consumer.resume(std::slice::from_ref(&lane.partition))?,

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use ottla_sql::Source;
-use ottla_sql_formats::{UsedFields, Part};
+use ottla_sql_formats::{Part, UsedFields};
 use ottla_sql_language::ast::SourceKind;
 use ottla_sql_standard::{Scan, TableColumn};
 
-use crate::cluster::{Snapshot, OffsetRanges};
+use crate::cluster::{OffsetRanges, Snapshot};
 use crate::decoder::Decoder;
-use crate::layout::Layout;
 use crate::inferred::InferredTopic;
+use crate::layout::Layout;
 use crate::reading::{MergeReader, Record};
 use crate::run::QueryContext;
 

@@ -14,9 +14,9 @@ use crate::answer::run_ad_hoc_query;
 use crate::cluster::Cluster;
 use crate::confinement::Confinement;
 use crate::follow::follow;
+use crate::inferred::InferredTopic;
 use crate::links::without_links;
 use crate::naming::{self, resolve_tables};
-use crate::inferred::InferredTopic;
 use crate::run::{QueryContext, SessionClients};
 use crate::statement::{is_ad_hoc, with_quoted_topics};
 use crate::worker::{self, Sink, Worker};
@@ -139,7 +139,9 @@ impl Topics {
     /// query is invalid. Dropping the future cancels the query.
     pub async fn answer(&self, request: Request<'_>, sink: &mut impl Sink) -> anyhow::Result<bool> {
         let text = request.text.to_owned();
-        let query = move |run: &QueryContext<'_>| if is_ad_hoc(&text) { run_ad_hoc_query(run, &text) } else { follow(run, &with_quoted_topics(&text)) };
+        let query = move |run: &QueryContext<'_>| {
+            if is_ad_hoc(&text) { run_ad_hoc_query(run, &text) } else { follow(run, &with_quoted_topics(&text)) }
+        };
         self.run(request.properties, request.row_limit, query, sink).await
     }
 

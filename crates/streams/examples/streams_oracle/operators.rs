@@ -96,10 +96,10 @@ pub(crate) fn build(app: &Topology, operators: &[Operator]) {
             "filter" => new_stream = Some(stream(0).filter(|value| filter_predicate(value.as_ref()))),
             "map" => new_stream = Some(stream(0).map(|value| map_value(value.as_ref()))),
             "flat_map" => {
-                new_stream = Some(
-                    stream(0)
-                        .flat_map(|value| [map_value(value.as_ref()), value.clone()].into_iter().take(number(value.as_ref()) as usize % 3)),
-                );
+                new_stream =
+                    Some(stream(0).flat_map(|value| {
+                        [map_value(value.as_ref()), value.clone()].into_iter().take(number(value.as_ref()) as usize % 3)
+                    }));
             }
             "key_by" => new_stream = Some(stream(0).key_by(|value| key_of(value.as_ref()))),
             "merge" => new_stream = Some(stream(0).merge(stream(1))),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::outlet::{Outlet, Repartition, repartition_name};
 use super::rows::require_format;
 use super::stream::{Stream, deserialize_error};
-use super::table::{Change, UpstreamRequirement, Table, TableStore, non_null};
+use super::table::{Change, Table, TableStore, UpstreamRequirement, non_null};
 use crate::codec::Data;
 use crate::context::Flow;
 use crate::description::StoreKind;

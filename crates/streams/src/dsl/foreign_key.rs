@@ -8,13 +8,13 @@ use std::sync::Arc;
 use super::outlet::{Outlet, Repartition, Sink};
 use super::rows::require_format;
 use super::stream::{Stream, deserialize_error};
-use super::table::{Change, UpstreamRequirement, LATEST, Lookup, Table, non_null};
+use super::table::{Change, LATEST, Lookup, Table, UpstreamRequirement, non_null};
 use crate::buffer::KeyRange;
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::StoreKind;
 use crate::format::Format;
-use crate::layout::{FieldReader, malformed, prefix_range, put_sized, prepend_timestamp, split_timestamp};
+use crate::layout::{FieldReader, malformed, prefix_range, prepend_timestamp, put_sized, split_timestamp};
 use crate::stores;
 use crate::topic::Store;
 
@@ -123,7 +123,12 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
         if let Some(target) = target {
             let key = [&subscription_prefix(target), subscription.key].concat();
             let was = cx.get(self.store, &key)?;
-            cx.write(self.store, &key, was, (subscription.instruction >= PROPAGATE_ALWAYS).then(|| prepend_timestamp(cx.record.timestamp, bytes)))?;
+            cx.write(
+                self.store,
+                &key,
+                was,
+                (subscription.instruction >= PROPAGATE_ALWAYS).then(|| prepend_timestamp(cx.record.timestamp, bytes)),
+            )?;
             if let Some(key) = self.right_key.decode(&self.subscriptions.topic, Some(target)).map_err(deserialize_error)? {
                 row = (self.right_rows)(cx, &key, LATEST)?;
             }
@@ -145,7 +150,13 @@ impl<K: Data, V: Data, F: Data, W: Data, R: Data> Join<K, V, F, W, R> {
 
     fn right_changed(&self, cx: &mut Cx, key: &F, change: &Change<W>) -> Flow {
         let Some(key) = self.right_key.encode(&self.subscriptions.topic, key)?.filter(|_| change.latest) else { return Ok(()) };
-        notify_subscribers(cx, self.store, self.answers.sink.clone(), prefix_range(subscription_prefix(&key)), self.right_bytes(change.new.as_ref())?)
+        notify_subscribers(
+            cx,
+            self.store,
+            self.answers.sink.clone(),
+            prefix_range(subscription_prefix(&key)),
+            self.right_bytes(change.new.as_ref())?,
+        )
     }
 
     fn on_response(&self, cx: &mut Cx, key: Option<&[u8]>, bytes: Option<&[u8]>) -> Flow {

@@ -8,7 +8,7 @@ use crate::context::{Cx, Flow};
 use crate::description::TopicDescription;
 use crate::error::Stage;
 use crate::format::{Format, KeyWindowing};
-use crate::record::{OutputAddress, Destination, Placement, Route};
+use crate::record::{Destination, OutputAddress, Placement, Route};
 use crate::topology::Builder;
 
 /// The key is `None` if the record has none and `K` cannot hold a null.

@@ -342,7 +342,8 @@ impl<S: Stores, K: Clone + 'static, V: Clone + 'static> Processed<S, K, V> {
             builder.refuse(format!("a timer of {} needs an interval of at least 1 ms", self.name));
         }
         // The interval is part of the timer's identity, so changing it resets the schedule.
-        let next = builder.durable_register(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
+        let next =
+            builder.durable_register(&self.name, &format!("timer {} {by_clock} {interval_ms}", self.timers), if by_clock { -1 } else { 0 });
         let (out, stores) = (self.stream.out.clone(), self.stores.clone());
         let fire = Box::new(move |cx: &mut Cx, time| {
             ProcessorContext::run(cx, &|cx, key, value| out.emit(cx, key, value), |cx| work(cx, &stores, time))

@@ -61,7 +61,9 @@ impl<K: Data, V: Data> TypedStore<K, V> {
         let has_windows = matches!(kind, StoreKind::Windows { .. } | StoreKind::Sessions);
         let retention_ms = options.retention_ms.unwrap_or(min_retention_ms);
         if retention_ms < min_retention_ms {
-            builder.refuse(format!("the retention of {name} is {retention_ms} ms, but its windows and their grace need {min_retention_ms} ms"));
+            builder.refuse(format!(
+                "the retention of {name} is {retention_ms} ms, but its windows and their grace need {min_retention_ms} ms"
+            ));
         } else if options.retention_ms.is_some() && !has_windows {
             builder.refuse(format!("{name} has no windows, so it cannot have a retention"));
         } else if options.history_ms.is_some() && kind != StoreKind::Versioned {

@@ -73,7 +73,8 @@ struct Router<K, V> {
 impl<K: Data, V: Data> Router<K, V> {
     fn new(stream: &Stream<K, V>) -> Router<K, V> {
         let (key, value) = stream.formats_in(&Topic::new(""));
-        let topic = TopicDescription { naming: Naming::Chosen, ..TopicDescription::external("(chosen for each record)", KeyWindowing::Plain) };
+        let topic =
+            TopicDescription { naming: Naming::Chosen, ..TopicDescription::external("(chosen for each record)", KeyWindowing::Plain) };
         Router { sink: Sink::new(&mut stream.app.builder(), stream.node, topic), key, value }
     }
 
@@ -81,7 +82,8 @@ impl<K: Data, V: Data> Router<K, V> {
         let name = topic.name();
         let windowed = (topic.shape != KeyWindowing::Plain).then(|| K::format_with(topic.shape)).flatten();
         let formats = topic.key.as_ref().or(windowed.as_ref()).or(self.key.as_ref()).zip(topic.value.as_ref().or(self.value.as_ref()));
-        let checked = if topic.is_pattern { Err(format!("{name} {PATTERN_NOT_WRITABLE}")) } else { cx.description.check_routed_topic(name) };
+        let checked =
+            if topic.is_pattern { Err(format!("{name} {PATTERN_NOT_WRITABLE}")) } else { cx.description.check_routed_topic(name) };
         match checked.and_then(|()| formats.ok_or_else(|| format!("the topic {name} needs formats; use key_format or value_format"))) {
             Ok((keys, values)) => {
                 let number = topic.partitioner.as_ref().zip(key).and_then(|(partitioner, key)| partitioner.number(key));

@@ -29,7 +29,11 @@ impl<K: Data, V: Data, A: Data> Windows<K, V, A> {
         let (store, time) = (self.rows.store, record.timestamp);
         let span = stores::timed_rows(cx, store, record.bytes, time - 2 * size, time.saturating_add(1));
         let pass = WindowScan { windows: self, record, size, starts: Vec::new(), right: None, previous: None };
-        if time < size { pass.process_early_record(cx, Cursor::new(store, span, false)) } else { pass.process_in_reverse(cx, Cursor::new(store, span, true)) }
+        if time < size {
+            pass.process_early_record(cx, Cursor::new(store, span, false))
+        } else {
+            pass.process_in_reverse(cx, Cursor::new(store, span, true))
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use ottla_wire::common::pattern::Pattern;
 use super::outlet::{Outlet, Repartition, repartition_name};
 use super::rows::require_format;
 use crate::codec::Data;
-use crate::context::{PendingAsyncCall, Cx, Flow, DeserializeError, DeferredWork};
+use crate::context::{Cx, DeferredWork, DeserializeError, Flow, PendingAsyncCall};
 use crate::description::{Naming, TopicDescription};
 use crate::error::{BoxError, Unavailable};
 use crate::format::{Format, KeyWindowing};
@@ -381,7 +381,8 @@ impl<K: Data, V: Data> Stream<K, V> {
             builder.refuse(format!("the repartition {name} needs at least 1 partition, not {partitions}"));
         }
         let place = format!("the repartition {name}");
-        let (key, value) = (require_format(&mut builder, self.key.clone(), &place), require_format(&mut builder, self.value.clone(), &place));
+        let (key, value) =
+            (require_format(&mut builder, self.key.clone(), &place), require_format(&mut builder, self.value.clone(), &place));
         let Repartition { sink, input, node, .. } =
             Repartition::new(&mut builder, self.node, &repartition_name(name), key.shape, partitions);
         builder.inputs[input].topic.partitioner = partitioner.clone();

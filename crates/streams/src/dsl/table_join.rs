@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::outlet::Outlet;
 use super::stream::Stream;
-use super::table::{Change, UpstreamRequirement, LATEST, Lookup, Table, non_null};
+use super::table::{Change, LATEST, Lookup, Table, UpstreamRequirement, non_null};
 use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::topology::Flag;

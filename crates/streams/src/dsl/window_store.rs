@@ -13,7 +13,7 @@ use crate::codec::Data;
 use crate::context::{Cx, Flow};
 use crate::description::Register;
 use crate::format::Windowed;
-use crate::layout::{INDEX, TimedKey, time_range, leading_time, prefix_range, split_timestamp};
+use crate::layout::{INDEX, TimedKey, leading_time, prefix_range, split_timestamp, time_range};
 use crate::stores::{self, Cursor};
 use crate::topology::Flag;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::aggregate::{Aggregator, GroupedStream, infallible};
 use super::rows::TypedStore;
 use super::stream::Stream;
-use super::table::{Change, UpstreamRequirement, Table};
+use super::table::{Change, Table, UpstreamRequirement};
 use super::window_store::{InputRecord, Kind, Merge, Windows};
 use crate::codec::Data;
 use crate::description::StoreKind;

@@ -8,9 +8,9 @@ use super::rows::TypedStore;
 use super::stream::Stream;
 use crate::byte_store::Blob;
 use crate::codec::Data;
-use crate::context::{MAX_ROWS_PER_STEP, Cx, Flow};
+use crate::context::{Cx, Flow, MAX_ROWS_PER_STEP};
 use crate::description::{Register, StoreKind};
-use crate::layout::{FieldReader, TimedKey, time_range, leading_time, malformed, put_sized, prepend_timestamp, split_timestamp};
+use crate::layout::{FieldReader, TimedKey, leading_time, malformed, prepend_timestamp, put_sized, split_timestamp, time_range};
 use crate::plan::BufferingHook;
 use crate::stores::{self, Cursor, unmatched_key};
 use crate::time::millis;
@@ -142,7 +142,13 @@ impl<K: Data, V: Data, W: Data, R: Clone + 'static> Join<K, V, W, R> {
                     _ if matched || !this.alone => {}
                     None => emit(cx, None)?,
                     Some(store) => {
-                        buffer_unmatched(cx, store, &unmatched_key(this.is_left, timestamp, bytes), this.is_left, split_timestamp(stored)?.1)?;
+                        buffer_unmatched(
+                            cx,
+                            store,
+                            &unmatched_key(this.is_left, timestamp, bytes),
+                            this.is_left,
+                            split_timestamp(stored)?.1,
+                        )?;
                         cx.state.lower(this.oldest, timestamp);
                         cx.state.lower(self.java_oldest, timestamp);
                     }

@@ -264,7 +264,8 @@ impl Application {
         let mut ending = self.ending.subscribe();
         drop(ending.wait_for(|ending| ending.is_stopping || ending.error.is_some()).await);
         if tokio::time::timeout(STOP_TIMEOUT, ending.wait_for(|ending| ending.error.is_some())).await.is_err() {
-            let message = format!("the final commit took more than {} s; uncommitted records will be reprocessed on restart", STOP_TIMEOUT.as_secs());
+            let message =
+                format!("the final commit took more than {} s; uncommitted records will be reprocessed on restart", STOP_TIMEOUT.as_secs());
             self.fail(StreamsError::Unavailable(message));
         }
     }

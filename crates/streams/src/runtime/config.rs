@@ -176,7 +176,13 @@ fn invalid_value(key: &str, value: &str, expected: &str) -> StreamsError {
     StreamsError::Config(format!("{key} must be {expected}, not {value:?}"))
 }
 
-fn parse_number<T: FromStr>(given: &Properties, key: &str, default: T, is_valid: fn(&T) -> bool, expected: &str) -> Result<T, StreamsError> {
+fn parse_number<T: FromStr>(
+    given: &Properties,
+    key: &str,
+    default: T,
+    is_valid: fn(&T) -> bool,
+    expected: &str,
+) -> Result<T, StreamsError> {
     given.get(key).map_or(Ok(default), |text| text.trim().parse().ok().filter(is_valid).ok_or_else(|| invalid_value(key, text, expected)))
 }
 

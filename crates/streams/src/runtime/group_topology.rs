@@ -26,7 +26,8 @@ fn subtopology_of(id: usize, subtopology: &description::Subtopology, description
     };
     let source_topics = names(&mut subtopology.inputs.iter().filter(|input| !input.internal).map(|input| &input.name));
     let repartitions = subtopology.inputs.iter().filter(|input| input.internal);
-    let repartitions = repartitions.map(|input| topic(&input.name, input.partitions, apply_user_overrides(input.configs(), config), config));
+    let repartitions =
+        repartitions.map(|input| topic(&input.name, input.partitions, apply_user_overrides(input.configs(), config), config));
     let repartition_source_topics = sorted(repartitions.collect());
     let changelogs = subtopology.stores.iter().map(|store| &description.stores[*store]).filter_map(|store| match &store.changelog {
         Changelog::Own(name) | Changelog::Source(name) => Some(topic(name, None, changelog_configs(store, config), config)),

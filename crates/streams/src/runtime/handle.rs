@@ -139,7 +139,8 @@ impl RunningStreams {
         let store = store.into();
         let (subtopology, count) = self.partitions(store.name())?;
         if let Some(partitioner) = self.0.description().subtopologies[subtopology].partitioner() {
-            let wrong = || StreamsError::State(format!("the partitioner upstream of the store {} expects a different key type", store.name()));
+            let wrong =
+                || StreamsError::State(format!("the partitioner upstream of the store {} expects a different key type", store.name()));
             return Ok(self.owner(TaskId::new(subtopology, partition_for_number(partitioner.number(key).ok_or_else(wrong)?, count))));
         }
         let bytes = StoreReader::new(&self.0.plan.description, store, |_| Ok(Vec::new()))?.key_bytes(key)?;

@@ -16,7 +16,7 @@ use super::application::Application;
 use super::config::Properties;
 use super::fault::client_error;
 use super::group_topology::changelog_configs;
-use super::topic_rules::{CLEANUP_POLICY, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, MAX_SIZE, RULE_KEYS};
+use super::topic_rules::{CLEANUP_POLICY, MAX_SIZE, RULE_KEYS, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX};
 use crate::description::{Changelog, StoreDescription};
 use crate::error::StreamsError;
 
@@ -46,10 +46,13 @@ pub(super) async fn reconcile_configs(app: &Application) -> Result<BTreeMap<usiz
             raise_config(app, found.get_mut(*topic), (topic, MAX_SIZE, size), 0).await?;
         }
     }
-    let lifts = internal.iter().filter_map(|topic| Some((ConfigResource::topic(*topic), timestamp_limit_removals(app, found.get(*topic)?))));
+    let lifts =
+        internal.iter().filter_map(|topic| Some((ConfigResource::topic(*topic), timestamp_limit_removals(app, found.get(*topic)?))));
     let lifts = BTreeMap::from_iter(lifts.filter(|(_, changes)| !changes.is_empty()));
     for ConfigResource { name, .. } in alter(app, &lifts).await {
-        let suggested_fix = format!("Allow the application to alter its configs, or raise {TIMESTAMP_AFTER_MAX} and {TIMESTAMP_BEFORE_MAX} with kafka-configs");
+        let suggested_fix = format!(
+            "Allow the application to alter its configs, or raise {TIMESTAMP_AFTER_MAX} and {TIMESTAMP_BEFORE_MAX} with kafka-configs"
+        );
         tracing::warn!(application = app.id, "{name} will reject records whose timestamps are far from the broker's time. {suggested_fix}");
     }
 
@@ -130,7 +133,8 @@ async fn describe(app: &Application, topics: impl Iterator<Item = &str>) -> Resu
     if resources.is_empty() {
         return Ok(found);
     }
-    let keys = [CLEANUP_POLICY, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, MAX_SIZE, "min.compaction.lag.ms", "retention.ms"].map(str::to_owned);
+    let keys =
+        [CLEANUP_POLICY, TIMESTAMP_AFTER_MAX, TIMESTAMP_BEFORE_MAX, MAX_SIZE, "min.compaction.lag.ms", "retention.ms"].map(str::to_owned);
     for (ConfigResource { name, .. }, entries) in app.admin.describe_configs(&resources, Some(&keys), false, false).await {
         match entries {
             Ok(entries) => drop(found.insert(name, entries.into_iter().filter_map(|entry| Some((entry.name, entry.value?))).collect())),
@@ -152,7 +156,9 @@ async fn raise_config(
     (topic, key, wanted): (&str, &str, &str),
     needed: i64,
 ) -> Result<(), StreamsError> {
-    let Some(value) = configs.and_then(|configs| configs.get_mut(key)).filter(|value| parse_limit(value) < parse_limit(wanted)) else { return Ok(()) };
+    let Some(value) = configs.and_then(|configs| configs.get_mut(key)).filter(|value| parse_limit(value) < parse_limit(wanted)) else {
+        return Ok(());
+    };
     let changes = BTreeMap::from([(ConfigResource::topic(topic), vec![set(key, wanted)])]);
     let Some(Err(error)) = app.admin.incremental_alter_configs(&changes, false).await.into_values().next() else {
         tracing::info!(application = app.id, "raised {key} of {topic} from {value} to {wanted}");

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ottla_client::admin::{IsolationLevel, OffsetSpec};
 use ottla_client::cluster::{AutoCreate, Topics};
-use ottla_client::internal::{PartitionReader, PartitionPoll};
+use ottla_client::internal::{PartitionPoll, PartitionReader};
 use ottla_client::{ErrorCode, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
@@ -38,7 +38,8 @@ pub(super) async fn check_no_stranded_records(app: &Application, former: &[&str]
     let each = |spec: OffsetSpec| partitions.keys().map(|partition| (partition.clone(), spec)).collect::<Vec<_>>();
     let firsts = app.list_offsets(each(OffsetSpec::Earliest), IsolationLevel::ReadUncommitted).await?;
     let ends = app.list_offsets(each(OffsetSpec::Latest), IsolationLevel::ReadUncommitted).await?;
-    let reader = PartitionReader::start(&app.config.restore, &app.cluster, &format!("{}-restore-consumer", app.id)).map_err(from_consumer_error)?;
+    let reader =
+        PartitionReader::start(&app.config.restore, &app.cluster, &format!("{}-restore-consumer", app.id)).map_err(from_consumer_error)?;
     for (partition, topic_id) in &partitions {
         let offset_in = |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(partition).copied().unwrap_or(0);
         let (start, end) = (offset_in(&firsts).max(offset_in(&committed)), offset_in(&ends));
@@ -76,7 +77,9 @@ async fn partitions_of(app: &Application, names: &[String]) -> Result<BTreeMap<T
     }
     // Any error resurfaces below.
     drop(app.cluster.refresh(Topics::Named(names), AutoCreate::Never).await);
-    for (name, topic) in app.cluster.topics(names, AutoCreate::Never).await.map_err(|error| client_error("cannot look up the topics", &error))? {
+    for (name, topic) in
+        app.cluster.topics(names, AutoCreate::Never).await.map_err(|error| client_error("cannot look up the topics", &error))?
+    {
         let topic = match topic {
             Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => continue,
             topic => topic.map_err(|error| client_error(format_args!("cannot look up the topic {name}"), &error))?,
@@ -96,7 +99,9 @@ async fn group_offsets(app: &Application, stable: Option<&[TopicPartition]>) -> 
     let mut offsets = BTreeMap::new();
     for (partition, offset) in listed {
         match offset {
-            Err(error) if stable.is_some() => return Err(client_error(format_args!("cannot read the group's offset of {partition}"), &error)),
+            Err(error) if stable.is_some() => {
+                return Err(client_error(format_args!("cannot read the group's offset of {partition}"), &error));
+            }
             offset => offsets.extend(offset.ok().flatten().map(|offset| (partition, offset.offset))),
         }
     }

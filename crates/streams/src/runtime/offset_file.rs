@@ -145,7 +145,9 @@ mod tests {
         let [kept, given_up, foreign] = [0, 1, 2].map(|partition| TopicPartition::new("in", partition));
         file.note(&kept, id, &7.into());
         file.note(&given_up, id, &1.into());
-        file.record_group_offsets(&[&kept, &given_up, &foreign].map(|partition| (partition.clone(), OffsetAndMetadata::from(5_i64))).into());
+        file.record_group_offsets(
+            &[&kept, &given_up, &foreign].map(|partition| (partition.clone(), OffsetAndMetadata::from(5_i64))).into(),
+        );
         assert_eq!([kept, given_up, foreign].map(|partition| file.get(&partition).map(|it| it.offset)), [Some(7), Some(5), Some(5)]);
     }
 

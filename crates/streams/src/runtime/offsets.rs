@@ -90,7 +90,9 @@ pub(super) async fn refresh_leaders(app: &Application, partitions: &[TopicPartit
     if partitions.is_empty() {
         return Ok(());
     }
-    with_retries(app, None, || request_leaders(app, partitions)).await.map_err(|error| client_error("failed to find the partition leaders for the tasks", &error))
+    with_retries(app, None, || request_leaders(app, partitions))
+        .await
+        .map_err(|error| client_error("failed to find the partition leaders for the tasks", &error))
 }
 
 async fn request_leaders(app: &Application, partitions: &[TopicPartition]) -> Result<(), ClientError> {

@@ -104,7 +104,10 @@ impl TaskOpener {
         let app = &self.app;
         let topics = fetch_topic_metadata(app, self.is_global, self.link.is_some()).await?;
         if self.link.is_some() {
-            let check = || async { tokio::try_join!(leftovers::check_no_stranded_records(app, &[]), internal_topics::reconcile_configs(app)).map(|((), found)| found) };
+            let check = || async {
+                tokio::try_join!(leftovers::check_no_stranded_records(app, &[]), internal_topics::reconcile_configs(app))
+                    .map(|((), found)| found)
+            };
             app.retentions.get_or_try_init(check).await?;
             self.prune_offset_file(&topics);
         }
@@ -125,8 +128,9 @@ impl TaskOpener {
             let is_incomplete = committed.len() < inputs.len();
             let is_latest = |work: &OpenTask, input: &Input| self.policy(work.id, input.index, &input.partition) == OffsetReset::Latest;
             if is_incomplete {
-                in_group =
-                    topology_change::backup_offsets(app).await.map_err(|error| client_error("failed to read offsets from the backup group", &error))?;
+                in_group = topology_change::backup_offsets(app)
+                    .await
+                    .map_err(|error| client_error("failed to read offsets from the backup group", &error))?;
             }
             if is_incomplete || works.iter().any(|work| work.inputs.iter().any(|input| is_latest(work, input))) {
                 in_group.extend(offsets::fetch_all(app).await?);
@@ -223,7 +227,10 @@ impl TaskOpener {
     fn drop_outdated(&self, works: &mut [OpenTask], in_group: &mut Offsets) {
         for work in works {
             for Input { partition, topic_id, .. } in &work.inputs {
-                if in_group.get(partition).is_some_and(|offset| self.app.offset_file.predates_topic_recreation(partition, *topic_id, offset)) {
+                if in_group
+                    .get(partition)
+                    .is_some_and(|offset| self.app.offset_file.predates_topic_recreation(partition, *topic_id, offset))
+                {
                     in_group.remove(partition);
                     work.must_commit = true;
                 }
@@ -277,8 +284,11 @@ impl TaskOpener {
         if self.link.is_some() && inputs.is_empty() {
             return Err(unknown());
         }
-        let mut logs =
-            if self.link.is_some() || subtopology.global { task_changelogs(app.description(), id, role == TaskRole::Standby) } else { Vec::new() };
+        let mut logs = if self.link.is_some() || subtopology.global {
+            task_changelogs(app.description(), id, role == TaskRole::Standby)
+        } else {
+            Vec::new()
+        };
         for log in &mut logs {
             log.topic_id = topics.get(&log.partition.topic).ok_or_else(unknown)?.id;
         }
@@ -367,9 +377,15 @@ impl TaskOpener {
         if let Some(problem) = problem {
             tracing::warn!(application = app.id, "{problem}, so records may be missed: going on at {offset}");
         } else if policy == OffsetReset::Latest && self.link.is_some() && offset > first {
-            tracing::warn!(application = app.id, "{partition} has no committed offset, so auto.offset.reset=latest skips its records before offset {offset}");
+            tracing::warn!(
+                application = app.id,
+                "{partition} has no committed offset, so auto.offset.reset=latest skips its records before offset {offset}"
+            );
         } else if policy == OffsetReset::Latest && was_added_later && end > first {
-            tracing::warn!(application = app.id, "{partition} is treated as added after the first start, so auto.offset.reset=latest skips none of its records");
+            tracing::warn!(
+                application = app.id,
+                "{partition} is treated as added after the first start, so auto.offset.reset=latest skips none of its records"
+            );
         }
         Ok(offset)
     }
@@ -380,12 +396,13 @@ impl TaskOpener {
         let Some((state, id)) = works.first().map(|work| (Arc::clone(&work.state), work.id)) else { return Ok(()) };
         let logs = || works.iter().flat_map(|work| &work.logs);
         let mut checkpoints = state.checkpoints();
-        let checkpoint_problem = checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&ChangelogPartition| log.name == *name) {
-            Some(log) => log
-                .checkpoint_problem(checkpoint, epoch_ends.get(&log.partition).copied(), now_ms, &app.config)
-                .map(|why| format!("{}: it {why}", log.partition)),
-            None => Some("the topology, whose stores have changed".to_owned()),
-        });
+        let checkpoint_problem =
+            checkpoints.iter().find_map(|(name, checkpoint)| match logs().find(|log: &&ChangelogPartition| log.name == *name) {
+                Some(log) => log
+                    .checkpoint_problem(checkpoint, epoch_ends.get(&log.partition).copied(), now_ms, &app.config)
+                    .map(|why| format!("{}: it {why}", log.partition)),
+                None => Some("the topology, whose stores have changed".to_owned()),
+            });
         let subtopology = &app.description().subtopologies[id.subtopology];
         let is_unlogged = |store: &usize| !subtopology.global && app.description().stores[*store].changelog == Changelog::None;
         if checkpoint_problem.is_some() || subtopology.stores.iter().any(is_unlogged) {

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use ottla_client::internal::{Batches, PartitionReader, PartitionPoll};
+use ottla_client::internal::{Batches, PartitionPoll, PartitionReader};
 use ottla_client::{ConsumerRecord, TopicPartition};
 use ottla_wire::common::uuid::Uuid;
 
@@ -90,7 +90,13 @@ impl ChangelogPartition {
 
     /// Returns why restoration cannot resume from this checkpoint. `position` must be the log start
     /// offset, and `epoch_end` is the end offset of the checkpoint's leader epoch, if known.
-    pub(super) fn checkpoint_problem(&self, checkpoint: &Checkpoint, epoch_end: Option<i64>, now_ms: i64, config: &Config) -> Option<&'static str> {
+    pub(super) fn checkpoint_problem(
+        &self,
+        checkpoint: &Checkpoint,
+        epoch_end: Option<i64>,
+        now_ms: i64,
+        config: &Config,
+    ) -> Option<&'static str> {
         // A transaction's checkpoint points at its commit marker, which need not be restored.
         let needed = checkpoint.offset + i64::from(config.exactly_once && !self.is_source);
         let age = Duration::from_millis(now_ms.saturating_sub(checkpoint.at_ms).max(0).unsigned_abs());

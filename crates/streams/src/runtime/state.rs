@@ -16,7 +16,7 @@ use redb::ReadableTable;
 use super::directory::TaskFileLock;
 use super::sorter::Sorter;
 use super::state_file::{Checkpoint, Checkpoints, FileResult, StateFile, Table};
-use crate::byte_store::{Blob, ByteStore, StoreWrites, ScanVisitor, bounds};
+use crate::byte_store::{Blob, ByteStore, ScanVisitor, StoreWrites, bounds};
 use crate::description::Description;
 use crate::error::StreamsError;
 
@@ -62,7 +62,12 @@ pub(super) struct TaskState {
 
 impl TaskState {
     /// Opens the task's state, loading its file if present and readable.
-    pub(super) fn open(description: Arc<Description>, claim: TaskFileLock, memory_bytes: usize, is_kept: bool) -> Result<TaskState, StreamsError> {
+    pub(super) fn open(
+        description: Arc<Description>,
+        claim: TaskFileLock,
+        memory_bytes: usize,
+        is_kept: bool,
+    ) -> Result<TaskState, StreamsError> {
         let disk = Disk {
             file: None,
             checkpoints: Checkpoints::new(),
@@ -204,7 +209,8 @@ impl TaskState {
     /// Syncs the state to disk, unless it is small or was synced within `interval`.
     pub(super) fn sync(&self, interval: Duration) -> Result<(), StreamsError> {
         let mut disk = self.disk();
-        let is_small = !disk.needs_file && disk.file.is_none() && disk.recent_bytes < MEMORY_ONLY_MAX_BYTES && disk.unsynced < MEMORY_ONLY_MAX_WRITES;
+        let is_small =
+            !disk.needs_file && disk.file.is_none() && disk.recent_bytes < MEMORY_ONLY_MAX_BYTES && disk.unsynced < MEMORY_ONLY_MAX_WRITES;
         if !self.is_kept || is_small || disk.unsynced == 0 || disk.synced_at.elapsed() < interval {
             return Ok(());
         }

@@ -65,8 +65,10 @@ impl TopicRules {
             return Some(Rejection { flaw: Violation::Key, cause });
         }
         let size = BATCH_OVERHEAD + record_size(0, 0, record.key, record.value, record.headers);
-        (size > self.max_bytes && !is_compressed)
-            .then(|| Rejection { flaw: Violation::Size, cause: format!("It has {size} bytes, and the topic's {MAX_SIZE} is {}.", self.max_bytes) })
+        (size > self.max_bytes && !is_compressed).then(|| Rejection {
+            flaw: Violation::Size,
+            cause: format!("It has {size} bytes, and the topic's {MAX_SIZE} is {}.", self.max_bytes),
+        })
     }
 }
 
@@ -99,7 +101,11 @@ impl Rejection {
             ErrorCode::InvalidRecord => Violation::Content,
             _ => return None,
         };
-        let suggested_fix = if flaw == Violation::Time { format!(" Raise the topic's {TIMESTAMP_AFTER_MAX} or {TIMESTAMP_BEFORE_MAX}.") } else { String::new() };
+        let suggested_fix = if flaw == Violation::Time {
+            format!(" Raise the topic's {TIMESTAMP_AFTER_MAX} or {TIMESTAMP_BEFORE_MAX}.")
+        } else {
+            String::new()
+        };
         Some(Rejection { flaw, cause: format!("The broker says: {said}.{suggested_fix}") })
     }
 
@@ -140,7 +146,10 @@ mod tests {
     #[test]
     fn a_time_is_refused_only_beyond_a_limit_that_the_topic_applies() {
         let limits = [(TIMESTAMP_AFTER_MAX, "10"), (TIMESTAMP_BEFORE_MAX, "20"), (TIMESTAMP_TYPE, "LogAppendTime")];
-        assert_eq!([979, 980, 1010, 1011].map(|time| find_violation(&limits[..2], time)), [Some(Violation::Time), None, None, Some(Violation::Time)]);
+        assert_eq!(
+            [979, 980, 1010, 1011].map(|time| find_violation(&limits[..2], time)),
+            [Some(Violation::Time), None, None, Some(Violation::Time)]
+        );
         assert_eq!([0, i64::MAX].map(|time| find_violation(&limits, time)), [None, None]);
         assert_eq!([0, i64::MAX].map(|time| find_violation(&[], time)), [None, None]);
     }

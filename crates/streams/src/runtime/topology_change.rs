@@ -81,8 +81,11 @@ pub(super) async fn replace_group(app: &Application, is_sure: bool) -> Result<()
     let mut inputs: Vec<String> = parts.clone().flat_map(|part| part.source_topics.clone()).collect();
     inputs.retain(|topic| is_input_topic(app, topic));
     leftovers::await_pending_offsets(app, &inputs).await?;
-    leftovers::check_no_stranded_records(app, &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())))
-        .await?;
+    leftovers::check_no_stranded_records(
+        app,
+        &Vec::from_iter(parts.flat_map(|part| &part.repartition_source_topics).map(|topic| topic.name.as_str())),
+    )
+    .await?;
     for member in own {
         // We hold the state directory lock, so this member is left over from a crashed run.
         let member_id = member.member_id.clone();

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use ottla_client::TopicPartition;
 use ottla_client::consumer::OffsetAndMetadata;
-use ottla_client::internal::{Batches, PartitionReader, PartitionPoll};
+use ottla_client::internal::{Batches, PartitionPoll, PartitionReader};
 use ottla_client::producer::Delivery;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{RecordHeader, RecordRef};

@@ -24,13 +24,13 @@ use ottla_wire::common::escape;
 use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::batch::{BATCH_OVERHEAD, record_size};
 
-use self::journal::{Entry, SendState, Journal};
+use self::journal::{Entry, Journal, SendState};
 use super::application::Application;
 use super::config::Properties;
 use super::fault::client_error;
 use super::membership::MemberLink;
 use super::status::TaskId;
-use super::topic_rules::{Violation, Rejection, TopicRules};
+use super::topic_rules::{Rejection, TopicRules, Violation};
 use super::topology_change::Offsets;
 use super::work::OpenTask;
 use super::{internal_topics, offsets};
@@ -82,7 +82,9 @@ impl OutputTopic {
                 }
                 Ok(())
             }
-            Destination::DeadLetters | Destination::Changelog(_) => Err(client_error(format_args!("cannot write to {topic}{origin}"), &error)),
+            Destination::DeadLetters | Destination::Changelog(_) => {
+                Err(client_error(format_args!("cannot write to {topic}{origin}"), &error))
+            }
             _ => {
                 entry.state = SendState::Skipped;
                 work.task.refused(topic, output, error.into())
@@ -126,7 +128,10 @@ impl Writer {
             heard.lock().push((tag as usize, error));
         }));
         if let Some(id) = &transactional_id {
-            producer.init_transactions().await.map_err(|error| client_error(format_args!("cannot use the transactional id {id}"), &error))?;
+            producer
+                .init_transactions()
+                .await
+                .map_err(|error| client_error(format_args!("cannot use the transactional id {id}"), &error))?;
         }
         Ok(Writer {
             app: Arc::clone(app),
@@ -353,7 +358,8 @@ impl Writer {
         })?;
         if index == self.topics.len() {
             app.status().stalls.note_output(self.thread, name, Some(topic.id));
-            let mut target = OutputTopic { destination, name: name.to_owned(), is_internal, rules: TopicRules::from_configs(&Properties::new()) };
+            let mut target =
+                OutputTopic { destination, name: name.to_owned(), is_internal, rules: TopicRules::from_configs(&Properties::new()) };
             target.read_rules(app).await;
             self.topics.push(target);
         }

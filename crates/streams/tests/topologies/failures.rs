@@ -125,7 +125,10 @@ fn no_handler_can_skip_a_record_for_an_outage() {
 
 #[test]
 fn a_full_buffer_stops_the_application_whatever_the_handler_says() {
-    let mut test = driver_skipping_errors(|app| app.table(IN).suppress("held", 1.hour(), Buffer::unbounded().max_records(1)).to(OUT), Stage::Processing);
+    let mut test = driver_skipping_errors(
+        |app| app.table(IN).suppress("held", 1.hour(), Buffer::unbounded().max_records(1)).to(OUT),
+        Stage::Processing,
+    );
     test.send(IN, "other", 1);
     assert!(test.pipe("in", record(&[0; 8], 0)).unwrap_err().to_string().contains("held-store is over its limit"));
 }

@@ -40,8 +40,9 @@ fn records_made_late_by_a_future_timestamp_are_counted_kept_and_logged() {
 #[test]
 fn only_an_eager_left_join_gives_null_before_the_match() {
     for (within, expected) in [(Within::of(10.millis()).eager(), "k=1+null k=1+2"), (Within::of(10.millis()), "k=1+2")] {
-        let mut test =
-            TestDriver::new(|app| app.stream(IN).left_join_within("join", &app.stream(OTHER), within, |a, b| format_pair(Some(a), b)).to(TEXTS));
+        let mut test = TestDriver::new(|app| {
+            app.stream(IN).left_join_within("join", &app.stream(OTHER), within, |a, b| format_pair(Some(a), b)).to(TEXTS)
+        });
         test.send_at(IN, "k", 1, 0);
         test.send_at(OTHER, "k", 2, 2);
         test.send_at(OTHER, "j", 3, 100);

@@ -124,7 +124,9 @@ fn topics_with_different_partitioners_share_no_state() {
     let refusals = [
         try_build(|app| drop(app.stream(IN).join("join", &app.table(placed()), |_, _| 0))),
         try_build(|app| drop(app.stream(IN).key_by(i64::to_string).join("join", &app.table(placed()), |_, _| 0))),
-        try_build(|app| drop(app.stream(IN).repartition_by("other", &key_length_partitioner(), None).join("join", &app.table(placed()), |_, _| 0))),
+        try_build(|app| {
+            drop(app.stream(IN).repartition_by("other", &key_length_partitioner(), None).join("join", &app.table(placed()), |_, _| 0))
+        }),
         try_build(|app| drop(app.table(IN).join_by("join", &app.table(placed()), |value| Some(value.to_string()), |_, _| 0))),
         try_build(|app| drop(app.stream(IN).merge(&app.stream(placed())).group_by_key().count("counts"))),
         try_build(|app| drop((app.stream(OTHER), app.stream(placed())))),

@@ -122,8 +122,9 @@ impl std::fmt::Display for ApiSupport {
 
 /// Returns the APIs that a broker supports, plus the client APIs that it lacks, ordered by key.
 fn list_apis(served: BTreeMap<i16, VersionRange>, compat: bool) -> Vec<ApiSupport> {
-    let for_clients =
-        api_key::Api::all().filter(|api| api.on_broker_listener() && lookup_api(api.code(), compat).is_some()).map(|api| (api.code(), None));
+    let for_clients = api_key::Api::all()
+        .filter(|api| api.on_broker_listener() && lookup_api(api.code(), compat).is_some())
+        .map(|api| (api.code(), None));
     let mut all: BTreeMap<i16, Option<VersionRange>> = for_clients.collect_map();
     all.extend(served.into_iter().map(|(key, versions)| (key, Some(versions))));
     all.into_iter().map(|(key, versions)| ApiSupport::new(key, versions, compat)).collect()

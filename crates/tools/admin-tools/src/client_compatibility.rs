@@ -181,7 +181,8 @@ impl CompatibilityTest {
         }
         check_support("describeConfigsSupported", self.describe_configs, configs)?;
         let topic = NewTopic { name: NEW_TOPIC.to_owned(), num_partitions: Some(1), replication_factor: Some(1), ..Default::default() };
-        let created = admin.create_topics(&[topic], false).await.remove(NEW_TOPIC).context("the response does not include the new topic")?;
+        let created =
+            admin.create_topics(&[topic], false).await.remove(NEW_TOPIC).context("the response does not include the new topic")?;
         check_support("createTopics", self.create_topics, created)?;
         while self.create_topics && !admin.list_topics().await?.iter().any(|topic| topic.name == NEW_TOPIC) {
             sleep(RETRY_DELAY).await;
@@ -234,7 +235,12 @@ impl CompatibilityTest {
                 return Err(Failure::new(format!("Timed out after {} ms.", READ_TIMEOUT.as_millis())).into());
             }
             read.extend(
-                consumer.poll(Duration::from_millis(100)).await.map_err(connect::unwrap_client_error)?.into_iter().map(|record| record.value),
+                consumer
+                    .poll(Duration::from_millis(100))
+                    .await
+                    .map_err(connect::unwrap_client_error)?
+                    .into_iter()
+                    .map(|record| record.value),
             );
         }
         // The records may arrive in any order, because they may be in different partitions.

@@ -49,8 +49,10 @@ fn command() -> Command {
             ),
             value("metrics", "PREFIX,...", "Metric name prefixes")
                 .long_help("Metric name prefixes, such as 'org.apache.kafka.producer.', or '*' for all metrics"),
-            value("match", "SELECTOR=REGEX,...", "Apply only to matching clients")
-                .long_help(format!("Apply only to clients that match all selectors. Valid selectors: {}", args::join_names(SELECTORS, "and"))),
+            value("match", "SELECTOR=REGEX,...", "Apply only to matching clients").long_help(format!(
+                "Apply only to clients that match all selectors. Valid selectors: {}",
+                args::join_names(SELECTORS, "and")
+            )),
             flag("dry-run", "Validate the change without applying it"),
         ])
         .after_help(

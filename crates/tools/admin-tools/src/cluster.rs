@@ -19,7 +19,7 @@ mod unregister_controller;
 use std::io::Write;
 
 use clap::Command;
-use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, flag, deprecated_config_arg, value};
+use ottla_cli::args::{self, Commands, Options, ToolCommand, bootstrap_controller, connection_args, deprecated_config_arg, flag, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, number, print_json, text};
@@ -42,7 +42,8 @@ const CONNECTION_FLAGS: [&str; 4] = ["bootstrap-server", "bootstrap-controller",
 
 /// Flags of the commands that move replicas. They cannot bootstrap from controllers, which do not
 /// describe topics or log dirs.
-const RESIZE_FLAGS: [&str; 7] = [CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "throttle", "disable-rack-aware"];
+const RESIZE_FLAGS: [&str; 7] =
+    [CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run", "throttle", "disable-rack-aware"];
 
 const REBALANCE_FLAGS: [&str; 11] = [
     CONNECTION_FLAGS[0],
@@ -274,7 +275,13 @@ async fn unregister(session: &mut Session, admin: &Admin, id: i32, dry_run: bool
     Ok(Exit::SUCCESS)
 }
 
-fn preview_unregister(session: &mut Session, id: i32, is_known: bool, broker: Option<&DescribedBroker>, state: &str) -> anyhow::Result<Exit> {
+fn preview_unregister(
+    session: &mut Session,
+    id: i32,
+    is_known: bool,
+    broker: Option<&DescribedBroker>,
+    state: &str,
+) -> anyhow::Result<Exit> {
     if broker.is_none() && is_known {
         return Err(Failure::new(format!("broker {id} is not registered")).into());
     }

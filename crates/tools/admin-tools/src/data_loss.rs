@@ -36,7 +36,8 @@ pub fn data_loss_warning(name: &str, old: Option<&str>, new: Option<&str>) -> Op
     // A value below one second suggests that the user forgot the unit.
     let count = new.and_then(|new| new.trim().parse::<u16>().ok()).filter(|count| name.ends_with(".ms") && (1..1000).contains(count));
     let unit = count.map(|count| format!("; {count} is in milliseconds, and {count}d would be in days")).unwrap_or_default();
-    may_delete_records(name, old, new).then(|| format!("with the new {name} the brokers may delete records that they currently retain{unit}"))
+    may_delete_records(name, old, new)
+        .then(|| format!("with the new {name} the brokers may delete records that they currently retain{unit}"))
 }
 
 pub(crate) fn can_prompt(session: &Session, options: &Options) -> bool {
@@ -85,7 +86,11 @@ pub(crate) async fn confirm(
         }
         uncertain.extend(has_warned.then_some(what));
     }
-    if uncertain.is_empty() { Ok(true) } else { session.confirm(&format!("Change {}?", ottla_cli::args::join_names(uncertain, "and")), false) }
+    if uncertain.is_empty() {
+        Ok(true)
+    } else {
+        session.confirm(&format!("Change {}?", ottla_cli::args::join_names(uncertain, "and")), false)
+    }
 }
 
 #[cfg(test)]

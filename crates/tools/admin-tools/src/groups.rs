@@ -9,7 +9,7 @@ use clap::Command;
 use ottla_cli::args::{self, Options, connection_args, flag, value};
 use ottla_cli::connect::{self, ConnectError};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe, one_line};
-use ottla_cli::output::{Elide, Format, Table, TableCell, pad, print_json, text, max_width};
+use ottla_cli::output::{Elide, Format, Table, TableCell, max_width, pad, print_json, text};
 use ottla_cli::session::{Session, runtime};
 use ottla_cli::tool::{Parser, Tool};
 use ottla_client::ClientError;

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 
 use clap::Command;
-use ottla_cli::args::{self, Options, connection_args, file, flag, deprecated_config_arg, value};
+use ottla_cli::args::{self, Options, connection_args, deprecated_config_arg, file, flag, value};
 use ottla_cli::exit::{Exit, Failure, Usage, is_broken_pipe};
 use ottla_cli::output::{Format, Table, TableCell, number, print_json, text};
 use ottla_cli::session::Session;
@@ -260,7 +260,8 @@ async fn elect(
     if failed.is_empty() {
         return Ok(Exit::SUCCESS);
     }
-    let down = if session.compat() { Vec::new() } else { find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await };
+    let down =
+        if session.compat() { Vec::new() } else { find_offline_preferred(admin, failed.iter().map(|(partition, _)| partition)).await };
     for (partition, error) in &failed {
         if session.compat() {
             let exception = java_exception::exception(error);

@@ -122,7 +122,10 @@ fn has_topic(brokers: &LogDirsByBroker, topic: &str) -> bool {
 }
 
 /// Returns the successful results. Failed brokers are reported, or fatal in compatibility mode.
-fn collect_results(session: &mut Session, results: Results<i32, BTreeMap<String, LogDirDescription>>) -> anyhow::Result<(LogDirsByBroker, Exit)> {
+fn collect_results(
+    session: &mut Session,
+    results: Results<i32, BTreeMap<String, LogDirDescription>>,
+) -> anyhow::Result<(LogDirsByBroker, Exit)> {
     let mut brokers = LogDirsByBroker::new();
     let mut exit = Exit::SUCCESS;
     for (broker, result) in results {

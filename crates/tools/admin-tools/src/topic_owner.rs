@@ -99,7 +99,8 @@ impl TopicOwner {
                 CONNECT_SUFFIXES.into_iter().find_map(|(keeper, words)| {
                     // Require all three Connect topics, so that a user's "vpn-connect-status" does
                     // not match.
-                    let is_whole = |stem: &str| CONNECT_SUFFIXES.iter().all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))));
+                    let is_whole =
+                        |stem: &str| CONNECT_SUFFIXES.iter().all(|(_, words)| words.iter().any(|word| exists(&format!("{stem}{word}"))));
                     let stem = words.iter().find_map(|word| topic.strip_suffix(word));
                     let is_workers = stem.is_some_and(|stem| (stem.contains("connect") || stem.contains("mirrormaker")) && is_whole(stem));
                     (is_workers || mirrors.is_some_and(|word| words.contains(&word))).then_some(keeper)

@@ -19,12 +19,12 @@
 
 mod commands;
 mod connection;
-mod legacy_flags;
 mod later;
-mod short_flags;
+mod legacy_flags;
 mod misplaced;
 mod pasted;
 mod rewrite;
+mod short_flags;
 mod unquoted;
 
 use std::collections::BTreeMap;
@@ -355,7 +355,9 @@ impl Options {
 
     /// Returns the `--timeout` value (see [`wait_limit`]).
     pub fn wait_limit(&self) -> Result<Option<Duration>, Usage> {
-        let Some(text) = self.matches.try_get_many::<String>(TIMEOUT_ARG_ID).ok().flatten().and_then(Iterator::last) else { return Ok(None) };
+        let Some(text) = self.matches.try_get_many::<String>(TIMEOUT_ARG_ID).ok().flatten().and_then(Iterator::last) else {
+            return Ok(None);
+        };
         let millis: u64 =
             text.parse().map_err(|_| Usage(format!("--timeout takes a duration such as 5s, or milliseconds, not '{text}'")))?;
         Ok(Some(Duration::from_millis(millis)))

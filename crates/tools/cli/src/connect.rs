@@ -22,8 +22,8 @@ use super::profile;
 use super::session::{Session, runtime};
 
 pub use super::client_properties::read_properties;
-pub use super::connect_error::{ConnectError, ADMIN_CREATION_ERROR, advice, to_kafka_error, is_unresolvable, unwrap_client_error};
-pub use waiting::{Client, call_timeout, connect_with_retry, connect_or_defer, connect_within};
+pub use super::connect_error::{ADMIN_CREATION_ERROR, ConnectError, advice, is_unresolvable, to_kafka_error, unwrap_client_error};
+pub use waiting::{Client, call_timeout, connect_or_defer, connect_with_retry, connect_within};
 
 pub fn describe_servers(config: &ClientConfig) -> String {
     config.bootstrap_servers().iter().map(ToString::to_string).collect::<Vec<_>>().join(",")

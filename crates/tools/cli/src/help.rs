@@ -43,7 +43,8 @@ pub fn print_compat_help(session: &mut Session, command: Command, by_argparse: b
     let program = session.program().to_owned();
     // Clap would wrap the examples as prose, so they are printed separately.
     let width = session.width().unwrap_or(80).min(args::HELP_COLUMNS);
-    let examples = command.get_after_help().map(|text| format!("\n{}\n", examples::wrap_examples(&text.to_string(), width))).unwrap_or_default();
+    let examples =
+        command.get_after_help().map(|text| format!("\n{}\n", examples::wrap_examples(&text.to_string(), width))).unwrap_or_default();
     let mut command = command.after_help(None::<&'static str>);
     let text = command.clone().bin_name(program).render_help();
     if !by_argparse {

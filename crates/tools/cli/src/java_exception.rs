@@ -8,7 +8,7 @@ use ottla_client::consumer::ConsumerError;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::connect_error::{CONFIG_EXCEPTION, ConnectError, ADMIN_CREATION_ERROR, has_no_address, is_unresolvable};
+use crate::connect_error::{ADMIN_CREATION_ERROR, CONFIG_EXCEPTION, ConnectError, has_no_address, is_unresolvable};
 use crate::exit::{Failure, one_line};
 
 const ERRORS_PACKAGE: &str = "org.apache.kafka.common.errors";

@@ -39,7 +39,8 @@ impl Outcome {
         if !self.several || session.compat() {
             return Err(error);
         }
-        self.exit = session.report(&Failure::new(format!("{name}: {error}")).with_java_exception(java_exception::from_error(&error)).into());
+        self.exit =
+            session.report(&Failure::new(format!("{name}: {error}")).with_java_exception(java_exception::from_error(&error)).into());
         Ok(())
     }
 

@@ -208,7 +208,8 @@ impl Table {
         }
         let mut columns: Vec<(usize, usize)> = shown.into_iter().map(|at| (at, natural(at, short))).collect();
         const ALL: &[Elide] = &[Elide::End, Elide::Middle, Elide::Front];
-        let steps: [(&[Elide], usize); 4] = [(&[Elide::End, Elide::Front], READABLE_WIDTH), (&[Elide::Front], MIN_WIDTH), (ALL, MIN_WIDTH), (ALL, 1)];
+        let steps: [(&[Elide], usize); 4] =
+            [(&[Elide::End, Elide::Front], READABLE_WIDTH), (&[Elide::Front], MIN_WIDTH), (ALL, MIN_WIDTH), (ALL, 1)];
         for (cuts, narrowest) in steps {
             let may_shrink = |column: &Column| !column.numeric && cuts.contains(&column.cut);
             while !fits(&mut columns.iter().map(|&(_, width)| width)) {

@@ -15,7 +15,7 @@ use ottla_serdes::internal::{self as serdes, Registry, RegistryConfig, RegistryU
 use crate::args::{Options, file, value};
 use crate::client_properties::{BOOTSTRAP_PROPERTIES, read_properties};
 use crate::exit::{Failure, Usage};
-use crate::profile::{ProfileSelection, ChosenBy, ChosenProfile};
+use crate::profile::{ChosenBy, ChosenProfile, ProfileSelection};
 use crate::secret;
 use crate::session::Session;
 
@@ -254,7 +254,10 @@ mod tests {
                 assert_eq!(chosen_values(&format!("{URL}={other}"), None, PROFILE, by), other);
             }
             assert_eq!(chosen_values("schema.registry.url=https://other", None, "basic.auth.user.info=ann:p", by), "https://other");
-            assert_eq!(chosen_values("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by), "ann:p https://own");
+            assert_eq!(
+                chosen_values("schema.registry.url=https://own", None, "schema.registry.url=https://ann:p@own", by),
+                "ann:p https://own"
+            );
         }
     }
 

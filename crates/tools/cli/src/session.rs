@@ -26,7 +26,7 @@ use super::consent::{Consent, is_yes};
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
 use super::format::{Format, wants_color};
 use super::local_broker::{self, LocalBroker};
-use super::progress::{self, WithProgress, BoxedFuture};
+use super::progress::{self, BoxedFuture, WithProgress};
 use super::terminal::{EscapingWriter, printable};
 use super::{advertised, denied, java_exception, secret_text};
 

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use ottla_cli::exit::Usage;
-use ottla_cli::output::{Tone, paint, max_width, wrap_words};
+use ottla_cli::output::{Tone, max_width, paint, wrap_words};
 use ottla_cli::session::Session;
 use ottla_wire::common::suggest;
 

@@ -7,7 +7,7 @@ use clap::Command;
 use clap::error::ErrorKind;
 use ottla_cli::args::{self, Options};
 use ottla_cli::exit::{Exit, Usage};
-use ottla_cli::help::{KAFKA_COMMIT, KAFKA_VERSION, Page, print_compat_help, help, version, wants_summary};
+use ottla_cli::help::{KAFKA_COMMIT, KAFKA_VERSION, Page, help, print_compat_help, version, wants_summary};
 use ottla_cli::session::Session;
 use ottla_cli::tool::{Parser, Tool};
 
@@ -78,8 +78,9 @@ pub(crate) fn parse_and_run(
 fn warn_compat_version(session: &mut Session) {
     let asked = session.variable("KAFKA_CLI_COMPAT").unwrap_or_default().to_owned();
     if session.compat() && asked.contains('.') && !asked.split('.').take(2).eq(["4", "3"]) {
-        session
-            .warn(format_args!("KAFKA_CLI_COMPAT={asked} gives the output of Kafka 4.3; set it to 4.3, which also accepts the flags of 4.4"));
+        session.warn(format_args!(
+            "KAFKA_CLI_COMPAT={asked} gives the output of Kafka 4.3; set it to 4.3, which also accepts the flags of 4.4"
+        ));
     }
 }
 

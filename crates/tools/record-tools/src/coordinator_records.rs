@@ -45,7 +45,9 @@ impl Coordinator {
             (Coordinator::Group, 3) => type_decoder::<ConsumerGroupMetadataKey, ConsumerGroupMetadataValue>(),
             (Coordinator::Group, 4) => type_decoder::<ConsumerGroupPartitionMetadataKey, ConsumerGroupPartitionMetadataValue>(),
             (Coordinator::Group, 5) => type_decoder::<ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue>(),
-            (Coordinator::Group, 6) => type_decoder::<ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue>(),
+            (Coordinator::Group, 6) => {
+                type_decoder::<ConsumerGroupTargetAssignmentMetadataKey, ConsumerGroupTargetAssignmentMetadataValue>()
+            }
             (Coordinator::Group, 7) => type_decoder::<ConsumerGroupTargetAssignmentMemberKey, ConsumerGroupTargetAssignmentMemberValue>(),
             (Coordinator::Group, 8) => type_decoder::<ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue>(),
             (Coordinator::Group, 10) => type_decoder::<ShareGroupMemberMetadataKey, ShareGroupMemberMetadataValue>(),
@@ -57,7 +59,9 @@ impl Coordinator {
             (Coordinator::Group, 16) => type_decoder::<ConsumerGroupRegularExpressionKey, ConsumerGroupRegularExpressionValue>(),
             (Coordinator::Group, 17) => type_decoder::<StreamsGroupMetadataKey, StreamsGroupMetadataValue>(),
             (Coordinator::Group, 19) => type_decoder::<StreamsGroupMemberMetadataKey, StreamsGroupMemberMetadataValue>(),
-            (Coordinator::Group, 20) => type_decoder::<StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue>(),
+            (Coordinator::Group, 20) => {
+                type_decoder::<StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue>()
+            }
             (Coordinator::Group, 21) => type_decoder::<StreamsGroupTargetAssignmentMemberKey, StreamsGroupTargetAssignmentMemberValue>(),
             (Coordinator::Group, 22) => type_decoder::<StreamsGroupCurrentMemberAssignmentKey, StreamsGroupCurrentMemberAssignmentValue>(),
             (Coordinator::Group, 23) => type_decoder::<StreamsGroupTopologyKey, StreamsGroupTopologyValue>(),

@@ -7,7 +7,7 @@ use ottla_schema::CodecOptions;
 use ottla_serdes::internal::{Decoder, Registry, SchemaId};
 use regex::bytes::{Regex, RegexBuilder};
 
-use crate::console_consumer::decoding::{RecordDecoder, ErrorPolicy};
+use crate::console_consumer::decoding::{ErrorPolicy, RecordDecoder};
 use crate::console_consumer::deserializer::Deserializer;
 use crate::console_consumer::key::KeySearch;
 use crate::query::Query;
@@ -126,7 +126,11 @@ impl RecordInspector {
 
     /// A key or value with a deserializer skips schema decoding. Number and boolean deserializers
     /// produce JSON; the others keep the bytes.
-    pub fn with_deserializers(registry: Option<&Registry>, search: Option<&Search>, deserializers: [Option<Deserializer>; 2]) -> RecordInspector {
+    pub fn with_deserializers(
+        registry: Option<&Registry>,
+        search: Option<&Search>,
+        deserializers: [Option<Deserializer>; 2],
+    ) -> RecordInspector {
         let condition = search.filter(|search| search.is_condition());
         let options = CodecOptions { plain_json: true, bare_values: condition.is_some(), ..CodecOptions::default() };
         let decoder = |registry: &Registry, at: usize| Decoder::new(registry.clone(), PARTS[at], options.clone());
@@ -136,7 +140,14 @@ impl RecordInspector {
             decoding.warns_of_unknown_fields = [true; 2];
         }
         RecordInspector {
-            parts: DecodedParts { decoding, is_decoded: false, deserializers, texts: Default::default(), shown: [DataFormat::Bytes; 2], misfit: None },
+            parts: DecodedParts {
+                decoding,
+                is_decoded: false,
+                deserializers,
+                texts: Default::default(),
+                shown: [DataFormat::Bytes; 2],
+                misfit: None,
+            },
             outage: None,
             pattern: search.and_then(|search| search.pattern.clone()),
             key: search.and_then(|search| KeySearch::new(&search.typed, Some(search.key?)).ok()),

@@ -567,6 +567,9 @@ mod tests {
         assert_eq!(error("{\"headers\":1}"), "line 7: headers: expected a list, as in [{\"key\":\"k\",\"value\":\"v\"}], found a number");
         assert_eq!(error("{\"headers\":[{\"key\":\"a\"},{}]}"), "line 7: headers[1].key is missing");
         assert_eq!(error("{\"headers\":[{\"key\":null}]}"), "line 7: headers[0].key: expected a string or {\"base64\": \"…\"}, found null");
-        assert_eq!(error("{\"headers\":[{\"key\":\"a\",\"v\":1}]}"), "line 7: unknown field 'headers[0].v'; header fields are key and value");
+        assert_eq!(
+            error("{\"headers\":[{\"key\":\"a\",\"v\":1}]}"),
+            "line 7: unknown field 'headers[0].v'; header fields are key and value"
+        );
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ottla_object_storage::{Condition, ErrorKind};
 use test_support::wait::wait_until;
 
-use super::mock::{AZURE, EMPTY_LIST, GCS, Mock, S3, read_request, error_response, response};
+use super::mock::{AZURE, EMPTY_LIST, GCS, Mock, S3, error_response, read_request, response};
 
 #[tokio::test]
 async fn a_missing_bucket_or_another_server_is_not_a_missing_object() {
@@ -56,7 +56,9 @@ async fn a_list_leaves_out_the_objects_that_stand_for_folders() {
 #[tokio::test]
 async fn an_unsupported_conditional_put_falls_back_to_a_plain_put() {
     let mock =
-        Mock::start(|request| if request.contains("if-none-match") { error_response(501, "NotImplemented") } else { response(200, EMPTY_LIST) });
+        Mock::start(
+            |request| if request.contains("if-none-match") { error_response(501, "NotImplemented") } else { response(200, EMPTY_LIST) },
+        );
     mock.bucket(S3).try_put("plan", "1".into(), Condition::Absent).await.unwrap();
     assert_eq!((mock.count(&["PUT /b/plan"]), mock.count(&["PUT /b/plan", "if-none-match"])), (2, 1));
 }

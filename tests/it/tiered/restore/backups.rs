@@ -2,7 +2,10 @@
 
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, reported_loss, restore, partition_row, send, serve, reported_range, try_restore};
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, end, partition_row, reported_loss, reported_range, restore, send, serve,
+    try_restore,
+};
 use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 
 #[test]
@@ -45,7 +48,10 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
     let mut tiered = TieredCluster::start(1, &BACKUP);
     tiered.create("state", "1", &COMPACTED);
     let written = Clients::new(tiered.bootstrap()).write("state", 0..5, true);
-    let id = await_backup(&tiered, "", |it| reported_range(it, "state") == (0..6))["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let id = await_backup(&tiered, "", |it| reported_range(it, "state") == (0..6))["partitions"][0]["topicId"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
     tiered.take(1).terminate();
     std::fs::remove_dir_all(tiered.data(1).join("state-0")).expect("removed");
     tiered.start_node(1);

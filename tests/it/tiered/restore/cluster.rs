@@ -12,8 +12,8 @@ use test_support::files::copy_dir;
 use test_support::ports::free_address;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, await_backup, content, end, lose_disks, new_id, ottla, restore, restore_and_start, send, serve, reported_range,
-    expect_success, try_restore,
+    BACKUP, COMPACTED, Clients, await_backup, content, end, expect_success, lose_disks, new_id, ottla, reported_range, restore,
+    restore_and_start, send, serve, try_restore,
 };
 use crate::tiered::fixture::{LATEST_TIERED, TieredCluster, files, value};
 
@@ -51,7 +51,9 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     tiered.create("state", "3:1:2", &COMPACTED);
     let (clients, committed) = (Clients::new(tiered.bootstrap()), Committed::default());
     let zombie = clients.producer("zombie");
-    let start = |n: i64| clients.runtime.spawn(run_transactional_load(clients.producer(&format!("writer-{n}")), n * 100_000, Arc::clone(&committed)));
+    let start = |n: i64| {
+        clients.runtime.spawn(run_transactional_load(clients.producer(&format!("writer-{n}")), n * 100_000, Arc::clone(&committed)))
+    };
     let writers = [0, 1].map(start);
     clients.commit("behind", "orders", 20);
     clients.commit("ahead", "orders", 1_000_000);
@@ -82,7 +84,9 @@ fn three_brokers_under_transactional_load_lose_all_disks_and_come_back_twice() {
     assert_eq!(clients.read("orders", Some("behind")), records_in_range(&expected[0], 20..i64::MAX));
 
     // Destroy the restored cluster too, and restore it as a single node.
-    await_backup(&tiered, "", |it| ["orders", "state"].iter().all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3));
+    await_backup(&tiered, "", |it| {
+        ["orders", "state"].iter().all(|topic| reported_range(it, topic).end > reported_range(&report, topic).end + 3)
+    });
     lose_disks(&mut tiered, &all);
     let data = tiered.dir.path().join("single").display().to_string();
     let second = restore(&tiered, &format!("--data {data}"));
@@ -106,8 +110,9 @@ fn a_transaction_whose_marker_is_lost_ends_as_it_did_in_a_new_quorum_of_three() 
         clients.write(topic, 0..15, commits);
         tiered.await_offset(topic, LATEST_TIERED, 9);
     }
-    let report =
-        await_backup(&tiered, "", |it| reported_range(it, "committed").end == 10 && it["tornTransactions"][0]["transactionalId"] == "writer-0");
+    let report = await_backup(&tiered, "", |it| {
+        reported_range(it, "committed").end == 10 && it["tornTransactions"][0]["transactionalId"] == "writer-0"
+    });
     assert_eq!(report["tornTransactions"][0]["cut"], json!([{"partition": "committed-0", "firstOffset": 0}]));
     lose_disks(&mut tiered, &[1]);
 
@@ -144,7 +149,9 @@ fn a_read_only_copy_leaves_the_bucket_alone() {
     expect_success(try_restore(&tiered, &format!("--data {data} --read-only --keep-expired")));
     let node = serve(&tiered, &["--data", &data]);
     assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..120).map(|number| (number, number)).collect());
-    assert!(expect_success(ottla(&format!("configs --describe --topic t --bootstrap-server {}", node.address))).contains(" retention.ms=-1"));
+    assert!(
+        expect_success(ottla(&format!("configs --describe --topic t --bootstrap-server {}", node.address))).contains(" retention.ms=-1")
+    );
     node.terminate();
     assert!(content(&tiered.store()) == before);
 }

@@ -6,7 +6,7 @@ use ottla::client::admin::NewTopic;
 use ottla::protocol::messages::MetadataRequest;
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, restore, reported_range, try_restore};
+use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, reported_range, restore, try_restore};
 use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};
 
 #[test]
@@ -18,7 +18,9 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     tiered.produce("t", 0..35);
     let state = clients.write("state", 0..5, true);
     clients.commit("readers", "t", 28);
-    await_backup(&tiered, "", |it| reported_range(it, "t").end == 30 && reported_range(it, "state").end == 6 && it["groups"][0].is_object());
+    await_backup(&tiered, "", |it| {
+        reported_range(it, "t").end == 30 && reported_range(it, "state").end == 6 && it["groups"][0].is_object()
+    });
     clients.delete_records("t", 12);
     let of_topic = |topic: &str| format!("--topic {topic} --bootstrap-server {}", clients.servers);
     assert_refused(&try_restore(&tiered, &of_topic("t")), "exists");
@@ -48,7 +50,10 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     }
 
     // A deleted compacted topic's backup is also removed after the grace period.
-    let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let id = await_backup(&tiered, "", |it| reported_range(it, "state").end == 6)["partitions"][0]["topicId"]
+        .as_str()
+        .expect("an id")
+        .to_owned();
     let folder = tiered.store().join("ottla/backup/logs").join(id);
     assert!(!files(&folder).is_empty());
     tiered.tool("kafka-configs --alter --broker-defaults --add-config remote.log.deleted.topic.retention.ms=500");
@@ -61,7 +66,8 @@ fn restoring_a_topic_needs_alter_on_the_cluster() {
     let tiered = TieredCluster::start(1, &[&BACKUP[..], &[WITH_ACLS[0], "allow.everyone.if.no.acl.found=true"]].concat());
     tiered.create("t", "1", &[]);
     tiered.produce("t", 0..15);
-    let id = await_backup(&tiered, "", |it| reported_range(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
+    let id =
+        await_backup(&tiered, "", |it| reported_range(it, "t").end == 10)["partitions"][0]["topicId"].as_str().expect("an id").to_owned();
     tiered.tool("kafka-topics --delete --topic t");
     let of_topic = format!("--topic t --bootstrap-server {}", tiered.bootstrap());
     await_backup(&tiered, &of_topic, |_| true);

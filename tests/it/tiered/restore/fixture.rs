@@ -187,7 +187,8 @@ pub(super) fn reported_loss(report: &Value, topic: &str) -> (i64, bool) {
 /// Makes the leader of `state` rewrite its whole backup. Returns the record that triggers it.
 pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i64, i64> {
     let report = await_backup(tiered, "", |it| reported_range(it, "state").end > 0);
-    let folder = tiered.store().join(format!("ottla/backup/logs/{}", partition_row(&report, "state", 0)["topicId"].as_str().expect("an id")));
+    let folder =
+        tiered.store().join(format!("ottla/backup/logs/{}", partition_row(&report, "state", 0)["topicId"].as_str().expect("an id")));
     let pieces: Vec<PathBuf> = files(&folder).into_iter().filter(|path| path.to_string_lossy().contains("-piece-")).collect();
     assert!(!pieces.is_empty());
     pieces.iter().for_each(|path| std::fs::remove_file(path).expect("removed"));

@@ -7,7 +7,8 @@ use test_support::broker::{Broker, command};
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, ottla, restore, rewrite_backup, serve, reported_range, expect_success,
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, expect_success, lose_disks, new_id, ottla, reported_range, restore,
+    rewrite_backup, serve,
 };
 use crate::tiered::fixture::TieredCluster;
 
@@ -19,7 +20,9 @@ fn lost_cluster(tiered: &mut TieredCluster) -> (Uuid, BTreeMap<i64, i64>) {
     let clients = Clients::new(tiered.bootstrap());
     let state = clients.write("state", 0..70, true);
     clients.commit("readers", "state", 60);
-    await_backup(tiered, "", |it| reported_range(it, "t").end == 20 && reported_range(it, "state").end == 71 && it["groups"][0].is_object());
+    await_backup(tiered, "", |it| {
+        reported_range(it, "t").end == 20 && reported_range(it, "state").end == 71 && it["groups"][0].is_object()
+    });
     lose_disks(tiered, &[0, 1, 2]);
     let id = new_id();
     restore_node(tiered, 0, id);

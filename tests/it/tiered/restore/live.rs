@@ -10,7 +10,7 @@ use ottla_tiered_storage::backup::{Store, install};
 use ottla_tiered_storage::{Layout, RemoteStorage};
 use tokio::runtime::Runtime;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, content, new_id, rewrite_backup, reported_range};
+use super::fixture::{BACKUP, COMPACTED, Clients, await_backup, content, new_id, reported_range, rewrite_backup};
 use crate::tiered::fixture::TieredCluster;
 
 type Objects = BTreeMap<String, Vec<u8>>;

@@ -3,8 +3,8 @@
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore, restore_and_start, partition_row, serve,
-    reported_range, expect_success, try_restore,
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, content, expect_success, lose_disks, new_id, ottla, partition_row,
+    reported_range, restore, restore_and_start, serve, try_restore,
 };
 use crate::tiered::fixture::TieredCluster;
 use crate::tiered::ownership::take_over;

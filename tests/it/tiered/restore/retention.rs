@@ -10,7 +10,8 @@ use test_support::files::copy_dir;
 use test_support::wait::wait_until;
 
 use super::fixture::{
-    BACKUP, Clients, assert_refused, await_backup, content, lose_disks, new_id, ottla, restore_and_start, reported_range, expect_success, try_restore,
+    BACKUP, Clients, assert_refused, await_backup, content, expect_success, lose_disks, new_id, ottla, reported_range, restore_and_start,
+    try_restore,
 };
 use crate::tiered::fixture::TieredCluster;
 
@@ -32,7 +33,9 @@ fn fill(tiered: &TieredCluster, assignment: &str) {
         tiered.produce(topic, 0..35);
     }
     await_backup(tiered, "", |it| {
-        reported_range(it, "t") == (0..30) && reported_range(it, "control") == (0..30) && !it["warnings"].to_string().contains("lacks the retention")
+        reported_range(it, "t") == (0..30)
+            && reported_range(it, "control") == (0..30)
+            && !it["warnings"].to_string().contains("lacks the retention")
     });
 }
 

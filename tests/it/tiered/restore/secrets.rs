@@ -8,8 +8,8 @@ use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
 
 use super::fixture::{
-    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, new_id, restore, restore_and_start, reported_range,
-    try_restore,
+    BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, new_id, reported_range, restore,
+    restore_and_start, try_restore,
 };
 use crate::tiered::fixture::{EARLIEST, TieredCluster, value};
 
@@ -41,7 +41,8 @@ fn restore_metadata(tiered: &mut TieredCluster) -> (Value, bool) {
     tiered.produce("local", 0..3);
     let before = described(tiered);
     let has_all = |it: &Value| {
-        reported_range(it, "local").end == 3 && (reported_range(it, "connect-configs") == (0..2) || it["notInBucket"]["secrets"][0].is_string())
+        reported_range(it, "local").end == 3
+            && (reported_range(it, "connect-configs") == (0..2) || it["notInBucket"]["secrets"][0].is_string())
     };
     await_backup(tiered, &format!("--config {}", tiered.properties(1)), has_all);
     tiered.take(1).kill();
@@ -122,8 +123,9 @@ fn connect_passwords_are_not_backed_up_for_any_worker_group() {
         let record = ProducerRecord { topic, key: Some(key.as_bytes()), value: Some(value.as_bytes()), ..Default::default() };
         clients.runtime.block_on(async { producer.send(record).await.expect("sent").wait().await.expect("written") });
     }
-    let report =
-        await_backup(&tiered, "", |it| ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| reported_range(it, topic) == (0..1)));
+    let report = await_backup(&tiered, "", |it| {
+        ["etl-offsets", "sensor-offsets", "sensor-configs"].iter().all(|topic| reported_range(it, topic) == (0..1))
+    });
     assert_eq!(report["notInBucket"]["secrets"], json!(["the records of etl-configs"]));
     tiered.take(1).kill();
     assert_no_secrets(&tiered);

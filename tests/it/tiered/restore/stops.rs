@@ -6,7 +6,10 @@ use ottla_object_storage::{Fault, Operation};
 use serde_json::json;
 use test_support::wait::wait_until;
 
-use super::fixture::{BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, reported_loss, restore, restore_and_start, partition_row, reported_range};
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, LONG_SHUTDOWN, await_backup, lose_disks, partition_row, reported_loss, reported_range, restore,
+    restore_and_start,
+};
 use crate::tiered::fixture::{LATEST_TIERED, TieredCluster};
 use crate::tiered::in_memory::Node;
 

@@ -5,7 +5,9 @@ use test_support::files::copy_dir;
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};
 
-use super::fixture::{BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, restore, partition_row, reported_range, try_restore};
+use super::fixture::{
+    BACKUP, COMPACTED, Clients, assert_refused, await_backup, lose_disks, new_id, partition_row, reported_range, restore, try_restore,
+};
 use crate::tiered::fixture::{TieredCluster, value};
 
 fn grow(tiered: &TieredCluster) {
@@ -54,7 +56,8 @@ fn late_partitions_are_restored_and_late_topics_reported_until_added() {
     lose_disks(&mut tiered, &[1]);
     set_back();
 
-    let [late, plain, table] = ["late", "plain", "state"].map(|topic| partition_row(&whole, topic, 0)["topicId"].as_str().expect("an id").to_owned());
+    let [late, plain, table] =
+        ["late", "plain", "state"].map(|topic| partition_row(&whole, topic, 0)["topicId"].as_str().expect("an id").to_owned());
     let report = restore(&tiered, "--dry-run");
     assert_eq!(partition_row(&report, "t", 1)["endOffset"], 10);
     for (name, id, source) in [(Some("late"), &late, "tiered"), (Some("plain"), &plain, "tiered"), (None, &table, "backup")] {

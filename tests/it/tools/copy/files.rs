@@ -7,7 +7,7 @@ use ottla::protocol::compression::Compression;
 use test_support::broker::Broker;
 
 use super::{UNLIMITED_RETENTION, assert_has, copy, json, read, trim, write};
-use crate::tools::{call_at, run_ok, assert_fails};
+use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_file_is_extended_or_resumed_and_never_lost() {

@@ -7,7 +7,7 @@ use ottla::protocol::compression::Compression;
 use test_support::broker::Broker;
 
 use super::{UNLIMITED_RETENTION, commit, committed, copy, json, write};
-use crate::tools::{call_at, run_ok, assert_fails};
+use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_gets_the_offsets_of_another() {

@@ -12,7 +12,7 @@ use tokio::process::Child;
 
 use super::gate::{Gate, HeldRequest};
 use super::{UNLIMITED_RETENTION, assert_has, commit, committed, configs, copy, json, read, trim, write};
-use crate::tools::{call_at, run_ok, assert_fails};
+use crate::tools::{assert_fails, call_at, run_ok};
 
 /// Starts a copy, and returns when the gate holds one of its requests.
 fn run_until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, HeldRequest) {

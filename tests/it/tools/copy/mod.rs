@@ -77,8 +77,11 @@ fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected
 
 /// Sets a group's offset for partition 0.
 async fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
-    run_ok(call_at(broker, &format!("kafka-consumer-groups|--reset-offsets|--execute|--group={group}|--topic={topic}:0|--to-offset={offset}")))
-        .await;
+    run_ok(call_at(
+        broker,
+        &format!("kafka-consumer-groups|--reset-offsets|--execute|--group={group}|--topic={topic}:0|--to-offset={offset}"),
+    ))
+    .await;
 }
 
 /// Returns a group's offset for partition 0.

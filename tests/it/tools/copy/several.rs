@@ -6,9 +6,9 @@ use ottla::protocol::compression::Compression;
 use test_support::broker::Broker;
 use test_support::call::Call;
 
-use super::{UNLIMITED_RETENTION, OLD_TIMESTAMP_MS, assert_has, commit, committed, copy, json, read, write};
+use super::{OLD_TIMESTAMP_MS, UNLIMITED_RETENTION, assert_has, commit, committed, copy, json, read, write};
 use crate::broker::transactions::Producer;
-use crate::tools::{call_at, run_ok, assert_fails};
+use crate::tools::{assert_fails, call_at, run_ok};
 
 /// Asserts a usage error, which has a second line that points to `--help`.
 async fn assert_usage_error(mut call: Call, words: &str) {
@@ -68,7 +68,8 @@ async fn several_topics_go_to_a_cluster_or_a_folder_after_all_are_checked() {
 async fn a_time_range_selects_contiguous_offsets() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
     let copy = |words: &str| copy(dir.path(), &broker, words);
-    let range = |words: &str, from: i64, to: i64| copy(&format!("{words} --from {} --to {}", OLD_TIMESTAMP_MS + from, OLD_TIMESTAMP_MS + to));
+    let range =
+        |words: &str, from: i64, to: i64| copy(&format!("{words} --from {} --to {}", OLD_TIMESTAMP_MS + from, OLD_TIMESTAMP_MS + to));
     let mut connection = broker.connect();
     connection.create_topic_with("t", 2, &[UNLIMITED_RETENTION]);
     write(&mut connection, ("t", 0), 0..10, 10, Compression::None);

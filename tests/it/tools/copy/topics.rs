@@ -10,13 +10,17 @@ use test_support::call::call;
 
 use super::{UNLIMITED_RETENTION, assert_has, commit, committed, configs, copy, json, read, trim, write};
 use crate::broker::transactions::Producer;
-use crate::tools::{call_at, run_ok, assert_fails};
+use crate::tools::{assert_fails, call_at, run_ok};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn committed_records_arrive_with_their_configs_and_groups() {
     let (source, target, dir) = (Broker::start(), Broker::start(), tempfile::tempdir().unwrap());
     let (mut connection, mut transactions) = (source.connect(), source.connect());
-    connection.create_topic_with("t", 2, &[UNLIMITED_RETENTION, ("leader.replication.throttled.replicas", "0:1"), ("segment.ms", "777000")]);
+    connection.create_topic_with(
+        "t",
+        2,
+        &[UNLIMITED_RETENTION, ("leader.replication.throttled.replicas", "0:1"), ("segment.ms", "777000")],
+    );
     write(&mut connection, ("t", 0), 0..10, 10, Compression::Gzip);
     let mut producer = Producer::new(&mut transactions, "p", true);
     for (value, commits) in [("aborted", false), ("committed", true), ("aborted", false)] {
@@ -109,9 +113,12 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
 async fn a_target_that_would_harm_records_is_refused() {
     let (broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
     let mut connection = broker.connect();
-    for (topic, partitions, config) in
-        [("t", 1, UNLIMITED_RETENTION), ("wide", 2, UNLIMITED_RETENTION), ("used", 1, UNLIMITED_RETENTION), ("short", 1, ("retention.ms", "60000"))]
-    {
+    for (topic, partitions, config) in [
+        ("t", 1, UNLIMITED_RETENTION),
+        ("wide", 2, UNLIMITED_RETENTION),
+        ("used", 1, UNLIMITED_RETENTION),
+        ("short", 1, ("retention.ms", "60000")),
+    ] {
         connection.create_topic_with(topic, partitions, &[config]);
     }
     connection.create_topic_with("stamping", 1, &[UNLIMITED_RETENTION, ("message.timestamp.type", "LogAppendTime")]);

@@ -1,5 +1,5 @@
 use super::*;
-use crate::tests::{PARTITION_VISITS, MIB, Random};
+use crate::tests::{MIB, PARTITION_VISITS, Random};
 
 type Assignment = super::Assignment<usize>;
 type Sizes = BTreeMap<usize, u64>;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::MIB;
 use super::world::{Disk, MINUTE, SECOND, World, abandoned_move_causes, problems};
 use crate::ProblemKind::{Paused, Unfixed};
-use crate::{Balancer, Cause, Event, LoadMetric, Move, Partition, Reason, RoundOutput, ActionDelays};
+use crate::{ActionDelays, Balancer, Cause, Event, LoadMetric, Move, Partition, Reason, RoundOutput};
 
 fn continuous_balancer() -> Balancer {
     Balancer::continuous(ActionDelays::default(), false)
@@ -74,7 +74,8 @@ fn repair_timer_resets_on_flapping_restart_or_lost_connection() {
 
 #[test]
 fn a_broker_that_is_stopped_to_repair_its_disk_gets_a_timer_of_its_own() {
-    let (mut world, mut balancer) = (World::from_racks("---").with("t", 1, &[1, 2, 3], 100).with("u", 1, &[1, 2], 100), continuous_balancer());
+    let (mut world, mut balancer) =
+        (World::from_racks("---").with("t", 1, &[1, 2, 3], 100).with("u", 1, &[1, 2], 100), continuous_balancer());
     world.machine(1).disks.push(Disk { total: MIB, is_offline: true, ..Disk::default() });
     world.logs[0].disks.insert(1, 1);
     world.settle();

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use super::world::{Disk, MINUTE, SECOND, World};
-use super::{PARTITION_VISITS, MIB, Random};
-use crate::{Balancer, LoadMetric, Move, Reason, ActionDelays, ProblemKind};
+use super::{MIB, PARTITION_VISITS, Random};
+use crate::{ActionDelays, Balancer, LoadMetric, Move, ProblemKind, Reason};
 
 fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))

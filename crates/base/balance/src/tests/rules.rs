@@ -1,9 +1,9 @@
 //! Tests of the balancer's modes and limits.
 
 use super::MIB;
-use super::guards::{run_round_after, skewed_cluster, balanced_cluster};
+use super::guards::{balanced_cluster, run_round_after, skewed_cluster};
 use super::world::{MINUTE, SECOND, World};
-use crate::{Balancer, Cause, DiskLimit, Mode, Reason, Rules, ActionDelays};
+use crate::{ActionDelays, Balancer, Cause, DiskLimit, Mode, Reason, Rules};
 
 fn balancer_with_rules(rules: Rules) -> Balancer {
     let mut balancer = Balancer::default();
@@ -89,7 +89,8 @@ fn disk_and_move_limits_are_configurable() {
 
 #[test]
 fn in_sync_replacement_is_kept_when_the_broker_returns() {
-    let (mut world, mut balancer) = (World::from_racks("-------").with("t", 1, &[1, 2, 3], 100), balancer_with_rules(rules_with_mode(Mode::Heal)));
+    let (mut world, mut balancer) =
+        (World::from_racks("-------").with("t", 1, &[1, 2, 3], 100), balancer_with_rules(rules_with_mode(Mode::Heal)));
     [2, 3].into_iter().for_each(|id| world.stop(id));
     let arrived = run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin[0].copies[0].broker;
     world.start(2);
@@ -112,7 +113,8 @@ fn a_new_broker_gets_its_share_of_partitions_that_have_just_moved() {
 
 #[test]
 fn unresponsive_broker_stays_cordoned_and_unknown_sizes_count_as_large() {
-    let (mut world, mut balancer) = (World::from_racks("----").with("t", 8, &[1, 2], 100), balancer_with_rules(Rules { max_moves: 1, ..rules_with_mode(Mode::Heal) }));
+    let (mut world, mut balancer) =
+        (World::from_racks("----").with("t", 8, &[1, 2], 100), balancer_with_rules(Rules { max_moves: 1, ..rules_with_mode(Mode::Heal) }));
     world.stop(2);
     [1, 3, 4].into_iter().for_each(|id| world.machine(id).is_silent = true);
     world.machine(3).disks[0].is_cordoned = true;

@@ -3,7 +3,7 @@
 use super::MIB;
 use super::world::{Disk, World, problems};
 use crate::ProblemKind::{LeftOut, Unfixed};
-use crate::{Balancer, Cause, LoadMetric, Plan, Reason, PlanScope, plan};
+use crate::{Balancer, Cause, LoadMetric, Plan, PlanScope, Reason, plan};
 
 fn reasons(plan: &Plan) -> Vec<Reason> {
     let mut reasons: Vec<Reason> = plan.moves.iter().map(|it| it.reason).collect();

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::MIB;
-use crate::{Balancer, Broker, Cause, Cluster, Directory, Event, Move, PartitionName, Partition, Plan, RoundOutput, StoredReplica, ProblemKind};
+use crate::{
+    Balancer, Broker, Cause, Cluster, Directory, Event, Move, Partition, PartitionName, Plan, ProblemKind, RoundOutput, StoredReplica,
+};
 
 pub(super) const SECOND: Duration = Duration::from_secs(1);
 pub(super) const MINUTE: Duration = Duration::from_secs(60);
@@ -59,7 +61,10 @@ impl World {
     pub(super) fn with(mut self, topic: &str, count: usize, replicas: &[i32], mib: u64) -> World {
         for _ in 0..count {
             let last = self.logs.last().map(|it| &it.state.name).filter(|it| *it.topic == *topic);
-            let name = last.map_or(PartitionName { topic: topic.into(), partition: 0 }, |it| PartitionName { partition: it.partition + 1, ..it.clone() });
+            let name = last.map_or(PartitionName { topic: topic.into(), partition: 0 }, |it| PartitionName {
+                partition: it.partition + 1,
+                ..it.clone()
+            });
             let (replicas, isr, leader) = (replicas.to_vec(), replicas.to_vec(), replicas.first().copied());
             let disks = replicas.iter().map(|id| (*id, 0)).collect();
             let state = Partition { name, replicas, isr, leader, min_isr: 1, size: mib * MIB, ..Partition::default() };
@@ -152,7 +157,10 @@ impl World {
         let machines = self.machines.clone();
         let log = self.log(&one.name);
         let state = &mut log.state;
-        assert!(state.leader.is_some() && state.target.is_none() && log.future_replicas.is_empty() && state.replicas == one.from, "{one:?}");
+        assert!(
+            state.leader.is_some() && state.target.is_none() && log.future_replicas.is_empty() && state.replicas == one.from,
+            "{one:?}"
+        );
         assert_eq!(one.to.iter().collect::<BTreeSet<_>>().len(), one.from.len(), "the replication factor of {one:?}");
         for copy in &one.copies {
             let disks = &machines[&copy.broker].disks;

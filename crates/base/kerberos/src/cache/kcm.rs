@@ -24,12 +24,15 @@ pub(super) fn read(socket: &str, name: &str) -> io::Result<Contents> {
     let missing = || io::Error::from(io::ErrorKind::NotFound);
     let name = if name.is_empty() { call(&mut daemon, GET_DEFAULT_CACHE, &[])?.ok_or_else(missing)? } else { name.into() };
     let name = [name.split(|byte| *byte == 0).next().unwrap_or_default(), &[0]].concat();
-    let owner = call(&mut daemon, GET_PRINCIPAL, &name)?.and_then(|reply| format::read_principal(&mut Cursor(&reply))).ok_or_else(missing)?;
+    let owner =
+        call(&mut daemon, GET_PRINCIPAL, &name)?.and_then(|reply| format::read_principal(&mut Cursor(&reply))).ok_or_else(missing)?;
     let mut tickets = Vec::new();
     for id in call(&mut daemon, GET_CRED_UUID_LIST, &name)?.ok_or_else(missing)?.chunks_exact(16).take(MAX_TICKETS) {
         let reply = call(&mut daemon, GET_CRED_BY_UUID, &[&name, id].concat())?;
         tickets.extend(
-            reply.and_then(|reply| format::read_ticket(&mut Cursor(&reply), false)).filter(|ticket| ticket.service.granted_realm().is_some()),
+            reply
+                .and_then(|reply| format::read_ticket(&mut Cursor(&reply), false))
+                .filter(|ticket| ticket.service.granted_realm().is_some()),
         );
     }
     Ok(Contents { owner, tickets })

@@ -72,7 +72,10 @@ fn find(keys: KeyReader<'_>, anchor: i32, collection: &str, named: Option<&str>,
     let contents = |cache: &Member| {
         let members = members(keys, cache.id)?;
         let owner = format::read_principal(&mut Cursor(&members.iter().find(|member| member.name == "__krb5_princ__")?.content))?;
-        Some(Contents { owner, tickets: members.iter().filter_map(|member| format::read_ticket(&mut Cursor(&member.content), false)).collect() })
+        Some(Contents {
+            owner,
+            tickets: members.iter().filter_map(|member| format::read_ticket(&mut Cursor(&member.content), false)).collect(),
+        })
     };
     let chosen = caches.iter().find(|cache| cache.name.as_bytes() == name).and_then(contents);
     let is_wanted = |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));

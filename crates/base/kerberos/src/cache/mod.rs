@@ -26,7 +26,9 @@ pub(crate) fn read(config: &Config, name: Option<&str>, wanted: Option<&Principa
     let kinit = wanted.map_or_else(|| "run kinit".to_owned(), |wanted| format!("run kinit {wanted}"));
     let contents = match name.split_once(':').filter(|(kind, _)| !kind.contains('/')).unwrap_or(("FILE", &name)) {
         ("FILE" | "file", path) => read_cache_file(Path::new(path)),
-        ("DIR", path) => path.strip_prefix(':').map_or_else(|| read_cache_directory(Path::new(path), wanted), |path| read_cache_file(Path::new(path))),
+        ("DIR", path) => {
+            path.strip_prefix(':').map_or_else(|| read_cache_directory(Path::new(path), wanted), |path| read_cache_file(Path::new(path)))
+        }
         ("KCM", cache) => kcm::read(config.kcm_socket(), cache),
         #[cfg(target_os = "linux")]
         ("KEYRING", cache) => keyring::read(cache, wanted),
@@ -64,7 +66,8 @@ fn read_cache_file(path: &Path) -> io::Result<Contents> {
 /// Reads the cache of principal `wanted` from a `DIR:` collection, or else the primary cache.
 fn read_cache_directory(folder: &Path, wanted: Option<&Principal>) -> io::Result<Contents> {
     let named = read_file(&folder.join("primary"), 1 << 20).map(|name| String::from_utf8_lossy(&name).trim_end().to_owned());
-    let primary = read_cache_file(&folder.join(named.ok().filter(|name| name.starts_with("tkt") && !name.contains('/')).as_deref().unwrap_or("tkt")));
+    let primary =
+        read_cache_file(&folder.join(named.ok().filter(|name| name.starts_with("tkt") && !name.contains('/')).as_deref().unwrap_or("tkt")));
     let is_wanted = |contents: &Contents| wanted.is_none_or(|wanted| wanted.eq_ignore_case(&contents.owner));
     if wanted.is_none() || primary.as_ref().is_ok_and(is_wanted) {
         return primary;

@@ -23,7 +23,8 @@ fn longest_lived_ticket_wins_ignoring_config_entries_and_torn_tail() {
     let read = |wanted, now| read(&Config::default(), file.path().to_str(), wanted, now);
     let setting =
         Credential { service: Principal::service("krb5_ccache_conf_data", "pa_type", "X-CACHECONF:"), ..issue_tgt(&kdc, "ann", 900) };
-    let tickets = [setting, issue_tgt(&kdc, "ann", 200), issue_tgt(&kdc, "ann", 100), issue_tgt(&kdc, "bob", 800), issue_tgt(&kdc, "ann", 700)];
+    let tickets =
+        [setting, issue_tgt(&kdc, "ann", 200), issue_tgt(&kdc, "ann", 100), issue_tgt(&kdc, "bob", 800), issue_tgt(&kdc, "ann", 700)];
     let header = [&[5, 4, 0, 12, 0, 1, 0, 8][..], &[0; 8], &encode_cache_principal(&tickets[0].client)].concat();
     let bytes = [header, tickets.iter().flat_map(encode_cache_ticket).collect()].concat();
     std::fs::write(&file, &bytes[..bytes.len() - 1]).unwrap();

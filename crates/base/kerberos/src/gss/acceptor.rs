@@ -69,8 +69,8 @@ impl Acceptor {
         let (client, now) = (&ticket.client, SystemClock::new().now_ms() / 1000);
         let session_key = self.permitted_key(&ticket.key, client)?;
         let plain = request.authenticator.open(&session_key, Usage::Authenticator);
-        let plain =
-            plain.ok_or_else(|| Error::new(format!("the sender of a ticket for {client} does not have its key; run kinit on the client")))?;
+        let plain = plain
+            .ok_or_else(|| Error::new(format!("the sender of a ticket for {client} does not have its key; run kinit on the client")))?;
         let authenticator = Authenticator::read(&plain).ok_or_else(|| malformed("authenticator"))?;
         self.check(&ticket, &authenticator, &service, now)?;
         let flags = authenticator.checksum.as_ref().and_then(token::flags).ok_or_else(|| malformed("checksum"))?;

@@ -21,7 +21,8 @@ pub struct Initiator {
 impl Initiator {
     /// Starts context establishment, and returns the initial token to send to the acceptor.
     pub fn start(ticket: &Credential, mutual: bool) -> Result<(Initiator, Vec<u8>), Error> {
-        let (subkey, sequence, time) = (Key::random(ticket.key.enctype())?, random_number()?, unique_timestamp(SystemClock::new().now_ms()));
+        let (subkey, sequence, time) =
+            (Key::random(ticket.key.enctype())?, random_number()?, unique_timestamp(SystemClock::new().now_ms()));
         let (options, flags) = if mutual { (MUTUAL_REQUIRED, MUTUAL) } else { (0, 0) };
         let authenticator = Authenticator {
             client: ticket.client.clone(),

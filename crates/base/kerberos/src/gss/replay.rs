@@ -50,7 +50,14 @@ impl Default for ReplayCache {
 
 impl ReplayCache {
     /// Detects replays by ciphertext, which cannot be altered without the session key.
-    pub(super) fn check_and_insert(&mut self, client: &Principal, time: Timestamp, cipher: &[u8], now: i64, skew_secs: i64) -> Result<(), Error> {
+    pub(super) fn check_and_insert(
+        &mut self,
+        client: &Principal,
+        time: Timestamp,
+        cipher: &[u8],
+        now: i64,
+        skew_secs: i64,
+    ) -> Result<(), Error> {
         self.skew_secs = self.skew_secs.max(skew_secs);
         if now.abs_diff(self.swept_at) >= SWEEP_INTERVAL_SECS {
             self.sweep(now);
@@ -63,7 +70,10 @@ impl ReplayCache {
         let seen = self.clients.entry(client.clone()).or_default();
         if micros <= self.floor.max(seen.floor) || !seen.authenticators.insert((micros, std::array::from_fn(|index| hash.as_ref()[index])))
         {
-            return Err(Error::with_kind(Kind::Transient, &format!("the request of {client} is a replay, or too old to tell; connect again")));
+            return Err(Error::with_kind(
+                Kind::Transient,
+                &format!("the request of {client} is a replay, or too old to tell; connect again"),
+            ));
         }
         let share = if self.len < self.max_entries { self.max_per_client } else { 1 };
         if seen.authenticators.len() <= share {

@@ -112,7 +112,10 @@ fn invalid_authenticators_are_rejected() {
     assert_contains(service.accept_result(&ticket, |it| it.subkey = Some(typed(17, &[0; 16]))), "permitted_enctypes");
     assert_contains(service.accept_result(&ticket, |it| it.subkey = Some(typed(18, &[0; 5]))), "5 bytes");
     assert_contains(service.accept_result(&ticket, |it| it.authorization = vec![typed(8, b"")]), "unknown type 8");
-    assert_contains(service.accept_result(&Credential { key: Key::random(Enctype::Aes256Sha1).unwrap(), ..ticket.clone() }, |_| {}), "does not have its key");
+    assert_contains(
+        service.accept_result(&Credential { key: Key::random(Enctype::Aes256Sha1).unwrap(), ..ticket.clone() }, |_| {}),
+        "does not have its key",
+    );
     let sealed = EncryptedData::new(&ticket.key, Usage::Authenticator, b"").unwrap();
     let user_to_user = token::frame(token::REQUEST, &ApRequest::write(flag(1), &ticket.ticket, &sealed));
     assert_contains(service.acceptor.accept(&user_to_user).unwrap_err(), "user-to-user");
@@ -200,7 +203,8 @@ fn the_client_takes_only_the_reply_to_its_own_request() {
     let (service, start) = (Service::new(""), |ticket| Initiator::start(ticket, true).unwrap());
     let ticket = service.ticket();
     let (_, of_another) = service.acceptor.accept(&start(&ticket).1).unwrap();
-    let forged = ApReply { time: unique_timestamp(0), subkey: None, sequence: None }.seal(&Key::random(Enctype::Aes256Sha1).unwrap()).unwrap();
+    let forged =
+        ApReply { time: unique_timestamp(0), subkey: None, sequence: None }.seal(&Key::random(Enctype::Aes256Sha1).unwrap()).unwrap();
     for reply in [None, Some(Vec::new()), of_another, Some(token::frame(token::REPLY, &forged))] {
         assert_contains(start(&ticket).0.finish(reply.as_deref()).unwrap_err(), "did not prove that it is kafka/b1@A");
     }

@@ -72,7 +72,11 @@ impl KdcClient {
         if KrbError::read(&answer).is_some_and(|error| [PREAUTH_FAILED, BAD_INTEGRITY].contains(&error.code)) {
             // The KDC lists the account's usable keys. MIT's list is empty if there are none.
             let text = format!("the KDC has no key for {client} of an AES type that krb5.conf and the keytab allow; give it AES keys");
-            return Err(if hints.is_empty() && proven.is_some() { Error::with_kind(Kind::WrongSecret, &text) } else { secret.wrong_secret_error(client) });
+            return Err(if hints.is_empty() && proven.is_some() {
+                Error::with_kind(Kind::WrongSecret, &text)
+            } else {
+                secret.wrong_secret_error(client)
+            });
         }
         let reply = self.reply(&answer, AS_REQ, client, service)?;
         let mut plain = proven.and_then(|key| reply.encrypted.open(&key, Usage::AsReply));
@@ -97,7 +101,11 @@ impl KdcClient {
 
     pub(crate) async fn renew(&self, granting: &Credential) -> Result<Credential, Error> {
         let renewed = self.send_tgs_request(granting, &granting.service, RENEW | RENEWABLE, granting.times.renew_till).await?;
-        if renewed.service.eq_ignore_case(&granting.service) { Ok(renewed) } else { Err(reply_mismatch_error(&granting.service, "service")) }
+        if renewed.service.eq_ignore_case(&granting.service) {
+            Ok(renewed)
+        } else {
+            Err(reply_mismatch_error(&granting.service, "service"))
+        }
     }
 
     /// Gets a ticket for `service/host` in the realm that krb5.conf maps the host to. For unmapped
@@ -209,5 +217,7 @@ fn reply_mismatch_error(service: &Principal, what: &str) -> Error {
 }
 
 fn too_many_hops(service: &Principal) -> Error {
-    Error::new(format!("the referral path to {service} leads through more than {MAX_HOPS} realms; set its realm in [domain_realm] and [capaths]"))
+    Error::new(format!(
+        "the referral path to {service} leads through more than {MAX_HOPS} realms; set its realm in [domain_realm] and [capaths]"
+    ))
 }

@@ -75,7 +75,8 @@ async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
     let bad = [silent.local_addr().unwrap(), serve_udp(|_| b"HTTP/1.1 400".to_vec()).await, serve_udp(move |_| unavailable.clone()).await];
     log_in(&client(&udp_first_config(&bad), &[&kdc]), "ann").await.unwrap();
 
-    let error = log_in(&client(&format!("[libdefaults]\nkdc_timeout = 100\n{}", udp_first_config(&bad[..1])), &[]), "ann").await.unwrap_err();
+    let error =
+        log_in(&client(&format!("[libdefaults]\nkdc_timeout = 100\n{}", udp_first_config(&bad[..1])), &[]), "ann").await.unwrap_err();
     assert_contains(&error, &format!("no KDC of A is reachable: tried {} by UDP (no answer in 100ms)", bad[0]));
     assert!(error.is_retriable());
 }
@@ -83,8 +84,9 @@ async fn unresponsive_non_kerberos_and_unavailable_kdcs_are_skipped() {
 #[tokio::test]
 async fn a_reply_that_is_too_big_for_udp_comes_by_tcp() {
     // Retry, since another test may already be using the same UDP port.
-    let (kdc, socket) =
-        std::iter::repeat_with(kdc_with_user).find_map(|kdc| std::net::UdpSocket::bind(kdc.address).ok().map(|socket| (kdc, socket))).unwrap();
+    let (kdc, socket) = std::iter::repeat_with(kdc_with_user)
+        .find_map(|kdc| std::net::UdpSocket::bind(kdc.address).ok().map(|socket| (kdc, socket)))
+        .unwrap();
     let too_big = kdc.realm().error(52);
     let refuser = std::thread::spawn(move || {
         for _first_request_and_proof in 0..2 {

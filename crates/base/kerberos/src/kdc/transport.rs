@@ -78,16 +78,18 @@ impl Transport {
             Ok(steps) => self.race(realm, proven.into_iter().chain(steps).collect(), request.into()).await,
             Err(error) => Err(error),
         };
-        let last =
-            result.as_ref().map_or_else(|error| LastResult::Failed(Instant::now(), error.clone()), |(step, _)| LastResult::AnsweredBy(step.clone()));
+        let last = result
+            .as_ref()
+            .map_or_else(|error| LastResult::Failed(Instant::now(), error.clone()), |(step, _)| LastResult::AnsweredBy(step.clone()));
         self.last.lock().insert(realm.to_owned(), last);
         result.map(|(_, answer)| answer)
     }
 
     async fn locate(&self, realm: &str, protocols: [Protocol; 2]) -> Result<Vec<KdcAttempt>, Error> {
         let (entries, origin) = (self.config.kdcs(realm), self.config.origin());
-        let mut steps =
-            interleave_attempts(entries.iter().map(|entry| protocols.iter().filter_map(|protocol| parse_kdc_entry(entry, *protocol)).collect()).collect());
+        let mut steps = interleave_attempts(
+            entries.iter().map(|entry| protocols.iter().filter_map(|protocol| parse_kdc_entry(entry, *protocol)).collect()).collect(),
+        );
         let mut cause = (Kind::Other, "dns_lookup_kdc is off".to_owned());
         if let Some(entry) = entries.first() {
             cause.1 = format!("\"{entry}\" is not HOST or HOST:PORT, and a KDC proxy is not supported");
@@ -99,8 +101,9 @@ impl Transport {
                     cause = (Kind::Transient, "no name server answers".to_owned());
                     break;
                 };
-                let ways =
-                    |(host, port): &(String, u16)| offered.iter().map(|protocol| KdcAttempt::Resolve(host.clone(), *port, *protocol)).collect();
+                let ways = |(host, port): &(String, u16)| {
+                    offered.iter().map(|protocol| KdcAttempt::Resolve(host.clone(), *port, *protocol)).collect()
+                };
                 steps = interleave_attempts(found.iter().map(ways).collect());
                 if !steps.is_empty() {
                     break;

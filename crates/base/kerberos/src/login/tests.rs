@@ -114,7 +114,10 @@ async fn a_cached_ticket_that_the_kdc_refuses_gives_way_to_the_next_source() {
     let site = Fixture::new();
     site.kinit("ann");
     site.kdc.add("krbtgt/A", "new");
-    assert_contains(ticket(&site.login(vec![site.cache()])).await.unwrap_err(), "no longer accepts the ticket of ann@A (error 31); run kinit");
+    assert_contains(
+        ticket(&site.login(vec![site.cache()])).await.unwrap_err(),
+        "no longer accepts the ticket of ann@A (error 31); run kinit",
+    );
     ticket(&site.login(vec![site.cache(), site.password("p")])).await.unwrap();
 }
 

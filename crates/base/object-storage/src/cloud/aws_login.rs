@@ -8,7 +8,7 @@ use ottla_security::internal::{AwsCredentials, AwsSource, Lease, RenewingCache, 
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
-use super::tokens::{METADATA_SERVICE, send_without_proxy, json, lease, read_file};
+use super::tokens::{METADATA_SERVICE, json, lease, read_file, send_without_proxy};
 use crate::error::{Result, denied, excerpt};
 use crate::settings::{ROLE_HINT, Settings};
 
@@ -79,9 +79,8 @@ impl AwsLogin {
             "InstanceProfileCredentialsProvider" => Source::Instance(settings.endpoint("credentials.endpoint")?),
             "AnonymousCredentialsProvider" => Source::Anonymous,
             other => {
-                return Err(
-                    settings.wrong(CLASS, &format!("ottla does not support {}; remove it and set access keys; {ROLE_HINT}", excerpt(other)))
-                );
+                return Err(settings
+                    .wrong(CLASS, &format!("ottla does not support {}; remove it and set access keys; {ROLE_HINT}", excerpt(other))));
             }
         }))
     }
@@ -100,7 +99,9 @@ impl AwsLogin {
             Source::File(path) => read_credentials_file(path)?,
             Source::Process(credentials) => credentials.get(now_ms).await?,
             Source::Container => fetch_container_credentials().await.map_err(|problem| no_role("container", problem))?,
-            Source::Instance(service) => fetch_instance_credentials(service.clone()).await.map_err(|problem| no_role("instance", problem))?,
+            Source::Instance(service) => {
+                fetch_instance_credentials(service.clone()).await.map_err(|problem| no_role("instance", problem))?
+            }
         };
         let expires_at_ms = keys.expires_at_ms;
         Ok(lease(Some(keys), expires_at_ms, now_ms))

@@ -12,7 +12,7 @@ use ottla_security::internal::http_client::ProxyMode;
 use ottla_security::internal::{Lease, RenewingCache, variable};
 
 use super::hashes::add_md5;
-use super::tokens::{METADATA_SERVICE, access_token, send_without_proxy, encode_form, post_form, read_file};
+use super::tokens::{METADATA_SERVICE, access_token, encode_form, post_form, read_file, send_without_proxy};
 use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, invalid};

@@ -14,7 +14,7 @@ use ottla_security::internal::{Lease, RenewingCache, sign_jwt, variable};
 use serde_json::Value;
 
 use super::hashes::add_md5;
-use super::tokens::{self, METADATA_SERVICE, access_token, send_without_proxy, lease, post_form, read_file};
+use super::tokens::{self, METADATA_SERVICE, access_token, lease, post_form, read_file, send_without_proxy};
 use super::transport::{ConnectionSettings, Dialect, Transport, header_value, no_retries};
 use super::{Cloud, MAX_PART_BYTES, MIN_PART_BYTES, PART_BYTES};
 use crate::error::{Result, denied, excerpt, invalid};

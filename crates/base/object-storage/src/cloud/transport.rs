@@ -15,7 +15,7 @@ use hyper::http::request::Builder;
 use hyper::{Method, Request, Response};
 use object_store::client::{self, HttpConnector, HttpRequest, HttpResponse, HttpService};
 use object_store::{ClientOptions, RetryConfig};
-use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, Socks, ProxyMode};
+use ottla_security::internal::http_client::{HttpClient, HttpErrorKind, Limits, ProxyMode, Socks};
 use ottla_security::internal::xml_text;
 use ottla_security::secret::Secret;
 use ottla_security::tls::ClientTls;
@@ -27,7 +27,9 @@ use tokio::time::{Instant, sleep, timeout};
 use super::part_crcs::{self, PartCrcs};
 use super::threads;
 use crate::buffers::Buffer;
-use crate::error::{ErrorResponse, Error, ErrorKind, AMBIGUOUS_CONFLICT_ERROR, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
+use crate::error::{
+    AMBIGUOUS_CONFLICT_ERROR, Error, ErrorKind, ErrorResponse, Result, conflict, excerpt, invalid, not_found, too_large, unavailable,
+};
 use crate::settings::Settings;
 
 /// The size limit for responses other than object data.
@@ -260,7 +262,8 @@ impl Shared {
     }
 
     async fn read(&self, mut body: Incoming, expected: Option<ExpectedResponse>) -> Result<Bytes, Failure> {
-        let max_bytes = if let Some(ExpectedResponse::AtMost(bytes) | ExpectedResponse::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
+        let max_bytes =
+            if let Some(ExpectedResponse::AtMost(bytes) | ExpectedResponse::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
         let mut data = Buffer::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
         while let Some(frame) = body.frame().await {
             let piece = frame.map_err(|_| self.lost("the connection ended in the middle of the response"))?.into_data().unwrap_or_default();

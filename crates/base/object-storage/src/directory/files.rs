@@ -57,7 +57,8 @@ impl Root {
         if self.0.join(WORK_DIR).is_dir() {
             return Ok(());
         }
-        let state = match ignore_not_found(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND)) {
+        let state = match ignore_not_found(fs::read_dir(&self.0))?.map(|all| all.flatten().any(|entry| entry.file_name() != LOST_AND_FOUND))
+        {
             Some(true) => return Ok(()),
             Some(false) => "is empty",
             None => "does not exist",

@@ -74,8 +74,9 @@ impl Authorizer {
     /// Returns an authorizer without ACLs.
     pub fn new(settings: &Settings) -> Result<Authorizer, SettingError> {
         let names = settings.raw(SUPER_USERS).unwrap_or_default().split(';').map(str::trim).filter(|name| !name.is_empty());
-        let parse =
-            |name| Principal::parse(name).ok_or_else(|| settings.error(SUPER_USERS, format!("{name} has no principal type: use User:{name}")));
+        let parse = |name| {
+            Principal::parse(name).ok_or_else(|| settings.error(SUPER_USERS, format!("{name} has no principal type: use User:{name}")))
+        };
         Ok(Authorizer {
             super_users: names.map(parse).collect::<Result<_, _>>()?,
             allows_if_no_acl_found: settings.boolean(ALLOW_EVERYONE_IF_NO_ACL_FOUND, false)?,

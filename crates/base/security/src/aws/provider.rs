@@ -90,7 +90,8 @@ impl Provider {
             Identity::Among(places, lack) => Source::first_configured(places, profiles)?.ok_or_else(|| lack.clone()),
             Identity::Profile(name) => Source::from_profile(profiles, name),
             Identity::Role { role, keys } => {
-                let mut source = keys.clone().map_or_else(|| Source::from_default_chain(profiles), |keys| Ok(BaseSource::Keys(keys).into()))?;
+                let mut source =
+                    keys.clone().map_or_else(|| Source::from_default_chain(profiles), |keys| Ok(BaseSource::Keys(keys).into()))?;
                 source.roles.push(role.clone());
                 Ok(source)
             }

@@ -105,7 +105,10 @@ impl Source {
                 ChainStep::Next(source) => name = source,
             }
         }
-        Err(format!("the source_profile of the AWS profile {} forms a cycle, or a chain of over {MAX_PROFILE_CHAIN} profiles", quote(&name)))
+        Err(format!(
+            "the source_profile of the AWS profile {} forms a cycle, or a chain of over {MAX_PROFILE_CHAIN} profiles",
+            quote(&name)
+        ))
     }
 }
 
@@ -118,11 +121,14 @@ enum ChainStep {
 /// Reads one profile of a chain, and adds its role to `roles`.
 fn read_chain_step(name: &str, profile: &AwsProfile, roles: &mut Vec<Role>) -> Result<ChainStep, String> {
     let value = |key: &str| profiles::value(profile, key);
-    let unsupported = |what: &str| format!("{what} is not supported: use another profile with {EXPORT_COMMAND_HINT} --profile {}", name.escape_debug());
+    let unsupported =
+        |what: &str| format!("{what} is not supported: use another profile with {EXPORT_COMMAND_HINT} --profile {}", name.escape_debug());
     let keys = || AwsCredentials::named(["aws_access_key_id", "aws_secret_access_key", "aws_session_token"], &value);
     let Some(arn) = value("role_arn") else {
         if let Some(line) = value("credential_process") {
-            return Ok(ChainStep::End(BaseSource::Process(split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?)));
+            return Ok(ChainStep::End(BaseSource::Process(
+                split_command(&line).map_err(|problem| format!("credential_process: {problem}"))?,
+            )));
         }
         // Static keys in an SSO profile are usually stale, and may belong to another identity.
         if let Some(key) = SSO_KEYS.into_iter().find(|key| value(key).is_some()) {

@@ -34,7 +34,8 @@ pub(super) struct Sts {
 impl Sts {
     /// Creates an STS client. `chosen` is the explicitly configured profile name, if any.
     pub(super) fn new(options: &StsOptions, profiles: &Profiles, chosen: Option<&str>, now_ms: i64) -> Result<Sts, String> {
-        let region = options.region.clone().map_or_else(|| super::region::configured_region(profiles, chosen), |region| Ok(Some(region)))?;
+        let region =
+            options.region.clone().map_or_else(|| super::region::configured_region(profiles, chosen), |region| Ok(Some(region)))?;
         let region = region.filter(|region| region != GLOBAL_REGION);
         let wants_fips = profiles.setting(chosen, &["AWS_USE_FIPS_ENDPOINT"], "use_fips_endpoint");
         let uses_fips = options.uses_fips || wants_fips.is_some_and(|value| value.eq_ignore_ascii_case("true"));

@@ -18,7 +18,7 @@ use ring::digest::{SHA256, digest};
 
 use super::authority::{CertificatesError, Validity};
 use super::files::{self, Files};
-use super::state::{ADMIN, CA_VALIDITY_DAYS, NODE_USER, State, validate_host_name, needs_no_escaping, validate_user_name};
+use super::state::{ADMIN, CA_VALIDITY_DAYS, NODE_USER, State, needs_no_escaping, validate_host_name, validate_user_name};
 
 const STATE_FILE: &str = "authority.json";
 /// The temporary name under which a file is written before it is renamed.
@@ -109,7 +109,10 @@ impl Directory {
             return Ok(());
         }
         let known = self.users().join(", ");
-        Err(CertificatesError(format!("'{}' has no certificate from this directory: choose from {known}, {NODE_USER}", holder.escape_debug())))
+        Err(CertificatesError(format!(
+            "'{}' has no certificate from this directory: choose from {known}, {NODE_USER}",
+            holder.escape_debug()
+        )))
     }
 
     /// Returns warnings about ways in which these revoked users could still connect.

@@ -20,8 +20,9 @@ pub(super) type Files = Vec<(&'static str, String)>;
 pub(super) fn node_files(state: &State, issued: &Issued, revocation_list: String) -> Files {
     let own = state.node_password.expose();
     let users: String = state.passwords.iter().map(|(user, password)| format!(" \\\n  user_{user}=\"{}\"", password.expose())).collect();
-    let logins =
-        format!("{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n");
+    let logins = format!(
+        "{OVERWRITE_NOTICE}\nplain={PLAIN_MODULE} \\\n  username=\"{NODE_USER}\" password=\"{own}\" \\\n  user_{NODE_USER}=\"{own}\"{users};\n"
+    );
     let authority = state.authority.certificate().to_owned();
     vec![("ca.pem", authority), ("server.pem", issued.keystore()), ("crl.pem", revocation_list), ("logins.properties", logins)]
 }

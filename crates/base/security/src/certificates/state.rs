@@ -118,7 +118,9 @@ pub(super) fn validate_host_name(host: &str) -> Result<String, CertificatesError
 pub(super) fn validate_user_name(user: &str) -> Result<String, CertificatesError> {
     let problem = match user {
         NODE_USER | "ANONYMOUS" => "is reserved: choose another name",
-        _ if !needs_no_escaping(user) => "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, '.', '_' and '-'",
+        _ if !needs_no_escaping(user) => {
+            "cannot be a user: begin with a letter or digit, and use up to 64 letters, digits, '.', '_' and '-'"
+        }
         _ => return Ok(user.to_owned()),
     };
     Err(CertificatesError(format!("'{}' {problem}", user.escape_debug())))
@@ -132,6 +134,7 @@ pub(super) fn needs_no_escaping(text: &str) -> bool {
 }
 
 fn random_hex() -> Result<String, CertificatesError> {
-    let bytes = rand::generate(&SystemRandom::new()).map_err(|_| CertificatesError("failed to get random bytes from the operating system".to_owned()))?;
+    let bytes = rand::generate(&SystemRandom::new())
+        .map_err(|_| CertificatesError("failed to get random bytes from the operating system".to_owned()))?;
     Ok(format!("{:032x}", u128::from_be_bytes(bytes.expose())))
 }

@@ -55,7 +55,8 @@ pub fn wrap_commands(wrapper: Wrapper) {
 }
 
 pub(super) fn check_allowed() -> Result<(), String> {
-    const DISABLED_MESSAGE: &str = "this program runs no commands, because it has not called allow_commands: give it the secret in another way";
+    const DISABLED_MESSAGE: &str =
+        "this program runs no commands, because it has not called allow_commands: give it the secret in another way";
     if IS_ALLOWED.load(Ordering::Relaxed) { Ok(()) } else { Err(DISABLED_MESSAGE.to_owned()) }
 }
 
@@ -93,7 +94,8 @@ impl Runner {
         let (command, limit) = (words.to_vec(), self.limit);
         let wait = move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let output = runtime.map_err(|error| spawn_error_message(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
+            let output =
+                runtime.map_err(|error| spawn_error_message(&command, &error)).and_then(|it| it.block_on(execute(&command, limit)));
             sender.send_replace(Some((Instant::now(), output)));
         };
         let wrapped = move || match WRAPPER.get() {

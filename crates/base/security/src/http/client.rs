@@ -74,7 +74,10 @@ impl HttpClient {
     /// Like [`HttpClient::new`], but with an explicit proxy mode.
     pub fn with_proxy_mode(way: ProxyMode, tls: Option<Arc<ClientTls>>, limits: Limits) -> HttpClient {
         let connect_timeout = limits.connect_timeout;
-        HttpClient::from_connector(Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None }, limits)
+        HttpClient::from_connector(
+            Connector { tls: Mutex::new(tls), tls_advice: None, way, connect_timeout, handshake_timeout: None },
+            limits,
+        )
     }
 
     pub(super) fn from_connector(connector: Connector, limits: Limits) -> HttpClient {

@@ -95,10 +95,12 @@ impl Connector {
                 return Ok(HttpConnection { stream: TokioIo::new(Box::new(socket)), is_forwarded });
             }
             let stream = match self.handshake_timeout {
-                Some(limit) => {
-                    timeout(limit, self.tls_handshake(socket, host)).await.map_err(|_| HttpErrorKind::Unreachable.timeout_error("response", limit))
-                }
-                None => timeout(self.connect_timeout.saturating_sub(began.elapsed()), self.tls_handshake(socket, host)).await.map_err(timeout_error),
+                Some(limit) => timeout(limit, self.tls_handshake(socket, host))
+                    .await
+                    .map_err(|_| HttpErrorKind::Unreachable.timeout_error("response", limit)),
+                None => timeout(self.connect_timeout.saturating_sub(began.elapsed()), self.tls_handshake(socket, host))
+                    .await
+                    .map_err(timeout_error),
             };
             Ok(HttpConnection { stream: TokioIo::new(stream??), is_forwarded })
         };

@@ -102,8 +102,10 @@ impl Endpoint {
             connect_timeout,
             handshake_timeout: Some(read_timeout),
         };
-        let client =
-            HttpClient::from_connector(connector, Limits { connect_timeout, response_timeout: read_timeout, response_bytes: MAX_BODY_BYTES });
+        let client = HttpClient::from_connector(
+            connector,
+            Limits { connect_timeout, response_timeout: read_timeout, response_bytes: MAX_BODY_BYTES },
+        );
         let response = client.send(request).await.map_err(|error| Failure { may_pass: error.kind.may_pass(), problem: error.message })?;
         Ok((response.status(), text::decode(response.body()).into_owned()))
     }

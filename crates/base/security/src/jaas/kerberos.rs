@@ -1,6 +1,6 @@
 //! Finds the JAAS entry for GSSAPI. Other mechanisms ignore it, even if it is invalid.
 
-use super::{JaasContext, LoginModule, PROPERTY, expand_module_options, parse_file, parse_property, read_file, candidate_sections};
+use super::{JaasContext, LoginModule, PROPERTY, candidate_sections, expand_module_options, parse_file, parse_property, read_file};
 use crate::java_properties;
 use crate::settings::{SettingError, Settings};
 
@@ -15,7 +15,9 @@ impl JaasContext {
     /// Loads all login modules for a client or listener. A listener passes its GSSAPI `settings`.
     pub(crate) fn for_kerberos(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
         if let Some(text) = settings.prefixed_text(PROPERTY) {
-            return parse_property(text).and_then(|module| validate_modules(vec![module])).map_err(|problem| settings.error(PROPERTY, problem));
+            return parse_property(text)
+                .and_then(|module| validate_modules(vec![module]))
+                .map_err(|problem| settings.error(PROPERTY, problem));
         }
         let java_options = java_properties::all()?;
         let Some((path, text)) = read_file(java_options)? else { return Ok(JaasContext::default()) };

@@ -63,7 +63,10 @@ impl JaasContext {
 
     fn load(settings: &Settings, listener: Option<&str>) -> Result<JaasContext, SettingError> {
         let Some(text) = settings.prefixed_text(PROPERTY) else {
-            return JaasContext::from_file(java_properties::all()?, &candidate_sections(listener).iter().map(String::as_str).collect::<Vec<_>>());
+            return JaasContext::from_file(
+                java_properties::all()?,
+                &candidate_sections(listener).iter().map(String::as_str).collect::<Vec<_>>(),
+            );
         };
         parse_property(text).and_then(|module| JaasContext::new(vec![module])).map_err(|problem| settings.error(PROPERTY, problem))
     }

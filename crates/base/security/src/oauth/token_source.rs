@@ -51,7 +51,9 @@ impl TokenSource {
         let is_unsecured = LOGIN_HANDLER.read(settings)?.map_or(has_unsecured_options, |class| class == UNSECURED_LOGIN);
         if let Some(command) = SecretCommand::new(settings, TOKEN_COMMAND)? {
             if is_unsecured || settings.text(TOKEN_URL).is_some() {
-                return Err(settings.error(TOKEN_COMMAND, format!("conflicts with {TOKEN_URL} and the unsigned token options: set only one")));
+                return Err(
+                    settings.error(TOKEN_COMMAND, format!("conflicts with {TOKEN_URL} and the unsigned token options: set only one"))
+                );
             }
             return Ok(TokenSource(Cache::source(Origin::Command(command), settings)?));
         }

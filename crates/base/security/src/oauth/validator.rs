@@ -116,7 +116,9 @@ impl Validator {
                 continue;
             }
             warnings.push(match settings.text(allowance) {
-                None => format!("OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set {expected}, or {allowance}=true"),
+                None => {
+                    format!("OAUTHBEARER has no expected {claim}, which Apache Kafka 4.4 requires: set {expected}, or {allowance}=true")
+                }
                 Some(_) if is_allowed => format!("OAUTHBEARER accepts tokens with any {claim}, because {expected} is not set"),
                 Some(_) => return Err(settings.error(allowance, format!("the value false needs an {claim} to verify; set {expected}"))),
             });
@@ -144,7 +146,9 @@ impl Validator {
         let start_claim = match &self.rules {
             Rules::Signed(rules) => rules.check(&jwt).map(|()| "nbf")?,
             Rules::Unsecured(rules) => rules.check(&jwt).map(|()| "iat")?,
-            Rules::Strimzi(rules) => return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| ValidatedToken { name, expires_at_ms })?),
+            Rules::Strimzi(rules) => {
+                return Ok(rules.check(&jwt, now_ms).map(|(name, expires_at_ms)| ValidatedToken { name, expires_at_ms })?);
+            }
         };
         let name = jwt.claim(&self.subject_claim).and_then(Value::as_str).map(|name| name.trim_matches(|c| c <= ' '));
         let name = name.filter(|name| !name.is_empty()).ok_or_else(|| missing_claim_message(&self.subject_claim))?;

@@ -5,11 +5,11 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::credential_error::CredentialError;
 use super::gssapi;
 use super::gssapi::client::{GssapiClient, GssapiExchange};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::msk_iam::{self, MskIam};
-use super::credential_error::CredentialError;
 use super::password_command::{Password, PasswordCommand};
 use super::scram::client::{ScramClient, ScramExchange};
 use super::{oauthbearer, plain};
@@ -101,8 +101,11 @@ impl SaslClient {
             }
             Mechanism::OAuthBearer => {
                 let module = context.module(jaas::OAUTH_MODULE);
-                let (tokens, module) =
-                    if is_strimzi { strimzi::client::build_token_source(settings, &module)? } else { (TokenSource::new(settings, &module)?, module) };
+                let (tokens, module) = if is_strimzi {
+                    strimzi::client::build_token_source(settings, &module)?
+                } else {
+                    (TokenSource::new(settings, &module)?, module)
+                };
                 let extensions = oauthbearer::extensions(&module).map_err(|problem| settings.error(jaas::PROPERTY, problem))?;
                 Credentials::OAuthBearer { tokens: Arc::new(tokens), extensions }
             }

@@ -20,7 +20,9 @@ impl Mechanism {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),
             GSSAPI => Ok(Mechanism::Gssapi),
-            _ => scram::Mechanism::from_name(name).map(Mechanism::Scram).ok_or_else(|| format!("{name} is not supported; use {SUPPORTED_MECHANISMS}")),
+            _ => scram::Mechanism::from_name(name)
+                .map(Mechanism::Scram)
+                .ok_or_else(|| format!("{name} is not supported; use {SUPPORTED_MECHANISMS}")),
         }
     }
 

@@ -4,11 +4,11 @@
 //! messages in SaslAuthenticate requests.
 
 mod client;
+pub(crate) mod credential_error;
 mod gs2;
 pub(crate) mod gssapi;
 mod mechanism;
 mod msk_iam;
-pub(crate) mod credential_error;
 mod oauthbearer;
 mod password_command;
 mod plain;

@@ -64,7 +64,9 @@ impl MskIam {
         }
         command::reject_unused(settings, None)?;
         if handler == OAUTH_HANDLER && settings.text(oauth::TOKEN_URL).is_some() {
-            return Err(settings.error(oauth::TOKEN_URL, "conflicts with the AWS handler, which makes its own tokens: remove one of the two"));
+            return Err(
+                settings.error(oauth::TOKEN_URL, "conflicts with the AWS handler, which makes its own tokens: remove one of the two")
+            );
         }
         let context = JaasContext::load_for_client(settings)?;
         // Read both modules' options, since ignoring one could select the wrong identity.
@@ -117,7 +119,9 @@ pub(super) fn check_reply(reply: &[u8]) -> Result<(), String> {
     let json: Value = serde_json::from_slice(reply).unwrap_or_default();
     match json["version"] == VERSION {
         true => Ok(()),
-        false => Err(format!("the broker's reply is not a valid {MECHANISM} {VERSION} response: {}", quote(&String::from_utf8_lossy(reply)))),
+        false => {
+            Err(format!("the broker's reply is not a valid {MECHANISM} {VERSION} response: {}", quote(&String::from_utf8_lossy(reply))))
+        }
     }
 }
 

@@ -71,7 +71,11 @@ impl SaslServer {
         Ok(server)
     }
 
-    fn configure_mechanisms(&mut self, settings: &Settings, listener: &str) -> Result<Vec<(&'static str, ConfiguredMechanism)>, SettingError> {
+    fn configure_mechanisms(
+        &mut self,
+        settings: &Settings,
+        listener: &str,
+    ) -> Result<Vec<(&'static str, ConfiguredMechanism)>, SettingError> {
         let mut names = settings.list(ENABLED_MECHANISMS);
         if names.is_empty() {
             names.push(GSSAPI);
@@ -180,10 +184,12 @@ impl ServerExchange {
                 let challenged = server.challenge(message, users, &nonce)?;
                 Ok(self.challenge(challenged.challenge.clone(), State::AwaitsProof(server, challenged)))
             }
-            State::Begun(Authenticator::OAuthBearer(validator)) => Ok(match oauthbearer::validate_client_message(&validator, message, now_ms)? {
-                TokenResult::Accepted(login) => Step::Done { reply: Vec::new(), login },
-                TokenResult::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
-            }),
+            State::Begun(Authenticator::OAuthBearer(validator)) => {
+                Ok(match oauthbearer::validate_client_message(&validator, message, now_ms)? {
+                    TokenResult::Accepted(login) => Step::Done { reply: Vec::new(), login },
+                    TokenResult::BadToken(refusal) => self.challenge(refusal.told.clone(), State::AwaitsAcknowledgement(refusal)),
+                })
+            }
             State::AwaitsProof(server, challenged) => server.verify(&challenged, message, users, now_ms),
             State::AwaitsAcknowledgement(refusal) => Err(refusal),
             State::Ended => Err(Refusal::invalid_credentials(self.mechanism, "unexpected message from the client after authentication")),

@@ -53,7 +53,10 @@ async fn full_server() -> SaslServer {
     let properties = [
         ("sasl.enabled.mechanisms", "GSSAPI,PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER"),
         ("delegation.token.secret.key", "key"),
-        ("listener.name.x.plain.sasl.jaas.config", &format!("{PLAIN_MODULE} required user_user=pencil 'user_{NAME_WITH_SPECIAL_CHARS}'=pencil;")),
+        (
+            "listener.name.x.plain.sasl.jaas.config",
+            &format!("{PLAIN_MODULE} required user_user=pencil 'user_{NAME_WITH_SPECIAL_CHARS}'=pencil;"),
+        ),
         ("listener.name.x.oauthbearer.sasl.jaas.config", &format!("{OAUTH_MODULE} required unsecuredValidatorRequiredScope='a b';")),
         ("listener.name.x.oauthbearer.sasl.server.callback.handler.class", &full_name(UNSECURED_VALIDATOR)),
     ];

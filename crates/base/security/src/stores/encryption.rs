@@ -45,8 +45,10 @@ pub(super) fn check_mac(mac: Value<'_>, content: &[u8], password: &str) -> Resul
         other => return Err(unsupported(other)),
     };
     let hash = algorithm.digest_algorithm();
-    let key = parse_or_corrupt(|| Pkcs12Kdf::new(hash, password, mac.items()?.get(1..)?))?.derive(DerivedKeyPurpose::Mac, hash.output_len());
-    hmac::verify(&hmac::Key::new(algorithm, &key), content, parse_or_corrupt(|| mac.item(0)?.item(1))?.content).map_err(|_| StoreError::Password)
+    let key =
+        parse_or_corrupt(|| Pkcs12Kdf::new(hash, password, mac.items()?.get(1..)?))?.derive(DerivedKeyPurpose::Mac, hash.output_len());
+    hmac::verify(&hmac::Key::new(algorithm, &key), content, parse_or_corrupt(|| mac.item(0)?.item(1))?.content)
+        .map_err(|_| StoreError::Password)
 }
 
 pub(super) fn utf16(password: &str) -> Vec<u8> {

@@ -11,10 +11,10 @@ use rustls::client::Resumption;
 use rustls::pki_types::{CertificateDer, ServerName};
 
 use super::explain::describe_tls_error;
-use super::validation::TlsUsage;
 use super::material::TlsStores;
 use super::protocols::Protocols;
 use super::server::CertificateInfo;
+use super::validation::TlsUsage;
 use super::verifier::ServerVerifier;
 use crate::settings::{SettingError, Settings};
 use crate::x509::certificate::{Certificate, Side};

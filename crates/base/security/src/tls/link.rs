@@ -4,9 +4,9 @@
 //! Invariant: both directions are reloaded atomically, from a single validated read of the files.
 
 use super::client::{ClientTls, verifies_host_name};
-use super::validation::{self, TlsUsage};
-use super::material::{TlsStores, ReloadResult};
+use super::material::{ReloadResult, TlsStores};
 use super::server::{ServerTls, would_ask_for_certificates};
+use super::validation::{self, TlsUsage};
 use crate::security_protocol::SecurityProtocol;
 use crate::settings::{SettingError, Settings};
 

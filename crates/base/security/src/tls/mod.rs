@@ -3,7 +3,6 @@
 
 mod client;
 mod explain;
-mod validation;
 mod in_memory;
 mod keys;
 mod link;
@@ -11,6 +10,7 @@ mod material;
 mod protocols;
 mod server;
 mod sources;
+mod validation;
 mod verifier;
 
 pub use self::client::{ClientTls, server_name};

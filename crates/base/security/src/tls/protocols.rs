@@ -122,16 +122,27 @@ impl<'a> ConfiguredNames<'a> {
     /// Reads Kafka's property, falling back to Java's system property.
     fn from_settings(settings: &'a Settings, key: &str, of_java: &str) -> Result<ConfiguredNames<'a>, SettingError> {
         let names = settings.list(key);
-        if names.is_empty() { ConfiguredNames::from_system_property(of_java) } else { Ok(ConfiguredNames { property: settings.name(key), names }) }
+        if names.is_empty() {
+            ConfiguredNames::from_system_property(of_java)
+        } else {
+            Ok(ConfiguredNames { property: settings.name(key), names })
+        }
     }
 
     fn from_system_property(name: &str) -> Result<ConfiguredNames<'a>, SettingError> {
-        Ok(java_properties::get(name)?.map(|option| ConfiguredNames { property: option.to_string(), names: option.list() }).unwrap_or_default())
+        Ok(java_properties::get(name)?
+            .map(|option| ConfiguredNames { property: option.to_string(), names: option.list() })
+            .unwrap_or_default())
     }
 }
 
 /// Selects the configured items in their configured order, or all if none are configured.
-fn select<T: Copy>(wanted: ConfiguredNames<'_>, all: &[T], name: fn(T) -> String, warnings: &mut Vec<String>) -> Result<Vec<T>, SettingError> {
+fn select<T: Copy>(
+    wanted: ConfiguredNames<'_>,
+    all: &[T],
+    name: fn(T) -> String,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<T>, SettingError> {
     let ConfiguredNames { property, names } = wanted;
     let find = |wanted: &str| all.iter().copied().find(|item| name(*item).eq_ignore_ascii_case(wanted));
     let selected: Vec<T> = names.iter().copied().filter_map(find).collect();

@@ -16,10 +16,10 @@ use rustls::server::NoServerSessionStorage;
 use rustls::{NamedGroup, ServerConfig};
 
 use super::explain::describe_tls_error;
-use super::validation::{TlsUsage, MAPPING_RULES};
 use super::keys::{self, Keys};
 use super::material::TlsStores;
 use super::protocols::Protocols;
+use super::validation::{MAPPING_RULES, TlsUsage};
 use super::verifier::ClientVerifier;
 use crate::principal::Principal;
 use crate::security_protocol::SecurityProtocol;
@@ -201,7 +201,12 @@ impl ClientAuth {
 }
 
 impl LoadedConfigs {
-    fn new(settings: &Settings, material: TlsStores, protocols: &Protocols, client_auth: ClientAuth) -> Result<LoadedConfigs, SettingError> {
+    fn new(
+        settings: &Settings,
+        material: TlsStores,
+        protocols: &Protocols,
+        client_auth: ClientAuth,
+    ) -> Result<LoadedConfigs, SettingError> {
         let keys = Arc::new(usable_keys(settings, material.keys.content.0.clone(), protocols)?);
         let refusal = |own: &Certificate| {
             Some(format!("clients will refuse the certificate {}, which {}", own.subject, keys::certificate_problem(own, Side::Server)?))

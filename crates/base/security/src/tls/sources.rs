@@ -157,7 +157,12 @@ impl<'a> RawStore<'a> {
         Some(self.settings.error(key.property, format!("{path} has a private key, and other users can read it: run chmod o-r on it")).0)
     }
 
-    fn decode<T>(&self, source: &StoreSource<'_>, password: &str, take: impl FnOnce(Store) -> Result<T, StoreError>) -> Result<T, SettingError> {
+    fn decode<T>(
+        &self,
+        source: &StoreSource<'_>,
+        password: &str,
+        take: impl FnOnce(Store) -> Result<T, StoreError>,
+    ) -> Result<T, SettingError> {
         let settings = self.settings;
         Store::read(&source.bytes, settings.text(password)).and_then(take).map_err(|error| {
             let problem = match error {

@@ -79,7 +79,9 @@ impl TlsUsage<'_> {
                 if !new.has_same_keystore(old) && self.sides().contains(&side) {
                     pairs.extend([(&new_trust, new, CrlCheck::NotRevoked), (&old_trust, new, CrlCheck::Nothing)]);
                 }
-                let all = pairs.into_iter().try_for_each(|(trust, holder, demand)| verify_against_truststore(trust, &holder.keys.content, side, demand));
+                let all = pairs
+                    .into_iter()
+                    .try_for_each(|(trust, holder, demand)| verify_against_truststore(trust, &holder.keys.content, side, demand));
                 all.map_err(|problem| SettingError(format!("other brokers could no longer connect: {problem}")))?;
             }
         }
@@ -117,7 +119,10 @@ impl TlsUsage<'_> {
         // Client truststores are unknown, but a certificate from the same CA must still verify.
         let has_old_issuer = |new: &Identity| old_keys.0.iter().any(|old| old.certificate().issuer == new.certificate().issuer);
         match &new.trust.content {
-            Some(trust) if new_keys.0.iter().all(has_old_issuer) && verify_against_truststore(trust, old_keys, side, CrlCheck::Coverage).is_ok() => {
+            Some(trust)
+                if new_keys.0.iter().all(has_old_issuer)
+                    && verify_against_truststore(trust, old_keys, side, CrlCheck::Coverage).is_ok() =>
+            {
                 let is_pinned = new_keys.0.iter().all(|identity| identity.certificate().is_self_issued());
                 if is_pinned { Ok(()) } else { verify_against_truststore(trust, new_keys, side, CrlCheck::NotRevoked).map_err(refuse) }
             }

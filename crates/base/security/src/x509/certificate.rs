@@ -163,7 +163,8 @@ impl Signature {
 
     /// Returns this crate's own ECDSA scheme for a signature that ring does not support.
     pub(super) fn fallback_scheme(&self, key: &PublicKey) -> Option<ecdsa::Scheme> {
-        ecdsa::Scheme::from_algorithms(&key.algorithm, &self.algorithm).filter(|_| !self.ring_algorithms().into_iter().any(|named| key.supports_algorithm(named)))
+        ecdsa::Scheme::from_algorithms(&key.algorithm, &self.algorithm)
+            .filter(|_| !self.ring_algorithms().into_iter().any(|named| key.supports_algorithm(named)))
     }
 
     fn ring_algorithms(&self) -> Vec<&'static dyn SignatureVerificationAlgorithm> {
@@ -183,7 +184,9 @@ impl PublicKey {
 
     /// Returns whether this key signed `message` with one of the algorithms.
     pub(crate) fn verifies(&self, algorithms: &[&dyn SignatureVerificationAlgorithm], message: &[u8], signature: &[u8]) -> bool {
-        algorithms.iter().any(|algorithm| self.supports_algorithm(*algorithm) && algorithm.verify_signature(&self.bits, message, signature).is_ok())
+        algorithms
+            .iter()
+            .any(|algorithm| self.supports_algorithm(*algorithm) && algorithm.verify_signature(&self.bits, message, signature).is_ok())
     }
 
     fn supports_algorithm(&self, algorithm: &dyn SignatureVerificationAlgorithm) -> bool {

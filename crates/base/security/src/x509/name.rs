@@ -92,7 +92,8 @@ pub(super) fn parse_rdns(der: &[u8]) -> Option<Vec<Rdn>> {
     let attribute = |attribute: Value<'_>| {
         let [oid, value] = attribute.items()?[..] else { return None };
         let character = |unit: &[u8]| char::from_u32(u32::from_be_bytes(unit.try_into().ok()?));
-        let text: Option<String> = if value.tag == UNIVERSAL { value.content.chunks(4).map(character).collect() } else { decode_string(value) };
+        let text: Option<String> =
+            if value.tag == UNIVERSAL { value.content.chunks(4).map(character).collect() } else { decode_string(value) };
         let text = text.map(|text| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" "));
         Some((oid.oid()?, text.map_or_else(|| value.encoded.to_vec(), String::into_bytes)))
     };

@@ -21,7 +21,8 @@ pub(super) fn satisfies_policies(path: &[&Certificate]) -> bool {
     for (at, certificate) in path.iter().enumerate().rev() {
         let (policies, is_renewal) = (&certificate.extensions.policies, at > 0 && certificate.is_self_issued());
         let is_expected = |policy: &[u8]| expected.contains(policy) || expected.contains(ANY_POLICY_OID);
-        let mut held: BTreeSet<&[u8]> = policies.own.iter().map(Vec::as_slice).filter(|own| *own != ANY_POLICY_OID && is_expected(own)).collect_set();
+        let mut held: BTreeSet<&[u8]> =
+            policies.own.iter().map(Vec::as_slice).filter(|own| *own != ANY_POLICY_OID && is_expected(own)).collect_set();
         if policies.own.iter().any(|own| own == ANY_POLICY_OID) && (until_no_any > 0 || is_renewal) {
             held.extend(expected.iter().copied());
         }

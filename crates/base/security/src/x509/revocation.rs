@@ -68,7 +68,8 @@ impl RevocationList {
         for extension in parsed.extensions().iter().chain(parsed.iter_revoked_certificates().flat_map(|entry| entry.extensions())) {
             match ber::oid(extension.oid.as_bytes()).ok_or(DAMAGED)?.as_str() {
                 ISSUING_DISTRIBUTION_POINT => {
-                    scope = CrlScope::parse(extension.value).ok_or("has a CRL that is indirect or limited to some revocation reasons: use a full list")?;
+                    scope = CrlScope::parse(extension.value)
+                        .ok_or("has a CRL that is indirect or limited to some revocation reasons: use a full list")?;
                 }
                 DELTA_INDICATOR => return Err("has a delta list, which is not supported: use a full list".to_owned()),
                 oid if extension.critical => return Err(format!("has a list with the unknown critical extension {oid}")),

@@ -19,7 +19,7 @@ use tokio::io::{AsyncBufReadExt, BufReader, ReadHalf};
 use tokio::runtime::Builder;
 use tokio::sync::{mpsc, oneshot};
 
-use super::messages::{ServiceCommand, Report};
+use super::messages::{Report, ServiceCommand};
 use super::{ColocatedService, ServiceContext};
 use crate::loggers::{self, LogFormat, loggers};
 use crate::open_files;

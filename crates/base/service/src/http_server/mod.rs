@@ -33,8 +33,8 @@ use tokio::time::{sleep, timeout};
 
 use self::http2::NegotiatedConnection;
 use self::requests::AdmittedRequest;
-use self::slots::{Slot, ConnectionSlots};
-use crate::browsers::{CrossSiteGuard, AllowedHosts};
+use self::slots::{ConnectionSlots, Slot};
+use crate::browsers::{AllowedHosts, CrossSiteGuard};
 use crate::endpoint::{Failure, MonitoredServer, Pending};
 use crate::logins::Logins;
 use crate::open_files;

@@ -162,7 +162,9 @@ impl Server {
                     (StatusCode::UNAUTHORIZED, "Unauthorized".to_owned())
                 }
                 AuthError::LacksRole => (StatusCode::FORBIDDEN, "User cannot access the resource.".to_owned()),
-                AuthError::Unchecked(error) => (StatusCode::SERVICE_UNAVAILABLE, format!("Failed to verify the credentials with the brokers: {error}")),
+                AuthError::Unchecked(error) => {
+                    (StatusCode::SERVICE_UNAVAILABLE, format!("Failed to verify the credentials with the brokers: {error}"))
+                }
             })?;
             caller = caller.with_permissions(rights);
         }

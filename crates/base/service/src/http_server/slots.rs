@@ -67,9 +67,10 @@ impl ConnectionSlots {
                 if !is_full && occupants.unauthenticated < self.max_unauthenticated {
                     let (number, (wait_for_eviction, told)) = (occupants.next, watch::channel(false));
                     let holder = ClientKey::from_address(address);
-                    occupants
-                        .by_number
-                        .insert(number, SlotState { holder, is_admitted: false, requests: 0, idle_since: Instant::now(), wait_for_eviction });
+                    occupants.by_number.insert(
+                        number,
+                        SlotState { holder, is_admitted: false, requests: 0, idle_since: Instant::now(), wait_for_eviction },
+                    );
                     (occupants.next, occupants.unauthenticated) = (number + 1, occupants.unauthenticated + 1);
                     return Arc::new(Slot { pool: Arc::clone(self), number, wait_for_eviction: told });
                 }

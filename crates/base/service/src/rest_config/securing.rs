@@ -46,7 +46,8 @@ const MAY_BE_EMPTY: [&str; 7] = [
 
 pub fn is_security_key(key: &str) -> bool {
     let mut tails = std::iter::successors(Some(key), |key| Some(key.split_once('.')?.1));
-    SECURITY_PREFIXES.iter().any(|start| key.starts_with(start)) || tails.any(|tail| SECURITY_KEY_SUBSTRINGS.iter().any(|part| tail.starts_with(part)))
+    SECURITY_PREFIXES.iter().any(|start| key.starts_with(start))
+        || tails.any(|tail| SECURITY_KEY_SUBSTRINGS.iter().any(|part| tail.starts_with(part)))
 }
 
 /// Fails if an empty value in `above` would erase a security setting in `below`.

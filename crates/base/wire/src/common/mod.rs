@@ -13,12 +13,12 @@ pub(crate) mod collect;
 pub mod config_providers;
 #[doc(hidden)]
 pub mod errors;
+#[doc(hidden)]
+pub mod escape;
 pub mod file_slice;
 pub mod histogram;
 #[doc(hidden)]
 pub mod histories;
-#[doc(hidden)]
-pub mod escape;
 pub(crate) mod java;
 pub mod java_hash;
 #[doc(hidden)]

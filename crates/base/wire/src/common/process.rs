@@ -52,7 +52,10 @@ mod tests {
         #[cfg(target_os = "linux")]
         assert_eq!(is_ignored_by_child(), Some(is_ignored_by_status().unwrap()));
         let mut shell = Command::new("/bin/sh");
-        shell.args(["-c", r#"trap '' HUP; exec "$0" --exact "$1""#]).arg(executable_path().unwrap()).arg(std::thread::current().name().unwrap());
+        shell
+            .args(["-c", r#"trap '' HUP; exec "$0" --exact "$1""#])
+            .arg(executable_path().unwrap())
+            .arg(std::thread::current().name().unwrap());
         let printed = String::from_utf8(shell.env(IN_CHILD, "1").output().unwrap().stdout).unwrap();
         assert!(printed.contains(" 1 passed"), "{printed}");
     }

@@ -166,7 +166,10 @@ mod tests {
         let numbered = json!({"properties": {"connector.class": "Postgres", "name": 12}, "comment": ""});
         assert!(is_worker_record("connector-12", &numbered));
         for value in [json!({"payload": config, "properties": {}}), config, task, copied, renamed] {
-            assert!(may_be_config_record(b"connector-a", value.to_string().as_bytes()) && is_worker_record("connector-a", &value), "{value}");
+            assert!(
+                may_be_config_record(b"connector-a", value.to_string().as_bytes()) && is_worker_record("connector-a", &value),
+                "{value}"
+            );
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::{Assignment, Member, TopicRacks, is_rack_aware, empty_assignment};
+use super::{Assignment, Member, TopicRacks, empty_assignment, is_rack_aware};
 
 struct Topic<'a> {
     name: &'a str,

@@ -17,9 +17,9 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::{PartitionRequest, Driver};
+use super::{Driver, PartitionRequest};
 use crate::admin::IsolationLevel;
-use crate::consumer::fetch_session::{ResponseKind, FetchSession, FetchParams};
+use crate::consumer::fetch_session::{FetchParams, FetchSession, ResponseKind};
 use crate::consumer::fetched::CompletedFetch;
 use crate::consumer::settings::OffsetReset;
 use crate::consumer::state::{FetchPrerequisite, State};
@@ -33,7 +33,12 @@ use crate::retry::{Recovery, recovery};
 const MAX_TOPIC_NAME_VERSION: i16 = 12;
 
 impl Driver {
-    pub(super) fn finish_fetch(&mut self, asked: Vec<PartitionRequest>, session: &mut FetchSession, result: Result<FetchResponse, ClientError>) {
+    pub(super) fn finish_fetch(
+        &mut self,
+        asked: Vec<PartitionRequest>,
+        session: &mut FetchSession,
+        result: Result<FetchResponse, ClientError>,
+    ) {
         let response = match result {
             Ok(response) => response,
             Err(error) => {

@@ -26,9 +26,9 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::fetch_session::FetchSession;
-use super::seek_target::{self, SeekTarget, OffsetQuery};
+use super::seek_target::{self, OffsetQuery, SeekTarget};
 use super::seen_epochs::SeenEpochs;
-use super::state::{PartitionState, MAX_BUFFERED_FETCHES, FetchPrerequisite, Subscription};
+use super::state::{FetchPrerequisite, MAX_BUFFERED_FETCHES, PartitionState, Subscription};
 use super::{ConsumerError, OffsetAndMetadata, Shared, offsets};
 use crate::cluster::{AutoCreate, CoordinatorKind, Topics};
 use crate::error::ClientError;

@@ -8,7 +8,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use ottla_wire::protocol::messages::{OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse};
 
-use super::{PartitionRequest, Driver};
+use super::{Driver, PartitionRequest};
 use crate::consumer::settings::OffsetReset;
 use crate::consumer::state::FetchPrerequisite;
 use crate::consumer::{ConsumerError, OffsetAndMetadata, Shared, seek_target};
@@ -20,7 +20,11 @@ use crate::retry::{Recovery, recovery};
 const FIRST_EPOCH_VERSION: i16 = 3;
 
 impl Driver {
-    pub(super) fn finish_committed(&mut self, asked: Vec<PartitionRequest>, result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError>) {
+    pub(super) fn finish_committed(
+        &mut self,
+        asked: Vec<PartitionRequest>,
+        result: Result<BTreeMap<TopicPartition, OffsetAndMetadata>, ClientError>,
+    ) {
         if let Err(error) = &result {
             self.recover(error, None);
         }
@@ -108,7 +112,11 @@ impl Driver {
         shared.ready.notify_waiters();
     }
 
-    pub(super) fn finish_validation(&mut self, asked: Vec<PartitionRequest>, result: Result<Option<OffsetForLeaderEpochResponse>, ClientError>) {
+    pub(super) fn finish_validation(
+        &mut self,
+        asked: Vec<PartitionRequest>,
+        result: Result<Option<OffsetForLeaderEpochResponse>, ClientError>,
+    ) {
         let shared = Arc::clone(&self.shared);
         let mut ends = BTreeMap::new();
         let mut failure = None;
@@ -191,7 +199,11 @@ impl Driver {
 }
 
 /// Sends OffsetForLeaderEpoch. Returns `None` if the broker is too old to serve it to consumers.
-pub(super) async fn fetch_epoch_ends(shared: &Shared, leader: i32, asked: &[PartitionRequest]) -> Result<Option<OffsetForLeaderEpochResponse>, ClientError> {
+pub(super) async fn fetch_epoch_ends(
+    shared: &Shared,
+    leader: i32,
+    asked: &[PartitionRequest],
+) -> Result<Option<OffsetForLeaderEpochResponse>, ClientError> {
     let connection = shared.cluster.connection(leader, Use::General).await?;
     let version = match connection.version_of::<OffsetForLeaderEpochRequest>() {
         Ok(version) if version >= FIRST_EPOCH_VERSION => version,

@@ -23,7 +23,7 @@ use ottla_wire::protocol::messages::{ConsumerGroupHeartbeatRequest, ConsumerGrou
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use self::member::{Assignment, Member, Partitions, MemberConfig, SubscribedTopics};
+use self::member::{Assignment, Member, MemberConfig, Partitions, SubscribedTopics};
 use super::commits::Positions;
 use super::state::{self, RevokePermission, Subscription};
 use super::{RebalanceEvent, Shared};

@@ -138,7 +138,9 @@ impl Group {
                 Ok(Err(error)) => {
                     tracing::warn!(target: LOGGER, %error, group, "failed to leave the group; the coordinator will wait for the session timeout");
                 }
-                Err(_) => tracing::warn!(target: LOGGER, group, "timed out leaving the group; the coordinator may wait for the session timeout"),
+                Err(_) => {
+                    tracing::warn!(target: LOGGER, group, "timed out leaving the group; the coordinator may wait for the session timeout")
+                }
             }
         })
     }
@@ -299,7 +301,12 @@ impl Group {
 
     /// Like [`Group::heartbeat_until`], but heartbeats on the `beats` connection. `work` must use a
     /// different one, because a broker processes each connection's requests sequentially.
-    async fn heartbeat_on<T>(&mut self, protocol: &mut dyn GroupProtocol, beats: Use, work: impl Future<Output = T>) -> Result<T, NextStep> {
+    async fn heartbeat_on<T>(
+        &mut self,
+        protocol: &mut dyn GroupProtocol,
+        beats: Use,
+        work: impl Future<Output = T>,
+    ) -> Result<T, NextStep> {
         let mut work = std::pin::pin!(work);
         self.last_beat = Instant::now();
         loop {

@@ -332,7 +332,8 @@ impl Sender {
                     self.identity = ProducerIdState::Wanted { after: Some(after), failures: failures + 1 };
                 } else {
                     self.fail_all(&error);
-                    self.identity = ProducerIdState::Wanted { after: Some(Instant::now() + self.backoff.pause(failures)), failures: failures + 1 };
+                    self.identity =
+                        ProducerIdState::Wanted { after: Some(Instant::now() + self.backoff.pause(failures)), failures: failures + 1 };
                 }
             }
             Event::Coordinated { job, answer, raises_epochs } => {

@@ -509,9 +509,10 @@ impl Transactions {
         } else if !error.is_of_transaction() {
             let exhausted = error.recovery().is_retriable() || code == Some(ErrorCode::InvalidTxnState);
             let error = match exhausted {
-                true => {
-                    api_error(ErrorCode::TransactionAbortable, format!("Transaction Request was aborted after exhausting retries. ({error})"))
-                }
+                true => api_error(
+                    ErrorCode::TransactionAbortable,
+                    format!("Transaction Request was aborted after exhausting retries. ({error})"),
+                ),
                 false => error.clone(),
             };
             // Without an epoch bump, a leader could mistake the next transaction's batch for a

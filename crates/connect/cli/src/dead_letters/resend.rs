@@ -299,7 +299,8 @@ async fn write(
         let topic = target_topic(queue, record, to_topic)?;
         let target = plan.get_mut(&topic).with_context(|| format!("the queue changed during the resend: new dead letter from {topic}"))?;
         let original = header(record, "partition").filter(|_| to_topic.is_none()).and_then(|partition| partition.parse::<i32>().ok());
-        let headers: Vec<RecordHeader> = record.headers.iter().filter(|it| !it.key.starts_with(ERROR_HEADER_PREFIX.as_bytes())).cloned().collect();
+        let headers: Vec<RecordHeader> =
+            record.headers.iter().filter(|it| !it.key.starts_with(ERROR_HEADER_PREFIX.as_bytes())).cloned().collect();
         let again = ProducerRecord {
             topic: &topic,
             partition: original.filter(|partition| usize::try_from(*partition).is_ok_and(|partition| partition < target.partitions)),

@@ -13,8 +13,8 @@ use ottla_data::registry::{self, Options, ValueCodec};
 use ottla_schema::protobuf::outline::has_message;
 use ottla_schema::{CodecOptions, Dependency, SchemaType, Strictness, limits};
 use ottla_serdes::internal::{
-    Cache, DISABLE_RULES_HINT, Frame, Framed, IdLocation, Notices, Part, NoWriteRules, Registry, RegistryConfig, ResolvedSchema, SchemaId, SchemaText,
-    Version, WriterSchemaCache, fetch_writer, is_registry_property, strategy_of_class, subject_name,
+    Cache, DISABLE_RULES_HINT, Frame, Framed, IdLocation, NoWriteRules, Notices, Part, Registry, RegistryConfig, ResolvedSchema, SchemaId,
+    SchemaText, Version, WriterSchemaCache, fetch_writer, is_registry_property, strategy_of_class, subject_name,
 };
 use ottla_serdes::{SchemaChoice, SerdesError, SubjectNameStrategy};
 
@@ -136,7 +136,8 @@ impl RegistryConverter {
         let name = own.as_ref().and_then(|own| own.name());
         let subject = subject_name(self.strategy, topic, self.part, name.as_deref().or(own_name)).map_err(ConnectError::config)?;
         let about = |error: SerdesError| from_registry_error(&error).context(format_args!("the subject {subject}"));
-        let permit = NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await.map_err(|error| from_registry_error(&error))?;
+        let permit =
+            NoWriteRules::verify(&self.registry, Some(&subject), DISABLE_RULES_HINT).await.map_err(|error| from_registry_error(&error))?;
         let (registered, parsed, dependencies) = match own.filter(|_| self.choice != SchemaChoice::Latest) {
             Some(own) => {
                 let text = SchemaText { schema_type, text: own.canonical().into(), references: Vec::new() };

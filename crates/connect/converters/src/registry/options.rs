@@ -35,7 +35,8 @@ const fn id_serializer_key(name: &'static str) -> ConfigKey {
         })
 }
 
-const SCRUB_NAMES_KEY: ConfigKey = bool_key("scrub.invalid.names", "false", "Whether characters that the format forbids in a name are replaced.");
+const SCRUB_NAMES_KEY: ConfigKey =
+    bool_key("scrub.invalid.names", "false", "Whether characters that the format forbids in a name are replaced.");
 
 fn common_config_def() -> ConfigDef {
     ConfigDef::new(&[
@@ -55,7 +56,11 @@ fn common_config_def() -> ConfigDef {
         number_key("retries.wait.ms", "The initial retry backoff."),
         number_key("retries.max.wait.ms", "The maximum retry backoff."),
         bool_key("auto.register.schemas", "true", "Whether a new schema is registered."),
-        bool_key("use.latest.version", "false", "Whether records are written with the latest version. It needs auto.register.schemas=false."),
+        bool_key(
+            "use.latest.version",
+            "false",
+            "Whether records are written with the latest version. It needs auto.register.schemas=false.",
+        ),
         bool_key("latest.compatibility.strict", "true", "No effect: records must always match the latest schema."),
         bool_key("normalize.schemas", "false", "Whether the registry normalizes a schema."),
         bool_key(RULES_DISABLED, "false", "Whether records are written although their schema has rules, which are never run."),

@@ -7,12 +7,12 @@ use ottla_client::ClientKind;
 use ottla_connect_api::internal::{PluginSpec, find_near_miss};
 use ottla_connect_api::{ConfigDef, ConfigKey, Properties};
 
-use super::clients::{is_only_for_workers, is_ignored_property};
+use super::clients::{is_ignored_property, is_only_for_workers};
 use super::connector_keys::check_version;
+use super::diagnostic::{Diagnostic, Severity};
 use super::java_classes::drop_reporting_classes;
 use super::layout::{sub_plugins, with_prefix_removed};
-use super::originals::{RuleKey, KeyPolicy, OLD_CLASSES, ReplacementKey, drivers, rule_keys_for_class, old_defaults};
-use super::diagnostic::{Diagnostic, Severity};
+use super::originals::{KeyPolicy, OLD_CLASSES, ReplacementKey, RuleKey, drivers, old_defaults, rule_keys_for_class};
 use super::worker::is_security_key;
 use crate::plugins::Plugins;
 
@@ -217,8 +217,12 @@ impl ConfigEntry<'_> {
         let property = entry.match_suffix(self.name).filter(|property| !is_only_for_workers(property))?;
         let is_of_connection = |property: &str| property == "bootstrap.servers" || is_security_key(property);
         let (kind, reason) = match entry.policy {
-            KeyPolicy::ClientPrefix(kind) if is_ignored_property(kind, property, self.value) => (kind, "the client does not use that property"),
-            KeyPolicy::ConnectionPrefix if !is_of_connection(property) => (ClientKind::Admin, "this prefix accepts only addresses and credentials"),
+            KeyPolicy::ClientPrefix(kind) if is_ignored_property(kind, property, self.value) => {
+                (kind, "the client does not use that property")
+            }
+            KeyPolicy::ConnectionPrefix if !is_of_connection(property) => {
+                (ClientKind::Admin, "this prefix accepts only addresses and credentials")
+            }
             _ => return None,
         };
         let known = ottla_client::internal::properties(kind);

@@ -90,7 +90,8 @@ impl ConnectorConfig {
     /// As in Java, a connector that sets its own converter inherits no worker settings for it.
     fn create_converter(&self, key: &str, ty: PluginType) -> Result<(&'static str, PluginInstance)> {
         let values = if self.values.is_set(key) { &self.values } else { self.worker.values() };
-        instantiate_plugin(&SubPlugin::converter(&self.plugins, key, ty, values.string(key)), values.originals()).map_err(|error| error.context(key))
+        instantiate_plugin(&SubPlugin::converter(&self.plugins, key, ty, values.string(key)), values.originals())
+            .map_err(|error| error.context(key))
     }
 
     /// Returns the class of each converter, whether the connector or the worker names it.
@@ -121,13 +122,17 @@ impl ConnectorConfig {
         let mut transforms = Vec::new();
         for alias in list_values(config, "transforms") {
             let part = SubPlugin::from_alias(&self.plugins, config, PluginType::Transformation, alias);
-            let (class, PluginInstance::Transformation(plugin)) = instantiate_plugin(&part, config)? else { unreachable!("plugin lookup returned the wrong type") };
+            let (class, PluginInstance::Transformation(plugin)) = instantiate_plugin(&part, config)? else {
+                unreachable!("plugin lookup returned the wrong type")
+            };
             let common = ConfigDef::new(TRANSFORM_KEYS).parse(&part.settings(config))?;
             let predicate = match common.optional("predicate") {
-                Some(alias) => match instantiate_plugin(&SubPlugin::from_alias(&self.plugins, config, PluginType::Predicate, alias), config)? {
-                    (class, PluginInstance::Predicate(plugin)) => Some((NamedPlugin { class, plugin }, !common.boolean("negate"))),
-                    _ => unreachable!("plugin lookup returned the wrong type"),
-                },
+                Some(alias) => {
+                    match instantiate_plugin(&SubPlugin::from_alias(&self.plugins, config, PluginType::Predicate, alias), config)? {
+                        (class, PluginInstance::Predicate(plugin)) => Some((NamedPlugin { class, plugin }, !common.boolean("negate"))),
+                        _ => unreachable!("plugin lookup returned the wrong type"),
+                    }
+                }
                 None => None,
             };
             transforms.push((NamedPlugin { class, plugin }, predicate));

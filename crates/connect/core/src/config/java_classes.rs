@@ -34,7 +34,8 @@ pub fn drop_reporting_classes(properties: &mut Properties) -> Vec<ConfigProblem>
             return true;
         }
         let classes = value.split(',').map(str::trim);
-        let (dropped, kept): (Vec<_>, Vec<_>) = classes.partition(|class| MONITORING_CLASSES.iter().any(|beginning| class.starts_with(beginning)));
+        let (dropped, kept): (Vec<_>, Vec<_>) =
+            classes.partition(|class| MONITORING_CLASSES.iter().any(|beginning| class.starts_with(beginning)));
         let warning = |class: &&str| format!("{class} does not run, because it is a Java class that only reports. Take it out of {key}.");
         warnings.extend(dropped.iter().map(|class| ConfigProblem::new(key, warning(class))));
         let is_emptied = kept.is_empty();

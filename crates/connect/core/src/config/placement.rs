@@ -22,7 +22,8 @@ use super::worker::WorkerConfig;
 use crate::plugins::Plugins;
 
 /// Fragments of typical names of secret providers that exist only as jars.
-const JAVA_ONLY_PROVIDERS: [&str; 9] = ["vault", "secretsmanager", "secretmanager", "ssm", "aws", "azure", "gcp", "securepass", "configmap"];
+const JAVA_ONLY_PROVIDERS: [&str; 9] =
+    ["vault", "secretsmanager", "secretmanager", "ssm", "aws", "azure", "gcp", "securepass", "configmap"];
 
 pub fn requests_java_runtime(config: &Properties) -> bool {
     config.get(RUNTIME_KEY).is_some_and(|runtime| runtime.trim().eq_ignore_ascii_case("java"))
@@ -46,7 +47,9 @@ pub fn lacks_other_class(worker: &WorkerConfig, plugins: &Plugins, config: &Prop
     let names_class =
         |key: &String| key != "connector.class" && !of_plugins.contains(key) && config[key].split(',').map(str::trim).any(is_class);
     let keys: Vec<&String> = config.keys().filter(|key| names_class(key)).collect();
-    !keys.is_empty() && validate_config_offline(worker, plugins, &unresolved_config(config)).is_ok_and(|infos| keys.iter().any(|key| infos.has_error(key)))
+    !keys.is_empty()
+        && validate_config_offline(worker, plugins, &unresolved_config(config))
+            .is_ok_and(|infos| keys.iter().any(|key| infos.has_error(key)))
 }
 
 /// Runs the worker's and the connector's validation without contacting an external system.
@@ -119,7 +122,8 @@ pub fn check_compatibility(worker: &WorkerConfig, plugins: &Plugins, config: &Pr
     // ottla workers mask passwords, and any placeholder will do for this check.
     let config: Properties = config.iter().map(|(key, value)| (key.clone(), value.replace(HIDDEN, "hidden"))).collect();
     let resolved = unresolved_config(&config).redact_passwords(plugins);
-    let mut fit = find_compat_problems(worker, plugins, &resolved).unwrap_or_else(|error| ConfigCompat { errors: vec![error.to_string()], ..ConfigCompat::default() });
+    let mut fit = find_compat_problems(worker, plugins, &resolved)
+        .unwrap_or_else(|error| ConfigCompat { errors: vec![error.to_string()], ..ConfigCompat::default() });
     if let Some(connector) = config.get("connector.class").and_then(|class| plugins.connector(class).ok()) {
         note_implicit_settings(connector.class, &config, &mut fit);
     }
@@ -136,7 +140,8 @@ pub fn check_compatibility(worker: &WorkerConfig, plugins: &Plugins, config: &Pr
 }
 
 fn find_compat_problems(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig) -> Result<ConfigCompat> {
-    let (infos, config, mut fit) = (validate_config_offline(worker, plugins, resolved)?.to_json(), &resolved.properties, ConfigCompat::default());
+    let (infos, config, mut fit) =
+        (validate_config_offline(worker, plugins, resolved)?.to_json(), &resolved.properties, ConfigCompat::default());
     for key in infos["configs"].as_array().into_iter().flatten() {
         let name = key["value"]["name"].as_str().unwrap_or_default();
         // A reference's value cannot be checked, but an unknown key is always an error.

@@ -61,7 +61,8 @@ impl Redactor {
         let (mut rest, mut after_word) = (message, false);
         while let Some(first) = rest.chars().next() {
             let is_whole = |secret: &str| !after_word && !rest[secret.len()..].starts_with(char::is_alphanumeric);
-            let found = self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= MIN_SUBSTRING_MATCH_LEN || is_whole(secret)));
+            let found =
+                self.0.iter().find(|(secret, _)| rest.starts_with(secret) && (secret.len() >= MIN_SUBSTRING_MATCH_LEN || is_whole(secret)));
             let (length, text) =
                 found.map_or((first.len_utf8(), &rest[..first.len_utf8()]), |(secret, text)| (secret.len(), text.as_str()));
             shown.push_str(text);

@@ -5,7 +5,9 @@
 use std::collections::BTreeMap;
 
 use ottla_connect_api::{ConfigType, Properties};
-use ottla_connect_rest::secrets::{HIDDEN, has_only_references, is_named_as_secret, password_ranges, is_connection_key, mask_url_passwords};
+use ottla_connect_rest::secrets::{
+    HIDDEN, has_only_references, is_connection_key, is_named_as_secret, mask_url_passwords, password_ranges,
+};
 
 use super::layout::sub_plugins;
 use super::worker::WorkerConfig;

@@ -8,10 +8,12 @@ use ottla_connect_api::{
 
 use super::adaptation::AdaptedConfig;
 use super::connector::converter_warnings;
-use super::layout::SubPlugin;
 use super::diagnostic::Severity;
+use super::layout::SubPlugin;
 use super::secrets::hide_secrets;
-use super::{Clients, ConnectorConfig, Mode, ResolvedConfig, WorkerConfig, check, check_compatibility, restore_secrets, config_for_display, validate};
+use super::{
+    Clients, ConnectorConfig, Mode, ResolvedConfig, WorkerConfig, check, check_compatibility, config_for_display, restore_secrets, validate,
+};
 use crate::plugins::{PluginType, Plugins};
 
 const SINK: &str = "name=n connector.class=DemoSink topics=t";
@@ -233,7 +235,9 @@ fn a_worker_can_show_passwords_as_java_does() {
 async fn the_policy_limits_overrides() {
     let worker = worker("connector.client.config.override.policy=Allowlist connector.client.config.override.allowlist=linger.ms");
     assert_eq!(validation_errors(&worker, SOURCE, "producer.override.linger.ms=1").await, "");
-    assert!(validation_errors(&worker, SOURCE, "producer.override.acks=1").await.starts_with("The 'Allowlist' policy does not allow 'acks'"));
+    assert!(
+        validation_errors(&worker, SOURCE, "producer.override.acks=1").await.starts_with("The 'Allowlist' policy does not allow 'acks'")
+    );
 }
 
 #[tokio::test]
@@ -330,7 +334,8 @@ fn ignored_worker_converter_settings_are_reported() {
     let plugins = plugins();
     let settings = "schemas.enable=false normalize.schemas=true auto.register.schema=false use.schema.id=5";
     let settings = properties(&settings.split(' ').map(|pair| format!("value.converter.{pair} ")).collect::<String>());
-    let warnings = converter_warnings(&plugins, &SubPlugin::converter(&plugins, "value.converter", PluginType::Converter, "Avro"), &settings);
+    let warnings =
+        converter_warnings(&plugins, &SubPlugin::converter(&plugins, "value.converter", PluginType::Converter, "Avro"), &settings);
     let [lacking, misspelt] = &warnings[..] else { panic!("{warnings:?}") };
     assert!(lacking.contains("use.schema.id is not supported") && misspelt.ends_with("value.converter.auto.register.schemas?"));
 }
@@ -404,7 +409,9 @@ fn debezium_driver_parameters_are_not_reported_as_renamed() {
 
 #[test]
 fn compatibility_check_considers_the_slot_plugin() {
-    let found = |more: &str| check_compatibility(&worker(""), &database_plugins(), &properties(&format!("name=n connector.class={POSTGRES} {more}")));
+    let found = |more: &str| {
+        check_compatibility(&worker(""), &database_plugins(), &properties(&format!("name=n connector.class={POSTGRES} {more}")))
+    };
     assert!(found("plugin.name=wal2json").errors.concat().contains("only a slot of pgoutput"));
     assert!(found("plugin.name=pgoutput").errors.is_empty() && found("plugin.name=pgoutput").differences.is_empty());
 }

@@ -6,8 +6,8 @@ use ottla_connect_api::internal::find_near_miss;
 use ottla_connect_api::{ConfigDef, Properties};
 
 use super::connector_keys::RUNTIME_KEY;
-use super::originals::{KeyPolicy, rule_keys_for_class, has_complete_rules};
 use super::diagnostic::{Diagnostic, Severity};
+use super::originals::{KeyPolicy, has_complete_rules, rule_keys_for_class};
 use super::worker::is_security_key;
 use super::worker_keys::{COMMON, DISTRIBUTED, STANDALONE};
 use crate::plugins::{PluginType, Plugins};
@@ -40,7 +40,9 @@ impl KeyOwner<'_> {
             Some(meant) => {
                 Diagnostic::new(Severity::Warning, &key, format!("{key} has no effect. Remove it, or make it count by the name {meant}."))
             }
-            None if has_complete_rules(self.class) || is_misplaced_key(name) => Diagnostic::no_effect(&key, &format!("{short_class} does not read it")),
+            None if has_complete_rules(self.class) || is_misplaced_key(name) => {
+                Diagnostic::no_effect(&key, &format!("{short_class} does not read it"))
+            }
             None => {
                 let message = format!("Unknown configuration {key}. Remove it if {short_class} may do without it.");
                 Diagnostic::new(Severity::RejectNew, &key, message)
@@ -82,7 +84,8 @@ pub(super) fn is_comment(key: &str) -> bool {
 /// Returns whether any converter defines this setting, as it may be left over from a class change.
 pub(super) fn is_converter_setting(plugins: &Plugins, setting: &str) -> bool {
     let mut converters = plugins.iter().filter(|plugin| PluginType::from_spec(plugin) == PluginType::Converter);
-    LEFTOVER_CONVERTER_KEYS.iter().any(|leftover| setting.starts_with(leftover)) || converters.any(|plugin| (plugin.config_def)().has(setting))
+    LEFTOVER_CONVERTER_KEYS.iter().any(|leftover| setting.starts_with(leftover))
+        || converters.any(|plugin| (plugin.config_def)().has(setting))
 }
 
 /// Returns the diagnostic for `connector.runtime` in a config that will run natively.

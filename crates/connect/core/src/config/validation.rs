@@ -17,14 +17,14 @@ use ottla_wire::internal::Collect;
 use super::adaptation::AdaptedConfig;
 use super::clients::{Clients, is_override};
 use super::connector::{find_connector_plugin, instantiate_plugin};
-use super::connector_keys::{self, TRANSFORM_KEYS, RUNTIME_KEY, plugin_version_key};
+use super::connector_keys::{self, RUNTIME_KEY, TRANSFORM_KEYS, plugin_version_key};
+use super::diagnostic::{Diagnostic, Severity};
 use super::infos::{ConfigInfos, KeyInfo};
 use super::layout::{CONVERTERS, MAX_ALIASES, SubPlugin, list_values, sub_plugins};
 use super::references::ResolvedConfig;
-use super::diagnostic::{Diagnostic, Severity};
 use super::secrets::config_for_display;
 use super::topic_creation::{self, TopicCreation};
-use super::unknown_keys::{KeyOwner, is_comment, is_converter_setting, diagnose_runtime};
+use super::unknown_keys::{KeyOwner, diagnose_runtime, is_comment, is_converter_setting};
 use super::worker::{Mode, WorkerConfig};
 use crate::plugins::{PLUGIN_VERSION, PluginType, Plugins, catch_panic};
 
@@ -45,7 +45,8 @@ pub async fn validate(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties
 async fn validate_here(worker: &WorkerConfig, plugins: &Plugins, raw: &Properties) -> Result<ConfigInfos> {
     let resolved = ResolvedConfig::new(worker, raw).await?.redact_passwords(plugins);
     let redacted = |error| resolved.redactor.redact_error(&error);
-    let (mut infos, adapted) = catch_panic(async { Validation::run(worker, plugins, &resolved, ConfigOrigin::New) }).await.map_err(redacted)?;
+    let (mut infos, adapted) =
+        catch_panic(async { Validation::run(worker, plugins, &resolved, ConfigOrigin::New) }).await.map_err(redacted)?;
     if infos.errors().is_empty() {
         let asked = catch_panic(run_connector_checks(find_connector_plugin(plugins, &resolved.properties)?, &adapted));
         let failure =
@@ -218,7 +219,8 @@ impl<'a> Validation<'a> {
         // An alias may begin with another alias and a dot.
         let is_of_another =
             |key: &str| parts.iter().any(|it| it.prefix.len() > prefix.len() && format!("{prefix}{key}").starts_with(&it.prefix));
-        let is_known = |key: &str| definition.has(key) || if group.is_some() { key == "type" } else { is_converter_setting(self.plugins, key) };
+        let is_known =
+            |key: &str| definition.has(key) || if group.is_some() { key == "type" } else { is_converter_setting(self.plugins, key) };
         let owner = KeyOwner { config: self.config, prefix, class, definition: &definition };
         let remarks: Vec<_> = settings.keys().filter(|key| !is_known(key) && !is_of_another(key)).map(|key| owner.diagnose(key)).collect();
         remarks.into_iter().for_each(|add_diagnostic| self.add_diagnostic(add_diagnostic));

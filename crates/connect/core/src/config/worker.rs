@@ -8,7 +8,7 @@ use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
 
 use super::java_classes::{adapt_providers, drop_reporting_classes};
-use super::worker_keys::{COMMON, DISTRIBUTED, KAFKAS_DEFAULTS, STANDALONE, IGNORED_KEYS};
+use super::worker_keys::{COMMON, DISTRIBUTED, IGNORED_KEYS, KAFKAS_DEFAULTS, STANDALONE};
 use crate::storage::InternalTopic;
 
 const OFFSET_FILE: &str = "offset.storage.file.filename";

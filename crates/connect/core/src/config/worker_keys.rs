@@ -85,9 +85,13 @@ pub(super) const DISTRIBUTED: &[ConfigKey] = &[
         .default("300000")
         .at_least(0),
     ConfigKey::new("inter.worker.key.ttl.ms", Int, "How long a session key lasts.").default("3600000").at_least(0),
-    ConfigKey::new("inter.worker.key.generation.algorithm", String, "The algorithm of session keys.").default("HmacSHA256").one_of(HMAC_ALGORITHMS),
+    ConfigKey::new("inter.worker.key.generation.algorithm", String, "The algorithm of session keys.")
+        .default("HmacSHA256")
+        .one_of(HMAC_ALGORITHMS),
     ConfigKey::new("inter.worker.key.size", Int, "The size of session keys, in bits."),
-    ConfigKey::new("inter.worker.signature.algorithm", String, "The algorithm that signs requests.").default("HmacSHA256").one_of(HMAC_ALGORITHMS),
+    ConfigKey::new("inter.worker.signature.algorithm", String, "The algorithm that signs requests.")
+        .default("HmacSHA256")
+        .one_of(HMAC_ALGORITHMS),
     ConfigKey::new("inter.worker.verification.algorithms", List, "The algorithms of accepted signatures.").default("HmacSHA256"),
 ];
 

@@ -98,7 +98,9 @@ impl TopicLog {
         let (id, count) = id_and_partition_count(admin.cluster(), &name).await.map_err(failed)?;
         let partitions: Vec<_> = (0..).take(count).map(|partition| TopicPartition::new(name.as_str(), partition)).collect();
         let producer = match &clients.producer {
-            Some(properties) => Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER_CONFIG)?).await.map_err(failed)?),
+            Some(properties) => {
+                Some(start_producer(&config_with(ClientKind::Producer, properties, PRODUCER_CONFIG)?).await.map_err(failed)?)
+            }
             None => None,
         };
         let consumer = config_with(ClientKind::Consumer, &clients.consumer, CONSUMER_CONFIG)?;
@@ -140,7 +142,8 @@ impl TopicLog {
 
     /// Writes the records in order, and waits until all are acknowledged.
     pub async fn write(&self, records: &[KeyValue]) -> Result<()> {
-        let producer = self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} was opened read-only", self.name)))?;
+        let producer =
+            self.producer.as_ref().ok_or_else(|| ConnectError::failed(format!("the topic {} was opened read-only", self.name)))?;
         send_all(producer, &self.name, self.partitions.len(), records)
             .await
             .map_err(|error| client_failure(format_args!("cannot write to the topic {}", self.name), &error))
@@ -207,7 +210,13 @@ fn read_failure(topic: &str, error: ConsumerError) -> ConnectError {
     }
 }
 
-async fn run_consumer_loop(topic: String, consumer: Consumer, partitions: Vec<TopicPartition>, shared: Arc<Shared>, mut apply: RecordCallback) {
+async fn run_consumer_loop(
+    topic: String,
+    consumer: Consumer,
+    partitions: Vec<TopicPartition>,
+    shared: Arc<Shared>,
+    mut apply: RecordCallback,
+) {
     loop {
         let is_watched = shared.progress.receiver_count() > 0;
         let polled = tokio::select! {

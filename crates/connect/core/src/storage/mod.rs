@@ -17,13 +17,13 @@ mod topic;
 
 pub use self::config_record::{ConfigRecord, RestartRequest, SessionKey, properties};
 pub use self::config_state::{ConfigState, Revision, StoredConnector};
-pub use self::config_store::{ConfigStore, ConfigEvent, Writer};
+pub use self::config_store::{ConfigEvent, ConfigStore, Writer};
 pub use self::failure::client_failure;
 pub use self::java_map::{Entries, fuzz_map};
 pub use self::job::{Job, Jobs};
 pub use self::ledger_record::{Entry, EntryKey, Occurrence, Snapshot, SnapshotState};
 pub use self::log::{LogClients, TopicLog, partitioned_record};
 pub use self::map_file::MapFile;
-pub use self::status_record::{TopicFirstUse, LastError, State, Status, StatusRecord};
+pub use self::status_record::{LastError, State, Status, StatusRecord, TopicFirstUse};
 pub use self::status_store::StatusStore;
 pub use self::topic::InternalTopic;

@@ -66,11 +66,7 @@ pub struct TopicFirstUse {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StatusRecord {
     Job(Job, Option<Status>),
-    Topic {
-        connector: String,
-        topic: String,
-        discovery: Option<TopicFirstUse>,
-    },
+    Topic { connector: String, topic: String, discovery: Option<TopicFirstUse> },
     Entry(String, EntryKey, Option<Entry>),
     Snapshot(String, String, Option<Snapshot>),
 }
@@ -112,7 +108,9 @@ impl StatusRecord {
         if let Some(names) = key.strip_prefix("status-topic-") {
             let (topic, connector) = names.split_once(":connector-")?;
             let discovery = match value.as_ref().map(|value| &value["topic"]) {
-                Some(it) => Some(TopicFirstUse { task: it["task"].as_u64()?.try_into().ok()?, timestamp: it["discoverTimestamp"].as_i64()? }),
+                Some(it) => {
+                    Some(TopicFirstUse { task: it["task"].as_u64()?.try_into().ok()?, timestamp: it["discoverTimestamp"].as_i64()? })
+                }
                 None => None,
             };
             return Some(StatusRecord::Topic { connector: connector.to_owned(), topic: topic.to_owned(), discovery });

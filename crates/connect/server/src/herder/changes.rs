@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{restore_secrets, config_for_display, validate};
+use ottla_connect_core::config::{config_for_display, restore_secrets, validate};
 use ottla_connect_core::storage::{ConfigRecord, Job, RestartRequest, State, StoredConnector, properties};
 use ottla_connect_rest::bodies::TargetState;
 use ottla_connect_worker::OffsetChanges;
@@ -15,11 +15,11 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use super::Herder;
-use super::responses::ConnectorInfo;
-use super::core::{Core, CONFIG_TIMEOUT, timeout_error};
+use super::core::{CONFIG_TIMEOUT, Core, timeout_error};
 use super::error::{HerderError, Result};
 use super::leader::{ConfigChange, rebalance_error};
 use super::leader_client::{LeaderCall, Signature};
+use super::responses::ConnectorInfo;
 
 /// The group protocol limits strings to 32,767 bytes, and client ids include the connector name.
 const MAX_NAME_BYTES: usize = 10_000;

@@ -18,7 +18,7 @@ use ottla_connect_worker::SourceGate;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use super::core::{Core, CONFIG_TIMEOUT};
+use super::core::{CONFIG_TIMEOUT, Core};
 use super::error::{HerderError, Result};
 use super::leader_client::LeaderCall;
 

@@ -12,7 +12,7 @@ use ottla_connect_rest::bodies::TargetState;
 use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::time::timeout;
 
-use super::core::{Core, CONFIG_TIMEOUT, timeout_error};
+use super::core::{CONFIG_TIMEOUT, Core, timeout_error};
 use super::error::{HerderError, Result};
 use super::leader_client::{LeaderCall, LeaderRequest};
 use super::membership::{Leader, Membership};

@@ -8,7 +8,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use tokio::time::timeout;
 
 use super::Herder;
-use super::core::{Core, CONFIG_TIMEOUT};
+use super::core::{CONFIG_TIMEOUT, Core};
 use super::error::{HerderError, Result};
 
 const MAX_OPEN_SNAPSHOTS: usize = 1000;

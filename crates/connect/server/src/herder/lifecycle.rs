@@ -12,7 +12,7 @@ use ottla_client::retry::Backoff;
 use ottla_client::{ClientKind, Cluster};
 use ottla_connect_api::{ErrorKind, Properties, Result};
 use ottla_connect_core::config::client_config;
-use ottla_connect_core::storage::{ConfigStore, LogClients, MapFile, ConfigEvent, StatusStore, client_failure};
+use ottla_connect_core::storage::{ConfigEvent, ConfigStore, LogClients, MapFile, StatusStore, client_failure};
 use ottla_connect_worker::Worker;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -111,7 +111,11 @@ impl Herder {
         Cluster::connect(&config, id).await.map_err(|error| client_failure("cannot reach the brokers", &error))
     }
 
-    async fn open_stores(&self, settings: &ClusterSettings, notices: mpsc::UnboundedSender<ConfigEvent>) -> Result<(ConfigStore, StatusStore)> {
+    async fn open_stores(
+        &self,
+        settings: &ClusterSettings,
+        notices: mpsc::UnboundedSender<ConfigEvent>,
+    ) -> Result<(ConfigStore, StatusStore)> {
         let group = &settings.group.group_id;
         let base = self.config.values().optional("client.id").map_or_else(|| group.clone(), |id| format!("{group}-{id}"));
         let [of_configs, of_statuses] = ["configs", "statuses"].map(|store| {

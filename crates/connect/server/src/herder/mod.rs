@@ -6,7 +6,6 @@
 //!
 //! Source: `AbstractHerder`, `StandaloneHerder`, `DistributedHerder`.
 
-mod responses;
 mod applied_secrets;
 mod changes;
 mod core;
@@ -21,7 +20,9 @@ mod ledger;
 mod lifecycle;
 mod membership;
 mod queries;
+mod reconcile;
 mod reports;
+mod responses;
 mod restarts;
 mod runner;
 mod schedule;
@@ -29,20 +30,19 @@ mod settings;
 mod signing;
 #[cfg(test)]
 mod sim;
-mod reconcile;
 
 use std::sync::Arc;
 
 use tokio::sync::watch;
 
-pub(crate) use self::responses::{ConnectorInfo, ConnectorStateInfo, Health};
 use self::core::Core;
 pub(crate) use self::error::HerderError;
 pub use self::fuzz::fuzz;
 pub(crate) use self::leader_client::{LeaderCall, LeaderClient, LeaderRequest, Signature};
 use self::membership::Leader;
+pub(crate) use self::responses::{ConnectorInfo, ConnectorStateInfo, Health};
 use self::settings::ClusterSettings;
-pub(crate) use self::settings::{NO_URL, SetLogLevel, HerderContext};
+pub(crate) use self::settings::{HerderContext, NO_URL, SetLogLevel};
 use ottla_connect_core::config::WorkerConfig;
 use ottla_connect_core::plugins::Plugins;
 
@@ -75,12 +75,7 @@ impl Herder {
         Ok(Herder::new(config, plugins, context, Some(cluster)))
     }
 
-    fn new(
-        config: Arc<WorkerConfig>,
-        plugins: Arc<Plugins>,
-        context: HerderContext,
-        cluster: Option<Arc<ClusterSettings>>,
-    ) -> Arc<Herder> {
+    fn new(config: Arc<WorkerConfig>, plugins: Arc<Plugins>, context: HerderContext, cluster: Option<Arc<ClusterSettings>>) -> Arc<Herder> {
         let phase = watch::Sender::new(Phase::Starting("this worker is reading its configs and offsets".to_owned()));
         Arc::new(Herder { config, plugins, context: Arc::new(context), cluster, phase })
     }

@@ -13,9 +13,9 @@ use ottla_connect_core::storage::{ConfigState, Job, Status, StoredConnector};
 use ottla_connect_worker::{Counts, TaskId};
 
 use super::Herder;
-use super::responses::{ConnectorInfo, ConnectorStateInfo};
 use super::core::Core;
 use super::error::{HerderError, Result};
+use super::responses::{ConnectorInfo, ConnectorStateInfo};
 
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -9,7 +9,7 @@ use futures_util::stream::FuturesUnordered;
 use ottla_client::retry::Backoff;
 use ottla_connect_api::Properties;
 use ottla_connect_core::config::ResolvedConfig;
-use ottla_connect_core::storage::{ConfigState, Job, ConfigEvent, StatusRecord};
+use ottla_connect_core::storage::{ConfigEvent, ConfigState, Job, StatusRecord};
 use ottla_connect_rest::bodies::TargetState;
 use serde_json::json;
 use tokio::sync::mpsc;

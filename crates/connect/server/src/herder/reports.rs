@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 
 use ottla_connect_api::Properties;
-use ottla_connect_core::storage::{ConfigStore, TopicFirstUse, Job, LastError, State, Status, StatusRecord, StatusStore};
+use ottla_connect_core::storage::{ConfigStore, Job, LastError, State, Status, StatusRecord, StatusStore, TopicFirstUse};
 use ottla_connect_worker::{Report, RunState, StatusListener, TaskId};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::internal::sync::Mutex;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use ottla_connect_core::storage::{ConfigRecord, Job, RestartRequest, State};
 
 use super::Herder;
-use super::responses::ConnectorStateInfo;
 use super::core::Core;
 use super::error::{HerderError, Result};
 use super::leader::rebalance_error;
+use super::responses::ConnectorStateInfo;
 
 const NOT_LEADER_ERROR: &str = "Only the leader can process restart requests.";
 
@@ -42,8 +42,7 @@ impl Core {
             return Ok(());
         }
         self.require_leader(NOT_LEADER_ERROR).await?;
-        let url =
-            self.membership.borrow().owners.get(&job).filter(|url| **url != self.context.url).cloned().ok_or_else(rebalance_error)?;
+        let url = self.membership.borrow().owners.get(&job).filter(|url| **url != self.context.url).cloned().ok_or_else(rebalance_error)?;
         Err(HerderError::Forward { url, reason: "Cannot restart it since it is not assigned to this member" })
     }
 }

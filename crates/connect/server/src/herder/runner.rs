@@ -8,7 +8,7 @@ use ottla_connect_worker::{SourceGate, TaskId};
 
 use super::core::Core;
 use super::fencing::FencingGate;
-use super::schedule::{Schedule, JobAction};
+use super::schedule::{JobAction, Schedule};
 
 impl Core {
     /// Applies `change` to the schedule, then starts and stops jobs accordingly.

@@ -113,7 +113,8 @@ impl Schedule {
         let mut steps = Vec::new();
         for (job, slot) in self.slots.iter_mut().filter(|(_, slot)| !slot.is_stopping) {
             let is_working = slot.target_state == TargetState::Started;
-            let target_state = if is_working { configs.target_state(&job.connector) } else { initial_target_state(job, configs, &self.announced) };
+            let target_state =
+                if is_working { configs.target_state(&job.connector) } else { initial_target_state(job, configs, &self.announced) };
             if slot.must_restart || !wanted.contains(job) || configs.revision_of(job) != Some(slot.revision) {
                 slot.is_stopping = true;
                 steps.push(JobAction::Stop(job.clone()));
@@ -126,8 +127,12 @@ impl Schedule {
             // All local tasks share one revision, because none starts while an outdated one runs.
             let mut tasks = self.slots.range(Job::connector_range(&job.connector)).filter(|(job, _)| job.task.is_some());
             if job.task.is_none() || (revision <= self.assigned_at && tasks.next().is_none_or(|(_, slot)| slot.revision == revision)) {
-                let slot =
-                    StartedJob { revision, target_state: initial_target_state(&job, configs, &self.announced), is_stopping: false, must_restart: false };
+                let slot = StartedJob {
+                    revision,
+                    target_state: initial_target_state(&job, configs, &self.announced),
+                    is_stopping: false,
+                    must_restart: false,
+                };
                 self.slots.insert(job.clone(), slot);
                 steps.push(JobAction::Start(job));
             }

@@ -93,7 +93,13 @@ mod tests {
     use super::*;
 
     fn test_signer(key_ttl_ms: i64) -> RequestSigner {
-        RequestSigner { key_algorithm: &ALGORITHMS[1], key_bytes: 32, key_ttl_ms, signs_with: &ALGORITHMS[1], accepts: vec![&ALGORITHMS[1]] }
+        RequestSigner {
+            key_algorithm: &ALGORITHMS[1],
+            key_bytes: 32,
+            key_ttl_ms,
+            signs_with: &ALGORITHMS[1],
+            accepts: vec![&ALGORITHMS[1]],
+        }
     }
 
     #[test]

@@ -16,7 +16,7 @@ use ottla_wire::common::random::Random;
 
 use super::group::assignor::{Assignor, Members};
 use super::group::protocol::{Assignment, Protocol, WorkerState};
-use super::schedule::{Schedule, JobAction};
+use super::schedule::{JobAction, Schedule};
 
 struct Node {
     id: String,
@@ -102,8 +102,11 @@ impl SimCluster {
             }
             2 => {
                 let is_current = |job: &Job| job.task.is_none() && node.schedule.runs(job, node.configs.revision_of(job));
-                let mut wanted =
-                    node.running.iter().filter(|(job, _)| is_current(job)).map(|(job, config)| (&job.connector, generate_task_configs(config)));
+                let mut wanted = node
+                    .running
+                    .iter()
+                    .filter(|(job, _)| is_current(job))
+                    .map(|(job, config)| (&job.connector, generate_task_configs(config)));
                 if let Some((name, tasks)) = wanted.find(|(name, tasks)| node.configs.needs_task_configs(name, tasks))
                     && self.log.read().connectors.contains_key(name)
                 {
@@ -186,8 +189,17 @@ fn no_job_runs_twice_or_is_lost_in_any_of_the_histories() {
         let protocol = if random.one_in(4) { Protocol::Eager } else { Protocol::Sessioned };
         let max_delay = Duration::from_secs(5 * random.below(3));
         let (log, assignor) = (TestLog::default(), Assignor::new(max_delay));
-        let mut world =
-            SimCluster { random, protocol, max_delay, log, nodes: Vec::new(), assignor, is_rebalancing: false, now: Duration::ZERO, serial: 0 };
+        let mut world = SimCluster {
+            random,
+            protocol,
+            max_delay,
+            log,
+            nodes: Vec::new(),
+            assignor,
+            is_rebalancing: false,
+            now: Duration::ZERO,
+            serial: 0,
+        };
         world.add_node();
         for _ in 0..30 {
             world.inject_random_event();

@@ -141,6 +141,9 @@ mod tests {
         let output = b"ERROR Stopping\na.Outer: x\n\tat a.B\nCaused by: a.Inner: full\n\t... 3 more\n\nINFO bye\n\xff more";
         assert_eq!(forward_output(&output[..], Level::INFO, Arc::default()).await.as_deref(), Some("a.Inner: full"));
         assert_eq!(forward_output(&b"WARN slow\nreally"[..], Level::ERROR, Arc::default()).await, None);
-        assert_eq!(forward_output(&vec![b'x'; 1 << 16][..], Level::ERROR, Arc::default()).await.map(|cause| cause.len()), Some(MAX_CAUSE_CHARS));
+        assert_eq!(
+            forward_output(&vec![b'x'; 1 << 16][..], Level::ERROR, Arc::default()).await.map(|cause| cause.len()),
+            Some(MAX_CAUSE_CHARS)
+        );
     }
 }

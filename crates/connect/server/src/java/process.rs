@@ -80,7 +80,12 @@ impl Process {
     pub(super) fn start(settings: &ChildSettings, secrets: &Arc<LogSecrets>) -> anyhow::Result<Process> {
         let (folder, (store, tls)) = (PrivateDir::new()?, new_key()?);
         let mut guard = Command::new("/bin/sh");
-        guard.args(["-c", WATCHDOG_SCRIPT, "ottla-java-guard"]).arg(&folder.0).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        guard
+            .args(["-c", WATCHDOG_SCRIPT, "ottla-java-guard"])
+            .arg(&folder.0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null());
         let mut guard = guard.process_group(0).spawn().context("cannot run /bin/sh")?;
         let group = guard.id().and_then(|id| i32::try_from(id).ok()).context("/bin/sh exited immediately")?;
 

@@ -20,7 +20,7 @@ use tracing::{debug, info, warn};
 
 use super::call::{Call, decoded_segments};
 use super::connectors::{self, Connectors};
-use super::error::{RestError, Result, ok, error_response, json_response};
+use super::error::{RestError, Result, error_response, json_response, ok};
 use super::forward::Peers;
 use super::java::{self, HybridRequest};
 use super::routes::{self, Route};
@@ -112,7 +112,9 @@ impl Rest {
             Ok(route) => route,
             Err(NoRoute::Path) => return Err(RestError::from_status(StatusCode::NOT_FOUND)),
             Err(NoRoute::Method(methods)) => {
-                return Ok(list_methods(method, &methods, || error_response(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")));
+                return Ok(list_methods(method, &methods, || {
+                    error_response(StatusCode::METHOD_NOT_ALLOWED, "HTTP 405 Method Not Allowed")
+                }));
             }
         };
         let (herder, plugins) = (&*backend.herder, &*backend.plugins);
@@ -174,7 +176,9 @@ impl Api for Rest {
             let response = match self.respond(&request).await {
                 Ok(response) => response,
                 Err(RestError::Status(status, message)) => error_response(status, &message),
-                Err(RestError::Forward(url)) => error_response(StatusCode::CONFLICT, &format!("This request must be handled by the worker at {url}")),
+                Err(RestError::Forward(url)) => {
+                    error_response(StatusCode::CONFLICT, &format!("This request must be handled by the worker at {url}"))
+                }
             };
             debug!("{} {}: {}", request.method(), request.uri(), response.status().as_u16());
             response
@@ -221,7 +225,11 @@ impl MonitoredServer for Rest {
     }
 
     fn unready(&self) -> Option<String> {
-        if let RouteScope::Flows(herders) = &self.scope { flow_metrics::not_ready_reason(herders) } else { self.healths().into_iter().find_map(unhealthy_reason) }
+        if let RouteScope::Flows(herders) = &self.scope {
+            flow_metrics::not_ready_reason(herders)
+        } else {
+            self.healths().into_iter().find_map(unhealthy_reason)
+        }
     }
 
     fn report(&self, failure: Failure) {

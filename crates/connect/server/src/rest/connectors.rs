@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use super::call::Call;
 use super::entities;
-use super::error::{RestError, Result, empty, ok, json_response};
+use super::error::{RestError, Result, empty, json_response, ok};
 use super::forward::{SIGNATURE, SIGNATURE_ALGORITHM};
 use super::routes::ConnectorRoute;
 use crate::herder::{ConnectorInfo, Herder, HerderError, LeaderCall, Signature};
@@ -145,7 +145,8 @@ impl Connectors<'_> {
 
     async fn tasks(&self, name: &str) -> Result<Response<Bytes>> {
         let configs = self.herder.task_configs(name).await?;
-        let task = |(task, config)| json!({"id": entities::task_id(name, task), "config": config_for_display(self.worker, self.plugins, config)});
+        let task =
+            |(task, config)| json!({"id": entities::task_id(name, task), "config": config_for_display(self.worker, self.plugins, config)});
         Ok(ok(&configs.iter().enumerate().map(task).collect()))
     }
 

@@ -73,7 +73,11 @@ impl MetricsPort {
 
     /// Serves requests until the future is dropped.
     pub(crate) fn serve(self, herders: Arc<Herders>) -> Pending<'static, ()> {
-        metrics_port::serve(Arc::new(FlowProbes(herders)), MetricsSecurity { host: Some(self.host), ..MetricsSecurity::default() }, vec![self.socket])
+        metrics_port::serve(
+            Arc::new(FlowProbes(herders)),
+            MetricsSecurity { host: Some(self.host), ..MetricsSecurity::default() },
+            vec![self.socket],
+        )
     }
 }
 

@@ -144,7 +144,11 @@ impl Samples {
         out.gauge("kafka_connect_worker_task_count", "The tasks on this worker.", self.task_counts);
         out.gauge("kafka_connect_connector_status", "1 for the state of each connector on this worker.", self.connector_states);
         out.gauge("kafka_connect_connector_task_status", "1 for the state of each task on this worker.", self.task_states);
-        out.gauge("kafka_connect_connector_discrepancies", "The occurrence count of each entry in a connector's ledger.", self.discrepancies);
+        out.gauge(
+            "kafka_connect_connector_discrepancies",
+            "The occurrence count of each entry in a connector's ledger.",
+            self.discrepancies,
+        );
         out.gauge(
             "kafka_connect_sink_task_partition_lag",
             "The records of a partition that its task has not committed.",

@@ -61,7 +61,10 @@ impl ListenerGroup {
         const KEY: &str = "rest.advertised.host.name";
         let own = endpoints.iter().map(|endpoint| endpoint.host.as_str()).chain(config.text(KEY)).map(str::to_owned).collect();
         let (names, limits) = (AllowedHosts { own, key: KEY, ..AllowedHosts::default() }, Limits::with_fd_fraction(4));
-        Ok(ListenerGroup { endpoints, options: Options { name: "connect", names, logins: config.logins(users)?, cors: config.cors()?, limits } })
+        Ok(ListenerGroup {
+            endpoints,
+            options: Options { name: "connect", names, logins: config.logins(users)?, cors: config.cors()?, limits },
+        })
     }
 }
 

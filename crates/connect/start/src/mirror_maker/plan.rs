@@ -11,7 +11,9 @@ use anyhow::{bail, ensure};
 use ottla_connect::{FlowSettings, is_rest_key, is_source_key};
 use ottla_connect_api::Properties;
 use ottla_connector_mirror::flow::{Flow, why_unused};
-use ottla_connector_mirror::keys::{BYTE_CONVERTER, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_connection_key, is_connector_key};
+use ottla_connector_mirror::keys::{
+    BYTE_CONVERTER, CHECKPOINT_CLASS, HEARTBEAT_CLASS, SOURCE_CLASS, definition, is_connection_key, is_connector_key,
+};
 use ottla_wire::common::config_providers::resolve_strictly;
 use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::Collect;
@@ -218,9 +220,9 @@ impl<'a> Mm2Properties<'a> {
                 // The worker reports its own unknown keys.
                 false if is_target || is_connection_key(own) => None,
                 false if is_connector_key(own) => Some(format!("it is a key of a flow, as in {alias}->TARGET.{own}")),
-                false => {
-                    Some(format!("{alias} is only a source, so only its address, credentials and consumer., producer. or admin. keys apply"))
-                }
+                false => Some(format!(
+                    "{alias} is only a source, so only its address, credentials and consumer., producer. or admin. keys apply"
+                )),
             };
         }
         if WORKER_PREFIXES.iter().any(|beginning| key.starts_with(beginning)) {

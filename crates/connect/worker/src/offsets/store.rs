@@ -75,7 +75,9 @@ impl OffsetBackend {
             OffsetBackend::File(file) => file.read().await,
             OffsetBackend::Topic { name, log, table } => {
                 let reason = "the brokers are unreachable, or a transaction in it is still open";
-                timeout(TIMEOUT, log.read_to_end()).await.map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
+                timeout(TIMEOUT, log.read_to_end())
+                    .await
+                    .map_err(|_| ConnectError::retriable(format!("cannot read {name}: {reason}")))??;
                 Ok(table.lock().get(connector).cloned().unwrap_or_default())
             }
         }

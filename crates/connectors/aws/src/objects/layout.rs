@@ -7,7 +7,7 @@ use std::fmt::Write;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{Config, ConnectError, Data, Result, SinkRecord, TopicPartition, Value};
-use ottla_connector_kit::bad_records::{shape_error, missing_field};
+use ottla_connector_kit::bad_records::{missing_field, shape_error};
 use ottla_connector_kit::keys::{ConfigResult, problem};
 use ottla_java::time::{DateTimeFormatter, Temporal, ZoneId};
 
@@ -173,7 +173,11 @@ impl Layout {
     /// Uses the original topic name, because the offsets belong to that topic.
     pub(super) fn name(&self, folder: &str, partition: &TopicPartition, offset: i64) -> String {
         let Layout { delimiter, offset_digits, extension, .. } = self;
-        format!("{folder}/{}{delimiter}{}{delimiter}{offset:0offset_digits$}{extension}", escape_segment(&partition.topic), partition.partition)
+        format!(
+            "{folder}/{}{delimiter}{}{delimiter}{offset:0offset_digits$}{extension}",
+            escape_segment(&partition.topic),
+            partition.partition
+        )
     }
 }
 

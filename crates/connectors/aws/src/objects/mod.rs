@@ -11,7 +11,7 @@ mod tests;
 
 use async_trait::async_trait;
 use ottla_connect_api::{Config, ConfigKey, ConfigProblem, ConfigType, Connector, Context, Properties, Result, SinkConnector, SinkTask};
-use ottla_connector_kit::keys::{ConfigResult, choice, flag, default_only, list, number, config_error, text};
+use ottla_connector_kit::keys::{ConfigResult, choice, config_error, default_only, flag, list, number, text};
 
 use self::format::Format;
 use self::layout::Layout;

@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use ottla_connect_api::{
     Config, ConnectError, Context, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
-use ottla_connector_kit::bad_records::{OnBadRecord, FatalOffsets, null_value_error, record_skipped_tombstone};
+use ottla_connector_kit::bad_records::{FatalOffsets, OnBadRecord, null_value_error, record_skipped_tombstone};
 use ottla_connector_kit::time_slice;
 use ottla_wire::internal::SharedSort;
 
@@ -100,7 +100,10 @@ impl ObjectTask {
     async fn add(&mut self, given: &SinkRecord, now_ms: i64, bytes: &mut Vec<u8>) -> Result<()> {
         let (data, partition, offset) = (&given.record.value, &*given.origin.partition, given.origin.offset);
         if data.value.is_null() {
-            return self.skips_nulls.then(|| record_skipped_tombstone(given, None, &self.context)).ok_or_else(|| null_value_error("ignore"));
+            return self
+                .skips_nulls
+                .then(|| record_skipped_tombstone(given, None, &self.context))
+                .ok_or_else(|| null_value_error("ignore"));
         }
         let time_ms = if self.layout.is_time_based() || self.interval_ms.is_some() { self.layout.time_of(given, now_ms)? } else { now_ms };
         let folder = self.layout.folder(given, time_ms)?;
@@ -121,8 +124,16 @@ impl ObjectTask {
             let elapsed = self.interval_ms.filter(|_| self.layout.uses_wallclock()).map(|interval_ms| now_ms.saturating_add(interval_ms));
             let due_ms = scheduled.into_iter().chain(elapsed).min().unwrap_or(i64::MAX);
             let (spool, schema) = (Spool::default(), data.schema.clone());
-            let open =
-                OpenPartition { spool, first_offset: offset, last_offset: offset, records: 0, bytes: 0, schema, first_time_ms: time_ms, due_ms };
+            let open = OpenPartition {
+                spool,
+                first_offset: offset,
+                last_offset: offset,
+                records: 0,
+                bytes: 0,
+                schema,
+                first_time_ms: time_ms,
+                due_ms,
+            };
             self.open.insert(partition.clone(), open);
         }
         let open = self.open.get_mut(partition).expect("it was just added");
@@ -181,7 +192,8 @@ impl ObjectTask {
             let (mut old, mut new) = (Vec::new(), Vec::new());
             // Decompressing a truncated object fails, but only after yielding the available bytes.
             let _ = existing.take(compared as u64).read_to_end(&mut old);
-            (new, content) = run_blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
+            (new, content) =
+                run_blocking(move || content.by_ref().take(compared as u64).read_to_end(&mut new).map(|_| (new, content))).await?;
             if old.is_empty() || !(old.starts_with(&new) || new.starts_with(&old)) {
                 return Err(ConnectError::failed(
                     "it exists, and holds other records. If the topic was made again or the config has changed, choose another topics.dir. \
@@ -223,7 +235,9 @@ impl SinkTask for ObjectTask {
             if self.rotations > cuts_before && began.elapsed() >= self.time_slice {
                 self.record_partial_put(&records[..index], rejections);
                 let count = records.len();
-                return Err(ConnectError::retriable(format!("processed only {index} of {count} records within half of max.poll.interval.ms")));
+                return Err(ConnectError::retriable(format!(
+                    "processed only {index} of {count} records within half of max.poll.interval.ms"
+                )));
             }
             match self.add(record, now_ms, &mut bytes).await {
                 Err(error) if error.kind() == ErrorKind::Data => {

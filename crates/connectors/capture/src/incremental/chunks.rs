@@ -12,9 +12,9 @@ use tokio::task::AbortHandle;
 use super::names::CapturedTable;
 use super::plan::{Definition, Plan};
 use super::queue::Job;
-use super::read::{Chunk, ReadResult, ChunkRead, Reader, read};
+use super::read::{Chunk, ChunkRead, ReadResult, Reader, read};
 use super::snapshots::Snapshots;
-use crate::events::{Change, Events, ChangePosition};
+use crate::events::{Change, ChangePosition, Events};
 use crate::filter::TableId;
 use crate::table::Table;
 use crate::window::RereadReason;
@@ -177,7 +177,8 @@ impl<R: Reader> Chunks<R> {
                 if !matches!(self.stage, Stage::Listing(..)) {
                     self.stage = Stage::Idle;
                 }
-                self.active = current.map(|(table, job)| ActiveTable { job, table, plan: None, room: usize::MAX, last_progress: now, unmatched: 0 });
+                self.active =
+                    current.map(|(table, job)| ActiveTable { job, table, plan: None, room: usize::MAX, last_progress: now, unmatched: 0 });
                 if let Some(ActiveTable { table, job, .. }) = &self.active {
                     self.warn_of_query_override(table, job, log.events());
                 }
@@ -203,7 +204,8 @@ impl<R: Reader> Chunks<R> {
         self.since = now;
         if !orders.is_empty() || !self.has_checked_signal_table {
             let mut reader = self.reader.take().unwrap_or_else(|| log.reader());
-            self.stage = Stage::Listing(orders, BackgroundQuery::spawn(async move { reader.tables().await.map(|tables| (reader, tables)) }));
+            self.stage =
+                Stage::Listing(orders, BackgroundQuery::spawn(async move { reader.tables().await.map(|tables| (reader, tables)) }));
         } else if let Some(ActiveTable { job, table, plan, room, .. }) = &self.active {
             if let Some(plan) = plan {
                 log.events().window.open(plan.table.clone(), plan.identity.clone());
@@ -250,7 +252,9 @@ impl<R: Reader> Chunks<R> {
         match &mut self.active {
             // A smaller chunk may avoid the lock or the timeout.
             Some(active) => active.room = active.room.min(self.snapshots.config().count(CHUNK_SIZE)).div_ceil(2),
-            None if self.failures == MAX_READ_ATTEMPTS / 3 => self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}")),
+            None if self.failures == MAX_READ_ATTEMPTS / 3 => {
+                self.snapshots.warn(&format!("cannot look up the tables for a snapshot yet: {error}"))
+            }
             None => {}
         }
         self.retry(log, now, &error.to_string());

@@ -21,9 +21,7 @@ const fn secret(name: &'static str) -> ConfigKey {
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(TABLE, Text, "The qualified name of the table of signals, which is then captured too."),
     ConfigKey::new(CHANNELS, List, "The signal channels: source (the signal table) and kafka.").default("source"),
-    ConfigKey::new("signal.poll.interval.ms", Long, "Has no effect: signals are handled as they arrive.")
-        .default("5000")
-        .at_least(1),
+    ConfigKey::new("signal.poll.interval.ms", Long, "Has no effect: signals are handled as they arrive.").default("5000").at_least(1),
     ConfigKey::new("signal.kafka.topic", Text, "The topic of signals. The default is PREFIX-signal."),
     ConfigKey::new("signal.kafka.bootstrap.servers", Text, "The signal topic's brokers. Defaults to the worker's."),
     ConfigKey::new("signal.kafka.groupId", Text, "The group whose committed offsets say where the first task begins to read signals.")
@@ -37,7 +35,8 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("incremental.snapshot.chunk.size", Int, "The most rows in one query of an incremental snapshot.")
         .default("1024")
         .at_least(1),
-    ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Has no effect: schema changes are always allowed.").default("false"),
+    ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Has no effect: schema changes are always allowed.")
+        .default("false"),
     ConfigKey::new("incremental.snapshot.watermarking.strategy", Text, READ_ONLY_DOC).default("insert_insert").check(|word| {
         match ["insert_insert", "insert_delete"].iter().any(|known| known.eq_ignore_ascii_case(word)) {
             true => Ok(()),

@@ -49,7 +49,8 @@ pub(super) struct ResolvedJobs {
 
 pub(super) fn resolve(order: &SnapshotCommand, captured: &[CapturedTable]) -> ResolvedJobs {
     let tables: Vec<(String, &CapturedTable)> = captured.iter().map(|table| (table.id.to_string(), table)).collect();
-    let conditions: Vec<(TableNamePattern, &Condition)> = order.conditions.iter().map(|it| (TableNamePattern::new(&it.tables), it)).collect();
+    let conditions: Vec<(TableNamePattern, &Condition)> =
+        order.conditions.iter().map(|it| (TableNamePattern::new(&it.tables), it)).collect();
     let stopped: Vec<TableNamePattern> = order.stopped.iter().map(|name| TableNamePattern::new(name)).collect();
     let (mut resolved, mut taken, mut names) = (ResolvedJobs::default(), HashSet::new(), Vec::new());
     let mut numbers = 1..;

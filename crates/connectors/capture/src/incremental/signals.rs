@@ -46,9 +46,11 @@ impl Signal {
         let millis = source.get("ts_ms").and_then(Value::as_i64).unwrap_or(0);
         // As in Debezium, columns are matched by position, not by name.
         Some(match row.values() {
-            [id, Value::String(kind), data @ (Value::String(_) | Value::Null)] => {
-                Signal { id: id.to_string(), millis, action: json(data.as_str().unwrap_or("").as_bytes()).and_then(|it| parse_action(kind, it)) }
-            }
+            [id, Value::String(kind), data @ (Value::String(_) | Value::Null)] => Signal {
+                id: id.to_string(),
+                millis,
+                action: json(data.as_str().unwrap_or("").as_bytes()).and_then(|it| parse_action(kind, it)),
+            },
             _ => {
                 let problem = format!("the events of {table} must have three columns: an id, and the strings type and data");
                 Signal { id: "?".to_owned(), millis, action: Err(format!("{problem}: check the table and column.include.list")) }
@@ -110,7 +112,13 @@ fn parse_execute_snapshot(data: &JsonMap) -> Result<Action, String> {
         conditions.push(Condition { tables, filter });
     }
     conditions.extend(string_field(data, "additional-condition")?.map(|filter| Condition { tables: ".*".to_owned(), filter }));
-    let order = SnapshotCommand { names, conditions, surrogate_key: string_field(data, "surrogate-key")?, is_signal: true, ..SnapshotCommand::default() };
+    let order = SnapshotCommand {
+        names,
+        conditions,
+        surrogate_key: string_field(data, "surrogate-key")?,
+        is_signal: true,
+        ..SnapshotCommand::default()
+    };
     Ok(Action::Execute(order, data.keys().filter(|key| !FIELDS.contains(&key.as_str())).cloned().collect()))
 }
 

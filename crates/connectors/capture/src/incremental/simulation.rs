@@ -13,7 +13,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::internal::sync::Mutex;
 
 use super::*;
-use crate::{Change, Column, Events, DatabaseFlavor, Snapshot, Source, Table, TableId, config_def};
+use crate::{Change, Column, DatabaseFlavor, Events, Snapshot, Source, Table, TableId, config_def};
 
 const KEY_COUNT: u64 = 40;
 const PLACEHOLDER: &str = "unavailable";
@@ -190,7 +190,8 @@ fn partition() -> JsonMap {
 impl Stream {
     fn start(world: &SharedDatabase, config: &Config, stored: &Offsets, has_placeholders: bool) -> (Stream, Chunks<SharedDatabase>) {
         let context = Context::new("c", Some(0), |_| {}).with_snapshots(Arc::new(world.clone()));
-        let events = Events::new(config, &context, DatabaseFlavor { connector: "x", source_fields: Vec::new(), placeholder: PLACEHOLDER.into() });
+        let events =
+            Events::new(config, &context, DatabaseFlavor { connector: "x", source_fields: Vec::new(), placeholder: PLACEHOLDER.into() });
         let (snapshots, position) = (Snapshots::open(config, &context, stored).unwrap(), stored.get(&partition()).unwrap()["pos"].as_u64());
         let (world, events, position) = (world.clone(), events.unwrap(), position.unwrap() as usize);
         (Stream { world, snapshots: snapshots.clone(), events, table: None, position, has_placeholders }, Chunks::new(snapshots))
@@ -346,7 +347,11 @@ async fn simulate(seed: u64) {
                 let first = topic.len();
                 chunks.step(&mut stream, now, &mut topic);
                 for (id, row) in topic[first..].iter().map(row_of) {
-                    assert_eq!(Some(&row), world.lock().states[stream.position].0.get(&id), "seed {seed}: row {id} differs from the stream");
+                    assert_eq!(
+                        Some(&row),
+                        world.lock().states[stream.position].0.get(&id),
+                        "seed {seed}: row {id} differs from the stream"
+                    );
                 }
             }
         }

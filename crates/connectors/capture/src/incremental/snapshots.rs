@@ -10,8 +10,8 @@ use ottla_wire::internal::sync::Mutex;
 use serde_json::Value as Json;
 
 use super::config::{has_channel, signal_topic};
-use super::names::{TableNamePattern, CapturedTable, resolve};
-use super::queue::{Cursor, Job, SnapshotCommand, SignalOffsets, Queue};
+use super::names::{CapturedTable, TableNamePattern, resolve};
+use super::queue::{Cursor, Job, Queue, SignalOffsets, SnapshotCommand};
 use super::signals::{Action, Signal};
 use crate::filter::{TableId, signal_table};
 
@@ -165,7 +165,11 @@ impl Snapshots {
         ended.retain(is_open);
         for request in &requests {
             if !ended.contains(&request.id) && !queue.has(&request.id) {
-                queue.orders.push(SnapshotCommand { id: request.id.clone(), names: vec![request.table.clone()], ..SnapshotCommand::default() });
+                queue.orders.push(SnapshotCommand {
+                    id: request.id.clone(),
+                    names: vec![request.table.clone()],
+                    ..SnapshotCommand::default()
+                });
             }
         }
         *is_dirty |= before != (queue.jobs.len(), queue.orders.len());

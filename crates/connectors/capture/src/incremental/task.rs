@@ -34,7 +34,8 @@ impl SourceTask for SnapshotTask {
         let snapshots = &self.snapshots;
         if snapshots.config().string("snapshot.mode") == "initial_only" {
             snapshots.take_requests();
-            let reason = "snapshot.mode=initial_only does not support incremental snapshots: reset the connector's offsets to read all again";
+            let reason =
+                "snapshot.mode=initial_only does not support incremental snapshots: reset the connector's offsets to read all again";
             snapshots.resolve(&snapshots.orders(), Err(reason));
         }
         let (mut batch, most) = (self.task.poll().await?, snapshots.config().count("max.batch.size"));

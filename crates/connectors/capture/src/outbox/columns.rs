@@ -98,8 +98,11 @@ impl Columns {
             headers: Vec::new(),
             envelope: has_envelope.then(Vec::new),
         };
-        let may_lack = if config.is_set(ON_MISSING_KEY) { config.string(ON_MISSING_KEY) == "ignore" } else { !config.boolean(LEGACY_ON_MISSING_KEY) };
-        for AdditionalField { column, placement, alias } in self.additional.iter().filter(|it| !may_lack || row.index_of(&it.column).is_some()) {
+        let may_lack =
+            if config.is_set(ON_MISSING_KEY) { config.string(ON_MISSING_KEY) == "ignore" } else { !config.boolean(LEGACY_ON_MISSING_KEY) };
+        for AdditionalField { column, placement, alias } in
+            self.additional.iter().filter(|it| !may_lack || row.index_of(&it.column).is_some())
+        {
             let place = find(column, PLACEMENT)?;
             match placement {
                 Placement::Header => layout.headers.push((place, alias.clone())),
@@ -190,7 +193,10 @@ impl Row<'_> {
             (Value::String(text), Some(TimestampUnit::Text)) => text.parse::<jiff::Timestamp>().ok().map(jiff::Timestamp::as_millisecond),
             _ => None,
         };
-        millis.filter(|millis| *millis >= 0).map(Some).ok_or_else(|| self.column_error(place, "is not a valid record timestamp (1970 or later)"))
+        millis
+            .filter(|millis| *millis >= 0)
+            .map(Some)
+            .ok_or_else(|| self.column_error(place, "is not a valid record timestamp (1970 or later)"))
     }
 
     fn column_error(&self, place: usize, problem: &str) -> ConnectError {

@@ -77,7 +77,9 @@ impl<'a> InferredType<'a> {
         }
         match (self, json) {
             (_, Json::Null) | (InferredType::Boolean, Json::Bool(_)) | (InferredType::String, Json::String(_)) => Ok(()),
-            (InferredType::Number(width), Json::Number(number)) => NumberWidth::from_literal(number).map(|needed| *width = needed.max(*width)),
+            (InferredType::Number(width), Json::Number(number)) => {
+                NumberWidth::from_literal(number).map(|needed| *width = needed.max(*width))
+            }
             (InferredType::Array(shape), Json::Array(items)) => items.iter().try_for_each(|item| shape.add(item)),
             (InferredType::Object(fields), Json::Object(members)) => {
                 members.keys().zip(members.values()).try_for_each(|(name, value)| fields.entry(name).or_default().add(value))
@@ -165,7 +167,9 @@ impl Expansion {
         members.retain(|_, shape| {
             let loss = match shape {
                 InferredType::Null if !self.rules.keeps_nulls => ExpansionLoss::Null,
-                InferredType::Array(items) if matches!(**items, InferredType::Unseen) && !self.rules.keeps_empty_arrays => ExpansionLoss::EmptyArray,
+                InferredType::Array(items) if matches!(**items, InferredType::Unseen) && !self.rules.keeps_empty_arrays => {
+                    ExpansionLoss::EmptyArray
+                }
                 _ => return true,
             };
             self.losses.insert(loss);

@@ -10,14 +10,14 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use ottla_connect_api::ConfigType::{Boolean, List, String as Text};
-use ottla_connect_api::internal::{Discrepancy, is_envelope, extract_row, table_or_topic_name};
+use ottla_connect_api::internal::{Discrepancy, extract_row, is_envelope, table_or_topic_name};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Field, Header, Origin, Record, Result};
 use ottla_connect_api::{Schema, Struct, Transformation, Value};
 use ottla_connect_converters::schema_cache::SchemaCache;
 use ottla_connect_transforms::regex::{self, Pattern, Replacement};
 
-use super::columns::{Columns, ID, KEY, Layout, ON_MISSING_KEY, LEGACY_ON_MISSING_KEY, PAYLOAD, PLACEMENT, ROUTE, Row, TIMESTAMP, VERSION};
-use super::payload::{EMPTY_ARRAYS, Expander, ExpansionLoss, NULL_BEHAVIOR_KEY, ExpandError};
+use super::columns::{Columns, ID, KEY, LEGACY_ON_MISSING_KEY, Layout, ON_MISSING_KEY, PAYLOAD, PLACEMENT, ROUTE, Row, TIMESTAMP, VERSION};
+use super::payload::{EMPTY_ARRAYS, ExpandError, Expander, ExpansionLoss, NULL_BEHAVIOR_KEY};
 use super::recent::RecentSchemas;
 use crate::names::NameAdjustment;
 
@@ -42,9 +42,15 @@ const KEYS: &[ConfigKey] = &[
         .default("warn")
         .one_of(&["warn", "error", "fatal"]),
     ConfigKey::new(EXPAND_JSON_KEY, Boolean, "Turns a payload of JSON text into a struct.").default("false"),
-    ConfigKey::new(NULL_BEHAVIOR_KEY, Text, "Whether expanded payloads keep null fields.").default("ignore").one_of(&["ignore", "optional_bytes"]),
-    ConfigKey::new(EMPTY_ARRAYS, Text, "Whether expanded payloads keep empty arrays.").default("ignore").one_of(&["ignore", "optional_string"]),
-    ConfigKey::new("field.name.adjustment.mode", Text, "Makes payload field names valid for Avro.").default("none").one_of(NameAdjustment::NAMES),
+    ConfigKey::new(NULL_BEHAVIOR_KEY, Text, "Whether expanded payloads keep null fields.")
+        .default("ignore")
+        .one_of(&["ignore", "optional_bytes"]),
+    ConfigKey::new(EMPTY_ARRAYS, Text, "Whether expanded payloads keep empty arrays.")
+        .default("ignore")
+        .one_of(&["ignore", "optional_string"]),
+    ConfigKey::new("field.name.adjustment.mode", Text, "Makes payload field names valid for Avro.")
+        .default("none")
+        .one_of(NameAdjustment::NAMES),
     ConfigKey::new(ROUTE, Text, "The column that chooses the topic.").default("aggregatetype"),
     ConfigKey::new("route.topic.regex", Text, "Takes that column's value apart.").default("(?<routedByValue>.*)").check(regex::check),
     ConfigKey::new("route.topic.replacement", Text, "The topic, if the value matches.").default("outbox.event.${routedByValue}"),
@@ -169,8 +175,9 @@ fn is_incremental_row(event: &Value) -> bool {
 
 fn dropped_row_discrepancy(table: &str) -> Discrepancy {
     let problem = "EventRouter has dropped a row of an incremental snapshot, because its message may have been sent";
-    let suggested_fix =
-        format!("if messages are missing and consumers recognize repeated ones, set {ROUTE_SNAPSHOTS_KEY}=true and ask for the snapshot again");
+    let suggested_fix = format!(
+        "if messages are missing and consumers recognize repeated ones, set {ROUTE_SNAPSHOTS_KEY}=true and ask for the snapshot again"
+    );
     Discrepancy::new("dropped-outbox-snapshot", table, problem, suggested_fix)
 }
 
@@ -199,7 +206,9 @@ impl EventRouter {
 
     fn drop_update(&mut self, table: &str) -> Result<()> {
         if self.rejects_updates {
-            return Err(ConnectError::data(format!("a row of the outbox {table} was updated: set {ON_UPDATE_KEY}=warn to drop the update")));
+            return Err(ConnectError::data(format!(
+                "a row of the outbox {table} was updated: set {ON_UPDATE_KEY}=warn to drop the update"
+            )));
         }
         let problem = "EventRouter has dropped an update, because only an insert makes a message";
         let suggested_fix = "insert a new row for each message; if the update is no message, set the connector's skipped.operations=u,t";

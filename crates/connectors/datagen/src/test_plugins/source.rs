@@ -30,7 +30,8 @@ pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
         ConfigKey::new(TOPIC, ConfigType::String, "The topic that gets the records.").required(),
         ConfigKey::new(THROUGHPUT, ConfigType::Long, "Records per second per task. Negative means unlimited.").required(),
-        ConfigKey::new(COMPLETE_RECORD_KEY, ConfigType::Boolean, "Whether values hold all fields, or only the sequence number.").default("false"),
+        ConfigKey::new(COMPLETE_RECORD_KEY, ConfigType::Boolean, "Whether values hold all fields, or only the sequence number.")
+            .default("false"),
     ])
 }
 

@@ -8,7 +8,7 @@ use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
 use ottla_connector_kit::bad_records::OnBadRecord;
 use ottla_connector_kit::client::{Client, basic_auth};
-use ottla_connector_kit::keys::{ConfigResult, choice, flag, default_only, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, default_only, flag, number, problem, secret, text, with_confluent_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::tls::client_tls;

@@ -1,7 +1,7 @@
 //! String templates with `${topic}`, `${key}` and `${FIELD}`, filled in from each record.
 
 use ottla_connect_api::{ConnectError, Record, Result, Value};
-use ottla_connector_kit::bad_records::{shape_error, missing_field};
+use ottla_connector_kit::bad_records::{missing_field, shape_error};
 use ottla_connector_kit::url;
 use ottla_data::java_text::exact_text;
 

@@ -11,7 +11,7 @@ use ottla_connect_api::{ConnectError, Origin, Record, Result, Schema, SinkRecord
 use ottla_connector_datum::WHOLE_DOCUMENT;
 use ottla_data::java_text::exact_text;
 
-use super::config::{Operation, Flavor, PkMode, Settings};
+use super::config::{Flavor, Operation, PkMode, Settings};
 use super::event::{Event, Kind};
 
 /// The schema parameter in which `column.propagate.source.type` keeps the original name.
@@ -160,7 +160,9 @@ impl<'a> KeyOrValue<'a> {
             let (is_wanted, list) = (|field: &Entry| settings.fields.includes(&record.topic, field.name), settings.words.field_list);
             // Debezium would drop the field from the key, and so merge distinct rows.
             if let Some(field) = fields.iter().find(|field| !is_wanted(field)).filter(|_| settings.pk_mode == PkMode::RecordKey) {
-                return Err(self.shape_error(&format!("{list} leaves out {} of the key; name the key's columns in {pk_fields}", field.name)));
+                return Err(
+                    self.shape_error(&format!("{list} leaves out {} of the key; name the key's columns in {pk_fields}", field.name))
+                );
             }
             fields.retain(is_wanted);
         }
@@ -185,7 +187,8 @@ fn headers<'a>(record: &'a Record, settings: &'a Settings) -> Result<Vec<Entry<'
     } else if settings.pk_fields.is_empty() {
         Ok(all)
     } else {
-        select_key_fields(all, settings).map_err(|name| ConnectError::data(format!("the record has no header {name}, which primary.key.fields names")))
+        select_key_fields(all, settings)
+            .map_err(|name| ConnectError::data(format!("the record has no header {name}, which primary.key.fields names")))
     }
 }
 

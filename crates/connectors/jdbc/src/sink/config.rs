@@ -6,7 +6,7 @@ use ottla_connect_api::{Config, ConfigProblem};
 use ottla_connector_datum::Placeholder;
 
 use super::encoding::Encoding;
-use super::keys::{PASSTHROUGH, IGNORED_TUNING_KEYS};
+use super::keys::{IGNORED_TUNING_KEYS, PASSTHROUGH};
 use super::naming::{Naming, Rule};
 use crate::database::{Database, Drivers, table_kinds};
 use crate::dialect::Dialect;

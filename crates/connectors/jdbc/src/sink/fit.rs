@@ -12,9 +12,9 @@ use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use ottla_connect_api::{Schema, Type, Value};
+use ottla_connector_datum::time::{Moment, format_extended_year, format_time, parse_extended_year, sql_text, to_units, with_era};
 use ottla_connector_datum::{Datum, bit_text, debezium_name, hex};
 use ottla_data::java_text::exact_text;
-use ottla_connector_datum::time::{Moment, format_time, to_units, format_extended_year, parse_extended_year, sql_text, with_era};
 
 use super::change::Entry;
 use super::encoding::Encoding;
@@ -47,7 +47,13 @@ pub(super) struct ValueConverter<'a> {
 
 impl ValueConverter<'_> {
     /// Converts a field to a cell, with any loss. `is_in_utc` describes MySQL's session zone.
-    pub(super) fn fit(&self, entry: &Entry, column: &Column, is_captured: bool, is_in_utc: bool) -> Result<(Cell, Option<Loss>), ConvertError> {
+    pub(super) fn fit(
+        &self,
+        entry: &Entry,
+        column: &Column,
+        is_captured: bool,
+        is_in_utc: bool,
+    ) -> Result<(Cell, Option<Loss>), ConvertError> {
         let (schema, value) = (entry.schema, &*entry.value);
         let cell = match (&column.ty, value) {
             // Reject the null, because MySQL may store the current time instead.
@@ -251,9 +257,16 @@ impl ValueConverter<'_> {
             Datum::Moment(moment) => *moment,
             Datum::Text(text) => match Moment::parse(text.trim()) {
                 Some(moment) => moment,
-                None => return self.convert_extended_year(parse_extended_year(text.trim()).ok_or(ConvertError::Value("is not a date or timestamp in ISO 8601"))?, ty),
+                None => {
+                    return self.convert_extended_year(
+                        parse_extended_year(text.trim()).ok_or(ConvertError::Value("is not a date or timestamp in ISO 8601"))?,
+                        ty,
+                    );
+                }
             },
-            Datum::Integer(_) => return Err(ConvertError::Type("a number without a unit, which the transform TimestampConverter can convert")),
+            Datum::Integer(_) => {
+                return Err(ConvertError::Type("a number without a unit, which the transform TimestampConverter can convert"));
+            }
             _ => return Err(ConvertError::Type(datum.noun())),
         };
         let (local, suffix) = match ty {
@@ -310,20 +323,21 @@ impl ValueConverter<'_> {
         if value.is_null() {
             return Ok("null".to_owned());
         }
-        let (open, close, parts): (char, char, Result<Vec<String>, ConvertError>) = match Datum::from_value(schema, value).ok_or(OUT_OF_RANGE)? {
-            Datum::Nested(Value::Array(items)) => ('[', ']', items.iter().map(|item| self.json(inner, item)).collect()),
-            Datum::Nested(Value::Map(pairs)) => {
-                ('{', '}', pairs.iter().map(|(key, value)| member(&exact_text(key), inner, value)).collect())
-            }
-            Datum::Nested(Value::Struct(fields)) => {
-                let pairs = fields.schema().fields().iter().zip(fields.values());
-                ('{', '}', pairs.map(|(field, value)| member(&field.name, Some(&field.schema), value)).collect())
-            }
-            Datum::Bytes(_) => return Ok(string(&value.to_string())),
-            Datum::Float(number, text) if number.is_finite() => return Ok(text),
-            datum @ (Datum::Boolean(_) | Datum::Integer(_) | Datum::Decimal(_)) => return self.text(schema, &datum),
-            datum => return Ok(string(&self.text(schema, &datum)?)),
-        };
+        let (open, close, parts): (char, char, Result<Vec<String>, ConvertError>) =
+            match Datum::from_value(schema, value).ok_or(OUT_OF_RANGE)? {
+                Datum::Nested(Value::Array(items)) => ('[', ']', items.iter().map(|item| self.json(inner, item)).collect()),
+                Datum::Nested(Value::Map(pairs)) => {
+                    ('{', '}', pairs.iter().map(|(key, value)| member(&exact_text(key), inner, value)).collect())
+                }
+                Datum::Nested(Value::Struct(fields)) => {
+                    let pairs = fields.schema().fields().iter().zip(fields.values());
+                    ('{', '}', pairs.map(|(field, value)| member(&field.name, Some(&field.schema), value)).collect())
+                }
+                Datum::Bytes(_) => return Ok(string(&value.to_string())),
+                Datum::Float(number, text) if number.is_finite() => return Ok(text),
+                datum @ (Datum::Boolean(_) | Datum::Integer(_) | Datum::Decimal(_)) => return self.text(schema, &datum),
+                datum => return Ok(string(&self.text(schema, &datum)?)),
+            };
         Ok(format!("{open}{}{close}", parts?.join(",")))
     }
 

@@ -2,8 +2,8 @@
 
 use ottla_connect_api::ConfigType::{Boolean, Int, List, Long, String as Text};
 use ottla_connect_api::{ConfigDef, ConfigKey};
-use ottla_wire::common::pattern::Pattern;
 use ottla_connector_datum::{Placeholder, time};
+use ottla_wire::common::pattern::Pattern;
 
 use crate::database::{self, CONNECTION_KEYS};
 

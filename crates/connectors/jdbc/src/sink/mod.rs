@@ -128,8 +128,15 @@ impl Task {
         let Task { database, settings, context, truncates, documents, after_delete, .. } = self;
         let (settings, context) = (&*settings, &*context);
         let fitter = &ValueConverter { dialect: settings.dialect, zone: &database.zone, encoding: settings.encoding };
-        let mut plan =
-            TransactionPlan { settings, context, fitter, documents, tables: BTreeMap::new(), runs: Vec::new(), losses: Losses::new(settings) };
+        let mut plan = TransactionPlan {
+            settings,
+            context,
+            fitter,
+            documents,
+            tables: BTreeMap::new(),
+            runs: Vec::new(),
+            losses: Losses::new(settings),
+        };
         let mut named: Option<(&str, TableId)> = None;
         let mut deleting = after_delete.clone();
         for sunk in records {

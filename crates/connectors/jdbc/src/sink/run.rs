@@ -9,9 +9,9 @@ use ottla_connector_datum::time::Moment;
 use super::change::{Change, Entry};
 use super::config::{Operation, Settings};
 use super::documents::{self, DocumentColumns};
-use super::fit::{ValueConverter, ConvertError};
+use super::fit::{ConvertError, ValueConverter};
 use super::loss::{Loss, Losses};
-use super::sql::{StatementLayout, ColumnRole, TargetColumn};
+use super::sql::{ColumnRole, StatementLayout, TargetColumn};
 use crate::database::{Connection, to_fatal_error};
 use crate::dialect::TableId;
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
@@ -88,8 +88,9 @@ impl<'a> ChangeRun<'a> {
 
     pub(super) fn takes(&self, table: &TableId, change: &Change) -> bool {
         let StatementLayout { targets, key_count, .. } = &self.layout;
-        let is_same =
-            |(at, it): (usize, &TargetColumn)| it.field == change.entries[at].name && it.role == column_role(change, at, &it.column, self.settings);
+        let is_same = |(at, it): (usize, &TargetColumn)| {
+            it.field == change.entries[at].name && it.role == column_role(change, at, &it.column, self.settings)
+        };
         (self.table(), self.operation, *key_count, targets.len()) == (table, change.operation, change.key_count, change.entries.len())
             && targets.iter().enumerate().all(is_same)
             && self.is_whole == change.is_whole

@@ -198,8 +198,9 @@ impl StatementLayout<'_> {
         }
         sql.add(" WHERE ");
         sql.each(push_comparison_param(), " AND ", |sql, (it, _)| sql.equals(&it.column));
-        let cell =
-            |(it, cell): (&TargetColumn, &Cell)| if clears_labels && it.role == ColumnRole::NoLabel { Cell::Text(String::new()) } else { cell.clone() };
+        let cell = |(it, cell): (&TargetColumn, &Cell)| {
+            if clears_labels && it.role == ColumnRole::NoLabel { Cell::Text(String::new()) } else { cell.clone() }
+        };
         Statement { sql: sql.text, parameters: assigned().chain(push_comparison_param()).map(cell).collect() }
     }
 }

@@ -8,11 +8,11 @@
 use bigdecimal::Zero;
 use jiff::tz::TimeZone;
 use ottla_connect_api::{ConnectError, Context, ErrorKind, Logical, Result, Schema, Type, Value};
-use ottla_connector_datum::{Datum, debezium_name, hex};
 use ottla_connector_datum::time::EPOCH;
+use ottla_connector_datum::{Datum, debezium_name, hex};
 
 use super::change::{Change, Entry};
-use super::config::{Operation, Settings, KeyNames};
+use super::config::{KeyNames, Operation, Settings};
 use super::fit::ValueConverter;
 use super::loss::Loss;
 use crate::database::{Connection, to_fatal_error};
@@ -97,7 +97,9 @@ impl SchemaEvolver<'_> {
         };
         // If the row itself holds the zero value, the default is real and not a function
         // placeholder.
-        let is_real = |default: &Value| !change.is_captured || !is_placeholder_default(schema, default) || !entry.was_null && *entry.value == *default;
+        let is_real = |default: &Value| {
+            !change.is_captured || !is_placeholder_default(schema, default) || !entry.was_null && *entry.value == *default
+        };
         let has_default = schema.default.as_ref().is_some_and(is_real);
         let definition = self.definition(entry, !change.is_captured, has_default)?;
         // Record the loss first, because a retry would not find the column missing.

@@ -110,7 +110,14 @@ impl Truncates {
     }
 
     /// `others` are the connector's other topics.
-    fn other_sources(&self, table: &TableId, naming: &Naming, feed: EventSource<&str>, others: &[String], may_be_merged: bool) -> Option<Loss> {
+    fn other_sources(
+        &self,
+        table: &TableId,
+        naming: &Naming,
+        feed: EventSource<&str>,
+        others: &[String],
+        may_be_merged: bool,
+    ) -> Option<Loss> {
         let name = table.to_string();
         let topics_name_tables = !self.has_transforms && !naming.uses_source;
         let leads_here = |other: &String| naming.table_of(other, None).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name));

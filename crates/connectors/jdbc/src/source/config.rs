@@ -30,7 +30,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("timestamp.delay.interval.ms", Long, "How old a timestamp must be, so that earlier transactions have ended.")
         .default("0")
         .at_least(0),
-    ConfigKey::new("validate.non.null", Boolean, "Whether to reject tables with nullable incrementing or timestamp columns.").default("true"),
+    ConfigKey::new("validate.non.null", Boolean, "Whether to reject tables with nullable incrementing or timestamp columns.")
+        .default("true"),
     ConfigKey::new("query", Text, "A query to read instead of tables.").default(""),
     ConfigKey::new("query.masked", Password, "The same as query, but never shown."),
     ConfigKey::new("query.suffix", Text, "SQL to append to each query.").default(""),
@@ -148,7 +149,11 @@ impl Settings {
                 "incrementing.column.name",
                 "a query in this mode needs the name of its incrementing column",
             ),
-            (query.is_some() && config.optional("topic.prefix").is_none(), "topic.prefix", "this key is required as the topic name for a query"),
+            (
+                query.is_some() && config.optional("topic.prefix").is_none(),
+                "topic.prefix",
+                "this key is required as the topic name for a query",
+            ),
             (query.is_some() && lists.iter().any(|key| !config.list(key).is_empty()), "query", "set either a query or lists of tables"),
             (
                 mode == "timestamp" && limits,

@@ -7,7 +7,7 @@
 use jiff::SignedDuration;
 use jiff::civil::date;
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_datum::time::{Moment, to_units, offset_at, sql_text};
+use ottla_connector_datum::time::{Moment, offset_at, sql_text, to_units};
 
 use super::config::Settings;
 use super::position::Position;
@@ -113,7 +113,10 @@ fn nullable_column_error(names: &str) -> String {
 fn id_sql(name: Option<&String>, columns: &[Column], refuses_nulls: bool, dialect: Dialect) -> Result<String, String> {
     let column = match name {
         Some(name) => column(columns, name)?,
-        None => columns.iter().find(|column| column.auto_increment).ok_or("the table has no auto-increment column; set incrementing.column.name")?,
+        None => columns
+            .iter()
+            .find(|column| column.auto_increment)
+            .ok_or("the table has no auto-increment column; set incrementing.column.name")?,
     };
     use SqlType::{Any, Decimal, Integer, Numeric, ScaledFloat, Unsigned, Year};
     if !matches!(column.ty, Integer(_) | Unsigned | Year | Decimal(None | Some((_, 0))) | ScaledFloat { scale: 0, .. } | Any | Numeric) {

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use jiff::SignedDuration;
 use ottla_connect_api::{ConnectError, Context, Data, ErrorKind, Offsets, Record, Result, SourceBatch};
+use ottla_connector_datum::time::Moment;
 use tokio::sync::mpsc::Sender;
 use tokio::time::Instant;
-use ottla_connector_datum::time::Moment;
 
 use super::batcher::{Batcher, RowBatch};
 use super::config::Settings;
@@ -172,7 +172,9 @@ impl Reader {
 fn strip_quoted_values(error: ConnectError) -> ConnectError {
     const QUOTE_CHARS: [char; 2] = ['\'', '"'];
     let message = error.to_string();
-    let Some((first, last)) = message.find(QUOTE_CHARS).zip(message.rfind(QUOTE_CHARS)).filter(|(first, last)| first < last) else { return error };
+    let Some((first, last)) = message.find(QUOTE_CHARS).zip(message.rfind(QUOTE_CHARS)).filter(|(first, last)| first < last) else {
+        return error;
+    };
     let message = format!("{}[hidden]{}", &message[..first], &message[last + 1..]);
     match error.kind() {
         ErrorKind::Retriable => ConnectError::retriable(message),

@@ -26,11 +26,19 @@ pub(super) struct LogComparer {
 impl LogComparer {
     pub(super) async fn connect(flow: &Flow) -> Result<LogComparer> {
         let source = Reader::connect(flow, Side::Source, &[SHORT_FETCH_WAIT]).await?;
-        Ok(LogComparer { source, target: Reader::connect(flow, Side::Target, &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")]).await? })
+        Ok(LogComparer {
+            source,
+            target: Reader::connect(flow, Side::Target, &[SHORT_FETCH_WAIT, ("isolation.level", "read_committed")]).await?,
+        })
     }
 
     /// Advances `pair` towards the source `offset`. Returns whether it ran out of time.
-    pub(super) async fn advance(&mut self, partitions: [&TopicPartition; 2], pair: &mut OffsetPair, offset: i64) -> Result<bool, ConsumerError> {
+    pub(super) async fn advance(
+        &mut self,
+        partitions: [&TopicPartition; 2],
+        pair: &mut OffsetPair,
+        offset: i64,
+    ) -> Result<bool, ConsumerError> {
         let start = *pair;
         let walk = async {
             self.source.seek(partitions[0], Some(pair.upstream))?;

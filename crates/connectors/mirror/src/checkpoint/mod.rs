@@ -73,14 +73,16 @@ impl Connector for MirrorCheckpoint {
             if offsets.is_ok_and(|offsets| !offsets.keys().any(|partition| flow.selects_topic(&partition.topic))) {
                 continue;
             } else if group.contains(',') {
-                context.warn(&format!("the group {group} gets no checkpoints, because {ASSIGNED_GROUPS_KEY} cannot hold a name with a comma"));
+                context
+                    .warn(&format!("the group {group} gets no checkpoints, because {ASSIGNED_GROUPS_KEY} cannot hold a name with a comma"));
                 continue;
             }
             groups.push(group);
         }
         let shares = groups.chunks(groups.len().div_ceil(max_tasks).max(1));
-        let task =
-            |(index, share): (usize, &[String])| [(ASSIGNED_GROUPS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
+        let task = |(index, share): (usize, &[String])| {
+            [(ASSIGNED_GROUPS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())]
+        };
         Ok(shares.enumerate().map(task).map(Properties::from).collect())
     }
 

@@ -45,7 +45,9 @@ impl Reader {
         loop {
             match self.fetched.as_slice().first() {
                 Some(record) if record.offset < end => return Ok(self.fetched.next()),
-                None if self.consumer.position(&self.partition).await? < end => self.fetched = self.consumer.poll(POLL_TIMEOUT).await?.into_iter(),
+                None if self.consumer.position(&self.partition).await? < end => {
+                    self.fetched = self.consumer.poll(POLL_TIMEOUT).await?.into_iter()
+                }
                 _ => return Ok(None),
             }
         }

@@ -185,7 +185,13 @@ impl CheckpointLoop {
         self.runs.get(partition).is_some_and(|runs| !matches!(runs.translate(offset), Translation::Between { before: None, .. }))
     }
 
-    async fn translate_group(&mut self, group: &str, offsets: CommittedOffsets, originals: &OffsetRanges, copies: &OffsetRanges) -> GroupResult {
+    async fn translate_group(
+        &mut self,
+        group: &str,
+        offsets: CommittedOffsets,
+        originals: &OffsetRanges,
+        copies: &OffsetRanges,
+    ) -> GroupResult {
         let mut outcome = GroupResult::default();
         for (original, OffsetAndMetadata { offset, metadata, .. }) in offsets {
             let partition = self.flow.remote_partition(&original);
@@ -273,7 +279,13 @@ impl CheckpointLoop {
 ///
 /// Without a translation, the target's log start is safe but may cause many duplicates. It is used
 /// only if it causes none, or if the group has consumed none of the source's current records.
-fn target_offset(translated: Option<i64>, offset: i64, source_start: Option<i64>, copy: &Range<i64>, last: Option<OffsetPair>) -> Option<i64> {
+fn target_offset(
+    translated: Option<i64>,
+    offset: i64,
+    source_start: Option<i64>,
+    copy: &Range<i64>,
+    last: Option<OffsetPair>,
+) -> Option<i64> {
     if let Some(downstream) = translated {
         // Clamp to the log start, because an out-of-range offset resets to the end by default.
         return Some(downstream.max(copy.start));
@@ -295,8 +307,9 @@ async fn read_to_end(flow: &Flow, side: Side, topic: &str, reader: &mut Reader, 
     let (doing, limit) = (format!("read {topic}"), flow.config.millis("admin.timeout.ms"));
     let end = reader.last_stable_offset().await.map_err(|error| flow.failure(side, &doing, &error))?;
     loop {
-        let next =
-            timeout(limit, reader.next(end)).await.map_err(|_| flow.failure(side, &doing, &"no record received within admin.timeout.ms"))?;
+        let next = timeout(limit, reader.next(end))
+            .await
+            .map_err(|_| flow.failure(side, &doing, &"no record received within admin.timeout.ms"))?;
         let Some(record) = next.map_err(|error| flow.failure(side, &doing, &error))? else { return Ok(()) };
         if let (Some(key), Some(value)) = (&record.key, &record.value) {
             visit(key, value, &record);

@@ -42,8 +42,9 @@ fn mirrored_configs<'a>(flow: &'a Flow, entries: &'a [ConfigEntry]) -> impl Iter
 }
 
 fn keep_tiered(wanted: &mut DesiredConfigs, source: &[ConfigEntry], copy: Option<&[ConfigEntry]>) {
-    let is_tiered =
-        |entries: &[ConfigEntry]| topic_level_value(entries, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+    let is_tiered = |entries: &[ConfigEntry]| {
+        topic_level_value(entries, "remote.storage.enable").is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    };
     match copy {
         _ if is_tiered(source) => {}
         Some(copy) if is_tiered(copy) => wanted.retain(|name, _| !name.starts_with("remote.") && !name.starts_with("local.retention.")),
@@ -82,7 +83,11 @@ impl ConfigHistory {
         for entry in mirrored_configs(flow, source).filter(|it| it.source == ConfigSource::StaticBrokerConfig) {
             let Some((of_copy, of_source)) = topic_level_value(copy, &entry.name).zip(entry.value.as_deref()) else { continue };
             if of_copy != of_source && !self.values.contains_key(&entry.name) && self.reported.insert(entry.name.clone()) {
-                divergent_configs.push(DivergentConfig { name: entry.name.clone(), of_copy: of_copy.to_owned(), of_source: of_source.to_owned() });
+                divergent_configs.push(DivergentConfig {
+                    name: entry.name.clone(),
+                    of_copy: of_copy.to_owned(),
+                    of_source: of_source.to_owned(),
+                });
             }
         }
         divergent_configs

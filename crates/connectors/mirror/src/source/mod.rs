@@ -116,8 +116,9 @@ impl Connector for MirrorSource {
                 None => shares.push(vec![partition.to_string()]),
             }
         }
-        let task =
-            |(index, share): (usize, &Vec<String>)| [(ASSIGNED_PARTITIONS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())];
+        let task = |(index, share): (usize, &Vec<String>)| {
+            [(ASSIGNED_PARTITIONS_KEY.to_owned(), share.join(",")), ("task.index".to_owned(), index.to_string())]
+        };
         Ok(shares.iter().enumerate().map(task).map(Properties::from).collect())
     }
 
@@ -135,7 +136,10 @@ impl SourceConnector for MirrorSource {
         let keys = ["key.converter", "value.converter", "header.converter"].into_iter();
         let others: Vec<_> = keys.filter(|key| config.originals().get(*key).is_some_and(|class| class != BYTE_CONVERTER)).collect();
         if !others.is_empty() {
-            context.warn(&format!("the copies differ from their originals, as Base64 for example; set {} to {BYTE_CONVERTER}", others.join(", ")));
+            context.warn(&format!(
+                "the copies differ from their originals, as Base64 for example; set {} to {BYTE_CONVERTER}",
+                others.join(", ")
+            ));
         }
         Ok(Box::new(Task::start(Flow::new(config, &context.admin)?, context, &offsets).await?))
     }

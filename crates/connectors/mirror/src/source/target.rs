@@ -17,7 +17,7 @@ use tracing::{info, warn};
 use super::configs::{ConfigHistory, DivergentConfig, topic_level_value};
 use super::progress::ConnectorMetrics;
 use crate::flow::{Flow, Side, cluster_id};
-use crate::topics::{topic_creation_error, replicas};
+use crate::topics::{replicas, topic_creation_error};
 
 /// Partition counts, keyed by source topic name.
 pub(super) type PartitionCounts = BTreeMap<String, i32>;
@@ -127,7 +127,13 @@ impl<'a> Clusters<'a> {
     }
 
     /// Creates remote topics, and returns the source topics that now have one.
-    async fn create(&self, names: &[String], counts: &PartitionCounts, memory: &mut ConfigHistories, context: &Context) -> BTreeSet<String> {
+    async fn create(
+        &self,
+        names: &[String],
+        counts: &PartitionCounts,
+        memory: &mut ConfigHistories,
+        context: &Context,
+    ) -> BTreeSet<String> {
         let (flow, key) = (self.flow, "replication.factor");
         let (mut topics, mut origins) = (Vec::new(), BTreeMap::new());
         for (resource, entries) in describe_topic_configs(&self.source, names.to_vec()).await {
@@ -193,7 +199,9 @@ impl<'a> Clusters<'a> {
                 let type_ = if value.is_some() { AlterConfigOpType::Set } else { AlterConfigOpType::Delete };
                 operations.push(AlterConfigOp { name, type_, value });
             }
-            for DivergentConfig { name, of_copy, of_source } in followed.divergent_configs(flow, &entries, present.as_deref().unwrap_or_default()) {
+            for DivergentConfig { name, of_copy, of_source } in
+                followed.divergent_configs(flow, &entries, present.as_deref().unwrap_or_default())
+            {
                 context.warn(&format!(
                     "{} in the cluster {} keeps its own {name}={of_copy}, while its source has {of_source} from its broker's file; \
                      remove it with kafka-configs if it is left over, or else add {name} to config.properties.exclude",

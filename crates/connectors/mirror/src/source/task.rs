@@ -86,7 +86,8 @@ impl Task {
         let parse =
             |text: &str| text.trim().rsplit_once('-').and_then(|(topic, index)| Some(TopicPartition::new(topic, index.parse().ok()?)));
         let ids: Option<Vec<_>> = assigned.split(',').map(parse).collect();
-        let ids = ids.ok_or_else(|| ConnectError::config(format!("{ASSIGNED_PARTITIONS_KEY} is not a list of partitions; restart the connector")))?;
+        let ids = ids
+            .ok_or_else(|| ConnectError::config(format!("{ASSIGNED_PARTITIONS_KEY} is not a list of partitions; restart the connector")))?;
         let progress = Progress::watch(&flow, &context, &ids)?;
         let consumer = flow.consumer(Side::Source, &[]).await?;
         let mut names: Vec<_> = ids.iter().map(|id| id.topic.clone()).collect();

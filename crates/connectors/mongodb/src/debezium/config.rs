@@ -71,7 +71,9 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("database.exclude.list", Text, "The databases to leave out."),
     ConfigKey::new("collection.include.list", Text, "The collections to capture, as DATABASE.COLLECTION."),
     ConfigKey::new("collection.exclude.list", Text, "The collections to leave out."),
-    ConfigKey::new("filters.match.mode", Text, "Whether include and exclude lists hold regexes or literals.").default("regex").one_of(&["regex", "literal"]),
+    ConfigKey::new("filters.match.mode", Text, "Whether include and exclude lists hold regexes or literals.")
+        .default("regex")
+        .one_of(&["regex", "literal"]),
     ConfigKey::new(EXCLUDES, Text, "The fields to leave out, as DATABASE.COLLECTION.FIELD.")
         .check(|text| fields::rules(text, false).map(drop)),
     ConfigKey::new(RENAMES, Text, "The fields to rename, as DATABASE.COLLECTION.FIELD:NAME.")
@@ -98,9 +100,7 @@ const KEYS: &[ConfigKey] = &[
         "never",
     ]),
     ConfigKey::new(OVERRIDES, List, "The collections whose snapshot has a filter, in this key + .DATABASE.COLLECTION."),
-    ConfigKey::new("snapshot.fetch.size", Int, "The cursor batch size; 0 uses the server's default.")
-        .default("0")
-        .at_least(0),
+    ConfigKey::new("snapshot.fetch.size", Int, "The cursor batch size; 0 uses the server's default.").default("0").at_least(0),
     ConfigKey::new("cursor.max.await.time.ms", Int, "The maximum wait for events, capped at 200 ms.").default("0").at_least(0),
     ConfigKey::new(PIPELINE, Text, "The stages that filter and change the events.")
         .check(|text| parse_pipeline(text).map(drop).map_err(|error| error.to_string())),

@@ -9,11 +9,11 @@ use mongodb::bson::{Bson, Document, doc};
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Config, ConnectError, Context, Data, Field, JsonMap, Record, Result, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connector_capture::types::logical_schema;
-use ottla_connector_capture::{NameAdjustment, Events, DatabaseFlavor, Patterns, Snapshot, Source, legal_topic, now_nanos};
+use ottla_connector_capture::{DatabaseFlavor, Events, NameAdjustment, Patterns, Snapshot, Source, legal_topic, now_nanos};
 
 use super::config::{self, MODE, OVERSIZE};
 use super::fields::{self, EXCLUDES, FieldRules, RENAMES, Rule};
-use super::filter::{Filter, UnmatchedEntries, SNAPSHOT_LIST};
+use super::filter::{Filter, SNAPSHOT_LIST, UnmatchedEntries};
 use super::offset;
 use crate::copy::SnapshotDocument;
 use crate::json::Formatter;

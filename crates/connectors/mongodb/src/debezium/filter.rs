@@ -68,7 +68,8 @@ impl NamePatterns {
 
     /// Returns the server-side expression that matches `name` against the list.
     fn test(&self, name: &Bson) -> Document {
-        let one = |NamePattern { expression, .. }: &NamePattern| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
+        let one =
+            |NamePattern { expression, .. }: &NamePattern| doc! {"$regexMatch": {"input": name, "regex": format!(r"\A(?:{expression})\z")}};
         doc! {"$or": self.0.iter().map(one).collect::<Vec<_>>()}
     }
 }
@@ -141,7 +142,8 @@ impl UnmatchedEntries {
         for view in views {
             if name.matches(&view.to_string())? && !name.matches(&format!("{view}x"))? {
                 let problem = "it is a view, which has no change events, so none of its documents arrive";
-                let suggested_fix = format!("name the collection on which it rests in {INCLUDES} instead, and run ottla connect snapshot for that");
+                let suggested_fix =
+                    format!("name the collection on which it rests in {INCLUDES} instead, and run ottla connect snapshot for that");
                 self.found.push(Discrepancy::new("view", view, problem, suggested_fix));
             }
         }
@@ -159,7 +161,11 @@ impl Filter {
     pub(super) fn new(config: &Config) -> Result<Filter> {
         let is_wanted = |(_, code): &(&str, &str)| config.list("skipped.operations").iter().all(|skipped| skipped != code);
         let operations = OPERATIONS.into_iter().filter(is_wanted).collect();
-        Ok(Filter { databases: Selection::from_config(config, "database")?, collections: Selection::from_config(config, "collection")?, operations })
+        Ok(Filter {
+            databases: Selection::from_config(config, "database")?,
+            collections: Selection::from_config(config, "collection")?,
+            operations,
+        })
     }
 
     pub(super) fn includes(&self, namespace: &Namespace) -> Result<bool> {

@@ -21,7 +21,7 @@ use self::events::{EnvelopeBuilder, OVERSIZED};
 use self::filter::Filter;
 use self::offset::Position;
 use crate::documents::parse_pipeline;
-use crate::stream::{Request, Stream, MAX_AWAIT_TIME};
+use crate::stream::{MAX_AWAIT_TIME, Request, Stream};
 use crate::task::{Plan, Task};
 
 pub(crate) struct MongoDbConnector;
@@ -113,8 +113,11 @@ fn change_stream_request(config: &Config) -> Result<Request> {
             Some(if config::has_post_images(config) { FullDocumentType::WhenAvailable } else { FullDocumentType::UpdateLookup });
     }
     options.full_document_before_change = config::has_pre_images(config).then_some(FullDocumentBeforeChangeType::WhenAvailable);
-    options.max_await_time =
-        Some(Some(config.millis("cursor.max.await.time.ms")).filter(|wait| !wait.is_zero()).map_or(MAX_AWAIT_TIME, |wait| wait.min(MAX_AWAIT_TIME)));
+    options.max_await_time = Some(
+        Some(config.millis("cursor.max.await.time.ms"))
+            .filter(|wait| !wait.is_zero())
+            .map_or(MAX_AWAIT_TIME, |wait| wait.min(MAX_AWAIT_TIME)),
+    );
     Ok(Request {
         scope: config::scope(config).map_err(ConnectError::config)?,
         options,

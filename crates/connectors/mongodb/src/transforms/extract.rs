@@ -11,7 +11,7 @@ use ottla_connect_api::ConfigType::{Boolean, String as Text};
 use ottla_connect_api::internal::{Discrepancy, is_envelope};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConnectError, Data, Header, Origin, Properties, Record, Result};
 use ottla_connect_api::{Schema, Struct, Transformation, Type, Value};
-use ottla_connector_capture::{NameAdjustment, DeleteMode, EXTRACT_KEYS, RecentSchemas, FieldReference};
+use ottla_connector_capture::{DeleteMode, EXTRACT_KEYS, FieldReference, NameAdjustment, RecentSchemas};
 use ottla_connector_datum::WHOLE_DOCUMENT;
 
 use super::structs::StructConverter;

@@ -68,8 +68,8 @@ impl MongoEventRouter {
         let mut properties = Properties::from([("table.field.event.id".to_owned(), config.string(ID).to_owned())]);
         properties.extend(config.with_prefix("collection.field").into_iter().map(|(rest, value)| (format!("table.field{rest}"), value)));
         properties.extend(config.originals().clone().into_iter().filter(|(key, _)| is_shared_router_key(key)));
-        let router =
-            delegate(&ottla_connector_capture::plugins(), ROUTER, &properties).map_err(|error| ConnectError::config(rename_keys_in_error(&error)))?;
+        let router = delegate(&ottla_connector_capture::plugins(), ROUTER, &properties)
+            .map_err(|error| ConnectError::config(rename_keys_in_error(&error)))?;
         Ok(MongoEventRouter { config: config.clone(), router, schemas: RecentSchemas::default(), discrepancies: Vec::new() })
     }
 

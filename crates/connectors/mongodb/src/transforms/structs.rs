@@ -41,7 +41,8 @@ impl StructConverter {
                     losses.push(loss);
                 }
             };
-            let (adjusted, value, mut shape) = (self.adjustment.field(&own), self.plain(value, &mut lose).map_err(in_field)?, InferredType::Null);
+            let (adjusted, value, mut shape) =
+                (self.adjustment.field(&own), self.plain(value, &mut lose).map_err(in_field)?, InferredType::Null);
             shape.widen(&value).map_err(in_field)?;
             let schema = shape.schema(&format!("{name}.{adjusted}"), &mut budget).map_err(in_field)?;
             values.push(convert(value, &schema, &mut budget).map_err(in_field)?);

@@ -11,7 +11,7 @@ use ottla_connector_capture::{Events, TableId};
 
 use super::binlog::{Decoded, Images, Operation, TableMap, checks_foreign_keys, operation, row_bytes};
 use super::catalog::Catalog;
-use super::definition::{ForeignKey, FkAction, has_name, same_name};
+use super::definition::{FkAction, ForeignKey, has_name, same_name};
 
 pub(super) struct CascadingKey {
     child: TableId,
@@ -142,7 +142,8 @@ impl Cascades {
             }
             for name in &key.columns {
                 if events.includes_column(child, name)? {
-                    let discrepancy = Discrepancy::new("cascaded-values", child, problem("changed values"), suggested_fix(events.read_again(child)));
+                    let discrepancy =
+                        Discrepancy::new("cascaded-values", child, problem("changed values"), suggested_fix(events.read_again(child)));
                     found.push(discrepancy.in_column(name));
                 }
             }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use ottla_connector_capture::TableId;
 
-use super::ddl::{CreateTableBody, Changes, NewColumn, CreateOutcome, Parsed, Place, Statement, PartitionMove};
+use super::ddl::{Changes, CreateOutcome, CreateTableBody, NewColumn, Parsed, PartitionMove, Place, Statement};
 use super::definition::{ColumnDefinition, ForeignKey, Kind, PRIMARY, TableDefinition, has_name, same_encoding, same_name};
 
 const NOT_IN_HISTORY: &str = "the schema history does not have it";
@@ -268,7 +268,9 @@ fn change_columns(old: &TableDefinition, changes: &Changes, table: &mut TableDef
         let name = &new.column.name;
         let place = match &new.old {
             None if new.is_conditional && (old.column_index(name).is_some() || table.column_index(name).is_some()) => continue,
-            None if table.column_index(name).is_some() => return Err(format!("a statement adds the column {name}, which is there already")),
+            None if table.column_index(name).is_some() => {
+                return Err(format!("a statement adds the column {name}, which is there already"));
+            }
             None => table.columns.len(),
             Some(former) if new.is_conditional && old.column_index(former).is_none() => continue,
             // MariaDB can change a column added by the same statement, and then re-adds it.

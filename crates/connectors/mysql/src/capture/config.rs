@@ -99,7 +99,8 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schema.history.internal.kafka.recovery.attempts", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
     ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The schema history request timeout.").at_least(1),
     ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The timeout for creating the history topic.").at_least(1),
-    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Stores DDL only for captured tables.").default("false"),
+    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Stores DDL only for captured tables.")
+        .default("false"),
     ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Stores DDL only for captured databases.")
         .default("false"),
     ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Skips DDL statements whose table cannot be parsed.")

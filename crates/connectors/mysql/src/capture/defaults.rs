@@ -60,9 +60,9 @@ fn from_text(column: &ColumnDefinition, text: &str) -> Option<Cell<'static>> {
             }
             if column.kind == Kind::Float { Cell::Float(number as f32) } else { Cell::Double(number) }
         }
-        Kind::Decimal => {
-            Cell::Text(parse_decimal(trimmed)?.with_scale_round(column.scale.unwrap_or(0).min(100).into(), RoundingMode::HalfUp).to_plain_string())
-        }
+        Kind::Decimal => Cell::Text(
+            parse_decimal(trimmed)?.with_scale_round(column.scale.unwrap_or(0).min(100).into(), RoundingMode::HalfUp).to_plain_string(),
+        ),
         Kind::Date => Cell::Moment(Moment { micros: 0, ..parse_datetime(trimmed, 6)? }),
         Kind::DateTime | Kind::Timestamp => Cell::Moment(parse_datetime(trimmed, digits)?),
         Kind::Time => Cell::Micros(trimmed.strip_prefix('-').map_or_else(|| time(trimmed, digits), |rest| Some(-time(rest, digits)?))?),

@@ -14,7 +14,7 @@ use super::cascades::Cascades;
 use super::config::Settings;
 use super::ddl::Statement;
 use super::offset::{FIRST_POSITION, Offset, file_number};
-use super::server::{ServerInfo, Server};
+use super::server::{Server, ServerInfo};
 use super::transactions::{Action, Step, Transactions};
 use crate::connection::{classify, code, with_timeout};
 
@@ -117,10 +117,14 @@ impl Dump {
             match read {
                 None => return Ok(NextEvent::End),
                 Some(Ok(event)) => self.transactions.push(&event)?,
-                Some(Err(error)) if code(&error) == Some(DUPLICATE_SERVER_ID) || error.to_string().contains("same server_uuid/server_id") => {
+                Some(Err(error))
+                    if code(&error) == Some(DUPLICATE_SERVER_ID) || error.to_string().contains("same server_uuid/server_id") =>
+                {
                     return Err(ConnectError::config("another replica has connected with this database.server.id: give each its own"));
                 }
-                Some(Err(error)) if code(&error) == Some(CANNOT_SEND_BINLOG) => return Ok(NextEvent::Refused(classify(&error).to_string())),
+                Some(Err(error)) if code(&error) == Some(CANNOT_SEND_BINLOG) => {
+                    return Ok(NextEvent::Refused(classify(&error).to_string()));
+                }
                 Some(Err(error)) => return Err(classify(&error).context("cannot read the binlog")),
             }
         }
@@ -185,7 +189,12 @@ impl DdlChanges {
 
     /// Scans from `start` to the end of the binlog. If no DDL touched a table, a definition fetched
     /// before this call is also valid at `start`.
-    pub(super) async fn since(settings: &Arc<Settings>, facts: &Arc<ServerInfo>, server: &mut Server, start: &StartPosition) -> Result<DdlChanges> {
+    pub(super) async fn since(
+        settings: &Arc<Settings>,
+        facts: &Arc<ServerInfo>,
+        server: &mut Server,
+        start: &StartPosition,
+    ) -> Result<DdlChanges> {
         let (end, mut file, mut changed) = (server.end(facts).await?.place(), 0, DdlChanges::default());
         let mut dump = Dump::open(settings, facts, start, ReadMode::ScanStatements).await?;
         loop {

@@ -64,7 +64,9 @@ impl Entry {
             (session["sql_mode"].as_u64().unwrap_or(0), session["character_set_server"].as_str().map(str::to_owned));
         sql.may_copy_temporary = entry["may_copy_temporary"] == true;
         sql.time_zone = session["time_zone"].as_str().map(str::to_owned);
-        sql.outcome = entry["is_certain"].as_bool().map_or(CreateOutcome::Untold, |it| if it { CreateOutcome::Made } else { CreateOutcome::Uncertain });
+        sql.outcome = entry["is_certain"]
+            .as_bool()
+            .map_or(CreateOutcome::Untold, |it| if it { CreateOutcome::Made } else { CreateOutcome::Uncertain });
         let place = Offset::parse(position)?;
         sql.is_shown = place.is_in_snapshot;
         Ok(Some(Entry { place, sql, is_debeziums: session.is_null(), lists: TableLists::parse(&entry["lists"]) }))
@@ -144,7 +146,11 @@ mod tests {
 
     #[test]
     fn the_positions_of_another_server_do_not_count() {
-        let entries = [(binlog_offset("a", 10), "SET character_set_server=x"), (binlog_offset("a", 20), "one"), (binlog_offset("b", 15), "SET character_set_server=x")];
+        let entries = [
+            (binlog_offset("a", 10), "SET character_set_server=x"),
+            (binlog_offset("a", 20), "one"),
+            (binlog_offset("b", 15), "SET character_set_server=x"),
+        ];
         assert_eq!(replay_actions(&binlog_offset("b", 40), entries), [Skip, Skip, Restart]);
     }
 }

@@ -93,12 +93,15 @@ pub(super) fn check_against_table_map(known: &TableDefinition, map: &TableMap, f
 /// Builds a definition from a table map with column names. Matching columns get missing details,
 /// such as defaults, from the schema history.
 pub(super) fn definition_from_table_map(known: Option<&TableDefinition>, map: &TableMap, facts: &ServerInfo) -> TableDefinition {
-    let is_hash = |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == StorageType::Integer(8);
+    let is_hash =
+        |column: &&MapColumn| facts.is_mariadb && column.name.starts_with("DB_ROW_HASH_") && column.stored == StorageType::Integer(8);
     let visible = &map.columns[..map.columns.len() - map.columns.iter().rev().take_while(is_hash).count()];
     let mut table = TableDefinition { is_versioned: known.is_some_and(|known| known.is_versioned), ..TableDefinition::default() };
     for mapped in visible {
         let plain = column(mapped, facts);
-        let same = known.and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?])).filter(|it| matches_storage_type(it, mapped.stored));
+        let same = known
+            .and_then(|known| Some(&known.columns[known.column_index(&mapped.name)?]))
+            .filter(|it| matches_storage_type(it, mapped.stored));
         let agrees = |it: &&ColumnDefinition| match it.kind {
             Kind::Json | Kind::Uuid | Kind::Inet4 | Kind::Inet6 | Kind::Year | Kind::Vector => true,
             kind => it.is_unsigned == plain.is_unsigned && kind.has_charset() == plain.kind.has_charset(),
@@ -172,9 +175,9 @@ fn matches_storage_type(column: &ColumnDefinition, stored: StorageType) -> bool 
     match (column.kind, stored) {
         (Kind::Decimal, StorageType::Decimal(precision, scale)) => (length, column.scale) == (precision.into(), Some(scale.into())),
         (Kind::Bit, StorageType::Bit(bits)) => length == u32::from(bits),
-        (Kind::Time, StorageType::Time(digits)) | (Kind::DateTime, StorageType::DateTime(digits)) | (Kind::Timestamp, StorageType::Timestamp(digits)) => {
-            length == u32::from(digits.unwrap_or(0))
-        }
+        (Kind::Time, StorageType::Time(digits))
+        | (Kind::DateTime, StorageType::DateTime(digits))
+        | (Kind::Timestamp, StorageType::Timestamp(digits)) => length == u32::from(digits.unwrap_or(0)),
         (Kind::TinyInt | Kind::Boolean, StorageType::Integer(1))
         | (Kind::SmallInt, StorageType::Integer(2))
         | (Kind::MediumInt, StorageType::Integer(3))

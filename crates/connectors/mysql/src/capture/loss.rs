@@ -35,13 +35,25 @@ impl Loss {
                     true => "a date whose month or day is zero has become null",
                     false => "a date whose month or day is zero has become the column's default, or 1970",
                 };
-                return fixable_discrepancy("zero-date", table, column, problem, "replace such dates in the table, because no field can hold them");
+                return fixable_discrepancy(
+                    "zero-date",
+                    table,
+                    column,
+                    problem,
+                    "replace such dates in the table, because no field can hold them",
+                );
             }
             Loss::CutMicros => ("cut-fraction", "a time has lost its digits after the milliseconds", MICROSECONDS),
             Loss::EndOfDay => ("end-of-day", "24:00:00 has become 00:00:00", MICROSECONDS),
             Loss::InvalidLabel => {
                 let problem = "the server's mark for an invalid value has become an empty string, which the ENUM does not allow";
-                return fixable_discrepancy("invalid-label", table, column, problem, "give a label to the rows in which the column equals 0");
+                return fixable_discrepancy(
+                    "invalid-label",
+                    table,
+                    column,
+                    problem,
+                    "give a label to the rows in which the column equals 0",
+                );
             }
             Loss::LostLabel => (
                 "lost-label",

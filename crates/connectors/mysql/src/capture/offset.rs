@@ -51,7 +51,10 @@ impl Offset {
         let is_set = |key| map.get(key).is_some_and(|value| !matches!(value, Value::Null | Value::Bool(false)) && value != "false");
         Ok(Offset {
             file: text("file").filter(|file| !file.is_empty()).ok_or("the field file is missing")?.to_owned(),
-            pos: number("pos")?.filter(|pos| *pos <= u32::MAX.into()).ok_or("the field pos is missing or not below 4 GiB")?.max(FIRST_POSITION),
+            pos: number("pos")?
+                .filter(|pos| *pos <= u32::MAX.into())
+                .ok_or("the field pos is missing or not below 4 GiB")?
+                .max(FIRST_POSITION),
             event: number("event")?.unwrap_or(0),
             row: number("row")?.unwrap_or(0),
             gtids: text("gtids").map(|text| GtidSet::parse(text).ok_or("its gtids are not a set of GTIDs")).transpose()?,

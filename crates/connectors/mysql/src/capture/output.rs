@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use ottla_connect_api::{ConnectError, Field, JsonMap, Record, Result, Schema, SourceBatch, Type, Value};
 use ottla_connector_capture::incremental::Snapshots;
-use ottla_connector_capture::{Events, DatabaseFlavor, Snapshot, Source};
+use ottla_connector_capture::{DatabaseFlavor, Events, Snapshot, Source};
 use tokio::sync::mpsc::Sender;
 
 use super::catalog::Catalog;
@@ -65,7 +65,11 @@ pub(super) fn events(settings: &Settings) -> Result<Events> {
         ("query", Type::String, true),
     ];
     let source_fields = fields.map(|(name, ty, optional)| Field::new(name, Schema::shared(ty, optional))).into();
-    Events::new(&settings.config, &settings.context, DatabaseFlavor { connector: settings.connector, source_fields, placeholder: Vec::new() })
+    Events::new(
+        &settings.config,
+        &settings.context,
+        DatabaseFlavor { connector: settings.connector, source_fields, placeholder: Vec::new() },
+    )
 }
 
 impl Output {

@@ -7,7 +7,7 @@ use ottla_connect_api::{ConnectError, Result};
 use super::config::Settings;
 use super::dump::{StartPosition, probe};
 use super::offset::{Offset, file_number};
-use super::server::{ServerInfo, Server};
+use super::server::{Server, ServerInfo};
 
 /// Returns the start position, or the reason why the binlog cannot be resumed at the offset.
 pub(super) async fn locate(

@@ -15,7 +15,7 @@ use super::ddl::{CreateTableBody, Sql, Statement, parse};
 use super::history::{Entry, Replay, ReplayAction};
 use super::lists::TableLists;
 use super::offset::Offset;
-use super::server::{ServerInfo, Server};
+use super::server::{Server, ServerInfo};
 use super::store::Store;
 
 pub(super) struct Schemas {

@@ -54,7 +54,8 @@ impl ServerInfo {
         for (name, wanted) in [("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL")] {
             let value = self.variable(name);
             if value != wanted {
-                let suggested_fix = if name == "log_bin" { "start it with --log-bin".to_owned() } else { format!("set {name}={wanted} there") };
+                let suggested_fix =
+                    if name == "log_bin" { "start it with --log-bin".to_owned() } else { format!("set {name}={wanted} there") };
                 return Err(ConnectError::config(format!("the server {} has {name}={value}: {suggested_fix}", settings.options)));
             }
         }
@@ -235,7 +236,8 @@ mod tests {
         let pairs = |pairs: [(&str, &str); 3]| pairs.map(|(key, value)| (key.to_owned(), value.to_owned()));
         let settings = crate::capture::config::test_settings(&[]);
         let variables = pairs([("log_bin", "ON"), ("binlog_format", "ROW"), ("binlog_row_image", "FULL_NODUP")]).into();
-        let facts = ServerInfo { is_mariadb: true, origin: String::new(), has_gtids: true, folds: false, charsets: HashMap::new(), variables };
+        let facts =
+            ServerInfo { is_mariadb: true, origin: String::new(), has_gtids: true, folds: false, charsets: HashMap::new(), variables };
         assert!(facts.check(&settings).unwrap_err().to_string().contains("set binlog_row_image=FULL"));
     }
 }

@@ -25,7 +25,7 @@ use super::layout::Layout;
 use super::offset::Offset;
 use super::output::{Output, Provenance};
 use super::schemas::parse_show_create;
-use super::server::{ServerInfo, Server, quoted};
+use super::server::{Server, ServerInfo, quoted};
 use crate::connection::{quote, with_timeout};
 
 /// The maximum snapshot attempts when tables are altered concurrently.

@@ -55,8 +55,10 @@ pub(super) fn client_problems(config: &Config) -> Vec<ConfigProblem> {
         let known = properties(kind);
         for key in config.with_prefix(prefix).into_keys() {
             if !known.iter().any(|(name, _)| *name == key) && !key.starts_with("sasl.") && !key.starts_with("ssl.") {
-                problems
-                    .push(ConfigProblem::new(format!("{prefix}{key}"), format!("The schema history client does not support {key}. Remove it.")));
+                problems.push(ConfigProblem::new(
+                    format!("{prefix}{key}"),
+                    format!("The schema history client does not support {key}. Remove it."),
+                ));
             }
         }
     }
@@ -99,8 +101,9 @@ impl Store {
                 settings.context.warn(&format!("the topic {name} may lose the schema history: set its {} to {wanted}", entry.name));
             }
         }
-        let cluster =
-            Cluster::connect(&client_config(settings, ClientKind::Consumer, "query")?, "schema-history").await.map_err(unavailable_error)?;
+        let cluster = Cluster::connect(&client_config(settings, ClientKind::Consumer, "query")?, "schema-history")
+            .await
+            .map_err(unavailable_error)?;
         let reader = Box::new(CompactedTopic::open(&cluster, topic).await.map_err(unavailable_error)?);
         let producer = Producer::connect(&client_config(settings, ClientKind::Producer, "query")?).await.map_err(unavailable_error)?;
         Ok(Store::Topic { name: name.to_owned(), producer, reader, has_events: name == settings.config.string("topic.prefix") })

@@ -13,7 +13,7 @@ use ottla_connect_api::{ConnectError, Result};
 use ottla_connector_capture::{Change, ChangePosition, Snapshot, TableId};
 use ottla_wire::common::escape;
 
-use super::binlog::{Decoded, Images, GroupStart, Operation, operation, row_bytes};
+use super::binlog::{Decoded, GroupStart, Images, Operation, operation, row_bytes};
 use super::cascades::Cascades;
 use super::config::{Settings, is_system_database};
 use super::ddl::{Parsed, Sql, Statement, parse};
@@ -24,7 +24,7 @@ use super::layout::{Layout, check_against_table_map, definition_from_table_map};
 use super::offset::Offset;
 use super::output::{Output, Provenance, events};
 use super::schemas::Schemas;
-use super::server::{ServerInfo, Server};
+use super::server::{Server, ServerInfo};
 use super::transactions::{Action, MappedTable, Rows, Step};
 use super::unseen::UnloggedChanges;
 use super::watch::watch;
@@ -317,7 +317,9 @@ impl Stream<'_> {
             }
             Err(reason) => {
                 let place = format!("{}:{}", self.file.0, step.pos);
-                return Err(ConnectError::failed(format!("the statement at {place} cannot be read, as {reason}: set {SKIP_DDL_KEY}=true to skip it")));
+                return Err(ConnectError::failed(format!(
+                    "the statement at {place} cannot be read, as {reason}: set {SKIP_DDL_KEY}=true to skip it"
+                )));
             }
             Ok(Statement::Write(tables)) => self.write(tables, step)?,
             Ok(Statement::Truncate(id)) if self.settings.captures(id)? && self.is_new(step) => self.truncate(id, step).await?,
@@ -410,7 +412,11 @@ impl Stream<'_> {
             Err(reason) => {
                 let problem = format!("the columns of {id} at {}:{} are unknown: {reason}", self.file.0, step.pos);
                 self.fail_unless_tolerated(UNKNOWN_TABLE, &problem, suggested_fix)?;
-                self.record_missed_changes("skipped-change", Some(id), format!("its rows are skipped, because its columns are unknown: {reason}"));
+                self.record_missed_changes(
+                    "skipped-change",
+                    Some(id),
+                    format!("its rows are skipped, because its columns are unknown: {reason}"),
+                );
                 Ok(None)
             }
         }

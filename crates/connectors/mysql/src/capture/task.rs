@@ -17,7 +17,7 @@ use super::offset::Offset;
 use super::output::Output;
 use super::resume::locate;
 use super::schemas::Schemas;
-use super::server::{ServerInfo, Server};
+use super::server::{Server, ServerInfo};
 use super::snapshot::Snapshot;
 use super::stream::Stream;
 use super::watch::report_unlogged_tables;
@@ -156,7 +156,11 @@ impl Reader {
 
     /// After an `interrupted` snapshot, streaming starts at that snapshot's position. Otherwise a
     /// row that it emitted and that was deleted since would stay in the topic.
-    async fn snapshot(&mut self, facts: &Arc<ServerInfo>, interrupted: Option<(Schemas, StartPosition)>) -> Result<(Schemas, StartPosition)> {
+    async fn snapshot(
+        &mut self,
+        facts: &Arc<ServerInfo>,
+        interrupted: Option<(Schemas, StartPosition)>,
+    ) -> Result<(Schemas, StartPosition)> {
         let (mut schemas, start) = match interrupted {
             Some((schemas, start)) => (schemas, Some(start)),
             None => (Schemas::open(&self.settings, facts, None).await?, None),

@@ -95,7 +95,11 @@ struct OpenTransaction {
 impl OpenTransaction {
     /// Returns the buffer limit in bytes, or `None` if steps are not buffered.
     fn buffer_limit(&self) -> Option<usize> {
-        if self.xid.is_some() || !self.savepoints.is_empty() { Some(MAX_BUFFERED_BYTES) } else { self.is_undecided.then_some(MAX_ROLLBACK_BUFFER_BYTES) }
+        if self.xid.is_some() || !self.savepoints.is_empty() {
+            Some(MAX_BUFFERED_BYTES)
+        } else {
+            self.is_undecided.then_some(MAX_ROLLBACK_BUFFER_BYTES)
+        }
     }
 }
 
@@ -379,7 +383,8 @@ impl Transactions {
         }
         self.emit_or_buffer(Action::Rows(rows));
         // Logged rollbacks are rare, so release these rows. A later rollback is reported as a gap.
-        if let Some(open) = self.open.as_mut().filter(|open| open.buffer_limit().is_some_and(|buffer_limit| open.held_bytes > buffer_limit)) {
+        if let Some(open) = self.open.as_mut().filter(|open| open.buffer_limit().is_some_and(|buffer_limit| open.held_bytes > buffer_limit))
+        {
             (open.last_released, open.held_bytes, open.is_undecided) = (Some(self.index), 0, false);
             self.steps.extend(open.held.drain(..));
         }

@@ -11,7 +11,7 @@ use ottla_connector_capture::{Events, TableId};
 
 use super::catalog::Catalog;
 use super::config::Settings;
-use super::ddl::{CreateTableBody, Changes, Parsed, Statement, PartitionMove};
+use super::ddl::{Changes, CreateTableBody, Parsed, PartitionMove, Statement};
 use super::definition::{ColumnDefinition, Kind, TableDefinition, has_name, same_name};
 use super::rewrites::keeps_values;
 use super::values::{Converter, ValueModes};
@@ -65,7 +65,9 @@ impl UnloggedChanges {
     fn follow(&mut self, statement: &Statement, catalog: &Catalog) -> Result<()> {
         match statement {
             Statement::CreateTable { .. } if statement.may_be_noop() => {}
-            Statement::CreateTable { table, body: CreateTableBody::Changes(_) | CreateTableBody::Like(_), .. } if self.settings.captures(table)? => {
+            Statement::CreateTable { table, body: CreateTableBody::Changes(_) | CreateTableBody::Like(_), .. }
+                if self.settings.captures(table)? =>
+            {
                 self.empty.insert(table.clone());
             }
             Statement::AlterTable { table, changes: Ok(changes), new_name, .. } if changes.moves_rows.is_none() => {
@@ -126,7 +128,11 @@ impl DiscrepancyCollector<'_> {
             Statement::AlterTable { table, is_conditional: true, new_name: None, .. } if !self.catalog.has_table(table) => Ok(()),
             Statement::AlterTable { table, changes, new_name, partner, .. } => {
                 if let Some((trade, partner)) = partner {
-                    self.replaced(partner, *trade != PartitionMove::Made && self.unseen.may_have_rows(partner), *trade != PartitionMove::Absorbed)?;
+                    self.replaced(
+                        partner,
+                        *trade != PartitionMove::Made && self.unseen.may_have_rows(partner),
+                        *trade != PartitionMove::Absorbed,
+                    )?;
                 }
                 match new_name {
                     Some(new_name) if new_name != table => self.renamed([(table, new_name)].into_iter()),
@@ -148,7 +154,9 @@ impl DiscrepancyCollector<'_> {
                 ("dropped-table", "the table was dropped or renamed, and no event deletes its rows", suggested_fix)
             }
             (false, true) => ("unread-table", "the table came with rows that have no events", self.events.read_again(table)),
-            (true, true) => ("replaced-table", "another table's rows took the place of its own without events", self.events.refill_advice(table)),
+            (true, true) => {
+                ("replaced-table", "another table's rows took the place of its own without events", self.events.refill_advice(table))
+            }
         };
         self.found.push(Discrepancy::new(kind, table, problem, suggested_fix));
         Ok(())
@@ -263,8 +271,10 @@ impl DiscrepancyCollector<'_> {
 type Problem = (&'static str, &'static str);
 
 const COLUMN_BACKFILLED: Problem = ("added-column", "the column was added, and no event has the values that the older rows got");
-const COLUMN_NAME_REUSED: Problem = ("added-column", "the column was added under the name of an earlier one, whose values the copy still has");
-const COLUMN_RENAMED: Problem = ("renamed-column", "the column was renamed, and the events of the older rows have its values under the old name");
+const COLUMN_NAME_REUSED: Problem =
+    ("added-column", "the column was added under the name of an earlier one, whose values the copy still has");
+const COLUMN_RENAMED: Problem =
+    ("renamed-column", "the column was renamed, and the events of the older rows have its values under the old name");
 const COLUMN_REWRITTEN: Problem = ("rewritten-column", "ALTER TABLE may have changed its values without events");
 
 #[cfg(test)]

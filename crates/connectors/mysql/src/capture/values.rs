@@ -11,7 +11,9 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ottla_connect_api::{Bytes, Config, Schema, SchemaRef, Struct, Type, Value};
 use ottla_connector_capture::Modes;
-use ottla_connector_capture::types::{self, ConversionResult, DAY_MICROS, DecimalMode, TimeMode, epoch_days, logical_schema, zoned_timestamp};
+use ottla_connector_capture::types::{
+    self, ConversionResult, DAY_MICROS, DecimalMode, TimeMode, epoch_days, logical_schema, zoned_timestamp,
+};
 
 use super::binlog::{Cell, Moment, uuid};
 use super::charset::Charset;

@@ -9,7 +9,7 @@ use ottla_connector_capture::Events;
 
 use super::config::Settings;
 use super::ddl::fold_case;
-use super::server::{ServerInfo, Server};
+use super::server::{Server, ServerInfo};
 
 const INTERVAL: Duration = Duration::from_secs(10);
 

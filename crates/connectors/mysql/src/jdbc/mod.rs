@@ -8,7 +8,7 @@ use mysql_async::consts::ColumnType;
 use mysql_async::prelude::Queryable;
 use mysql_async::{BinaryProtocol, Conn, Error, Params, QueryResult, Value};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
 
 use self::catalog::TextRow;
 use crate::connection::{classify, code};
@@ -116,7 +116,11 @@ impl Session for MysqlSession {
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>> {
         let [tables, columns, indexes] = catalog::describe_queries(id);
-        Ok(catalog::table([self.query_text_rows(&tables).await?, self.query_text_rows(&columns).await?, self.query_text_rows(&indexes).await?]))
+        Ok(catalog::table([
+            self.query_text_rows(&tables).await?,
+            self.query_text_rows(&columns).await?,
+            self.query_text_rows(&indexes).await?,
+        ]))
     }
 }
 

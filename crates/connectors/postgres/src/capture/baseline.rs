@@ -206,7 +206,8 @@ impl TableState {
 
     fn from_json(text: &str) -> Option<TableState> {
         type SerializedState = (String, String, [i64; 6], Vec<(u16, u16, u8)>, Vec<u16>);
-        let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): SerializedState = serde_json::from_str(text).ok()?;
+        let (namespace, name, [carrier, membership, link, file, key, shape], columns, former): SerializedState =
+            serde_json::from_str(text).ok()?;
         let column =
             |(name, version, flags): (u16, u16, u8)| ColumnState { name, version, is_unsent: flags & 1 != 0, is_left_out: flags & 2 != 0 };
         let columns = columns.into_iter().map(column).collect();

@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{Context, Data, Field, Record, Result, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::{Change, Events, ChangePosition, IncludeExcludeList, Snapshot, now_nanos};
+use ottla_connector_capture::{Change, ChangePosition, Events, IncludeExcludeList, Snapshot, now_nanos};
 
 use super::config::Settings;
-use super::unverified::UnverifiedValues;
 use super::kinds::ValueModes;
 use super::pgoutput::{Cell, Message, RowChange};
 use super::position::{Lsn, PartialTransaction, Position};
 use super::reader::malformed;
-use super::tables::{TableVersion, Provenance, flavor};
+use super::tables::{Provenance, TableVersion, flavor};
+use super::unverified::UnverifiedValues;
 
 pub(super) struct Changes {
     pub(super) events: Events,
@@ -293,8 +293,10 @@ mod tests {
     #[test]
     fn resuming_a_debezium_offset_skips_only_records_known_to_be_sent() {
         let (all, _) = run(Position::default(), 9);
-        let after =
-            |lsn| run(Position { commit: Lsn(31), partial: Some(PartialTransaction { xid: 1, kind: "INSERT", lsn, count: None }), micros: 0 }, 9).0;
+        let after = |lsn| {
+            run(Position { commit: Lsn(31), partial: Some(PartialTransaction { xid: 1, kind: "INSERT", lsn, count: None }), micros: 0 }, 9)
+                .0
+        };
         assert_eq!(after(Lsn(10)), all[5..]);
         assert_eq!(after(Lsn(25)), all[8..]);
     }

@@ -5,7 +5,7 @@ use ottla_connector_capture::Events;
 
 use super::catalog::{PgTable, sql_name};
 use super::config::Settings;
-use super::coverage::{PublicationView, OPERATIONS};
+use super::coverage::{OPERATIONS, PublicationView};
 use crate::connection::quoted;
 
 /// The maximum number of tables listed in a message.
@@ -28,7 +28,13 @@ pub(super) fn check(coverage: &PublicationView, settings: &Settings, events: &mu
     }
 }
 
-fn unpublished_discrepancy(coverage: &PublicationView, settings: &Settings, leaf: &PgTable, carrier: &PgTable, events: &Events) -> Discrepancy {
+fn unpublished_discrepancy(
+    coverage: &PublicationView,
+    settings: &Settings,
+    leaf: &PgTable,
+    carrier: &PgTable,
+    events: &Events,
+) -> Discrepancy {
     let (name, subject) = (settings.publication(), if leaf.oid == carrier.oid { "it" } else { "a partition" });
     let alter = format!("ALTER PUBLICATION {}", quoted(name));
     let (kind, problem, remedy) = match coverage.sender(leaf) {
@@ -62,7 +68,8 @@ fn check_published(coverage: &PublicationView, settings: &Settings, leaf: &PgTab
         events.note(&Discrepancy::new(kind, id, problem, format!("{remedy}; then {}", events.refill_advice(id))));
     };
     let operations = OPERATIONS.iter().zip(coverage.publication.operations);
-    let missing = operations.filter(|((code, _), is_published)| settings.emits_operation(code) && !is_published).map(|((_, word), _)| *word);
+    let missing =
+        operations.filter(|((code, _), is_published)| settings.emits_operation(code) && !is_published).map(|((_, word), _)| *word);
     let missing = missing.collect::<Vec<_>>().join(", ");
     if !missing.is_empty() {
         let remedy = format!("run ALTER PUBLICATION {} SET (publish = 'insert, update, delete, truncate')", quoted(name));
@@ -111,8 +118,9 @@ fn warnings(coverage: &PublicationView, settings: &Settings) -> Vec<String> {
     let refuses = format!("the server refuses updates and deletes in tables of the publication {}", settings.publication());
     let keyless = format_table_names(published().filter(|table| publication.needs_identities() && table.lacks_identity));
     let generated = format_table_names(published().filter(|table| publication.blocks_updates(table)));
-    let split =
-        format_table_names(coverage.tables.iter().filter(|table| !publication.is_via_root && table.parent == 0 && routed_elsewhere.contains_key(&table.oid)));
+    let split = format_table_names(
+        coverage.tables.iter().filter(|table| !publication.is_via_root && table.parent == 0 && routed_elsewhere.contains_key(&table.oid)),
+    );
     let is_idle = !coverage.tables.iter().any(|table| table.is_captured);
     let warnings = [
         keyless.map(|names| format!("{refuses} without a primary key or REPLICA IDENTITY: {names}")),

@@ -85,7 +85,9 @@ const KEYS: &[ConfigKey] = &[
         .default("connector")
         .one_of(&["connector", "connector_and_driver"]),
     ConfigKey::new("xmin.fetch.interval.ms", Long, "How often xmin is read.").default("0").fixed("events have no xmin"),
-    ConfigKey::new("schema.refresh.mode", Text, "When table schemas are refreshed.").default("columns_diff").fixed("the replication stream triggers schema refreshes"),
+    ConfigKey::new("schema.refresh.mode", Text, "When table schemas are refreshed.")
+        .default("columns_diff")
+        .fixed("the replication stream triggers schema refreshes"),
 ];
 
 pub(super) fn config_def() -> ConfigDef {

@@ -161,7 +161,8 @@ impl PublicationView {
                 }
             }
         }
-        let with_heirs = self.inheritors.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.self_and_ancestors(parent));
+        let with_heirs =
+            self.inheritors.iter().filter_map(|(_, parent)| self.table(*parent)).flat_map(|parent| self.self_and_ancestors(parent));
         for oid in needed.into_iter().chain(with_heirs.map(|table| table.oid)) {
             receivers.remove(&oid);
         }

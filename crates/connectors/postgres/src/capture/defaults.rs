@@ -13,7 +13,7 @@ use bigdecimal::BigDecimal;
 use ottla_connect_api::{SchemaRef, Value};
 use ottla_connector_capture::types::decimal;
 
-use super::kinds::{ValueModes, Kind};
+use super::kinds::{Kind, ValueModes};
 use super::values::convert_literal;
 
 /// A recursion limit, well above any realistic default expression.
@@ -23,7 +23,14 @@ const FRACTIONAL_TYPES: [&str; 3] = ["numeric", "real", "double precision"];
 const TEXT_TYPES: [&str; 2] = ["text", "character varying"];
 
 /// `expression` is what `pg_get_expr` prints.
-pub(super) fn default_of(type_name: &str, kind: &Kind, schema: &SchemaRef, forms: &ValueModes, expression: &str, is_key: bool) -> Option<Value> {
+pub(super) fn default_of(
+    type_name: &str,
+    kind: &Kind,
+    schema: &SchemaRef,
+    forms: &ValueModes,
+    expression: &str,
+    is_key: bool,
+) -> Option<Value> {
     let is_known_to_debezium = !expression.starts_with('(') && (zero_literal(type_name).is_some() || matches!(kind, Kind::Enum(_)));
     // A key's bytes depend on its schema, and determine partitioning and compaction.
     let given = evaluate(expression).filter(|_| is_known_to_debezium || !(schema.optional || is_key));
@@ -133,7 +140,9 @@ impl<'a> Parser<'a> {
             " + " => numeric(left.number()? + right.number()?),
             " - " => numeric(left.number()? - right.number()?),
             " * " => numeric(left.number()? * right.number()?),
-            _ if TEXT_TYPES.contains(&left.type_name) && TEXT_TYPES.contains(&right.type_name) => Term { text: left.text + &right.text, ..right },
+            _ if TEXT_TYPES.contains(&left.type_name) && TEXT_TYPES.contains(&right.type_name) => {
+                Term { text: left.text + &right.text, ..right }
+            }
             _ => return None,
         })
     }

@@ -117,18 +117,26 @@ impl Comparison<'_> {
                 self.drift.found.push(renamed_table_entry(&old.name, self.events))
             }
             Some(_) if coverage.table(oid).is_some_and(is_partition) => {}
-            Some(_) => self.report_missed_deletes("removed-partition", &old.name, "a partition was detached or dropped, and no event removes its rows"),
+            Some(_) => self.report_missed_deletes(
+                "removed-partition",
+                &old.name,
+                "a partition was detached or dropped, and no event removes its rows",
+            ),
         }
     }
 
     fn table_added(&mut self, leaf: &PgTable, known: &TableState) {
         match known.carrier == leaf.oid {
-            true => {
-                self.report_stale_rows("joined-table", &known.name, "it had rows before it joined the capture under this name, and they have no events")
-            }
-            false => {
-                self.report_stale_rows("attached-partition", &known.name, "a partition had rows before it joined the capture, and they have no events")
-            }
+            true => self.report_stale_rows(
+                "joined-table",
+                &known.name,
+                "it had rows before it joined the capture under this name, and they have no events",
+            ),
+            false => self.report_stale_rows(
+                "attached-partition",
+                &known.name,
+                "a partition had rows before it joined the capture, and they have no events",
+            ),
         }
     }
 
@@ -142,7 +150,11 @@ impl Comparison<'_> {
                 self.table_added(leaf, known);
             }
         } else if is_altered_in_vain || self.coverage.memberships(leaf).all(|membership| membership != old.membership) {
-            self.report_missed_deletes("altered-publication", &known.name, "the publication was altered, and may have left out its changes for a time");
+            self.report_missed_deletes(
+                "altered-publication",
+                &known.name,
+                "the publication was altered, and may have left out its changes for a time",
+            );
         } else if old.link != known.link && old.link != 0 && known.link != 0 {
             let is_sent_alone = known.carrier == leaf.oid && self.coverage.own_memberships(leaf).next().is_some();
             if !is_sent_alone {
@@ -161,7 +173,11 @@ impl Comparison<'_> {
         let vacuum = if is_rewritten { self.harmless_rewrite(leaf, known).await? } else { None };
         let start = self.drift.found.len();
         if old.key != known.key {
-            self.report_missed_deletes("changed-key", &known.name, "its key has changed, so the earlier records of its rows have other keys");
+            self.report_missed_deletes(
+                "changed-key",
+                &known.name,
+                "its key has changed, so the earlier records of its rows have other keys",
+            );
         }
         let is_explained = match details {
             Some(details) => self.columns(old, known, details, vacuum).await?,
@@ -279,7 +295,13 @@ impl Comparison<'_> {
     }
 
     /// Checks a table missing from the baseline. If it is new and unaltered, no rows were missed.
-    async fn check_new_table(&mut self, leaf: &PgTable, known: &mut TableState, details: Option<&TableDetails>, has_other_lists: bool) -> Result<()> {
+    async fn check_new_table(
+        &mut self,
+        leaf: &PgTable,
+        known: &mut TableState,
+        details: Option<&TableDetails>,
+        has_other_lists: bool,
+    ) -> Result<()> {
         let coverage = self.coverage;
         let (Some(carrier), Some(details)) = (coverage.receiver(leaf), details) else { return Ok(()) };
         let self_and_ancestors: Vec<&PgTable> = coverage.self_and_ancestors(leaf).collect();

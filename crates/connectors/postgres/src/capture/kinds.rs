@@ -109,7 +109,9 @@ fn resolve_at_depth(types: &Types, oid: u32, modifier: i32, depth: usize) -> Res
         TypeKind::Domain(below, modifier) => resolve_at_depth(types, *below, *modifier, depth + 1),
         TypeKind::Enum(labels) => plain(Enum(labels.clone())),
         TypeKind::Other => plain(Unknown),
-        TypeKind::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => plain(Omitted),
+        TypeKind::Array(..) if ["_money", "_name", "_interval", "_bit", "_varbit", "_xml", "_point"].contains(&&*found.name) => {
+            plain(Omitted)
+        }
         TypeKind::Array(element, delimiter) => {
             let element = resolve_at_depth(types, *element, modifier, depth + 1);
             ResolvedType { kind: Array(element.kind.into(), *delimiter), size: element.size }

@@ -4,7 +4,7 @@
 use ottla_connect_api::BigDecimal;
 use ottla_connector_capture::types::{DAY_MICROS, DecimalMode, TimeMode, decimal};
 
-use super::kinds::{ValueModes, Kind};
+use super::kinds::{Kind, ValueModes};
 use super::text;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

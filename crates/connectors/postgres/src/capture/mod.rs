@@ -16,7 +16,6 @@ mod conditions;
 mod config;
 mod coverage;
 mod defaults;
-mod unverified;
 mod drift;
 mod incremental;
 mod kinds;
@@ -40,6 +39,7 @@ mod tables;
 mod task;
 mod text;
 mod unchanged;
+mod unverified;
 mod values;
 
 use ottla_connect_api::{
@@ -111,7 +111,10 @@ impl SourceConnector for PostgresConnector {
                 continue;
             }
             if *partition != own {
-                return Err(ConnectError::config(format!("the partition must be {}, matching topic.prefix", serde_json::Value::Object(own))));
+                return Err(ConnectError::config(format!(
+                    "the partition must be {}, matching topic.prefix",
+                    serde_json::Value::Object(own)
+                )));
             }
             Position::from_offset(offset)?;
         }

@@ -5,8 +5,8 @@ use ottla_connector_capture::incremental::Snapshots;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use super::unverified;
 use super::position::{LOSS_REASON_KEY, Lsn, Position};
+use super::unverified;
 
 /// A batch ends when the text of its rows has reached this size.
 const BATCH_BYTES: usize = 1 << 20;

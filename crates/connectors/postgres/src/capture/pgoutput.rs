@@ -141,7 +141,9 @@ fn message(mut reader: Reader<'_>) -> Result<Message<'_>> {
             let (count, _options) = (reader.u32()?, reader.u8()?);
             Message::Truncate((0..count).map(|_| reader.u32()).collect::<Result<_>>()?)
         }
-        b'M' => Message::Logical { is_transactional: reader.bytes(9)?[0] & 1 == 1, prefix: reader.text()?, content: reader.length_prefixed()? },
+        b'M' => {
+            Message::Logical { is_transactional: reader.bytes(9)?[0] & 1 == 1, prefix: reader.text()?, content: reader.length_prefixed()? }
+        }
         _ => return Err(malformed()),
     })
 }
@@ -175,7 +177,10 @@ mod tests {
         let bytes = wrap_in_xlog_data(b"U\0\0\0\x09K\0\x02t\0\0\0\x011nN\0\x02t\0\0\0\x012u");
         let old = Some(Tuple { cells: vec![Cell::Text(b"1"), Cell::Null], is_partial: true });
         let new = Tuple { cells: vec![Cell::Text(b"2"), Cell::Unchanged], is_partial: false };
-        assert_eq!(parse(&bytes), Ok(ReplicationMessage::Message(Lsn(7), Message::Row { relation: 9, change: RowChange::Update(old, new) })));
+        assert_eq!(
+            parse(&bytes),
+            Ok(ReplicationMessage::Message(Lsn(7), Message::Row { relation: 9, change: RowChange::Update(old, new) }))
+        );
         assert!((0..bytes.len()).all(|length| parse(&bytes[..length]).is_err()));
     }
 

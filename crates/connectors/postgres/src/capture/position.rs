@@ -120,7 +120,10 @@ mod tests {
         assert_eq!(read(r#"{"lsn":5,"snapshot":"INITIAL","snapshot_completed":false}"#), Ok(None));
         assert_eq!(read(r#"{"lsn":5,"txId":1,"snapshot":true,"last_snapshot_record":true}"#), Ok(Some(Position::from_lsn(Lsn(5), 0))));
         let inside = read(r#"{"lsn":7,"lsn_proc":7,"lsn_commit":9,"txId":3,"messageType":"INSERT"}"#).unwrap().unwrap();
-        assert_eq!((inside.commit, inside.partial), (Lsn(9), Some(PartialTransaction { xid: 3, kind: "INSERT", lsn: Lsn(7), count: None })));
+        assert_eq!(
+            (inside.commit, inside.partial),
+            (Lsn(9), Some(PartialTransaction { xid: 3, kind: "INSERT", lsn: Lsn(7), count: None }))
+        );
         assert!(read(r#"{"lsn":"0/16"}"#).is_err() && read("{}").is_err());
     }
 

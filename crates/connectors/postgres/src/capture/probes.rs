@@ -44,7 +44,12 @@ pub(super) async fn has_rows_before(session: &mut Session, table: &PgTable, mark
 }
 
 /// Returns whether a new table had rows before it was renamed, attached or published.
-pub(super) async fn had_rows_before_capture(session: &mut Session, lineage: &[&PgTable], carrier: &PgTable, membership: i64) -> Result<bool> {
+pub(super) async fn had_rows_before_capture(
+    session: &mut Session,
+    lineage: &[&PgTable],
+    carrier: &PgTable,
+    membership: i64,
+) -> Result<bool> {
     let leaf = lineage[0];
     let partitions: Vec<i64> = lineage.iter().filter(|table| table.parent != 0).map(|table| table.oid).collect();
     // Publishing does not block writers, so a row's age proves nothing here.

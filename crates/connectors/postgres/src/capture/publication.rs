@@ -13,7 +13,7 @@ use ottla_wire::common::escape;
 use super::catalog::{self, PgTable, sql_name};
 use super::conditions::{GENERATED_COLUMN_HINT, format_table_names};
 use super::config::{Settings, parse_replica_identities};
-use super::coverage::{PublicationView, OPERATIONS, Publication};
+use super::coverage::{OPERATIONS, Publication, PublicationView};
 use super::session::{Session, literal};
 use crate::connection::{has_code, quoted};
 
@@ -101,11 +101,15 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
     // Publish truncates by default, so that a later config can enable them.
     let operations = OPERATIONS.map(|(code, _)| !config.is_set("skipped.operations") || settings.emits_operation(code));
     let has_generated = catalog::version(session).await? >= 180_000;
-    let future =
-        PublicationView::new(Publication { operations, has_generated, ..Publication::default() }, catalog::tables(session, settings).await?);
+    let future = PublicationView::new(
+        Publication { operations, has_generated, ..Publication::default() },
+        catalog::tables(session, settings).await?,
+    );
     let wanted: Vec<&PgTable> = future.tables.iter().filter(|table| table.is_captured && table.is_logged).collect();
     let (target, joining) = match config.string("publication.autocreate.mode") {
-        "disabled" => return Err(autocreate_error(settings, &format!("the publication {name} does not exist: create it with CREATE PUBLICATION"))),
+        "disabled" => {
+            return Err(autocreate_error(settings, &format!("the publication {name} does not exist: create it with CREATE PUBLICATION")));
+        }
         "filtered" if wanted.is_empty() => {
             return Err(autocreate_error(settings, "no table matches: check table.include.list, whose names have a schema"));
         }
@@ -125,7 +129,11 @@ async fn create_sql(session: &mut Session, settings: &Settings) -> Result<String
 fn check_updates(coverage: &PublicationView, settings: &Settings, joining: &[&PgTable]) -> Result<()> {
     let joining: HashSet<i64> = joining.iter().map(|table| table.oid).collect();
     let blocked = coverage.leaves().filter(|leaf| leaf.is_logged && coverage.publication.blocks_updates(leaf));
-    let Some(names) = format_table_names(blocked.filter(|leaf| coverage.self_and_ancestors(leaf).any(|table| joining.contains(&table.oid)))) else { return Ok(()) };
+    let Some(names) =
+        format_table_names(blocked.filter(|leaf| coverage.self_and_ancestors(leaf).any(|table| joining.contains(&table.oid))))
+    else {
+        return Ok(());
+    };
     let problem = format!("the server would refuse updates in published tables whose replica identity has a generated column: {names}");
     Err(autocreate_error(settings, &format!("{problem}; {GENERATED_COLUMN_HINT}")))
 }

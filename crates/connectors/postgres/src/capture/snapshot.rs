@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Record, Result, Value};
-use ottla_connector_capture::{Change, Events, ChangePosition, Snapshot, now_nanos};
+use ottla_connector_capture::{Change, ChangePosition, Events, Snapshot, now_nanos};
 use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
@@ -24,7 +24,7 @@ use super::pgoutput::{Cell, Tuple};
 use super::position::{Lsn, Position};
 use super::reader::Reader;
 use super::session::{Session, literal};
-use super::tables::{TableVersion, Provenance};
+use super::tables::{Provenance, TableVersion};
 use crate::connection::quoted;
 
 /// Reads all tables in the session's open transaction, which is consistent with `lsn`.
@@ -46,7 +46,10 @@ pub(super) async fn take(mut session: Session, lsn: Lsn, settings: &Settings, ch
     let next_xid = session.query_one("SELECT txid_snapshot_xmax(txid_current_snapshot())").await?;
     if settings.config.string("snapshot.locking.mode") == "shared" {
         for (_, table) in &tables {
-            session.query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id))).await.map_err(|error| add_table_context(error, table))?;
+            session
+                .query(&format!("SELECT FROM {} LIMIT 0", sql_name(&table.id)))
+                .await
+                .map_err(|error| add_table_context(error, table))?;
         }
     }
     let (database, micros, xid) = (settings.database().to_owned(), now_nanos() / 1000, Some(next_xid.number(0) as u32));
@@ -110,7 +113,8 @@ impl SnapshotReader<'_> {
         narrowing.choose_key(&mut attributes);
         attributes.retain(|attribute| narrowing.keeps(attribute));
         let types = catalog::types(&mut self.session, &attributes).await?;
-        let mut captured = Arc::new(TableVersion::new(listed.id.clone(), attributes, types, &self.changes.forms, &mut self.changes.events)?);
+        let mut captured =
+            Arc::new(TableVersion::new(listed.id.clone(), attributes, types, &self.changes.forms, &mut self.changes.events)?);
         // The user may lack the privilege to read the excluded columns.
         let needed: Vec<usize> = (0..captured.attributes.len()).filter(|&index| captured.table.needs(index)).collect();
         let columns: Vec<String> = needed.iter().map(|&index| quoted(&captured.attributes[index].name)).collect();

@@ -13,15 +13,15 @@ use super::catalog::{self, Attribute, Types};
 use super::changes::Changes;
 use super::config::Settings;
 use super::incremental::Incremental;
-use super::link::{ReplicationLink, MIN_QUERY_TIMEOUT};
+use super::link::{MIN_QUERY_TIMEOUT, ReplicationLink};
 use super::outlet::BatchSender;
-use super::pgoutput::{self, Message, Relation, RowChange, ReplicationMessage};
+use super::pgoutput::{self, Message, Relation, ReplicationMessage, RowChange};
 use super::position::Lsn;
 use super::reader::malformed;
 use super::session::{Session, parse_error_response};
 use super::survey::CatalogMonitor;
 use super::tables::{TableVersion, attributes_at_change};
-use super::unchanged::{LookupResult, LookupCache, Lookup, wait_until_visible};
+use super::unchanged::{Lookup, LookupCache, LookupResult, wait_until_visible};
 use super::{drift, slot};
 use crate::connection::has_code;
 
@@ -39,7 +39,13 @@ pub(super) enum StreamRange {
     RemovalsBefore(Lsn),
 }
 
-pub(super) async fn follow(part: StreamRange, settings: &Settings, changes: &mut Changes, survey: &mut CatalogMonitor, outlet: &mut BatchSender) -> Result<()> {
+pub(super) async fn follow(
+    part: StreamRange,
+    settings: &Settings,
+    changes: &mut Changes,
+    survey: &mut CatalogMonitor,
+    outlet: &mut BatchSender,
+) -> Result<()> {
     let mut catalog = settings.connect().await?;
     let link = ReplicationLink::open(settings, &mut catalog, changes.position.commit).await?;
     let mut incremental = Incremental::new((part == StreamRange::All).then(|| outlet.snapshots.clone()), settings, &mut catalog).await?;

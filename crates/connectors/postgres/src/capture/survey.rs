@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use ottla_connect_api::{JsonMap, Result};
-use ottla_connector_capture::{Events, ChangePosition, TableId};
+use ottla_connector_capture::{ChangePosition, Events, TableId};
 use tokio::time::Instant;
 
 use super::baseline::{self, Baseline, digest};
@@ -39,7 +39,15 @@ impl CatalogMonitor {
     /// Without a baseline, the first check creates one.
     pub(super) fn new(baseline: Option<Baseline>) -> CatalogMonitor {
         let (now, is_stored) = (Instant::now(), baseline.is_some());
-        CatalogMonitor { is_stored, baseline, evidence: StreamObservations::default(), ahead: HashSet::new(), horizon: None, earliest: now, due: now }
+        CatalogMonitor {
+            is_stored,
+            baseline,
+            evidence: StreamObservations::default(),
+            ahead: HashSet::new(),
+            horizon: None,
+            earliest: now,
+            due: now,
+        }
     }
 
     pub(super) fn is_due(&self) -> bool {

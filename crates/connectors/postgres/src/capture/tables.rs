@@ -3,12 +3,12 @@
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
 use ottla_connector_capture::types::ConversionResult;
-use ottla_connector_capture::{Column, Events, DatabaseFlavor, Reselect, Snapshot, Source, Table, TableId};
+use ottla_connector_capture::{Column, DatabaseFlavor, Events, Reselect, Snapshot, Source, Table, TableId};
 use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
 use super::catalog::{Attribute, Types, sql_name};
-use super::kinds::{self, ValueModes, Kind};
+use super::kinds::{self, Kind, ValueModes};
 use super::pgoutput::{Cell, Relation, Tuple};
 use super::position::Lsn;
 use super::reader::malformed;
@@ -136,7 +136,13 @@ pub(super) struct TableVersion {
 }
 
 impl TableVersion {
-    pub(super) fn new(id: TableId, attributes: Vec<Attribute>, types: Types, forms: &ValueModes, events: &mut Events) -> Result<TableVersion> {
+    pub(super) fn new(
+        id: TableId,
+        attributes: Vec<Attribute>,
+        types: Types,
+        forms: &ValueModes,
+        events: &mut Events,
+    ) -> Result<TableVersion> {
         let (mut columns, mut conversions) = (Vec::new(), Vec::new());
         for attribute in &attributes {
             let (name, type_name) = (attribute.name.clone(), type_name(attribute, &types).to_owned());
@@ -184,7 +190,9 @@ impl TableVersion {
             if events.includes_column(id, name)? {
                 let suggested_fix = "put it into column.exclude.list; from PostgreSQL 18 on, a publication with publish_generated_columns = stored \
                             sends a stored one";
-                events.note(&Discrepancy::new("generated-column", id, "it is generated, so only a snapshot has it", suggested_fix).in_column(name));
+                events.note(
+                    &Discrepancy::new("generated-column", id, "it is generated, so only a snapshot has it", suggested_fix).in_column(name),
+                );
             }
         }
         Ok(())
@@ -299,7 +307,14 @@ impl TableVersion {
 }
 
 /// Returns the discrepancy for a column whose type is omitted or represented differently.
-fn type_discrepancy(id: &TableId, attribute: &Attribute, types: &Types, kind: &Kind, has_schema: bool, events: &Events) -> Option<Discrepancy> {
+fn type_discrepancy(
+    id: &TableId,
+    attribute: &Attribute,
+    types: &Types,
+    kind: &Kind,
+    has_schema: bool,
+    events: &Events,
+) -> Option<Discrepancy> {
     if !types.by_oid.contains_key(&attribute.type_oid) {
         let problem = "its former type has been dropped, so older changes have its text";
         return Some(Discrepancy::new("dropped-type", id, problem, events.read_again(id)));

@@ -12,13 +12,13 @@ use tokio::time::timeout;
 use super::baseline::{self, Baseline};
 use super::changes::Changes;
 use super::config::Settings;
-use super::unverified::UnverifiedValues;
 use super::outlet::BatchSender;
 use super::plan::{self, Plan};
 use super::position::{self, LOSS_REASON_KEY, Lsn, Position};
 use super::snapshot;
 use super::stream::{self, StreamRange};
 use super::survey::CatalogMonitor;
+use super::unverified::UnverifiedValues;
 use crate::connection::has_code;
 
 const POLL_WAIT: Duration = Duration::from_millis(250);

@@ -17,11 +17,11 @@ use ottla_wire::common::escape;
 use tokio::time::{Instant, sleep};
 
 use super::catalog::{WAL_END_SQL, sql_name};
-use super::unverified::{self, UnverifiedValues};
-use super::pgoutput::{self, Cell, Message, RowChange, ReplicationMessage};
+use super::pgoutput::{self, Cell, Message, ReplicationMessage, RowChange};
 use super::position::Lsn;
 use super::session::{Session, literal};
 use super::tables::TableVersion;
+use super::unverified::{self, UnverifiedValues};
 use crate::connection::{has_code, quoted};
 
 /// Well below `wal_sender_timeout`, because keepalives may go unanswered during the wait.
@@ -125,7 +125,14 @@ impl Lookup {
     }
 
     /// Reports looked-up values known to come from another change, and tracks uncertain ones.
-    pub(super) fn track_unverified(&self, answer: &LookupResult, oid: u32, captured: &TableVersion, doubts: &mut UnverifiedValues, events: &Events) {
+    pub(super) fn track_unverified(
+        &self,
+        answer: &LookupResult,
+        oid: u32,
+        captured: &TableVersion,
+        doubts: &mut UnverifiedValues,
+        events: &Events,
+    ) {
         let LookupResult::Row(values, writer) = answer else { return };
         let name = |&index: &usize| captured.attributes[index].name.clone();
         for (index, value) in self.columns.iter().zip(values) {
@@ -164,7 +171,9 @@ impl Lookup {
         };
         let problem = format!("cannot read a value that the log lacks from {}: {reason}", captured.table.id);
         if self.columns.iter().any(|&index| captured.reselects[index].is_strict) {
-            return Err(ConnectError::failed(escape::line(&format!("{problem}; set reselect.error.handling.mode=warn to continue without it"))));
+            return Err(ConnectError::failed(escape::line(&format!(
+                "{problem}; set reselect.error.handling.mode=warn to continue without it"
+            ))));
         }
         if matches!(answer, LookupResult::Unreadable(_)) {
             events.warn_once(&problem);

@@ -96,7 +96,8 @@ impl UnverifiedValues {
         let of_table = self.subjects.range_mut((relation, String::new(), Vec::new())..).take_while(|(subject, _)| subject.0 == relation);
         for ((_, column, key), rows) in of_table {
             let (Some(column), Some(key)) = (place(column), key.iter().map(place).collect::<Option<Vec<_>>>()) else { continue };
-            let has_moved = old.is_some_and(|old| key.iter().any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index))));
+            let has_moved =
+                old.is_some_and(|old| key.iter().any(|&index| old.cells.get(index) != Some(&logged_cell(Some(old), new, index))));
             if new.cells[column] == Cell::Unchanged && !has_moved {
                 continue;
             }
@@ -187,7 +188,11 @@ mod tests {
             (20, RowChange::Update(None, row("0", text)), false),
         ];
         for (commit, change, wanted) in cases {
-            assert_eq!([with_unverified_rows(1), simulate_restart(with_unverified_rows(1))].map(|it| adds_ledger_entry(it, commit, &change)), [wanted; 2], "{commit} {change:?}");
+            assert_eq!(
+                [with_unverified_rows(1), simulate_restart(with_unverified_rows(1))].map(|it| adds_ledger_entry(it, commit, &change)),
+                [wanted; 2],
+                "{commit} {change:?}"
+            );
         }
         assert_eq!(with_unverified_rows(1).settle(Lsn(20)), None);
     }

@@ -12,7 +12,7 @@ use ottla_connector_datum::hex;
 use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::internal::java::number::double;
 
-use super::kinds::{ValueModes, Kind};
+use super::kinds::{Kind, ValueModes};
 use super::text::{self, Interval};
 
 const OUT_OF_RANGE: &str = "is out of the range of its field";

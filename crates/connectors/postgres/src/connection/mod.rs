@@ -66,7 +66,8 @@ impl Options {
         if let Some(options) = &self.server_options {
             config.options(options);
         }
-        let login = async { config.connect_raw(self.secure(self.dial().await?).await?, NoTls).await.map_err(|error| from_driver_error(&error)) };
+        let login =
+            async { config.connect_raw(self.secure(self.dial().await?).await?, NoTls).await.map_err(|error| from_driver_error(&error)) };
         let (client, connection) = self.with_login_timeout(login).await?;
         let driver = tokio::spawn(async move {
             if let Err(error) = connection.await {

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use bytes::BytesMut;
 use futures_util::{FutureExt, StreamExt};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_connector_jdbc::{Cell, Column, Dialect, Driver, ConnectOptions, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
+use ottla_connector_jdbc::{Cell, Column, ConnectOptions, Dialect, Driver, Row, Session, SqlType, Statement, Table, TableEntry, TableId};
 use tokio_postgres::types::{Format, IsNull, ToSql, Type, to_sql_checked};
 use tokio_postgres::{Client, SimpleQueryMessage, SimpleQueryRow, SimpleQueryStream};
 

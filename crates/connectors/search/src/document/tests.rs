@@ -78,6 +78,9 @@ fn a_placeholder_takes_the_stored_value_or_is_reported() {
     let kept = write_document(&data, &json!({}), Some(r#"{"n":1,"after":{"body":"long"}}"#));
     assert_eq!(kept, (r#"{"after":{"body":"long"},"n":2}"#.to_owned(), Vec::new()));
     for earlier in [None, Some(r#"{"after":{"body":"__debezium_unavailable_value"}}"#)] {
-        assert_eq!(write_document(&data, &json!({}), earlier), (r#"{"after":{"body":null},"n":2}"#.to_owned(), vec!["after.body".to_owned()]));
+        assert_eq!(
+            write_document(&data, &json!({}), earlier),
+            (r#"{"after":{"body":null},"n":2}"#.to_owned(), vec!["after.body".to_owned()])
+        );
     }
 }

@@ -7,12 +7,12 @@ use ottla_wire::common::escape::shell_word;
 use serde_json::{Value, json};
 
 use super::server::{catalog, properties};
-use super::statements::{Effect, ScriptStatement, split_script, shorten_error};
+use super::statements::{Effect, ScriptStatement, shorten_error, split_script};
 use crate::api::dependents;
 use crate::api::internal_topics::{self, TopicAction};
 use crate::call::ApiCall;
 use crate::fields::{Fields, array_or_empty};
-use crate::plan::{ChangePlan, pluralize, flag};
+use crate::plan::{ChangePlan, flag, pluralize};
 use crate::problem::{Cause, Result};
 
 pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
@@ -46,7 +46,9 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
                     warnings.extend(dependents::collect_warnings(call, topic).await?);
                 }
             }
-            Effect::Declare { topic, .. } => kept.push((topic.clone(), internal_topics::check_action(call, topic, TopicAction::Declare).await?)),
+            Effect::Declare { topic, .. } => {
+                kept.push((topic.clone(), internal_topics::check_action(call, topic, TopicAction::Declare).await?))
+            }
             Effect::Insert(name) => written.extend(topic_of(name)),
             Effect::Change | Effect::Connector(None) => {}
         }
@@ -68,7 +70,8 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
         let is_told = |word: &&str| !["OR", "REPLACE", "IF", "NOT", "EXISTS"].iter().any(|filler| word.eq_ignore_ascii_case(filler));
         words.filter(is_told).take(3).collect::<Vec<_>>().join(" ")
     };
-    let effect = format!("{} will run: {}.", pluralize(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
+    let effect =
+        format!("{} will run: {}.", pluralize(shown.len(), "statement"), shown.iter().map(beginning).collect::<Vec<_>>().join(", "));
     let names = (!dropped.is_empty()).then(|| dropped.join(", "));
     let apply = async move {
         let mut messages = Vec::new();
@@ -83,8 +86,9 @@ pub(crate) async fn execute(call: &ApiCall) -> Result<ChangePlan<'_>> {
         }
         Ok(messages.join(" "))
     };
-    let plan = ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
-    Ok(kept
-        .iter()
-        .fold(plan.warn(warnings).about(written).require_confirmation(names.as_deref()), |plan, (topic, keeper)| plan.pin_topic(topic, *keeper)))
+    let plan =
+        ChangePlan::new(effect, command, Box::pin(apply)).with_table(&["Statement"], shown.into_iter().map(|text| vec![text]).collect());
+    Ok(kept.iter().fold(plan.warn(warnings).about(written).require_confirmation(names.as_deref()), |plan, (topic, keeper)| {
+        plan.pin_topic(topic, *keeper)
+    }))
 }

@@ -11,6 +11,6 @@ mod statements;
 mod topics;
 
 pub(crate) use self::changes::execute;
-pub(crate) use self::query::{script_kind, query};
+pub(crate) use self::query::{query, script_kind};
 pub(crate) use self::server::catalog;
 pub(crate) use self::statements::preview_query;

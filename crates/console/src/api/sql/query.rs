@@ -5,9 +5,9 @@ use ottla_sql_language::parse_statement;
 use ottla_sql_topics::{AnyType, ServerCatalog, is_ad_hoc};
 use serde_json::{Value, json};
 
-use super::rows::{ResultBuffer, QueryBackend};
+use super::rows::{QueryBackend, ResultBuffer};
 use super::server;
-use super::statements::{Effect, ScriptStatement, described_topic, split_script, shorten_error};
+use super::statements::{Effect, ScriptStatement, described_topic, shorten_error, split_script};
 use super::topics::Reader;
 use crate::call::{ApiCall, EventStream};
 use crate::fields::{Fields, invalid_field};

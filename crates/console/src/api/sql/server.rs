@@ -9,7 +9,7 @@ use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::rows::{ResultBuffer, MAX_ROWS, QueryBackend, EVENT_INTERVAL, cell};
+use super::rows::{EVENT_INTERVAL, MAX_ROWS, QueryBackend, ResultBuffer, cell};
 use crate::call::{ApiCall, EventStream};
 use crate::fields::{Fields, array_or_empty, str_or_empty};
 use crate::problem::{Cause, Result};
@@ -32,8 +32,7 @@ pub(crate) async fn catalog(call: &ApiCall) -> Result<Value> {
     let rest = call.clients().sql().await?;
     let (streams, tables, queries) =
         tokio::try_join!(describe(rest, "SHOW STREAMS;"), describe(rest, "SHOW TABLES;"), describe(rest, "SHOW QUERIES;"))?;
-    let source =
-        |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": str_or_empty(&it["valueFormat"])});
+    let source = |it: &Value, kind: &str| json!({"name": it["name"], "type": kind, "topic": it["topic"], "format": str_or_empty(&it["valueFormat"])});
     let (streams, tables) = (array_or_empty(&streams["streams"]).iter(), array_or_empty(&tables["tables"]).iter());
     let sources: Value = streams.map(|it| source(it, "STREAM")).chain(tables.map(|it| source(it, "TABLE"))).collect();
     let query = |it: &Value| json!({"id": it["id"], "state": str_or_empty(&it["state"]), "text": mask_url_passwords(str_or_empty(&it["queryString"])), "sinks": array_or_empty(&it["sinks"])});

@@ -2,7 +2,7 @@
 
 use ottla_sql_language::ast::{Identifier, Properties, Statement};
 use ottla_sql_language::standard::parse_query;
-use ottla_sql_language::{Grammar, StatementText, SqlError, parse_statement, quoted, split};
+use ottla_sql_language::{Grammar, SqlError, StatementText, parse_statement, quoted, split};
 use ottla_sql_topics::{AnyType, Topics, is_ad_hoc, sources_in, with_quoted_topics, without_links};
 use ottla_wire::common::escape;
 
@@ -116,14 +116,17 @@ pub(super) fn split_script(script: &str) -> Result<Vec<ScriptStatement>> {
         return Err(invalid_field("sql", &format!("1 to {MAX_STATEMENTS} statements")));
     };
     let terminated = format!("{}{}", &script[..last.place.end as usize], if last.terminated { "" } else { ";" });
-    let step = |piece: StatementText<'_>| Ok(ScriptStatement { does: statement_effect(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize });
+    let step = |piece: StatementText<'_>| {
+        Ok(ScriptStatement { does: statement_effect(&piece, script)?, text: piece.text.to_owned(), start: piece.place.start as usize })
+    };
     pieces(&terminated).into_iter().map(step).collect()
 }
 
 fn statement_effect(piece: &StatementText<'_>, script: &str) -> Result<Effect> {
     let error = match piece.parse(&AnyType, Grammar::Server) {
         Ok(statement) => return classify(&statement),
-        Err(_) if is_ad_hoc(piece.text) => match parse_query(&pad_to_position(piece.text, &script[..piece.place.start as usize]), &AnyType) {
+        Err(_) if is_ad_hoc(piece.text) => match parse_query(&pad_to_position(piece.text, &script[..piece.place.start as usize]), &AnyType)
+        {
             Ok(_) => return Ok(Effect::Select),
             Err(error) => error,
         },

@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::rows::{ResultBuffer, MAX_ROWS, QueryBackend, EVENT_INTERVAL, cell};
+use super::rows::{EVENT_INTERVAL, MAX_ROWS, QueryBackend, ResultBuffer, cell};
 use super::statements::{ScriptStatement, described_topic, to_problem};
 use crate::call::{ApiCall, EventStream};
 use crate::fields::Fields;
@@ -89,7 +89,8 @@ impl<'a> Reader<'a> {
         self.turn = Some(self.acquire_permit(&mut answer, events).await?);
         let answer = RefCell::new(answer);
         let outcome = {
-            let (mut work, mut deadline, mut ticks) = (pin!(self.run(query, &answer)), pin!(sleep(QUERY_TIMEOUT)), interval(EVENT_INTERVAL));
+            let (mut work, mut deadline, mut ticks) =
+                (pin!(self.run(query, &answer)), pin!(sleep(QUERY_TIMEOUT)), interval(EVENT_INTERVAL));
             ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             loop {
                 tokio::select! {

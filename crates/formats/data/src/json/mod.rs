@@ -5,5 +5,5 @@ pub mod schemas;
 mod write;
 
 pub(crate) use read::size_of_value;
-pub use read::{DIALECT, MAX_DEPTH, Reader, decode_leading_text, read_plain, decode_text};
+pub use read::{DIALECT, MAX_DEPTH, Reader, decode_leading_text, decode_text, read_plain};
 pub use write::{Decimals, Style, Times, write_plain};

@@ -34,7 +34,11 @@ pub const DIALECT: Dialect = Dialect {
 /// Decodes a UTF-8 or UTF-16 document and strips its byte order mark.
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>> {
     let (bytes, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0, 0, ..] => return Err(ConnectError::data("the data starts with zero bytes, like the Schema Registry wire format. Use a Schema Registry converter")),
+        [0, 0, ..] => {
+            return Err(ConnectError::data(
+                "the data starts with zero bytes, like the Schema Registry wire format. Use a Schema Registry converter",
+            ));
+        }
         [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
         [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
         [0, _, ..] => (bytes, u16::from_be_bytes),
@@ -213,7 +217,9 @@ impl Reader {
             (Type::Float32, _) => Value::Float32(float_text(node).parse().unwrap_or_default()),
             (Type::Float64, _) => Value::Float64(float_text(node).parse().unwrap_or_default()),
             (Type::String, Json::String(text)) => text.as_ref().into(),
-            (Type::Bytes, Json::String(text)) => Value::Bytes(decode_base64(text).map_err(|error| error.context("Invalid bytes field"))?.into()),
+            (Type::Bytes, Json::String(text)) => {
+                Value::Bytes(decode_base64(text).map_err(|error| error.context("Invalid bytes field"))?.into())
+            }
             (Type::Array(_), _) => Value::Array(Vec::new()),
             (Type::Struct(_), _) => return Err(structure_error("Structs should be encoded as JSON objects, but found", node)),
             _ => {
@@ -242,7 +248,9 @@ impl Reader {
             (Type::String, _) => return Err(structure_error("Maps with string fields should be encoded as JSON objects, but found", node)),
             (_, Json::Array(pairs)) => {
                 for pair in pairs {
-                    let Json::Array(pair) = pair else { return Err(structure_error("Found invalid map entry instead of array tuple:", pair)) };
+                    let Json::Array(pair) = pair else {
+                        return Err(structure_error("Found invalid map entry instead of array tuple:", pair));
+                    };
                     let [key, value] = &pair[..] else {
                         return Err(ConnectError::data(format!("Found invalid map entry, expected length 2 but found :{}", pair.len())));
                     };
@@ -272,7 +280,8 @@ impl Reader {
 }
 
 fn logical_value(logical: Logical, schema: &SchemaRef, node: &Json<'_>) -> Result<Value> {
-    let wrong = |wanted| structure_error(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
+    let wrong =
+        |wanted| structure_error(&format!("Invalid type for {logical:?}, underlying representation should be {wanted} but was"), node);
     match (logical, node) {
         (Logical::Decimal, Json::Number(text)) => parse_decimal(text).map(Value::from),
         (Logical::Decimal, Json::String(text)) => {

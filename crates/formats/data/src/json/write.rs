@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use ottla_java::json::{base64, integer, list, stream_string as string};
-use ottla_java::time::calendar::{DAY_MS, format_time, format_date, format_timestamp};
+use ottla_java::time::calendar::{DAY_MS, format_date, format_time, format_timestamp};
 
 use crate::decimal;
 use crate::validation::{has_type, java_class};

@@ -34,8 +34,9 @@ pub fn fuzz_registry(bytes: &[u8]) -> usize {
             }
         };
         readers += 1;
-        let others =
-            formats.into_iter().filter_map(|format| try_build_codec(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
+        let others = formats
+            .into_iter()
+            .filter_map(|format| try_build_codec(format, &super::text(format, data.schema.as_deref(), options).ok()?, options));
         for writer in others.chain([own]) {
             let _ = writer.write(&data.value, &mut Vec::new(), &|_| ());
         }

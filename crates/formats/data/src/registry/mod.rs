@@ -30,7 +30,12 @@ pub fn text(schema_type: SchemaType, schema: Option<&Schema>, options: Options) 
 }
 
 /// Builds the record codec for a schema. `path` holds the Protobuf message indexes.
-pub fn build_codec(parsed: &dyn ottla_schema::Schema, dependencies: &[Dependency], path: &[i32], options: Options) -> Result<Box<dyn ValueCodec>> {
+pub fn build_codec(
+    parsed: &dyn ottla_schema::Schema,
+    dependencies: &[Dependency],
+    path: &[i32],
+    options: Options,
+) -> Result<Box<dyn ValueCodec>> {
     match parsed.schema_type() {
         SchemaType::Avro => avro::plan::build_codec(parsed, options),
         SchemaType::Json => json_schema::build_codec(parsed, dependencies, options),

@@ -59,7 +59,9 @@ fn null_keeping_options() -> Options {
 fn a_record_round_trips_in_each_format() {
     let wrappers = Options { wrapper_for_nullables: true, numeric_decimals: true, validates: true, ..Options::default() };
     for (format, options) in FORMATS.into_iter().flat_map(|format| [(format, null_keeping_options()), (format, wrappers)]) {
-        for data in [sample_order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))] {
+        for data in
+            [sample_order(), Data::new(Schema::new(Type::String), "key"), Data::new(Schema::new(Type::Bytes), Bytes::from_static(b"k"))]
+        {
             let (text, bytes) = serialize(format, &data, options);
             let read = codec_from_text(format, &text, options).expect("a plan").read(bytes.clone().into(), &|_| ()).expect("read");
             assert_eq!(read.value.to_string(), data.value.to_string(), "{text}");
@@ -187,7 +189,8 @@ fn connect_and_cli_decode_unusual_avro_identically() {
         (ints, &[1, 2, 6, 0], Some("[3]")),
     ];
     for (text, bytes, expected) in cases {
-        let connect = codec_from_text(SchemaType::Avro, text, Options { rejects_trailing_bytes: true, ..Options::default() }).expect("a plan");
+        let connect =
+            codec_from_text(SchemaType::Avro, text, Options { rejects_trailing_bytes: true, ..Options::default() }).expect("a plan");
         assert_eq!(
             connect.read(Bytes::copy_from_slice(bytes), &|_| ()).ok().map(|data| data.value.to_string()).as_deref(),
             expected,
@@ -203,7 +206,10 @@ fn connect_and_cli_decode_unusual_avro_identically() {
 fn an_avro_default_may_be_of_any_branch_of_its_union() {
     let text = r#"{"type":"record","name":"R","fields":[{"name":"u","type":["null","int","string"],"default":"x"}]}"#;
     let mut out = Vec::new();
-    codec_from_text(SchemaType::Avro, text, Options::default()).expect("a plan").write(&Value::Map(Vec::new()), &mut out, &|_| ()).expect("written");
+    codec_from_text(SchemaType::Avro, text, Options::default())
+        .expect("a plan")
+        .write(&Value::Map(Vec::new()), &mut out, &|_| ())
+        .expect("written");
     assert_eq!(out, [4, 2, b'x']);
 }
 
@@ -240,12 +246,16 @@ fn an_avro_file_preserves_the_union_branch() {
         (SchemaType::Avro, r#"["string",{"type":"enum","name":"a.E","symbols":["A"]}]"#, &[2, 0], "E=A}"),
     ];
     for (format, text, bytes, expected) in cases {
-        let data = codec_from_text(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
+        let data =
+            codec_from_text(format, text, Options::default()).expect("a plan").read(Bytes::from_static(bytes), &|_| ()).expect("read");
         for (is_enhanced, keeps_meta_data) in [(true, true), (false, false)] {
             let (writer, mut out) =
                 (super::AvroWriter::new(data.schema.as_deref(), is_enhanced, keeps_meta_data).expect("a writer"), Vec::new());
             writer.write(&data.value, &mut out).expect("written");
-            let read = codec_from_text(SchemaType::Avro, writer.text(), Options::default()).expect("a plan").read(out.into(), &|_| ()).expect("read");
+            let read = codec_from_text(SchemaType::Avro, writer.text(), Options::default())
+                .expect("a plan")
+                .read(out.into(), &|_| ())
+                .expect("read");
             assert!(read.value.to_string().contains(expected), "{} of {}", read.value, writer.text());
         }
     }
@@ -273,7 +283,8 @@ fn a_json_object_keeps_the_members_of_every_part_of_an_all_of() {
         (array(id), array(r#"{"type":"object","required":["id"]}"#), r#"{"data":[{"id":1}]}"#, "Struct{data=[Struct{id=1}]}"),
     ] {
         let text = format!(r#"{{"allOf":[{{"properties":{{"data":{base}}}}},{{"properties":{{"data":{own}}}}}]}}"#);
-        let read = codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
+        let read =
+            codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
         assert_eq!(read.value.to_string(), expected);
     }
 }
@@ -294,7 +305,8 @@ fn json_all_of_merges_map_array_and_integer_types() {
         let of_member = format!(r#"{{"properties":{{"data":{{"allOf":[{base},{own}]}}}}}}"#);
         for text in [of_objects, of_member] {
             let record = format!(r#"{{"data":{value}}}"#);
-            let read = codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
+            let read =
+                codec_from_text(SchemaType::Json, &text, Options::default()).expect("a plan").read(record.into(), &|_| ()).expect("read");
             assert_eq!(read.value.to_string(), format!("Struct{{data={expected}}}"), "{text}");
         }
     }
@@ -302,7 +314,8 @@ fn json_all_of_merges_map_array_and_integer_types() {
 
 #[test]
 fn a_json_union_picks_the_branch_without_precision_loss() {
-    let plan = codec_from_text(SchemaType::Json, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
+    let plan =
+        codec_from_text(SchemaType::Json, r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, Options::default()).expect("a plan");
     let read = plan.read("9007199254740993".into(), &|_| ()).expect("read").value.to_string();
     assert!(read.contains("field.1=9007199254740993"), "{read}");
 }
@@ -356,7 +369,8 @@ fn protobuf_groups_and_edition_features_are_applied() {
 
 #[test]
 fn milliseconds_are_not_written_as_microseconds() {
-    let micros = codec_from_text(SchemaType::Avro, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
+    let micros =
+        codec_from_text(SchemaType::Avro, r#"{"type":"long","logicalType":"timestamp-micros"}"#, Options::default()).expect("a plan");
     assert!(micros.write(&Value::Timestamp(1), &mut Vec::new(), &|_| ()).is_err());
     assert!(micros.write(&Value::Int64(1), &mut Vec::new(), &|_| ()).is_ok());
 }
@@ -383,9 +397,13 @@ fn a_recursive_type_and_an_endless_array_are_refused() {
         r##"{"properties":{"next":{"$ref":"#"}}}"##,
     ];
     for (format, text) in FORMATS.into_iter().zip(texts) {
-        assert!(codec_from_text(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")), "{text}");
+        assert!(
+            codec_from_text(format, text, Options::default()).err().is_some_and(|error| error.to_string().contains("itself")),
+            "{text}"
+        );
     }
-    let empty = codec_from_text(SchemaType::Avro, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
+    let empty =
+        codec_from_text(SchemaType::Avro, r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#, Options::default());
     assert!(empty.expect("a plan").read(Bytes::from_static(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x7f]), &|_| ()).is_err());
 }
 

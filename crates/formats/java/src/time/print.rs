@@ -2,7 +2,7 @@
 
 use super::calendar::{Calendar, DAY_MS};
 use super::field::{Date, Field};
-use super::part::{NumberStyle, NumberField, Part};
+use super::part::{NumberField, NumberStyle, Part};
 use super::text::push_number;
 use super::zone::ZoneId;
 
@@ -43,7 +43,8 @@ impl<'a> Temporal<'a> {
     }
 
     fn get(&self, field: Field) -> Result<i64, String> {
-        let value = if field.is_date_field() { self.date.map(|date| date.get(field)) } else { self.nanos.map(|nanos| field.value_at_nanos(nanos)) };
+        let value =
+            if field.is_date_field() { self.date.map(|date| date.get(field)) } else { self.nanos.map(|nanos| field.value_at_nanos(nanos)) };
         value.ok_or_else(|| format!("{UNSUPPORTED}: {field:?}"))
     }
 

@@ -117,7 +117,8 @@ impl ZoneId {
     /// transition, unless the parsed abbreviation is the one that applies after the overlap.
     pub(super) fn offset_of_local(&self, local_ms: i64) -> i64 {
         let is_meant = |offset: Offset| {
-            self.parsed_name == Some(self.rules.to_offset_info(clamped_timestamp(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
+            self.parsed_name
+                == Some(self.rules.to_offset_info(clamped_timestamp(local_ms - i64::from(offset.seconds()) * 1000)).abbreviation())
         };
         match self.rules.to_ambiguous_timestamp(Offset::UTC.to_datetime(clamped_timestamp(local_ms))).offset() {
             AmbiguousOffset::Unambiguous { offset } => offset,

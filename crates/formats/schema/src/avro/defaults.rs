@@ -36,7 +36,9 @@ impl DefaultValidator {
                 let name = |id: Id| if let Kind::Pending(name) = &types[id].kind { name } else { types[id].full_name() };
                 let expected = match &types[field.id].kind {
                     Kind::Union(branches) => format!("[{}]", join_first_names(branches.iter().map(|&id| name(id)))),
-                    Kind::Pending(_) => format!("{}, which is not defined before this field", join_first_names([name(field.id)].into_iter())),
+                    Kind::Pending(_) => {
+                        format!("{}, which is not defined before this field", join_first_names([name(field.id)].into_iter()))
+                    }
                     _ => join_first_names([name(field.id)].into_iter()),
                 };
                 format!("Invalid default: {} is not a value of the type {expected}", describe_json(default))

@@ -4,7 +4,7 @@
 //! namely an unknown field, a character above U+00FF in bytes, and a number beyond the range of a
 //! float. A missing field takes its default, and `"NaN"` is a number.
 
-use super::binary::{strip_length_prefix, end_block, write_bytes, write_long};
+use super::binary::{end_block, strip_length_prefix, write_bytes, write_long};
 use super::plan::CodecPlan;
 use super::scalar::{self, Notation};
 use super::syntax::{self, Json, Members};
@@ -76,7 +76,8 @@ impl Encoder<'_> {
     }
 
     fn scalar(&mut self, node: &Node, json: &Json<'_>, notation: Notation) -> Result<(), Fault> {
-        let value = scalar::read(node, json, notation).ok_or_else(|| mismatch_error(&scalar::expectation(node, notation), json, notation))?;
+        let value =
+            scalar::read(node, json, notation).ok_or_else(|| mismatch_error(&scalar::expectation(node, notation), json, notation))?;
         let size = if let Kind::Fixed(size) = node.kind { Some(size) } else { None };
         // Decimals are padded to the fixed size, so check the size limit before writing.
         if size.is_some_and(|size| size > self.limit) {

@@ -11,7 +11,12 @@ use super::types_of;
 use crate::hazards::{Direction, HazardReport};
 use crate::model::{Schema, SchemaError};
 
-pub(crate) fn find_hazards(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut HazardReport) -> Result<(), SchemaError> {
+pub(crate) fn find_hazards(
+    reader: &dyn Schema,
+    writer: &dyn Schema,
+    direction: Direction,
+    report: &mut HazardReport,
+) -> Result<(), SchemaError> {
     let (Some(reader), Some(writer)) = (types_of(reader), types_of(writer)) else { return Ok(()) };
     let mut search = HazardSearch { reader, writer, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
     search.visit(reader.root, writer.root, "")?;

@@ -148,7 +148,9 @@ impl Logical {
                 wide[16 - bytes.len()..].copy_from_slice(bytes);
                 write_decimal(out, itoa::Buffer::new().format(i128::from_be_bytes(wide)), scale);
             }
-            (Logical::Decimal { scale, .. }, 17..=AVRO_DIGITS) => write_decimal(out, &BigInt::from_signed_bytes_be(bytes).to_string(), scale),
+            (Logical::Decimal { scale, .. }, 17..=AVRO_DIGITS) => {
+                write_decimal(out, &BigInt::from_signed_bytes_be(bytes).to_string(), scale)
+            }
             (Logical::Uuid, 16) => {
                 out.push(b'"');
                 for (position, byte) in bytes.iter().enumerate() {

@@ -49,12 +49,18 @@ pub(super) fn is_promotion(read: &Kind, written: &Kind) -> bool {
 }
 
 /// Picks the reader union branch that best matches a writer's type. Ties go to the first.
-pub(super) fn best_reader_branch(reader: &Types, branches: &[Id], candidates: impl Iterator<Item = usize> + Clone, written: &Node) -> Option<usize> {
+pub(super) fn best_reader_branch(
+    reader: &Types,
+    branches: &[Id],
+    candidates: impl Iterator<Item = usize> + Clone,
+    written: &Node,
+) -> Option<usize> {
     let mut ranked = candidates.filter_map(|position| Some((match_quality(&reader[branches[position]], written)?, position)));
     let (best, first) = ranked.clone().min()?;
     let (MatchQuality::SimpleName, Kind::Record(theirs)) = (best, &written.kind) else { return Some(first) };
     // Records in different namespaces can share a name. The registry needs only one to match.
-    let is_given = |(name, field): (&String, &Field)| field.default.is_some() || matching_writer_fields(name, field, theirs).next().is_some();
+    let is_given =
+        |(name, field): (&String, &Field)| field.default.is_some() || matching_writer_fields(name, field, theirs).next().is_some();
     let fits = |id: Id| matches!(&reader[id].kind, Kind::Record(ours) if ours.fields.iter().all(is_given));
     Some(ranked.find(|&(rank, position)| rank == best && fits(branches[position])).map_or(first, |(_, position)| position))
 }

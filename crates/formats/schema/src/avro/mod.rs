@@ -50,7 +50,7 @@ pub use self::encode::write_default;
 pub use self::parser::{SchemaNames, scan_names};
 use self::plan::CodecPlan;
 use self::printer::PrintStyle;
-pub use self::resolver::{Resolver, ExtraFields};
+pub use self::resolver::{ExtraFields, Resolver};
 pub use self::syntax::Json;
 use self::types::{Kind, Types};
 use crate::compatibility::Policy;

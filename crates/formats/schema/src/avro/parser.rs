@@ -9,11 +9,11 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::number::parse_double;
 
 use super::defaults::DefaultValidator;
-use super::logical::{Logical, BaseType};
+use super::logical::{BaseType, Logical};
 use super::names;
 use super::syntax::{self, Json, has_big_integer, to_stored};
 use super::text::{describe_json, quote_excerpt};
-use super::types::{Enum, Field, Id, Kind, FullName, NamedType, Node, Properties, Record, Types};
+use super::types::{Enum, Field, FullName, Id, Kind, NamedType, Node, Properties, Record, Types};
 use crate::limits::{DEPTH, TOTAL_BYTES};
 use crate::model::{Dependency, SchemaError, Strictness};
 
@@ -23,7 +23,9 @@ const FIELD_KEYS: [&str; 6] = ["name", "type", "doc", "default", "order", "alias
 pub(super) fn parse(text: &str, dependencies: &[Dependency], strictness: Strictness) -> Result<Types, SchemaError> {
     let mut parser = Parser { is_new: strictness == Strictness::New, ..Parser::default() };
     for dependency in dependencies {
-        let id = parser.document(&dependency.text).map_err(|error| error.within(&format!("the reference {}", quote_excerpt(&dependency.name))))?;
+        let id = parser
+            .document(&dependency.text)
+            .map_err(|error| error.within(&format!("the reference {}", quote_excerpt(&dependency.name))))?;
         parser.types.referenced.push(id);
     }
     parser.types.root = parser.document(text)?;
@@ -278,14 +280,18 @@ impl Parser {
     fn parse_enum(&self, json: &Json<'_>) -> Result<Kind, SchemaError> {
         let mut symbols = IndexSet::new();
         for entry in required_array(json, "symbols")? {
-            let Some(symbol) = entry.as_str() else { return invalid(format!("an enum symbol must be a string, not {}", describe_json(entry))) };
+            let Some(symbol) = entry.as_str() else {
+                return invalid(format!("an enum symbol must be a string, not {}", describe_json(entry)));
+            };
             self.check_name("symbol", symbol)?;
             if !symbols.insert(symbol.to_owned()) {
                 return invalid(format!("the enum has the symbol {} twice", quote_excerpt(symbol)));
             }
         }
         match optional_text(json, "default") {
-            Some(default) if !symbols.contains(&default) => invalid(format!("the enum's default {} is not a symbol", quote_excerpt(&default))),
+            Some(default) if !symbols.contains(&default) => {
+                invalid(format!("the enum's default {} is not a symbol", quote_excerpt(&default)))
+            }
             default => Ok(Kind::Enum(Box::new(Enum { symbols, default }))),
         }
     }
@@ -318,7 +324,8 @@ impl Parser {
                 Kind::Union(branches) => {
                     let mut seen = HashSet::new();
                     if let Some(name) = branches.iter().map(|&branch| self.types[branch].full_name()).find(|name| !seen.insert(*name)) {
-                        return Err(self.add_field_context(id, SchemaError::Invalid(format!("the union has the type {} twice", quote_excerpt(name)))));
+                        return Err(self
+                            .add_field_context(id, SchemaError::Invalid(format!("the union has the type {} twice", quote_excerpt(name)))));
                     }
                 }
                 Kind::Record(record) if self.is_new => {
@@ -365,7 +372,10 @@ fn parse_properties(json: &Json<'_>, is_reserved: &dyn Fn(&str) -> bool) -> Resu
     let Json::Object(members) = json else { return Ok(Vec::new()) };
     let mut properties = Vec::new();
     for (key, value) in members.iter().filter(|(key, _)| !is_reserved(key)) {
-        properties.push((key.to_string(), to_stored(value, DEPTH).ok_or_else(|| depth_limit_error(&format!("the property {} nests", quote_excerpt(key))))?));
+        properties.push((
+            key.to_string(),
+            to_stored(value, DEPTH).ok_or_else(|| depth_limit_error(&format!("the property {} nests", quote_excerpt(key))))?,
+        ));
     }
     Ok(properties)
 }

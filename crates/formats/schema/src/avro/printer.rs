@@ -82,7 +82,8 @@ impl<'a> Printer<'a> {
                     text::string(&mut self.out, name);
                     self.key("type");
                     self.print_type(field.id, node.named.as_ref().and_then(|named| named.name.namespace()), depth)?;
-                    self.print_field_attributes(field).map_err(|reason| normalize_error(&format!("{}.{name}", node.simple_name()), reason))?;
+                    self.print_field_attributes(field)
+                        .map_err(|reason| normalize_error(&format!("{}.{name}", node.simple_name()), reason))?;
                     self.out.extend_from_slice(b"},");
                 }
                 text::close(&mut self.out, b']');

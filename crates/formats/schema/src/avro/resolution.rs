@@ -5,8 +5,8 @@
 
 use std::collections::HashMap;
 
-use super::findings::{self, Findings, Mismatch, FindingsRef, PathId, PathStep};
-use super::matching::{self, BranchIndex, names_match, is_promotion};
+use super::findings::{self, Findings, FindingsRef, Mismatch, PathId, PathStep};
+use super::matching::{self, BranchIndex, is_promotion, names_match};
 use super::types::{Field, Id, Kind, Record, Types};
 use crate::limits::{AVRO_DEPTH, AVRO_STEPS};
 use crate::model::{Incompatibility, SchemaError};
@@ -126,10 +126,19 @@ impl<'a> Comparison<'a> {
     }
 
     fn names(&mut self, reader: Id, writer: Id, place: PathId) -> FindingsRef {
-        if names_match(&self.reader[reader], &self.writer[writer]) { None } else { self.findings.add(Mismatch::Name, reader, writer, place) }
+        if names_match(&self.reader[reader], &self.writer[writer]) {
+            None
+        } else {
+            self.findings.add(Mismatch::Name, reader, writer, place)
+        }
     }
 
-    fn records(&mut self, (reader, ours): (Id, &'a Record), (writer, theirs): (Id, &Record), place: PathId) -> Result<FindingsRef, AbortReason> {
+    fn records(
+        &mut self,
+        (reader, ours): (Id, &'a Record),
+        (writer, theirs): (Id, &Record),
+        place: PathId,
+    ) -> Result<FindingsRef, AbortReason> {
         let mut outcome = self.names(reader, writer, place);
         for (position, (name, field)) in ours.fields.iter().enumerate() {
             let place = self.findings.step(place, PathStep::Field(position, name, field.id));

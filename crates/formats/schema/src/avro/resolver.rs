@@ -87,7 +87,9 @@ impl Resolver {
     fn check(&self, written: Id, read: Id) -> Result<(), Fault> {
         let (theirs, ours) = (&self.writer[written], &self.reader[read]);
         Err(Fault::new(match (self.written_units[written], self.read_units[read]) {
-            _ if matching::match_quality(ours, theirs).is_none() => format!("{} cannot be read as {}", theirs.full_name(), ours.full_name()),
+            _ if matching::match_quality(ours, theirs).is_none() => {
+                format!("{} cannot be read as {}", theirs.full_name(), ours.full_name())
+            }
             (Some(LogicalUnit::Scale(a)), Some(LogicalUnit::Scale(b))) if a != b => {
                 format!("a decimal with the scale {a} cannot be read with the scale {b}")
             }

@@ -67,7 +67,9 @@ pub(super) fn read<'a>(node: &Node, json: &'a Json<'_>, notation: Notation) -> O
             Some(Scalar::Decimal(BigInt::ZERO))
         }
         (Kind::Bytes | Kind::Fixed(_), _) => match logical {
-            Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => parse_decimal(json, precision, scale).map(Scalar::Decimal),
+            Some(Logical::Decimal { precision, scale }) if scale <= AVRO_DIGITS => {
+                parse_decimal(json, precision, scale).map(Scalar::Decimal)
+            }
             Some(Logical::Uuid) => logical::read_uuid(json.as_str()?).map(Scalar::Uuid),
             // These decimals are shown as bytes, so a quoted number would be misread.
             Some(Logical::Decimal { .. } | Logical::Other) if matches!(node.kind, Kind::Bytes) && number_text(json).is_some() => None,

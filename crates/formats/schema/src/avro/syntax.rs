@@ -38,7 +38,9 @@ pub(super) fn to_stored(json: &Json<'_>, depth: usize) -> Option<Json<'static>> 
         }
         Json::Object(members) => {
             let depth = depth.checked_sub(1)?;
-            Json::Object(members.iter().map(|(key, value)| Some((key.to_string().into(), to_stored(value, depth)?))).collect::<Option<_>>()?)
+            Json::Object(
+                members.iter().map(|(key, value)| Some((key.to_string().into(), to_stored(value, depth)?))).collect::<Option<_>>()?,
+            )
         }
         _ => json.clone().into_owned(),
     })

@@ -8,7 +8,7 @@ use super::AvroSchema;
 use super::syntax::{self, Json};
 use super::types::{Field, Id, Kind, Properties};
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TagCollector, TAGS_PROPERTY, downcast_schema, parse_tag_list, replace};
+use crate::tags::{Edit, Entity, TAGS_PROPERTY, TagCollector, downcast_schema, parse_tag_list, replace};
 
 /// A work list item. The search is iterative, because references can nest types very deeply.
 enum WorkItem<'a> {
@@ -50,7 +50,8 @@ pub(crate) fn edit(schema: &dyn Schema, edits: &[Edit<'_>]) -> Result<String, Sc
     let index = RecordIndex::from_json(&root);
     let mut changed: HashMap<usize, IndexSet<String>> = HashMap::new();
     for edit in edits {
-        let target = index.find(edit).ok_or_else(|| edit.unmatched_path_error("'com.example.Order.id', in a record that this text defines"))?;
+        let target =
+            index.find(edit).ok_or_else(|| edit.unmatched_path_error("'com.example.Order.id', in a record that this text defines"))?;
         let tags = changed.remove(&target.address()).or_else(|| parse_tag_list(target.get(TAGS_PROPERTY)));
         let mut tags = tags.ok_or_else(|| edit.not_a_list_error())?;
         edit.apply(&mut tags);

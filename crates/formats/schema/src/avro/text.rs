@@ -1,6 +1,6 @@
 //! Formats user input for error messages.
 
-pub(super) use ottla_java::json::{close, write_formatted, integer, is_plain_ascii, latin1, real, stream_string, string, value};
+pub(super) use ottla_java::json::{close, integer, is_plain_ascii, latin1, real, stream_string, string, value, write_formatted};
 
 use super::syntax::Json;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::{Direction, find_in_change, collect_tags, find_in_schema};
+use super::{Direction, collect_tags, find_in_change, find_in_schema};
 use crate::compatibility::Policy;
 use crate::{Dependency, Schema, SchemaType, Strictness};
 
@@ -68,7 +68,12 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
     for (old, new, kind) in &changes {
         for (wrap, field) in places {
             let [old, new] = [old, new].map(|of| record(json!([{"name": "a", "type": wrap(of)}])));
-            assert_eq!(list_hazards(&*old, &*new), if kind.is_empty() { String::new() } else { format!("{kind} {field}") }, "{}", new.canonical());
+            assert_eq!(
+                list_hazards(&*old, &*new),
+                if kind.is_empty() { String::new() } else { format!("{kind} {field}") },
+                "{}",
+                new.canonical()
+            );
         }
     }
 }
@@ -76,9 +81,15 @@ fn avro_semantic_changes_are_found_at_any_nesting() {
 #[test]
 fn an_avro_field_keeps_its_values_under_a_new_name_only_with_an_alias() {
     let old = record(json!([{"name": "mail", "type": "string"}]));
-    assert_eq!(list_hazards(&*old, &*record(json!([{"name": "email", "type": ["null", "string"], "default": null}]))), "FIELD_RENAMED R.email");
+    assert_eq!(
+        list_hazards(&*old, &*record(json!([{"name": "email", "type": ["null", "string"], "default": null}]))),
+        "FIELD_RENAMED R.email"
+    );
     assert_eq!(list_hazards(&*old, &*record(json!([{"name": "email", "type": "string", "aliases": ["mail"]}]))), "");
-    assert_eq!(list_hazards(&*old, &*record(json!([{"name": "note", "type": "string", "default": ""}, {"name": "mail", "type": "string"}]))), "");
+    assert_eq!(
+        list_hazards(&*old, &*record(json!([{"name": "note", "type": "string", "default": ""}, {"name": "mail", "type": "string"}]))),
+        ""
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use super::graph::Constraints;
-use super::report::{Change, Breakage, PathStep};
+use super::report::{Breakage, Change, PathStep};
 
 /// Defines a bound keyword and its four change kinds: added, removed, increased and decreased.
 macro_rules! bound {
@@ -35,7 +35,8 @@ const BOUNDS: [Bound; 10] = [
     bound!("maxItems", "MAX_ITEMS", None, Lowered),
     bound!("minItems", "MIN_ITEMS", Raised, None),
 ];
-const CONTAINS_BOUNDS: [Bound; 2] = [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
+const CONTAINS_BOUNDS: [Bound; 2] =
+    [bound!("maxContains", "MAX_CONTAINS", None, Lowered), bound!("minContains", "MIN_CONTAINS", Raised, None)];
 
 /// Returns the differences between the old and new constraints, in the registry's order.
 pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(PathStep<'static>, Change)> {
@@ -65,7 +66,8 @@ pub(super) fn diff_assertions(old: &Constraints, new: &Constraints) -> Vec<(Path
     };
     let flag = |old: bool, new: bool, set, cleared| (old != new).then_some(if new { set } else { Change(cleared, Breakage::None) });
     let integer = flag(old.is_integer, new.is_integer, Change("TYPE_NARROWED", Breakage::TypeChanged), "TYPE_EXTENDED");
-    let unique = flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Breakage::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
+    let unique =
+        flag(old.has_unique_items, new.has_unique_items, Change("UNIQUE_ITEMS_ADDED", Breakage::KeywordAdded), "UNIQUE_ITEMS_REMOVED");
     let others = [
         (PathStep::Keyword("pattern"), pattern),
         (PathStep::Keyword("multipleOf"), multiple_of),

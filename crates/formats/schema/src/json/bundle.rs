@@ -10,12 +10,12 @@ use fancy_regex::Expr;
 use jsonschema::PatternSyntax;
 use serde_json::{Map, Value};
 
-use super::documents::{Documents, Draft, SCHEMA_MAP_KEYWORDS, RefTarget};
+use super::documents::{Documents, Draft, RefTarget, SCHEMA_MAP_KEYWORDS};
+use super::extra_costs::{ENUM_SET_KEYWORD, EnumSet, ExtraCost, is_only_reference};
 use super::load::typed_keyword;
 use super::matching::MatchCost;
-use super::pattern::{has_subroutine_call, has_horizontal_space, estimate_states, make_classes_ascii, expand_posix_classes};
+use super::pattern::{estimate_states, expand_posix_classes, has_horizontal_space, has_subroutine_call, make_classes_ascii};
 use super::text::Json;
-use super::extra_costs::{ENUM_SET_KEYWORD, EnumSet, ExtraCost, is_only_reference};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::SchemaError;

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::bundle::{Bundle, bundle};
 use super::documents::{Documents, Draft};
-use super::meter::{self, MeteredValue, MeteredJson};
+use super::extra_costs::{COST_KEYWORD, ENUM_SET_KEYWORD, EnumSet, strip_cost_keywords};
+use super::meter::{self, MeteredJson, MeteredValue};
 use super::text::{dialect, normalize_numbers};
-use super::extra_costs::{ENUM_SET_KEYWORD, EnumSet, COST_KEYWORD, strip_cost_keywords};
 use crate::excerpt::excerpt;
 use crate::limits;
 use crate::model::{Codec, CodecError, SchemaError};

@@ -45,7 +45,9 @@ mod tests {
     #[test]
     fn a_huge_exponent_is_cheap() {
         let [huge, tiny, three] = ["1e2000000000", "25e-2000000000", "3.0"].map(|text| MultipleOf::parse(text).unwrap());
-        assert!(huge.is_multiple_of(&tiny) && !tiny.is_multiple_of(&huge) && !huge.is_multiple_of(&three) && !huge.equals_numerically(&tiny));
+        assert!(
+            huge.is_multiple_of(&tiny) && !tiny.is_multiple_of(&huge) && !huge.is_multiple_of(&three) && !huge.equals_numerically(&tiny)
+        );
         assert!(three.equals_numerically(&MultipleOf::parse("0.3e1").unwrap()) && parse("10e2147483646").is_none());
     }
 }

@@ -11,7 +11,8 @@ use crate::limits;
 use crate::model::{Dependency, SchemaError};
 
 /// The keywords whose values map names to subschemas.
-pub(super) const SCHEMA_MAP_KEYWORDS: [&str; 6] = ["properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"];
+pub(super) const SCHEMA_MAP_KEYWORDS: [&str; 6] =
+    ["properties", "patternProperties", "dependencies", "dependentSchemas", "definitions", "$defs"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Draft {

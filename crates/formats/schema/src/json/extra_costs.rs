@@ -11,8 +11,8 @@ use jsonschema::{Keyword, ValidationError};
 use serde_json::{Map, Value, json};
 
 use super::matching::MatchCost;
-use super::meter::{MeteredValue, MeteredJson, equality_key, metered_key, charge_steps};
-use super::pattern::{has_subroutine_call, estimate_states};
+use super::meter::{MeteredJson, MeteredValue, charge_steps, equality_key, metered_key};
+use super::pattern::{estimate_states, has_subroutine_call};
 
 /// The custom keyword whose value is an index into the bundle's [`ExtraCost`] list.
 pub(super) const COST_KEYWORD: &str = "toll";
@@ -44,7 +44,8 @@ impl ExtraCost {
     /// Adds the cost keyword to a subschema and registers it, unless the cost is negligible.
     pub(super) fn attach(self, mut schema: Map<String, Value>, tolls: &mut Vec<ExtraCost>) -> Value {
         let toll = json!({ COST_KEYWORD: tolls.len() });
-        let is_costly = self.names.len() > MAX_LINEAR_SEARCH_LEN || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
+        let is_costly =
+            self.names.len() > MAX_LINEAR_SEARCH_LEN || self.pattern.iter().chain(&self.names).any(|pattern| !pattern.is_cheap());
         // Charge the cost early through `allOf`, because the validator runs custom keywords last.
         if is_costly || self.divisor.is_some() || self.compiles {
             schema = Map::from_iter([("allOf".to_owned(), Value::Array(vec![toll, Value::Object(schema)]))]);
@@ -64,10 +65,13 @@ impl ExtraCost {
         charge_steps(self.subschemas)
             && match value {
                 Value::String(text) => {
-                    self.pattern.as_ref().is_none_or(|pattern| pattern.pay(text)) && (!self.compiles || charge_steps(regex_compile_cost(text)))
+                    self.pattern.as_ref().is_none_or(|pattern| pattern.pay(text))
+                        && (!self.compiles || charge_steps(regex_compile_cost(text)))
                 }
                 Value::Object(members) => self.names.iter().all(|pattern| members.keys().all(|name| pattern.pay(name))),
-                Value::Number(number) => self.divisor.is_none_or(|divisor| charge_steps(division_cost(number.as_f64().unwrap_or(1.0), divisor))),
+                Value::Number(number) => {
+                    self.divisor.is_none_or(|divisor| charge_steps(division_cost(number.as_f64().unwrap_or(1.0), divisor)))
+                }
                 _ => true,
             }
     }
@@ -103,7 +107,9 @@ impl<'i> Keyword<'i, MeteredJson> for ExtraCost {
 
 pub(super) fn strip_cost_keywords(schema: &Value) -> Value {
     match schema {
-        Value::Array(items) => items.iter().filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64)).map(strip_cost_keywords).collect(),
+        Value::Array(items) => {
+            items.iter().filter(|item| !item.get(COST_KEYWORD).is_some_and(Value::is_u64)).map(strip_cost_keywords).collect()
+        }
         Value::Object(members) => {
             let members = members.iter().map(|(name, member)| (name.clone(), strip_cost_keywords(member)));
             members.filter(|(name, member)| name != "allOf" || *member != json!([])).collect()

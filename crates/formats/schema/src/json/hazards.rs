@@ -12,7 +12,7 @@ use super::documents::{self, Documents, Draft, SCHEMA_MAP_KEYWORDS};
 use super::graph::Type;
 use super::load::typed_keyword;
 use super::text::Json;
-use super::value_types::{SchemaSide, TypeSet, expand_refs_and_all_of, array_items, string_or_strings};
+use super::value_types::{SchemaSide, TypeSet, array_items, expand_refs_and_all_of, string_or_strings};
 use crate::compatibility::Policy;
 use crate::excerpt::excerpt;
 use crate::hazards::HazardReport;
@@ -126,7 +126,8 @@ impl<'a> HazardSearch<'a, '_> {
     }
 
     fn pair(&mut self, schema: &'a Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
-        let (read, written) = (expand_refs_and_all_of(self.reader, &[schema], self.report)?, expand_refs_and_all_of(self.writer, written, self.report)?);
+        let (read, written) =
+            (expand_refs_and_all_of(self.reader, &[schema], self.report)?, expand_refs_and_all_of(self.writer, written, self.report)?);
         if written.iter().any(|schema| matches!(schema, Json::Bool(false))) {
             return Ok(());
         }
@@ -190,11 +191,12 @@ impl<'a> HazardSearch<'a, '_> {
                 }
                 Ok(())
             }
-            ("dependencies" | "dependentRequired" | "dependentSchemas", _) => self.dependencies((keyword, value), written, is_complete, place),
-            ("items" | "prefixItems", Json::Array(first)) => first
-                .iter()
-                .enumerate()
-                .try_for_each(|(index, item)| self.item(item, index, written, is_complete, &place.at(&format!("{}[{index}]", place.field)))),
+            ("dependencies" | "dependentRequired" | "dependentSchemas", _) => {
+                self.dependencies((keyword, value), written, is_complete, place)
+            }
+            ("items" | "prefixItems", Json::Array(first)) => first.iter().enumerate().try_for_each(|(index, item)| {
+                self.item(item, index, written, is_complete, &place.at(&format!("{}[{index}]", place.field)))
+            }),
             ("items" | "additionalItems", _) if additional_items(schema).is_some_and(|further| further.address() == value.address()) => {
                 let first = prefix_items(schema).len();
                 let last = written.iter().map(|other| prefix_items(other).len()).fold(first, usize::max);
@@ -219,7 +221,8 @@ impl<'a> HazardSearch<'a, '_> {
     /// Pairs the reader's subschema for the item at `index` with the writer's.
     fn item(&mut self, ours: &'a Json, index: usize, written: &[&'a Json], is_complete: bool, place: &Location) -> Result<(), SchemaError> {
         self.report.spend(1 + written.len() / 8)?;
-        let theirs: Vec<&Json> = written.iter().filter_map(|&other| prefix_items(other).get(index).or_else(|| additional_items(other))).collect();
+        let theirs: Vec<&Json> =
+            written.iter().filter_map(|&other| prefix_items(other).get(index).or_else(|| additional_items(other))).collect();
         let ends_before = keyword_values(written, "maxItems").filter_map(number).any(|most| most <= index as f64);
         if ends_before || (theirs.is_empty() && !is_complete) { Ok(()) } else { self.visit(ours, theirs, place) }
     }
@@ -284,7 +287,13 @@ impl<'a> HazardSearch<'a, '_> {
         Ok(first.map(|names| names.fingerprint(&mut self.fingerprints)))
     }
 
-    fn compare_conditional(&mut self, schema: &'a Json, condition: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
+    fn compare_conditional(
+        &mut self,
+        schema: &'a Json,
+        condition: &Json,
+        written: &[&'a Json],
+        place: &Location,
+    ) -> Result<(), SchemaError> {
         self.report.spend(written.len())?;
         let text = condition.fingerprint(&mut self.fingerprints);
         let is_alike = |other: &&Json| other.get("if").is_some_and(|other| other.fingerprint(&mut self.fingerprints) == text);
@@ -364,7 +373,8 @@ impl<'a> HazardSearch<'a, '_> {
         let is_subschema = matches!(keyword, "contains" | "propertyNames");
         let is_assertion =
             matches!(ours, Json::Number(_) | Json::String(_)) || matches!((keyword, ours), ("uniqueItems", Json::Bool(true)));
-        if !(is_subschema || is_assertion) || keyword_values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours)) {
+        if !(is_subschema || is_assertion) || keyword_values(written, keyword).any(|theirs| is_subschema || implies(keyword, theirs, ours))
+        {
             return;
         }
         if is_redundant(keyword, ours, written) {
@@ -401,7 +411,8 @@ fn constant_lists<'a>(schemas: &[&'a Json]) -> impl Iterator<Item = Vec<&'a Json
 fn implies(keyword: &str, theirs: &Json, ours: &Json) -> bool {
     match (theirs, ours) {
         (Json::Number(theirs), Json::Number(ours)) if keyword == "multipleOf" => {
-            theirs == ours || MultipleOf::parse(theirs).zip(MultipleOf::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
+            theirs == ours
+                || MultipleOf::parse(theirs).zip(MultipleOf::parse(ours)).is_some_and(|(theirs, ours)| theirs.is_multiple_of(&ours))
         }
         (Json::Number(theirs), Json::Number(ours)) => {
             let [theirs, ours] = [theirs, ours].map(|number| number.parse::<f64>().unwrap_or_default());
@@ -425,7 +436,9 @@ fn is_redundant(keyword: &str, ours: &Json, written: &[&Json]) -> bool {
         "maximum" => theirs("exclusiveMaximum").any(|other| other <= bound),
         "exclusiveMinimum" => theirs("minimum").any(|other| other > bound),
         "exclusiveMaximum" => theirs("maximum").any(|other| other < bound),
-        "multipleOf" => bound == 1.0 && keyword_values(written, "type").any(|names| string_or_strings(Some(names)).all(|name| name != "number")),
+        "multipleOf" => {
+            bound == 1.0 && keyword_values(written, "type").any(|names| string_or_strings(Some(names)).all(|name| name != "number"))
+        }
         _ => false,
     }
 }

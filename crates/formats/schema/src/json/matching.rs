@@ -109,12 +109,19 @@ impl SubexprCost {
 /// the 5,000 positions of `.{5000}` is active at a time.
 fn estimate_cost(expr: &Expr, starts: usize) -> SubexprCost {
     match expr {
-        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => SubexprCost { shortest: 1, longest: 1, places: 1, rescans: false },
+        Expr::Any { .. } | Expr::Literal { .. } | Expr::Delegate { .. } => {
+            SubexprCost { shortest: 1, longest: 1, places: 1, rescans: false }
+        }
         Expr::Backref { .. } => SubexprCost { shortest: 0, longest: usize::MAX, places: 1, rescans: starts > 1 },
         Expr::LookAround(inner, _) => {
             let inner = estimate_cost(inner, 1);
             let rescans = inner.rescans || starts > 1 && inner.longest > SCAN_BYTES_PER_STEP;
-            SubexprCost { shortest: 0, longest: 0, places: inner.places.saturating_mul(starts.min(inner.longest).min(SCAN_BYTES_PER_STEP)), rescans }
+            SubexprCost {
+                shortest: 0,
+                longest: 0,
+                places: inner.places.saturating_mul(starts.min(inner.longest).min(SCAN_BYTES_PER_STEP)),
+                rescans,
+            }
         }
         Expr::Alt(branches) => {
             let either = |one: SubexprCost, other: SubexprCost| SubexprCost {

@@ -176,7 +176,8 @@ fn are_equal(one: &Value, other: &Value) -> bool {
         (Value::String(one), Value::String(other)) => one.len() == other.len() && charge_steps(one.len() / BYTES_PER_STEP) && one == other,
         (Value::Array(one), Value::Array(other)) => one.len() == other.len() && one.iter().zip(other).all(|(a, b)| are_equal(a, b)),
         (Value::Object(one), Value::Object(other)) => {
-            one.len() == other.len() && one.iter().all(|(name, a)| charge_for_string(name) && other.get(name).is_some_and(|b| are_equal(a, b)))
+            one.len() == other.len()
+                && one.iter().all(|(name, a)| charge_for_string(name) && other.get(name).is_some_and(|b| are_equal(a, b)))
         }
         _ => cmp::equal(one, other),
     }

@@ -12,6 +12,7 @@ mod codec;
 mod compare;
 mod decimal;
 mod documents;
+mod extra_costs;
 mod graph;
 pub(crate) mod hazards;
 pub mod links;
@@ -24,7 +25,6 @@ pub(crate) mod tags;
 #[cfg(test)]
 mod tests;
 mod text;
-mod extra_costs;
 mod value_types;
 
 use std::sync::Arc;

@@ -71,7 +71,9 @@ impl Change {
             Breakage::RemovedUncovered => {
                 format!("A property or item is missing in the {r} schema but present {at} in the {w} schema {uncovered}")
             }
-            Breakage::AddedUncovered => format!("The {r} schema has a property or item {at} which is missing in the {w} schema {uncovered}"),
+            Breakage::AddedUncovered => {
+                format!("The {r} schema has a property or item {at} which is missing in the {w} schema {uncovered}")
+            }
         }
     }
 

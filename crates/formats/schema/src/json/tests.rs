@@ -85,7 +85,11 @@ fn references_reach_dependencies_ids_and_anchors() {
     let written: BTreeSet<_> = links::Links::parse(&root.to_string()).unwrap().references.into_iter().map(|link| link.written).collect();
     assert_eq!(Vec::from_iter(written), ["../money.json"]);
     let version = |of: &str| {
-        parse_with_references(&root, &[("https://shop.example/money.json", json!({"definitions": {"n": {"$anchor": "amount", "type": of}}}))]).unwrap()
+        parse_with_references(
+            &root,
+            &[("https://shop.example/money.json", json!({"definitions": {"n": {"$anchor": "amount", "type": of}}}))],
+        )
+        .unwrap()
     };
     let found = version("integer").incompatibilities(&*version("number"), Policy::Strict).unwrap();
     assert_eq!(found.iter().map(|found| found.field.as_str()).collect::<Vec<_>>(), ["a", "c"]);

@@ -126,7 +126,11 @@ fn type_name(value: &Json) -> &'static str {
     }
 }
 
-pub(super) fn expand_refs_and_all_of<'a>(documents: &Documents<'a>, schemas: &[&'a Json], report: &mut HazardReport) -> Result<Vec<&'a Json>, SchemaError> {
+pub(super) fn expand_refs_and_all_of<'a>(
+    documents: &Documents<'a>,
+    schemas: &[&'a Json],
+    report: &mut HazardReport,
+) -> Result<Vec<&'a Json>, SchemaError> {
     let (mut all, mut seen, mut left) = (Vec::new(), HashSet::new(), schemas.to_vec());
     while let Some(schema) = left.pop() {
         report.spend(1)?;

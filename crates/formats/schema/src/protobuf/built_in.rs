@@ -84,7 +84,9 @@ const INLINE_FILES: [(&str, &str); 19] = [
 
 pub fn is_built_in(import: &str) -> bool {
     import.strip_suffix(".proto").is_some_and(|stem| match stem.strip_prefix("google/protobuf/") {
-        Some(name) => WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || VENDORED_FILES.iter().any(|copied| copied.0 == name),
+        Some(name) => {
+            WELL_KNOWN.contains(&name) || LANGUAGE_FEATURES.contains(&name) || VENDORED_FILES.iter().any(|copied| copied.0 == name)
+        }
         None => INLINE_FILES.iter().any(|declared| declared.0 == stem),
     })
 }
@@ -97,8 +99,9 @@ pub(super) fn files() -> &'static [(String, File)] {
             let bytes = pool.get_file_by_name(&path).expect("the global pool has the well-known types").encode_to_vec();
             (path, descriptor::read(&bytes, &mut ElementBudget::default()))
         });
-        let copied =
-            VENDORED_FILES.iter().map(|(name, text)| (format!("google/protobuf/{name}.proto"), parser::parse(text, &mut ElementBudget::default())));
+        let copied = VENDORED_FILES
+            .iter()
+            .map(|(name, text)| (format!("google/protobuf/{name}.proto"), parser::parse(text, &mut ElementBudget::default())));
         let declared = INLINE_FILES.iter().map(|(stem, declarations)| {
             let package = stem.rsplit_once('/').map_or("", |parts| parts.0).replace('/', ".");
             let text = format!("syntax = \"proto3\"; package {package}; {declarations}");

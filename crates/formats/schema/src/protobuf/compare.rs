@@ -11,7 +11,7 @@ use ottla_wire::internal::java::hash::sort_as_map;
 use ottla_wire::internal::{Collect, SharedSort};
 
 use super::features::{Features, Presence};
-use super::names::{Definition, SymbolTable, Scope};
+use super::names::{Definition, Scope, SymbolTable};
 use super::tree::{Field, File, Label, Message, Oneof, Type, scalar_number};
 use crate::limits::DEPTH;
 use crate::model::Incompatibility;
@@ -328,7 +328,8 @@ impl<'a> Comparison<'a> {
             (WireKind::Message(new_name, reader), WireKind::Message(old_name, writer)) => {
                 match (self.reader.definition(reader), self.writer.definition(writer), reader.zip(writer)) {
                     (Some(new), Some(old), Some((reader, writer))) if new.1 == old.1 => {
-                        let inner = Cursor { reader, writer, path: new.1.into_iter().map(PathStep::Message).collect(), depth: place.depth + 1 };
+                        let inner =
+                            Cursor { reader, writer, path: new.1.into_iter().map(PathStep::Message).collect(), depth: place.depth + 1 };
                         // Only recurse into imported messages. Local messages are compared at their
                         // declaration.
                         if (new.2 || old.2) && !self.compare_imported(inner, new.0, old.0) {

@@ -5,13 +5,18 @@ use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use super::ProtobufSchema;
 use super::features::Presence;
-use super::names::{Definition, SymbolTable, Scope};
+use super::names::{Definition, Scope, SymbolTable};
 use super::tree::{Enum, Field, File, Label, Message, Span, Type, bool_option};
 use crate::hazards::{Direction, HazardReport};
 use crate::model::{Schema, SchemaError};
 use crate::tags::Entity;
 
-pub(crate) fn between(reader: &dyn Schema, writer: &dyn Schema, direction: Direction, report: &mut HazardReport) -> Result<(), SchemaError> {
+pub(crate) fn between(
+    reader: &dyn Schema,
+    writer: &dyn Schema,
+    direction: Direction,
+    report: &mut HazardReport,
+) -> Result<(), SchemaError> {
     let (Some(reader), Some(writer)) = (reader.downcast::<ProtobufSchema>(), writer.downcast::<ProtobufSchema>()) else { return Ok(()) };
     let (ours, theirs) = (reader.names(), writer.names());
     let mut search = HazardSearch { reader: &ours, writer: &theirs, direction, report, seen: HashSet::new(), waiting: VecDeque::new() };
@@ -265,7 +270,12 @@ fn encodings(names: &SymbolTable<'_>, scope: Scope, message: &Message) -> BTreeM
 
 /// Returns a field's default as text and, if numeric, as a number. Enum fields without an explicit
 /// default use the first constant.
-fn field_default<'a>(names: &SymbolTable<'a>, scope: Scope, field: &'a Field, report: &mut HazardReport) -> Result<(&'a str, Option<f64>), SchemaError> {
+fn field_default<'a>(
+    names: &SymbolTable<'a>,
+    scope: Scope,
+    field: &'a Field,
+    report: &mut HazardReport,
+) -> Result<(&'a str, Option<f64>), SchemaError> {
     let (type_name, stated) = (field.kind.name().unwrap_or_default(), field.default.as_deref());
     if let Some((Definition::Enum(enumeration), _)) = names.find_type(scope, type_name).and_then(|found| names.node(found).definition) {
         report.spend(stated.map_or(0, |_| enumeration.constants.len() / 16))?;

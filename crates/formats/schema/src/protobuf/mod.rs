@@ -163,7 +163,10 @@ impl Schema for ProtobufSchema {
         let other_format =
             || SchemaError::Invalid(format!("a Protobuf schema cannot be compared with one of type {}", writer.schema_type()));
         let writer: &ProtobufSchema = writer.downcast().ok_or_else(other_format)?;
-        Ok(compare::compare(SchemaSide { file: &self.file, names: &self.names() }, SchemaSide { file: &writer.file, names: &writer.names() }))
+        Ok(compare::compare(
+            SchemaSide { file: &self.file, names: &self.names() },
+            SchemaSide { file: &writer.file, names: &writer.names() },
+        ))
     }
 
     fn codec(&self, options: &CodecOptions) -> Result<Box<dyn Codec>, SchemaError> {

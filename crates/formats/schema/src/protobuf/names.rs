@@ -22,7 +22,13 @@ pub(super) fn check_name_limits(file: &File, budget: &mut ElementBudget) -> Resu
     check_scope(parts, &file.messages, &file.enums, &file.extends, budget)
 }
 
-fn check_scope(parts: usize, messages: &[Message], enums: &[Enum], extends: &[Extend], budget: &mut ElementBudget) -> Result<(), SchemaError> {
+fn check_scope(
+    parts: usize,
+    messages: &[Message],
+    enums: &[Enum],
+    extends: &[Extend],
+    budget: &mut ElementBudget,
+) -> Result<(), SchemaError> {
     for extend in extends {
         budget.spend(extend.name.len() / BYTES_OF_DECLARATION * extend.fields.len())?;
     }
@@ -174,7 +180,8 @@ impl<'a> SymbolTable<'a> {
 
     /// Returns the name segments of `scope` relative to its ancestor `outer`.
     pub(super) fn path(&self, outer: Scope, scope: Scope) -> Vec<&'a str> {
-        let mut path: Vec<&str> = self.enclosing_scopes(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
+        let mut path: Vec<&str> =
+            self.enclosing_scopes(scope).take_while(|&inner| inner != outer).map(|inner| self.node(inner).name).collect();
         path.reverse();
         path
     }

@@ -9,7 +9,7 @@ use std::mem::take;
 use indexmap::IndexMap;
 use ottla_wire::internal::SharedSort;
 
-use super::names::{SymbolTable, Scope};
+use super::names::{Scope, SymbolTable};
 use super::number;
 use super::tree::{Enum, Extend, Extensions, Field, File, Group, Label, Message, ProtoOption, Span, Syntax, Type, Value, scalar_number};
 use crate::limits::TEXT_BYTES;

@@ -10,8 +10,8 @@ use indexmap::map::Entry;
 
 use super::scanner::Scanner;
 use super::tree::{
-    ElementBudget, Constant, Enum, Extend, Extensions, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Method, Oneof, RpcMessageType, Service, ProtoOption,
-    Span, Syntax, Type, Value, Visibility,
+    Constant, ElementBudget, Enum, Extend, Extensions, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Method, Oneof, ProtoOption,
+    RpcMessageType, Service, Span, Syntax, Type, Value, Visibility,
 };
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
@@ -291,7 +291,9 @@ impl<'a> Parser<'a> {
             self.budget.spend(1)?;
             spans.push(match self.input.peek()? {
                 Some('"' | '\'') if takes_names && !self.has_edition() => Span::Name(self.input.string()?),
-                Some('"' | '\'') if takes_names => return Err(self.input.error("in editions, reserved names must be written without quotes")),
+                Some('"' | '\'') if takes_names => {
+                    return Err(self.input.error("in editions, reserved names must be written without quotes"));
+                }
                 Some('a'..='z' | 'A'..='Z' | '_') if takes_names && self.has_edition() => Span::Name(self.input.word()?.to_owned()),
                 _ => self.range()?,
             });

@@ -3,7 +3,8 @@
 
 use super::scanner::ESCAPES;
 use super::tree::{
-    Enum, Extend, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Oneof, RpcMessageType, Service, ProtoOption, Span, Value, Visibility,
+    Enum, Extend, Field, File, Group, Label, MAX_FIELD_NUMBER, Message, Oneof, ProtoOption, RpcMessageType, Service, Span, Value,
+    Visibility,
 };
 use crate::limits::TEXT_BYTES;
 use crate::model::SchemaError;
@@ -61,7 +62,10 @@ impl Printer {
     }
 
     fn shown<'a>(&self, options: &'a [ProtoOption]) -> Vec<&'a ProtoOption> {
-        options.iter().filter(|option| self.show == PrintMode::Everything || !option.custom || option.name.starts_with("confluent.")).collect()
+        options
+            .iter()
+            .filter(|option| self.show == PrintMode::Everything || !option.custom || option.name.starts_with("confluent."))
+            .collect()
     }
 
     fn file(&mut self, file: &File) {

@@ -9,7 +9,7 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::internal::java::hash::sort_as_map;
 
 use super::ProtobufSchema;
-use super::normalize::{group_by_key, distinct_items};
+use super::normalize::{distinct_items, group_by_key};
 use super::printer::{self, PrintMode};
 use super::tree::{Field, Message, ProtoOption, Value};
 use crate::model::{Schema, SchemaError};

@@ -21,7 +21,9 @@ impl ElementBudget {
     pub(super) fn spend(&mut self, elements: usize) -> Result<(), SchemaError> {
         self.0 = self.0.saturating_add(elements);
         if self.0 > MAX_ELEMENTS {
-            return Err(SchemaError::TooLarge(format!("the schema and its references have more than {MAX_ELEMENTS} declarations and values")));
+            return Err(SchemaError::TooLarge(format!(
+                "the schema and its references have more than {MAX_ELEMENTS} declarations and values"
+            )));
         }
         Ok(())
     }

@@ -54,7 +54,10 @@ impl EntityTags {
     }
 
     pub fn to_json(&self) -> Value {
-        object_without_empty(vec![("schemaEntity", json!({"entityPath": self.path, "entityType": self.entity.name()})), ("tags", json!(self.tags))])
+        object_without_empty(vec![
+            ("schemaEntity", json!({"entityPath": self.path, "entityType": self.entity.name()})),
+            ("tags", json!(self.tags)),
+        ])
     }
 }
 
@@ -110,7 +113,10 @@ impl Edit<'_> {
 
     /// Returns the error for an existing [`TAGS_PROPERTY`] that is not a list and cannot be edited.
     pub(crate) fn not_a_list_error(&self) -> SchemaError {
-        SchemaError::Invalid(format!("'{}' has a {TAGS_PROPERTY} that is not a list; register the schema with a list there", self.quoted_path()))
+        SchemaError::Invalid(format!(
+            "'{}' has a {TAGS_PROPERTY} that is not a list; register the schema with a list there",
+            self.quoted_path()
+        ))
     }
 
     fn quoted_path(&self) -> String {

@@ -153,7 +153,8 @@ fn paths_cannot_outgrow_the_limits() {
     let properties: Value = (0..9_000).map(|at| (at.to_string(), json!({TAGS_PROPERTY: ["T"]}))).collect();
     let schema = parse(Json, &json!({"properties": {"x".repeat(1_000): {"properties": properties}}}).to_string());
     assert!(matches!(find_tags(&*schema), Err(SchemaError::TooLarge(_))));
-    let cycle = parse(Json, &json!({"title": "x".repeat(100_000), "oneOf": vec![json!({"$ref": "#", TAGS_PROPERTY: ["T"]}); 300]}).to_string());
+    let cycle =
+        parse(Json, &json!({"title": "x".repeat(100_000), "oneOf": vec![json!({"$ref": "#", TAGS_PROPERTY: ["T"]}); 300]}).to_string());
     assert!(find_tags(&*cycle).unwrap_err().to_string().contains("steps"));
 }
 

@@ -10,7 +10,7 @@ use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
 use apache_avro::writer::datum::GenericDatumWriter;
 use ottla_schema::avro::types::Types;
-use ottla_schema::avro::{Resolver, ExtraFields, types_of};
+use ottla_schema::avro::{ExtraFields, Resolver, types_of};
 use ottla_schema::{Schema, SchemaType, Strictness, limits};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -33,7 +33,12 @@ impl RustTypeSchema {
     }
 
     pub(crate) fn write<T: Serialize>(&self, value: &T, out: &mut Vec<u8>) -> Result<()> {
-        GenericDatumWriter::builder(&self.schema).build().map_err(invalid_schema)?.write_ser(out, value).map(drop).map_err(to_mismatch_error)
+        GenericDatumWriter::builder(&self.schema)
+            .build()
+            .map_err(invalid_schema)?
+            .write_ser(out, value)
+            .map(drop)
+            .map_err(to_mismatch_error)
     }
 
     /// Reads a record that a [`Resolver`] has written for this schema.

@@ -8,7 +8,7 @@ use std::sync::{Arc, Once};
 
 use ottla_schema::avro::binary::strip_length_prefix;
 use ottla_schema::avro::types::{Types, strip_namespace};
-use ottla_schema::avro::{Resolver, ExtraFields, types_of};
+use ottla_schema::avro::{ExtraFields, Resolver, types_of};
 use ottla_schema::{CodecOptions, Schema, SchemaType};
 
 use super::Decoded;
@@ -89,7 +89,8 @@ impl FileReader {
                 self.unchecked_notice.call_once(|| {});
             }
             fetched => {
-                let writer = fetched.map(|(schema, size)| (self.writer(id, &*schema, notices).unwrap_or_else(WriterSchema::Unusable), size));
+                let writer =
+                    fetched.map(|(schema, size)| (self.writer(id, &*schema, notices).unwrap_or_else(WriterSchema::Unusable), size));
                 self.writers.put(topic, id, writer);
             }
         }
@@ -117,7 +118,9 @@ impl FileReader {
     fn framed(&self, topic: &str, framed: &Framed<'_>, notices: &Notices, out: &mut Vec<u8>) -> Result<Decoded> {
         let id = framed.id;
         match self.writers.get(topic, id) {
-            Some(Ok(writer)) => self.decode_with_writer(writer, framed, notices, out).map_err(|error| error.about(format_args!("schema {id}"))),
+            Some(Ok(writer)) => {
+                self.decode_with_writer(writer, framed, notices, out).map_err(|error| error.about(format_args!("schema {id}")))
+            }
             None if self.registry.is_some() => Ok(Decoded::Miss),
             unknown => {
                 let decoded = self.decode_with_file_schema(framed, notices, out)?;

@@ -57,7 +57,12 @@ impl Decoder {
 
     /// Decodes all records with one local schema, whether or not they have a schema id.
     pub fn local(schema: &dyn Schema, part: Part, options: CodecOptions) -> Result<Decoder> {
-        Ok(Decoder { part, source: SchemaSource::Local(Box::new(FileReader::new(schema, &options)?)), options, notices: Notices::default() })
+        Ok(Decoder {
+            part,
+            source: SchemaSource::Local(Box::new(FileReader::new(schema, &options)?)),
+            options,
+            notices: Notices::default(),
+        })
     }
 
     /// Lets a [local](Decoder::local) decoder look up each record's writer schema in the registry.

@@ -73,7 +73,10 @@ fn an_incompatible_record_is_not_retried_as_unframed() {
     // The framed record would also be a valid unframed record of the file's schema.
     let six = record(&["a", "b", "c", "d", "e", "f"]);
     assert_eq!(decode_to_string(&decoder_with_cached_id(&six, Ok(r#""int""#)), &[2]), "schema 7: int cannot be read as R");
-    assert_eq!(decode_to_string(&decoder_with_cached_id(r#""int""#, Ok("proto message M {}")), &[0]), "schema 7: the schema is of type PROTOBUF, and not AVRO");
+    assert_eq!(
+        decode_to_string(&decoder_with_cached_id(r#""int""#, Ok("proto message M {}")), &[0]),
+        "schema 7: the schema is of type PROTOBUF, and not AVRO"
+    );
 }
 
 #[test]
@@ -92,7 +95,8 @@ fn an_id_that_cannot_be_checked_is_mentioned_once() {
 #[test]
 fn a_protobuf_message_is_found_in_the_file_by_its_name() {
     let [paid, refunded] = ["message Paid { int32 paid = 1; }", "message Refunded { int32 refunded = 1; }"];
-    let decoder = decoder_with_cached_id(&format!("proto {refunded} {paid}"), Ok(&format!("proto package p; {paid} {refunded} message Lost {{}}")));
+    let decoder =
+        decoder_with_cached_id(&format!("proto {refunded} {paid}"), Ok(&format!("proto package p; {paid} {refunded} message Lost {{}}")));
     assert_eq!([decode_to_string(&decoder, &[0, 8, 1]), decode_to_string(&decoder, &[2, 2, 8, 1])], [r#"{"paid":1}"#, r#"{"refunded":1}"#]);
     assert!(decode_to_string(&decoder, &[2, 4]).contains("the schema file has no message p.Lost"));
     assert!(matches!(&warnings(&decoder)[..], [notice] if notice.starts_with("schema 7 differs from the schema file")));

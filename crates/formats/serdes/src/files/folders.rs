@@ -65,7 +65,12 @@ impl ImportFolders {
 
     /// Calls `visit` with the path, text and search depth of each file with the `wanted` extension.
     /// It also gets a content hash, to detect duplicates such as build output.
-    pub(super) fn search(&self, wanted: &str, reach: SearchDepth, mut visit: impl FnMut(PathBuf, &str, SearchDepth, u64)) -> Result<(), String> {
+    pub(super) fn search(
+        &self,
+        wanted: &str,
+        reach: SearchDepth,
+        mut visit: impl FnMut(PathBuf, &str, SearchDepth, u64),
+    ) -> Result<(), String> {
         let (hasher, mut bytes) = (RandomState::new(), 0);
         for (path, found_in) in self.list(wanted, reach)? {
             // Skip unreadable or oversized files, since the schema may not need them.

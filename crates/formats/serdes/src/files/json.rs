@@ -26,7 +26,13 @@ pub(super) struct JsonFiles {
 
 impl JsonFiles {
     /// Finds the target file. `uri` is the link resolved against the referrer's URI.
-    pub(super) fn find(&mut self, folders: &ImportFolders, link: &ExternalRef, uri: &str, referrer: &Path) -> Result<Option<PathBuf>, String> {
+    pub(super) fn find(
+        &mut self,
+        folders: &ImportFolders,
+        link: &ExternalRef,
+        uri: &str,
+        referrer: &Path,
+    ) -> Result<Option<PathBuf>, String> {
         // Treat `file://a.json` as relative to the referring file, as authors usually intend.
         let relative = link.written.strip_prefix("file://").or(Some(link.written.as_str()).filter(|written| !is_absolute(written)));
         let spelled = relative.and_then(|relative| find_by_relative_path(folders, referrer, relative).into_iter().next());

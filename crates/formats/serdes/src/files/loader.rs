@@ -12,7 +12,7 @@ use super::avro::AvroFiles;
 use super::folders::ImportFolders;
 use super::json::{JsonFiles, is_absolute};
 use super::read_import;
-use super::shadowing::{ShadowingCheck, Document};
+use super::shadowing::{Document, ShadowingCheck};
 use crate::entities::References;
 use crate::error::{Result, SerdesError, excerpt, invalid_schema};
 use crate::local::{Import, UnversionedRef};
@@ -119,7 +119,14 @@ impl Loader {
         };
         let Links { id, ids, references } = links.map_err(|error| invalid_schema(error).about(path.display()))?;
         let document = Document { path, id, ids, targets: Vec::new() };
-        Ok(OpenFile { import, document, reached_by: ExternalRef::default(), uri: String::new(), left: references.into_iter(), own: Vec::new() })
+        Ok(OpenFile {
+            import,
+            document,
+            reached_by: ExternalRef::default(),
+            uri: String::new(),
+            left: references.into_iter(),
+            own: Vec::new(),
+        })
     }
 
     /// Resolves a reference and returns the file to load, or `None` if nothing needs loading.
@@ -140,7 +147,9 @@ impl Loader {
             return Ok(None);
         }
         if path == referrer || above.iter().any(|open| open.document.path == path) {
-            return Err(refusal("which needs it in turn (a circular import); a registry cannot hold schemas that refer to each other".to_owned()));
+            return Err(refusal(
+                "which needs it in turn (a circular import); a registry cannot hold schemas that refer to each other".to_owned(),
+            ));
         }
         if let Some(&position) = self.positions.get(&(name.clone(), path.clone())) {
             current.link(link, name, position);

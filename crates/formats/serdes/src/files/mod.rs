@@ -24,7 +24,7 @@ use ottla_schema::SchemaType;
 use ottla_wire::internal::SharedSort;
 use serde_json::Value;
 
-use self::folders::{ImportFolders, parent_folder, read_text, canonicalize_folder};
+use self::folders::{ImportFolders, canonicalize_folder, parent_folder, read_text};
 use self::format::Format;
 use self::loader::Loader;
 pub use self::sides::{SharedFile, Side};
@@ -87,7 +87,10 @@ impl SchemaFile {
     fn unwrap(path: &Path, stated: Option<SchemaType>, json: Value) -> Result<SchemaFile> {
         let has_type = json["schemaType"].is_string();
         let Some(RegisteredSchema { schema, others, .. }) = RegisteredSchema::from_json(json) else {
-            return Err(file_error(path, "needs AVRO, PROTOBUF or JSON as schemaType, and a name, a subject and a version in each reference"));
+            return Err(file_error(
+                path,
+                "needs AVRO, PROTOBUF or JSON as schemaType, and a name, a subject and a version in each reference",
+            ));
         };
         if let Some(stated) = stated.filter(|stated| has_type && *stated != schema.schema_type) {
             return Err(file_error(path, &format!("has the schemaType {}, and not {stated}", schema.schema_type)));

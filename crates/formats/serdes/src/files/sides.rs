@@ -6,7 +6,7 @@
 use std::path::{Component, Path, PathBuf};
 
 use super::SchemaFile;
-use super::folders::{ImportFolders, parent_folder, read_text, canonicalize_folder};
+use super::folders::{ImportFolders, canonicalize_folder, parent_folder, read_text};
 use crate::entities::References;
 use crate::error::Result;
 use crate::local::LocalSchema;
@@ -49,8 +49,9 @@ impl Side {
         let flat = (!foreign.is_empty() && !roots.contains(&folder)).then(|| folder.clone());
         roots.push(folder.clone());
         let skipped: Vec<PathBuf> = all_trees.into_iter().map(|trees| trees.other).collect();
-        let load =
-            |roots: Vec<PathBuf>| file.load_from(ImportFolders { roots, skipped: skipped.clone(), flat: flat.clone() }, References::default());
+        let load = |roots: Vec<PathBuf>| {
+            file.load_from(ImportFolders { roots, skipped: skipped.clone(), flat: flat.clone() }, References::default())
+        };
         let (schema, files) = match load(roots.clone()) {
             // Fall back to the other tree, in case this version was saved without its imports.
             Err(error) if !foreign.is_empty() => load([roots, foreign].concat()).map_err(|_| error),

@@ -156,7 +156,8 @@ fn no_field_of_a_saved_request_is_silently_dropped() {
 #[test]
 fn an_import_may_have_a_member_called_schema() {
     let definitions = json!({"schema": "v1", "count": {"type": "integer"}});
-    let schema = TempTree::from_files(&[("a.json", json!({"$ref": "b.json#/count"})), ("b.json", definitions)]).load("a.json", &[]).unwrap();
+    let schema =
+        TempTree::from_files(&[("a.json", json!({"$ref": "b.json#/count"})), ("b.json", definitions)]).load("a.json", &[]).unwrap();
     assert!(accepts_record(&schema, &json!(1)) && !accepts_record(&schema, &json!("a")));
 }
 

@@ -63,7 +63,8 @@ impl IdQuery<'_> {
         let Some(number) = self.id_in_context(&context).await? else { return Ok(self.unknown()) };
         let fixed_subject = subject_name(strategy, self.topic, self.part, None).ok();
         let usages = self.registry.usages(number, fixed_subject.as_deref(), false).await?;
-        let subjects: HashSet<String> = usages.iter().filter_map(|(subject, _)| strip_context(&context, subject)).map(str::to_owned).collect();
+        let subjects: HashSet<String> =
+            usages.iter().filter_map(|(subject, _)| strip_context(&context, subject)).map(str::to_owned).collect();
 
         if let Some(subject) = &fixed_subject {
             if !self.matches_any_subject(subject, &subjects, &context).await? {

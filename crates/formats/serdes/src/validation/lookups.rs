@@ -13,7 +13,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::id_query::{QueryResult, RecordChecks, IdQuery};
+use super::id_query::{IdQuery, QueryResult, RecordChecks};
 use super::rule::Rule;
 use super::settings::{Settings, use_broker_property_names};
 use crate::cache::Cache;
@@ -103,7 +103,9 @@ impl Lookups {
             }
         };
         match &outcome {
-            Ok(_) if self.outage.send_if_modified(|outage| outage.take().is_some()) => (self.warn)("the schema registry is available again"),
+            Ok(_) if self.outage.send_if_modified(|outage| outage.take().is_some()) => {
+                (self.warn)("the schema registry is available again")
+            }
             Ok(_) => {}
             Err(error) => {
                 self.failed.fetch_add(1, Ordering::Relaxed);

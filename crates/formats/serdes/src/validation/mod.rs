@@ -12,8 +12,8 @@
 //! accepted as soon as it is registered, and an outage never looks like an invalid record.
 
 mod common_ids;
-mod lookups;
 mod id_query;
+mod lookups;
 mod rule;
 mod scan;
 mod settings;

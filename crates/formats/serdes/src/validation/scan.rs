@@ -12,8 +12,8 @@ use ottla_wire::protocol::compression::Compression;
 use tokio::time::Instant;
 
 use super::common_ids::common_ids;
-use super::lookups::{AcceptedId, MAX_REFUSED_IDS, IdStatus, TopicLookups, PartSchemaId};
 use super::id_query::not_registered_message;
+use super::lookups::{AcceptedId, IdStatus, MAX_REFUSED_IDS, PartSchemaId, TopicLookups};
 use super::rule::Rule;
 use crate::error::BoxedFuture;
 use crate::subject::subject_name;
@@ -236,7 +236,11 @@ impl<'a> BatchScan<'a> {
             path: [0; limits::DEPTH],
             scratch: Vec::new(),
         };
-        BatchScan { ids: IdStatuses::default(), findings, deadline: Instant::now() + if attempt.is_brief { INLINE_TIME_LIMIT } else { FULL_TIME_LIMIT } }
+        BatchScan {
+            ids: IdStatuses::default(),
+            findings,
+            deadline: Instant::now() + if attempt.is_brief { INLINE_TIME_LIMIT } else { FULL_TIME_LIMIT },
+        }
     }
 
     fn record(&mut self, record: &RecordRef<'_>) -> Result<(), StopReason> {

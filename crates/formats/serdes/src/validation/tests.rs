@@ -137,7 +137,9 @@ async fn validation_errors_are_distinguishable_from_other_broker_errors() {
     builder.append(0, Some(b"text"), None, &[]).unwrap();
     builder.append(0, None, Some(b"text"), &[]).unwrap();
     let batch = builder.finish_vec().unwrap();
-    let Ok(BatchValidity::Invalid { errors, .. }) = topic.check(&BatchView::parse(&batch).unwrap(), &attempt()) else { panic!("no refusal") };
+    let Ok(BatchValidity::Invalid { errors, .. }) = topic.check(&BatchView::parse(&batch).unwrap(), &attempt()) else {
+        panic!("no refusal")
+    };
     assert_eq!(
         errors.iter().map(|(_, reason)| (&reason[..11], is_validation_error(reason))).collect::<Vec<_>>(),
         [("Invalid key", true), ("Invalid val", true)]

@@ -10,7 +10,7 @@ use ottla_service::endpoint::Pending;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use serde_json::Value;
 
-use crate::backend::{Backend, Record, WriteLock, WriteError};
+use crate::backend::{Backend, Record, WriteError, WriteLock};
 use crate::rest::Router;
 use crate::store::{Settings, Store};
 

@@ -27,7 +27,9 @@ const SCHEMAS: [(&str, &str); 5] = [
 fn matches_expected(answer: &Value, expected: &Value) -> bool {
     match (answer, expected) {
         (Value::Object(_), Value::Object(fields)) => fields.iter().all(|(name, value)| matches_expected(&answer[name], value)),
-        (Value::Array(all), Value::Array(wanted)) => all.len() == wanted.len() && all.iter().zip(wanted).all(|(a, b)| matches_expected(a, b)),
+        (Value::Array(all), Value::Array(wanted)) => {
+            all.len() == wanted.len() && all.iter().zip(wanted).all(|(a, b)| matches_expected(a, b))
+        }
         _ => answer == expected,
     }
 }

@@ -52,7 +52,10 @@ async fn an_edit_registers_a_copy_of_a_version() {
     assert_eq!(answer["metadata"], json!({"properties": {"confluent:version": "3", "k": "v"}}));
     assert_eq!(latest_tags(&registry).await, json!([field("R.a", &["PII"])]));
     let answer = edit(&registry, "1", json!({})).await;
-    assert!(matches_expected(&answer, &json!({"version": 4, "schema": record(&["a", "b"]), "metadata": {"properties": {"owner": "x"}}})), "{answer}");
+    assert!(
+        matches_expected(&answer, &json!({"version": 4, "schema": record(&["a", "b"]), "metadata": {"properties": {"owner": "x"}}})),
+        "{answer}"
+    );
 }
 
 #[tokio::test]

@@ -28,7 +28,10 @@ fn read(config: &BrokerConfig) -> Result<BTreeMap<String, CrlIssuers>, SettingEr
     let mut noted: BTreeMap<String, CrlIssuers> = BTreeMap::new();
     for line in String::from_utf8_lossy(&bytes).lines().filter(|line| !line.is_empty()) {
         let [listener, kind @ ("trusted" | "other"), name] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else {
-            return Err(SettingError(format!("{} is damaged; check that ssl.crl.location has all revocation lists, then delete the damaged file", path.display())));
+            return Err(SettingError(format!(
+                "{} is damaged; check that ssl.crl.location has all revocation lists, then delete the damaged file",
+                path.display()
+            )));
         };
         noted.entry(listener.to_owned()).or_default().insert(name.to_owned(), kind == "trusted");
     }

@@ -10,8 +10,8 @@
 
 mod advice;
 mod changes;
-mod gate;
 mod crl_issuers;
+mod gate;
 mod outgoing;
 mod users;
 
@@ -21,7 +21,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
 
-pub use self::gate::{ListenerSecurity, AuthOutcome};
+pub use self::gate::{AuthOutcome, ListenerSecurity};
 use ottla_log::metadata::image::{MetadataImage, ScramImage};
 use ottla_security::sasl::{SaslServer, Users};
 use ottla_security::settings::SettingError;

@@ -78,7 +78,9 @@ impl InterNodeCredentials {
         for (current, target) in [&self.brokers, &self.controllers].into_iter().zip(target_listeners(config)) {
             let predecessor = current.borrow().clone().ok();
             match load_credentials(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
-                Err(error) if predecessor.is_some() => tracing::warn!("failed to reload the inter-node credentials, keeping the old ones: {error}"),
+                Err(error) if predecessor.is_some() => {
+                    tracing::warn!("failed to reload the inter-node credentials, keeping the old ones: {error}")
+                }
                 loaded => drop(current.send_replace(loaded)),
             }
         }
@@ -96,7 +98,11 @@ fn target_listeners(config: &BrokerConfig) -> [TargetListener<'_>; 2] {
     ]
 }
 
-fn load_credentials(config: &BrokerConfig, (listener, mechanism_key): TargetListener<'_>, predecessor: Option<&Credentials>) -> LoadedCredentials {
+fn load_credentials(
+    config: &BrokerConfig,
+    (listener, mechanism_key): TargetListener<'_>,
+    predecessor: Option<&Credentials>,
+) -> LoadedCredentials {
     let Some(listener) = listener else { return Ok(Credentials::default()) };
     let credentials = Credentials::of_node(config.security_protocol(listener), &config.settings(), listener, mechanism_key)?;
     if let Some(tls) = credentials.tls() {

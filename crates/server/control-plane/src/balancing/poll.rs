@@ -225,7 +225,8 @@ mod tests {
             is_cordoned: true,
             topics,
         };
-        let report = BrokerReport { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
+        let report =
+            BrokerReport { number: 5, error_codes: vec![0, 9], min_isr: 2, has_directory_rate: true, directories: vec![directory; 2] };
         let request = Poll { broker_id: 1, broker_epoch: 2, report: Some(report.clone()) }.to_request();
         assert_eq!(Poll::from_request(&request).and_then(|poll| poll.report), Some(report));
         let (bytes, mut random) = (&request.unknown_tagged_fields.as_slice()[0].data, Random::new(1));

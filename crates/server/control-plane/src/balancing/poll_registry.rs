@@ -11,7 +11,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::poll::{PollResponse, BrokerCommand, Poll, BrokerReport};
+use super::poll::{BrokerCommand, BrokerReport, Poll, PollResponse};
 
 /// The maximum duration of a poll, well below the broker's connection timeout.
 const MAX_POLL_WAIT: Duration = Duration::from_secs(20);

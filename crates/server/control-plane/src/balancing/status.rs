@@ -8,8 +8,8 @@ use std::sync::MutexGuard;
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanDuration};
-use ottla_balance::json::{problem_to_json, move_to_json};
-use ottla_balance::{Cause, PlanProblem, Mode, Move, Reason, ProblemKind};
+use ottla_balance::json::{move_to_json, problem_to_json};
+use ottla_balance::{Cause, Mode, Move, PlanProblem, ProblemKind, Reason};
 use ottla_controller::balancer::stored_settings;
 use ottla_log::metadata::config::ConfigError;
 use ottla_log::metadata::image::MetadataImage;
@@ -26,7 +26,8 @@ pub const MAX_LISTED_MOVES: usize = 100;
 pub const ENABLE_HINT: &str =
     "to let it act, run 'kafka-configs --alter --entity-type brokers --entity-default --add-config balancer.mode=balance', or heal";
 
-const STATE_NAMES: [&str; 10] = ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
+const STATE_NAMES: [&str; 10] =
+    ["starting", "idle", "waiting", "advising", "moving", "blocked", "stalled", "paused", "off", "misconfigured"];
 
 pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
@@ -138,7 +139,11 @@ impl BalancerStatus {
         } else if let Some((loss, at_ms)) = next_timer {
             let (verb, left) =
                 (if rules.allows_moves() { "replaces" } else { "only advises, and plans for" }, Duration::from_millis(at_ms - now_ms));
-            ("waiting", format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)), advice(ENABLE_HINT).filter(|_| !rules.allows_moves()))
+            (
+                "waiting",
+                format!("{verb} lost replicas in {} ({loss})", HumanDuration(left)),
+                advice(ENABLE_HINT).filter(|_| !rules.allows_moves()),
+            )
         } else if sight.planned_moves > 0 {
             ("waiting", format!("waits for room or for replicas to catch up, and has planned {planned}"), None)
         } else if sight.unresolved.iter().any(|it| it.trouble.is_serious() || it.cause == Cause::Waiting) {
@@ -163,10 +168,12 @@ impl SharedBalancerStatus {
 
     /// Returns the status as JSON. Settings are read from `image`, so changes show immediately.
     pub fn to_json(&self, node: &BrokerConfig, image: &MetadataImage, now_ms: u64) -> Value {
-        let (config, shown, none) = (BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
+        let (config, shown, none) =
+            (BalancerConfig::with_overrides(node.originals(), &stored_settings(image)), self.shown(), RoundSummary::default());
         let ((state, message, advice), sight) = (shown.state(&config, now_ms), shown.sight.as_ref().unwrap_or(&none));
-        let moving =
-            |it: &StartedMove| started_move_json(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms));
+        let moving = |it: &StartedMove| {
+            started_move_json(it, if it.problem.is_some() { "stalled" } else { "moving" }, now_ms.saturating_sub(it.since_ms))
+        };
         let planned = |one: &Move| {
             let mut fields = move_to_json(one);
             fields["state"] = "planned".into();

@@ -23,7 +23,9 @@ pub(crate) fn build_authorizer(properties: &BTreeMap<String, String>) -> Result<
     match settings.text(CLASS_NAME) {
         None => Ok(None),
         Some(class) if class == STANDARD_AUTHORIZER_CLASS || LEGACY_CLASSES.contains(&class) => Authorizer::new(&settings).map(Some),
-        Some(class) => Err(SettingError(format!("{CLASS_NAME}={class}: ottla loads no Java classes; {STANDARD_AUTHORIZER_CLASS} is built in"))),
+        Some(class) => {
+            Err(SettingError(format!("{CLASS_NAME}={class}: ottla loads no Java classes; {STANDARD_AUTHORIZER_CLASS} is built in")))
+        }
     }
 }
 
@@ -32,7 +34,9 @@ pub(crate) fn warnings(properties: &BTreeMap<String, String>) -> Vec<String> {
     let settings = Settings::from_iter(properties);
     let Ok(Some(authorizer)) = build_authorizer(properties) else {
         let set = AUTHORIZER_CONFIGS.into_iter().filter(|name| settings.text(name).is_some());
-        return set.map(|name| format!("{name} has no effect, and every client may do everything: set {CLASS_NAME}={STANDARD_AUTHORIZER_CLASS}")).collect();
+        return set
+            .map(|name| format!("{name} has no effect, and every client may do everything: set {CLASS_NAME}={STANDARD_AUTHORIZER_CLASS}"))
+            .collect();
     };
     let mut warnings = Vec::new();
     if let Some(class) = settings.text(CLASS_NAME).filter(|class| *class != STANDARD_AUTHORIZER_CLASS) {

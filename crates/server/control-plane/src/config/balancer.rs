@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use ottla_balance::{DiskLimit, Mode, Rules, ActionDelays, excluded_topics};
+use ottla_balance::{ActionDelays, DiskLimit, Mode, Rules, excluded_topics};
 use ottla_controller::balancer::{StoredSettings, stored_settings};
 pub(super) use ottla_controller::config_names::BALANCER_CONFIGS as NAMES;
 use ottla_log::metadata::config::ConfigError;

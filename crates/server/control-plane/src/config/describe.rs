@@ -71,7 +71,11 @@ struct Describer<'a> {
 }
 
 impl Describer<'_> {
-    fn entries(&self, image: &MetadataImage, resource: &DescribeConfigsResource) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
+    fn entries(
+        &self,
+        image: &MetadataImage,
+        resource: &DescribeConfigsResource,
+    ) -> Result<Vec<DescribeConfigsResourceResult>, DescribeError> {
         let name = resource.resource_name.as_str();
         let invalid_request = |message: String| Err((ErrorCode::InvalidRequest, Some(message)));
         let Some(type_) = ConfigResourceType::from_code(resource.resource_type) else {

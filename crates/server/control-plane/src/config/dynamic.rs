@@ -25,8 +25,8 @@ use ottla_wire::internal::Collect;
 use ottla_wire::internal::sync::Mutex;
 use tokio::sync::watch;
 
-use super::stored_warnings::LoggedWarnings;
 use super::references::{self, resolve_all};
+use super::stored_warnings::LoggedWarnings;
 use super::{BrokerConfig, Endpoint, fallbacks};
 use crate::config::authorizer::AUTHORIZER_CONFIGS;
 
@@ -236,7 +236,9 @@ impl DynamicConfig {
                 let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_provider_reference(text));
                 if value.is_err() && is_provider_reference(text) && self.static_config.is_broker() {
                     let advice = "fix or delete the config before starting an Apache Kafka broker";
-                    reading.errors.insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {DROPPED_CONFIGS_WARNING}; {advice}"));
+                    reading
+                        .errors
+                        .insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {DROPPED_CONFIGS_WARNING}; {advice}"));
                 }
                 let entry = match value {
                     Ok(value) => Some(ConfigEntry { text: text.clone(), value }),
@@ -246,7 +248,8 @@ impl DynamicConfig {
                     }
                     Err(error) => {
                         let stand_in = fallbacks::broker_config_fallback(name);
-                        let remark = if decides_timestamps { TIMESTAMP_TYPE_WARNING.to_owned() } else { fallbacks::warning_suffix(stand_in) };
+                        let remark =
+                            if decides_timestamps { TIMESTAMP_TYPE_WARNING.to_owned() } else { fallbacks::warning_suffix(stand_in) };
                         reading.errors.insert(format!("a dynamic broker config is ignored: {name} of {scope}: {error}{remark}"));
                         stand_in.map(ConfigEntry::literal)
                     }
@@ -262,7 +265,12 @@ impl DynamicConfig {
 
     /// Applies each change from `applied` to `wanted` that keeps the config valid, and reports the
     /// rest in `errors`. Both layers change together, so an overridden default is never exposed.
-    fn apply_valid_changes(&self, applied: &ConfigLayers, wanted: &ConfigLayers, errors: &mut BTreeSet<String>) -> (ConfigLayers, Arc<BrokerConfig>) {
+    fn apply_valid_changes(
+        &self,
+        applied: &ConfigLayers,
+        wanted: &ConfigLayers,
+        errors: &mut BTreeSet<String>,
+    ) -> (ConfigLayers, Arc<BrokerConfig>) {
         let names = applied.iter().chain(wanted).flat_map(BTreeMap::keys).map(String::as_str);
         let changed = names.filter(|name| applied.iter().zip(wanted).any(|(old, new)| old.get(*name) != new.get(*name))).collect_set();
         let (of_listeners, others): (Vec<&str>, Vec<&str>) =
@@ -377,7 +385,9 @@ impl DynamicConfig {
         } else if new_threads < old / 2 {
             return Err(reconfiguration_error(&format!("Log cleaner threads cannot be reduced to less than half the current value {old}")));
         } else if new_threads > old * 2 {
-            return Err(reconfiguration_error(&format!("Log cleaner threads cannot be increased to more than double the current value {old}")));
+            return Err(reconfiguration_error(&format!(
+                "Log cleaner threads cannot be increased to more than double the current value {old}"
+            )));
         }
         for (name, whole, local) in [
             ("retention.ms", new.log_retention_ms(), new.long("log.local.retention.ms")),
@@ -407,7 +417,10 @@ impl DynamicConfig {
         let (advertised, listeners) = (names(advertised), names(&new.listeners));
         if !advertised.iter().all(|listener| listeners.contains(listener)) {
             let sets = (advertised.join(", "), listeners.join(", "));
-            return Err(reconfiguration_error(&format!("Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'", sets.0, sets.1)));
+            return Err(reconfiguration_error(&format!(
+                "Advertised listeners 'Set({})' must be a subset of listeners 'Set({})'",
+                sets.0, sets.1
+            )));
         }
         self.reconfigurable.get().map_or(Ok(()), |part| part.validate(&current, new).map_err(|reason| reconfiguration_error(&reason)))
     }
@@ -508,7 +521,13 @@ fn validate_values(configs: &Properties) -> Result<(), ConfigError> {
 
 /// Resolves and validates a dynamic config. Rejects static configs, invalid values, and per-broker
 /// configs that are set cluster-wide.
-fn resolve_dynamic_value(name: &str, text: &str, configs: &Properties, per_broker: bool, node: &BrokerConfig) -> Result<String, ConfigError> {
+fn resolve_dynamic_value(
+    name: &str,
+    text: &str,
+    configs: &Properties,
+    per_broker: bool,
+    node: &BrokerConfig,
+) -> Result<String, ConfigError> {
     let value = references::resolve(name, text, configs, node)?;
     validate_values(&BTreeMap::from([(name.to_owned(), value.clone())]))?;
     let is_misplaced = if per_broker { super::balancer::NAMES.contains(&name) } else { is_per_broker(name) };

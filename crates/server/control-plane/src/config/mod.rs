@@ -14,10 +14,10 @@ pub mod describe;
 mod dynamic;
 #[doc(hidden)]
 pub mod endpoint;
+mod fallbacks;
 mod group_bounds;
 mod listeners;
 mod log_config;
-mod stored_warnings;
 mod metrics;
 mod prefixes;
 #[doc(hidden)]
@@ -26,7 +26,7 @@ mod schema;
 #[doc(hidden)]
 pub mod schema_validation;
 mod scrub;
-mod fallbacks;
+mod stored_warnings;
 mod structured;
 #[doc(hidden)]
 pub mod tiering;
@@ -667,7 +667,8 @@ fn is_known(name: &str) -> bool {
 }
 
 fn similar_config(name: &str) -> Option<&'static str> {
-    config::suggestion(name, config::broker()).or_else(|| suggest::closest(name, topic_policy::CONFIG_NAMES.into_iter().chain(balancer::NAMES)))
+    config::suggestion(name, config::broker())
+        .or_else(|| suggest::closest(name, topic_policy::CONFIG_NAMES.into_iter().chain(balancer::NAMES)))
 }
 
 fn unknown_config_warning(name: &str) -> String {

@@ -66,9 +66,15 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
     let mut warnings = Vec::new();
     let is_generated = config.originals().get("listener.security.protocol.map").is_some_and(|map| map.trim() == GENERATED_PROTOCOL_MAP);
     for (name, value) in config.originals().iter().filter(|(name, _)| !is_generated || *name != GENERATED_OPTIONAL_CONFIG) {
-        let Some(UnusedSetting { problem, may_be_meant }) = detect_misspelt_name(config, name).or_else(|| detect_wrong_prefix(config, name)) else { continue };
+        let Some(UnusedSetting { problem, may_be_meant }) =
+            detect_misspelt_name(config, name).or_else(|| detect_wrong_prefix(config, name))
+        else {
+            continue;
+        };
         if may_be_meant && !["", "none"].contains(&value.trim()) && !is_stale_generated_setting(config, name) {
-            return Err(ConfigError::Config(format!("{name} would not restrict access: {problem}; correct the name, or remove the setting")));
+            return Err(ConfigError::Config(format!(
+                "{name} would not restrict access: {problem}; correct the name, or remove the setting"
+            )));
         }
         warnings.push(format!("{name} has no effect: {problem}"));
     }
@@ -101,7 +107,8 @@ fn detect_misspelt_name(config: &BrokerConfig, name: &str) -> Option<UnusedSetti
     if is_known(name) {
         return None;
     }
-    let near = config::suggestion(base, config::broker()).filter(|near| FAIL_OPEN_CONFIGS.contains(near) && is_restriction_required(config, near))?;
+    let near = config::suggestion(base, config::broker())
+        .filter(|near| FAIL_OPEN_CONFIGS.contains(near) && is_restriction_required(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
     let is_set = config.originals().contains_key(&meant);
     (!is_set).then(|| UnusedSetting { problem: format!("the config is unknown, and probably means {meant}"), may_be_meant: true })
@@ -113,7 +120,8 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
     if !lower.starts_with("listener") {
         return None;
     }
-    let guard = ACCESS_CONFIG_PREFIXES.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_restriction_required(config, guard));
+    let guard =
+        ACCESS_CONFIG_PREFIXES.into_iter().find(|guard| lower.contains(&format!(".{guard}")) && is_restriction_required(config, guard));
     let could_read = |endpoint: &&Endpoint| guard.is_some_and(|guard| protocol_uses_config(endpoint.security_protocol, guard));
     let readers: Vec<&Endpoint> = config.listeners.iter().filter(could_read).collect();
     let Some((listener, rest)) = name.strip_prefix("listener.name.").and_then(|rest| rest.split_once('.')) else {
@@ -149,7 +157,8 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
     if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER_CONFIGS.contains(&base) {
         return Some(UnusedSetting { problem: format!("{base} applies only to the whole node, without a prefix"), may_be_meant: is_read });
     }
-    (!protocol_uses_config(protocol, base)).then(|| UnusedSetting { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
+    (!protocol_uses_config(protocol, base))
+        .then(|| UnusedSetting { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })
 }
 
 /// Kerberos rules are required only if a listener has no other mechanism. With GSSAPI and another

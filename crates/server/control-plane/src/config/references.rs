@@ -36,7 +36,8 @@ pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &Broke
     if !has_reference(name, text, &providers) {
         return Ok(text.to_owned());
     }
-    let value = look_up(name, text, &providers)?.ok_or_else(|| reference_error(name, "has a reference that its provider cannot resolve"))?;
+    let value =
+        look_up(name, text, &providers)?.ok_or_else(|| reference_error(name, "has a reference that its provider cannot resolve"))?;
     if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
         return Ok(value);
     }
@@ -55,7 +56,10 @@ pub(super) fn check_request(configs: &Properties, stored: &Properties, node: &Br
     for (name, text) in configs.iter().filter(|(name, text)| stored.get(*name) != Some(*text) && has_reference(name, text, &confined)) {
         check_numeric_reference(name, text, node)?;
         if look_up(name, text, &confined)?.is_none() {
-            return Err(reference_error(name, "has a reference that its provider cannot resolve within the limits in the node's properties"));
+            return Err(reference_error(
+                name,
+                "has a reference that its provider cannot resolve within the limits in the node's properties",
+            ));
         }
     }
     Ok(())
@@ -73,9 +77,10 @@ pub fn check_numeric_reference(name: &str, text: &str, node: &BrokerConfig) -> R
     limited.retain(|_, provider| provider_allowlist(provider).is_some());
     match look_up(name, text, &limited)? {
         Some(_) => Ok(()),
-        None => {
-            Err(reference_error(name, "needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern"))
-        }
+        None => Err(reference_error(
+            name,
+            "needs a valid value from a provider in the node's properties that has allowed.paths or allowlist.pattern",
+        )),
     }
 }
 

@@ -222,7 +222,10 @@ mod tests {
     #[test]
     fn refusals_have_kafkas_code_and_text() {
         use ConfigResourceType::{Broker, Group, Topic};
-        assert_eq!(validation_error((Topic, "t"), &[("nope", Some("1"))]), (ErrorCode::InvalidConfig, "Unknown topic config name: nope".to_owned()));
+        assert_eq!(
+            validation_error((Topic, "t"), &[("nope", Some("1"))]),
+            (ErrorCode::InvalidConfig, "Unknown topic config name: nope".to_owned())
+        );
         assert_eq!(
             validation_error((Topic, "t"), &[("retention.ms", Some("x"))]),
             (ErrorCode::InvalidConfig, "Invalid value x for configuration retention.ms: Not a number of type LONG".to_owned())

@@ -21,7 +21,12 @@ pub(super) struct LoggedWarnings {
 }
 
 impl LoggedWarnings {
-    pub(super) fn log_warnings<'a>(&self, image: &MetadataImage, node: &BrokerConfig, changed: impl IntoIterator<Item = &'a ConfigResource>) {
+    pub(super) fn log_warnings<'a>(
+        &self,
+        image: &MetadataImage,
+        node: &BrokerConfig,
+        changed: impl IntoIterator<Item = &'a ConfigResource>,
+    ) {
         for resource in changed {
             let configs = || image.configs.resource(resource).into_iter().flat_map(|set| set.iter());
             configs().for_each(|(name, text)| self.warn_if_ignored(resource, name, text));
@@ -53,9 +58,10 @@ impl LoggedWarnings {
         };
         // The warning does not contain the value of an unknown config, which may be a secret.
         let said = match definition {
-            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => {
-                Some(format!("{name}={text} is invalid and is ignored{}", fallbacks::warning_suffix(fallbacks::topic_config_fallback(name))))
-            }
+            Some(definition) if resource.type_ == ConfigResourceType::Topic && definition.parse(text).is_err() => Some(format!(
+                "{name}={text} is invalid and is ignored{}",
+                fallbacks::warning_suffix(fallbacks::topic_config_fallback(name))
+            )),
             Some(definition) => definition.no_effect(text).map(|reason| format!("{name}={text} has no effect: {reason}")),
             None if super::is_known(name) => None,
             None => Some(super::unknown_config_warning(name)),

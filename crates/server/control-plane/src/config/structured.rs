@@ -11,7 +11,8 @@ use super::{BrokerConfig, definition};
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
 
 /// The map-valued configs, each with its key-value separator.
-const MAP_VALUED_CONFIGS: [(&str, char); 3] = [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (PER_IP_OVERRIDES, ':')];
+const MAP_VALUED_CONFIGS: [(&str, char); 3] =
+    [("controller.quorum.voters", '@'), ("listener.security.protocol.map", ':'), (PER_IP_OVERRIDES, ':')];
 
 /// Validates static or dynamic configs, without DNS lookups.
 pub(super) fn check(configs: &BTreeMap<String, String>) -> Result<(), ConfigError> {
@@ -71,5 +72,7 @@ fn parse_host_and_limit(pair: &str) -> Result<(&str, usize), ConfigError> {
         let without_zone = host.split('%').next().unwrap_or(host);
         (without_zone.parse::<IpAddr>().is_ok() || is_name(host)).then_some((host, limit.trim().parse().ok()?))
     });
-    parsed.ok_or_else(|| ConfigError::Config(format!("{PER_IP_OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20")))
+    parsed.ok_or_else(|| {
+        ConfigError::Config(format!("{PER_IP_OVERRIDES}: '{pair}' is not HOST:COUNT, as in 127.0.0.1:100,app.example.org:20"))
+    })
 }

@@ -68,14 +68,17 @@ impl TieringConfig {
             storage,
         };
         // Ignore the retry settings: unlike Kafka, ottla keeps running until the topic is ready.
-        settings.retain(|name, _| !name.starts_with("initialization.retry.") && !CLIENT_CONFIG_PREFIXES.iter().any(|client| name.starts_with(client)));
+        settings.retain(|name, _| {
+            !name.starts_with("initialization.retry.") && !CLIENT_CONFIG_PREFIXES.iter().any(|client| name.starts_with(client))
+        });
         tiering.warnings.extend(settings.keys().map(|name| format!("unknown configuration '{prefix}{name}' is ignored")));
         Ok(Some(tiering))
     }
 }
 
 fn metadata_client_config(config: &BrokerConfig, settings: &BTreeMap<String, String>) -> Result<Option<(String, Credentials)>, String> {
-    let properties: BTreeMap<String, String> = CLIENT_CONFIG_PREFIXES.iter().flat_map(|prefix| configs_with_prefix(settings, prefix)).collect_map();
+    let properties: BTreeMap<String, String> =
+        CLIENT_CONFIG_PREFIXES.iter().flat_map(|prefix| configs_with_prefix(settings, prefix)).collect_map();
     let servers = properties.get("bootstrap.servers");
     let port_of = |server: &str| server.rsplit(':').next().and_then(|port| port.trim().parse::<u16>().ok());
     let mut endpoints = config.advertised_listeners.iter().chain(config.broker_listeners());

@@ -162,7 +162,13 @@ mod tests {
                 ..Default::default()
             };
             image.cluster.brokers.insert(1, Arc::new(broker));
-            let update = HeartbeatTrigger::new((1, 20), BrokerLocation { listeners: &listeners("old"), directories: &[own] }, &image, &leader, Vec::new);
+            let update = HeartbeatTrigger::new(
+                (1, 20),
+                BrokerLocation { listeners: &listeners("old"), directories: &[own] },
+                &image,
+                &leader,
+                Vec::new,
+            );
             assert_eq!(update.wants_registration(), registers, "{host} {directory}");
         }
     }

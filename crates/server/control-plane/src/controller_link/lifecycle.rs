@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tracing::{info, warn};
 
-use super::heartbeat_trigger::{HeartbeatTrigger, BrokerLocation};
+use super::heartbeat_trigger::{BrokerLocation, HeartbeatTrigger};
 use crate::config::BrokerConfig;
 use crate::quorum::{BrokerOptions, ControllerHandle, QuorumLeader};
 
@@ -94,7 +94,8 @@ impl Lifecycle {
         let controller = controller.with_timeouts(options.heartbeat_timeout, response_limit);
         let is_unfenced = metadata.image().cluster.is_active(controller.node_id()) && controller.broker_epoch() >= 0;
         let (sender, state) = watch::channel(if is_unfenced { State::Running } else { State::Starting });
-        let task = LifecycleTask { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
+        let task =
+            LifecycleTask { controller: controller.clone(), metadata: Arc::clone(&metadata), options, state: sender, is_unanswered: false };
         Lifecycle { controller, metadata, state, heartbeats: tokio::spawn(boxed(task.run())) }
     }
 
@@ -191,7 +192,9 @@ impl LifecycleTask {
 
     fn trigger(&self, image: &MetadataImage, leader: &QuorumLeader) -> HeartbeatTrigger {
         let place = BrokerLocation { listeners: &self.options.registration.listeners, directories: &self.options.registration.directories };
-        HeartbeatTrigger::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || (self.options.cordoned)())
+        HeartbeatTrigger::new((self.controller.node_id(), self.controller.broker_epoch()), place, image, leader, || {
+            (self.options.cordoned)()
+        })
     }
 
     async fn register(&self) -> Result<(), ErrorCode> {

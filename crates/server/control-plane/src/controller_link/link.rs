@@ -25,8 +25,8 @@ use ottla_wire::protocol::messages::{DescribeQuorumRequest, describe_quorum_requ
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::envelope;
 use super::brief_wait::WaitCircuitBreaker;
+use super::envelope;
 
 /// The retry deadline for requests that specify no timeout. Source: `BrokerServer`.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,12 +8,12 @@
 //! | [`heartbeat_trigger`] | state changes that trigger an immediate heartbeat |
 //! | [`heartbeat_connections`] | the controller's view of which brokers are connected |
 
+mod brief_wait;
 pub mod envelope;
 pub mod heartbeat_connections;
+pub mod heartbeat_trigger;
 pub mod lifecycle;
 pub mod link;
-pub mod heartbeat_trigger;
-mod brief_wait;
 
 #[cfg(test)]
 mod mock;

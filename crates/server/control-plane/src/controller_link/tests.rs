@@ -22,7 +22,7 @@ use tokio::sync::{Notify, watch};
 use super::envelope;
 use super::lifecycle::{Lifecycle, LifecycleOptions};
 use super::link::QuorumLeader;
-use super::mock::{MockRequest, Mock};
+use super::mock::{Mock, MockRequest};
 use crate::quorum::{BrokerOptions, ControllerHandle};
 
 /// Node 1, whose active controller is another node.
@@ -86,7 +86,8 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
                 let header = decode_request_header(&mut reader).expect("a header");
                 assert_eq!((header.request_api_version, header.client_id.as_deref()), (5, Some("me")), "as the client has sent it");
                 let request = CreateTopicsRequest::decode(&mut reader, 5).expect("a request");
-                let frame = encode_response(header.correlation_id, ApiKey::CreateTopics, &create_topics_response(&request, ErrorCode::None), 5);
+                let frame =
+                    encode_response(header.correlation_id, ApiKey::CreateTopics, &create_topics_response(&request, ErrorCode::None), 5);
                 EnvelopeResponse { response_data: Some(frame.expect("encodes").to_bytes().slice(4..)), ..Default::default() }
             });
             asked.on(|_: DescribeQuorumRequest| {
@@ -117,8 +118,10 @@ async fn a_clients_request_travels_in_an_envelope_and_is_published_before_the_an
 
 #[tokio::test]
 async fn a_request_finds_the_next_leader() {
-    let old =
-        Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::NotController))).await;
+    let old = Mock::start(2, |asked: &mut MockRequest| {
+        asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::NotController))
+    })
+    .await;
     let new = Mock::start(3, |asked: &mut MockRequest| {
         asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::TopicAlreadyExists));
     });
@@ -155,7 +158,10 @@ async fn a_request_times_out_without_a_leader() {
 
 #[tokio::test]
 async fn a_controller_does_not_forward_what_its_own_listener_gets() {
-    let mock = Mock::start(2, |asked: &mut MockRequest| asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::None))).await;
+    let mock = Mock::start(2, |asked: &mut MockRequest| {
+        asked.on(|request: CreateTopicsRequest| create_topics_response(&request, ErrorCode::None))
+    })
+    .await;
     let controller = node(&mock.leader).controller.on_behalf_of(&context(ListenerKind::Controller));
     assert_eq!(error_codes(&controller.create_topics(create_topics_request("a"), None).await), [ErrorCode::NotController]);
 }
@@ -204,7 +210,8 @@ async fn a_broker_retries_registration_then_reports_its_metadata_offset() {
             asked.on(|request: BrokerHeartbeatRequest| {
                 assert_eq!((request.broker_id, request.broker_epoch), (1, 40));
                 log.lock().push(request.want_shut_down);
-                let wait_until_unfenced = BrokerRegistrationChangeRecord { broker_id: 1, broker_epoch: 40, fenced: -1, ..Default::default() };
+                let wait_until_unfenced =
+                    BrokerRegistrationChangeRecord { broker_id: 1, broker_epoch: 40, fenced: -1, ..Default::default() };
                 write(wait_until_unfenced.into());
                 BrokerHeartbeatResponse { is_fenced: false, should_shut_down: request.want_shut_down, ..Default::default() }
             });

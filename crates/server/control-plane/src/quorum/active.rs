@@ -347,7 +347,11 @@ impl ActiveController {
     pub(super) fn end(self, error: ErrorCode) {
         if let Some(&(offset, _)) = self.decisions.front() {
             let decisions = self.decisions.len();
-            tracing::info!(decisions, offset, "the controller is resigning with uncommitted records; the next controller may still commit them");
+            tracing::info!(
+                decisions,
+                offset,
+                "the controller is resigning with uncommitted records; the next controller may still commit them"
+            );
         }
         for (_, WaitingResponse { reply, .. }) in self.responses {
             let _ = reply.send(Err(error));

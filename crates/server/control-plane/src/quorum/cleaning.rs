@@ -11,7 +11,12 @@ use super::metadata_log::MetadataLog;
 use super::snapshot_files::SnapshotFiles;
 
 /// Deletes snapshots past retention, oldest first, and the segments before the oldest retained.
-pub(super) fn delete_old_snapshots(policy: &SnapshotPolicy, snapshots: &SnapshotFiles, log: &mut MetadataLog, now_ms: i64) -> Result<(), QuorumError> {
+pub(super) fn delete_old_snapshots(
+    policy: &SnapshotPolicy,
+    snapshots: &SnapshotFiles,
+    log: &mut MetadataLog,
+    now_ms: i64,
+) -> Result<(), QuorumError> {
     let mut stored = Vec::new();
     for (id, size_bytes) in snapshots.list()? {
         stored.push(StoredSnapshot { id, size_bytes, last_timestamp_ms: 0 });

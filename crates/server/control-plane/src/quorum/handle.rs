@@ -9,8 +9,8 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::description::QuorumDescription;
-use super::metrics_recorder::{MetricsRecorder, QuorumMetrics};
 use super::messages::RaftMessage;
+use super::metrics_recorder::{MetricsRecorder, QuorumMetrics};
 use super::snapshot_files::SnapshotFiles;
 use crate::controller_link::link::ControllerLink;
 pub use crate::controller_link::link::QuorumLeader;
@@ -125,7 +125,12 @@ impl ControllerHandle {
 
     /// Sends `request` to the active controller and waits for the response. The controller in this
     /// process receives it as `operation(request)`.
-    async fn send_to_controller<Q>(&self, request: Q, quota: Option<PartitionChangeQuota>, operation: impl Fn(Q) -> Operation) -> RoutedResponse<Q::Response>
+    async fn send_to_controller<Q>(
+        &self,
+        request: Q,
+        quota: Option<PartitionChangeQuota>,
+        operation: impl Fn(Q) -> Operation,
+    ) -> RoutedResponse<Q::Response>
     where
         Q: Refuse,
         Q::Response: TryFrom<OperationResponse>,

@@ -31,11 +31,12 @@ mod active;
 mod cleaning;
 mod committed_offset;
 mod description;
+mod event_log;
 mod feed;
 mod handle;
-mod metrics_recorder;
 mod messages;
 mod metadata_log;
+mod metrics_recorder;
 mod peer_requests;
 mod peers;
 mod recovery;
@@ -44,7 +45,6 @@ mod segments;
 mod snapshot_files;
 pub mod sole_node;
 mod stored_state;
-mod event_log;
 mod thread;
 
 use std::path::PathBuf;
@@ -55,13 +55,13 @@ use std::time::Duration;
 use self::active::{ControllerParameters, PeriodicTaskIntervals};
 pub use self::description::{QuorumDescription, ReplicaDescription};
 pub use self::handle::{ControllerHandle, QuorumLeader};
-#[doc(hidden)]
-pub use self::metrics_recorder::QuorumMetrics;
 pub use self::messages::Address;
 #[doc(hidden)]
 pub use self::messages::QuorumEpochRequest;
 use self::metadata_log::MetadataLog;
 pub use self::metadata_log::{METADATA_DIR, METADATA_TOPIC_ID, MetadataLogConfig};
+#[doc(hidden)]
+pub use self::metrics_recorder::QuorumMetrics;
 use self::peers::{PeerOptions, Peers};
 pub use self::snapshot_files::SnapshotFileError;
 #[doc(hidden)]

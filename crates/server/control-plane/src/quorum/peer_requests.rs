@@ -18,7 +18,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::oneshot;
 
 use super::handle::{ControllerHandle, Message};
-use super::messages::{QuorumEpochRequest, ResponseWithLeader, LeaderResponse, PeerRequest, RaftMessage, Reply};
+use super::messages::{LeaderResponse, PeerRequest, QuorumEpochRequest, RaftMessage, Reply, ResponseWithLeader};
 
 const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -47,7 +47,12 @@ impl ControllerHandle {
     /// Handles a replica's Fetch request. If there is no new data, waits up to `max_wait_ms` for
     /// records or for a high watermark above `high_watermark`.
     #[doc(hidden)]
-    pub async fn fetch_metadata_log(&self, asked: FetchAsked, high_watermark: i64, max_wait_ms: u64) -> Option<ResponseWithLeader<FetchAnswer>> {
+    pub async fn fetch_metadata_log(
+        &self,
+        asked: FetchAsked,
+        high_watermark: i64,
+        max_wait_ms: u64,
+    ) -> Option<ResponseWithLeader<FetchAnswer>> {
         self.call_quorum_thread(|reply| PeerRequest::Fetch { asked, high_watermark, max_wait_ms, reply }).await
     }
 
@@ -80,7 +85,11 @@ impl ControllerHandle {
 
     /// Handles an EndQuorumEpoch request, whose successors are in order of preference.
     #[doc(hidden)]
-    pub async fn leader_resigned(&self, announcement: QuorumEpochRequest, successors: Vec<ReplicaKey>) -> Option<ResponseWithLeader<LeaderResponse>> {
+    pub async fn leader_resigned(
+        &self,
+        announcement: QuorumEpochRequest,
+        successors: Vec<ReplicaKey>,
+    ) -> Option<ResponseWithLeader<LeaderResponse>> {
         self.call_quorum_thread(|reply| PeerRequest::LeaderResigned { announcement, successors, reply }).await
     }
 

@@ -25,7 +25,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use super::handle::Message;
-use super::messages::{Address, ResponseBody, NoResponseReason, PeerResponse, RaftMessage};
+use super::messages::{Address, NoResponseReason, PeerResponse, RaftMessage, ResponseBody};
 
 /// The first version of Vote that supports pre-votes (KIP-996).
 const PRE_VOTE_VERSION: i16 = 2;
@@ -114,7 +114,8 @@ impl Peers {
             let request = raft_rpc::fetch_request(&line.options, &asked, high_watermark);
             let response = line.exchange(Purpose::Metadata, (&host, port), &request).await;
             let (leader, answer) = match response {
-                Ok(response) => raft_rpc::parse_fetch_response(response).map_or((None, Err(NoResponseReason::Lost)), |(leader, answer)| (leader, Ok(answer))),
+                Ok(response) => raft_rpc::parse_fetch_response(response)
+                    .map_or((None, Err(NoResponseReason::Lost)), |(leader, answer)| (leader, Ok(answer))),
                 Err(NodeError::Unreachable(failures)) if failures.is_refused() => (None, Err(NoResponseReason::Refused)),
                 Err(_) => (None, Err(NoResponseReason::Lost)),
             };

@@ -66,7 +66,13 @@ struct ContiguousSegments {
 
 impl ContiguousSegments {
     fn new(first: usize, start_offset: i64, snapshot: SnapshotId) -> ContiguousSegments {
-        ContiguousSegments { first, start_offset, end_offset: start_offset, continues: start_offset == snapshot.end_offset, lengths: Vec::new() }
+        ContiguousSegments {
+            first,
+            start_offset,
+            end_offset: start_offset,
+            continues: start_offset == snapshot.end_offset,
+            lengths: Vec::new(),
+        }
     }
 }
 

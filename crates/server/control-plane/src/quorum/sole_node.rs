@@ -40,7 +40,9 @@ impl OtherNodes {
 /// single voter. Without the marker, each restart would briefly serve an empty cluster and bump
 /// this node's epoch towards the real quorum's epoch.
 pub(super) fn write_other_quorum_marker(dir: &Path, leader_id: i32) -> OtherNodes {
-    if let Err(error) = fs::write_atomically(&dir.join(OTHER_QUORUM_MARKER_FILE), format!("Node {leader_id} leads another quorum.\n").as_bytes()) {
+    if let Err(error) =
+        fs::write_atomically(&dir.join(OTHER_QUORUM_MARKER_FILE), format!("Node {leader_id} leads another quorum.\n").as_bytes())
+    {
         tracing::error!(%error, "failed to write the marker file for a conflicting quorum");
     }
     other_quorum_error(dir)

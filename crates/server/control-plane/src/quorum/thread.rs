@@ -46,20 +46,20 @@ use tokio::sync::{oneshot, watch};
 
 use self::answering::WaitingFetch;
 use self::following::FetchState;
-use super::active::{ControllerParameters, ControllerState, CommittedWork};
+use super::active::{CommittedWork, ControllerParameters, ControllerState};
 use super::cleaning;
 use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
+use super::event_log::QuorumEventLog;
 use super::feed::{CommitNotification, MetadataFeed, WaitingResponse};
 use super::handle::{Message, QuorumLeader};
-use super::metrics_recorder::MetricsRecorder;
 use super::messages::{Address, RaftMessage};
 use super::metadata_log::MetadataLog;
+use super::metrics_recorder::MetricsRecorder;
 use super::peers::{ElectionRequest, Peers};
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
 use super::stored_state::QUORUM_STATE;
-use super::event_log::QuorumEventLog;
 use super::{BrokerOptions, QuorumError};
 
 /// The maximum number of operations that share one fsync.
@@ -271,9 +271,7 @@ impl QuorumThread {
         active.controller.expire_session(self.node_id);
         let registration = broker.registration_request(self.node_id);
         let response = active.execute(&registration.into(), &mut unlimited, usize::MAX, &mut self.log)?;
-        let OperationResponse::BrokerRegistration(response) = response else {
-            unreachable!("the response type matches the operation")
-        };
+        let OperationResponse::BrokerRegistration(response) = response else { unreachable!("the response type matches the operation") };
         let code = ErrorCode::from_code(response.error_code);
         if code.is_error() {
             return Err(QuorumError::RegistrationRefused { code });

@@ -9,7 +9,7 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::protocol::codec::VersionRange;
 use tracing::warn;
 
-use super::validator::{ValidatorFactory, Validator};
+use super::validator::{Validator, ValidatorFactory};
 use crate::config::schema_validation::{REGISTRY_URL, settings};
 
 type Properties = BTreeMap<String, String>;

@@ -7,7 +7,7 @@ use std::fmt::Arguments;
 
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
-use ottla_log::metadata::record::{NewerKafkaRecord, MetadataRecord, VersionedRecord};
+use ottla_log::metadata::record::{MetadataRecord, NewerKafkaRecord, VersionedRecord};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
@@ -179,7 +179,9 @@ impl ChangeSummary {
             }
             MetadataRecord::Config(change) if validation_backup::is_backup_record(change) => {}
             MetadataRecord::Config(change) => self.change_config(change),
-            MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => self.add(ChangeKind::ClearedElr, format_args!("all topics")),
+            MetadataRecord::ClearElr(cleared) if cleared.topic_name.is_empty() => {
+                self.add(ChangeKind::ClearedElr, format_args!("all topics"))
+            }
             MetadataRecord::ClearElr(cleared) => self.add(ChangeKind::ClearedElr, format_args!("topic {}", cleared.topic_name)),
             MetadataRecord::ClientQuota(change) => self.change_quota(change),
             MetadataRecord::AccessControlEntry(acl) => {
@@ -192,7 +194,9 @@ impl ChangeSummary {
                 self.change_acl(ChangeKind::DeletedAcl, codes, [&acl.principal, &acl.host, &acl.resource_name]);
             }
             MetadataRecord::UserScramCredential(user) => self.change_password(ChangeKind::SetPassword, &user.name, user.mechanism),
-            MetadataRecord::RemoveUserScramCredential(user) => self.change_password(ChangeKind::RemovedPassword, &user.name, user.mechanism),
+            MetadataRecord::RemoveUserScramCredential(user) => {
+                self.change_password(ChangeKind::RemovedPassword, &user.name, user.mechanism)
+            }
             MetadataRecord::DelegationToken(token) => {
                 let is_known = image.delegation_tokens.tokens.contains_key(&token.token_id);
                 let change_kind = if is_known { ChangeKind::ChangedToken } else { ChangeKind::IssuedToken };
@@ -273,7 +277,12 @@ impl ChangeSummary {
         }
     }
 
-    fn change_acl(&mut self, change_kind: ChangeKind, [permission, operation, type_, pattern]: [i8; 4], [principal, host, name]: [&String; 3]) {
+    fn change_acl(
+        &mut self,
+        change_kind: ChangeKind,
+        [permission, operation, type_, pattern]: [i8; 4],
+        [principal, host, name]: [&String; 3],
+    ) {
         let (permission, operation) = (AclPermissionType::from_code(permission), AclOperation::from_code(operation));
         let (type_, pattern) = (ResourceType::from_code(type_), PatternType::from_code(pattern));
         self.add(change_kind, format_args!("{permission} {principal} from {host} to {operation} {type_}:{pattern}:{name}"));
@@ -296,7 +305,10 @@ impl ChangeSummary {
             self.add(ChangeKind::Offline, format_args!("{name}-{index}"));
         } else if leader >= 0 && leader != before.leader {
             let is_clean = is_from_leader || before.isr.contains(&leader) || before.elr.contains(&leader);
-            self.add(if is_clean { ChangeKind::Elected } else { ChangeKind::ElectedUnclean }, format_args!("{name}-{index} on broker {leader}"));
+            self.add(
+                if is_clean { ChangeKind::Elected } else { ChangeKind::ElectedUnclean },
+                format_args!("{name}-{index} on broker {leader}"),
+            );
         }
         // Do not report the ISR change that normally accompanies a completed reassignment.
         let (Some(isr), None) = (&change.isr, &moved) else { return };

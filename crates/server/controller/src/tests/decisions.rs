@@ -85,7 +85,10 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
     assert_starts_with(log.decide(joining.into()), "INFO registered broker 4 with epoch ");
     log.heartbeat(4, Default::default());
     log.create(topic_with_assignment("u", &[(0, &[3])]));
-    assert_starts_with(log.reassign(Some(vec![4])), "INFO began to move 1 partition (u-0 to [4]) | the request AlterPartitionReassignments");
+    assert_starts_with(
+        log.reassign(Some(vec![4])),
+        "INFO began to move 1 partition (u-0 to [4]) | the request AlterPartitionReassignments",
+    );
     assert_starts_with(log.reassign(None), "INFO cancelled the move of 1 partition (u-0 to [3])");
     log.reassign(Some(vec![4]));
 
@@ -99,13 +102,19 @@ fn check_broker_lifecycle_logs(log: &mut LoggedCluster) {
     let topic_id = log.cluster.controller.image().topics.topic("u").expect("created").id;
     let topics = vec![alter_partition_request::TopicData { topic_id, partitions, ..Default::default() }];
     let caught_up = AlterPartitionRequest { broker_id: 3, broker_epoch: log.cluster.epoch(3), topics, ..Default::default() };
-    assert_starts_with(log.decide(caught_up.into()), "INFO finished the move of 1 partition (u-0 to [4]); elected a leader for 1 partition");
+    assert_starts_with(
+        log.decide(caught_up.into()),
+        "INFO finished the move of 1 partition (u-0 to [4]); elected a leader for 1 partition",
+    );
 
     let cordon = |directories: Vec<Uuid>| BrokerHeartbeatRequest { cordoned_log_dirs: Some(directories), ..Default::default() };
     assert_starts_with(log.heartbeat(4, cordon(vec![second])), &format!("INFO cordoned the log directory {second} of broker 4 |"));
     assert_starts_with(log.heartbeat(4, cordon(Vec::new())), &format!("INFO reopened the log directory {second} of broker 4 |"));
     let failed = BrokerHeartbeatRequest { offline_log_dirs: vec![second], ..Default::default() };
-    assert_starts_with(log.heartbeat(4, failed), &format!("WARN gave up the log directory {second} of broker 4 | the broker reported a failed"));
+    assert_starts_with(
+        log.heartbeat(4, failed),
+        &format!("WARN gave up the log directory {second} of broker 4 | the broker reported a failed"),
+    );
     let stopping = BrokerHeartbeatRequest { want_shut_down: true, ..Default::default() };
     assert_starts_with(log.heartbeat(4, stopping), "WARN began the controlled shutdown of broker 4; found no leader for 1 partition (u-0)");
     assert_starts_with(log.decide(UnregisterBrokerRequest { broker_id: 4, ..Default::default() }.into()), "INFO unregistered broker 4");
@@ -118,7 +127,10 @@ fn check_topic_and_config_logs(log: &mut LoggedCluster) {
     assert_starts_with(log.decide(grown.into()), "INFO grew topic t from 2 to 3 partitions |");
     let set = log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 0, Some("2"))]).into());
     assert_starts_with(set, "INFO set the config min.insync.replicas of topic t to 2; cleared the eligible leader replicas of topic t |");
-    assert_starts_with(log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 1, None)]).into()), "INFO removed the config min.insync.replicas of topic t");
+    assert_starts_with(
+        log.decide(alter_configs_request(2, "t", &[("min.insync.replicas", 1, None)]).into()),
+        "INFO removed the config min.insync.replicas of topic t",
+    );
     for name in ["ssl.key.password", "listener.name.ssl.plain.sasl.jaas.config", "of.a.plug.in"] {
         let (resource_name, value) = ("1".to_owned(), Some("hunter2".to_owned()));
         let record = ConfigRecord { resource_type: 4, resource_name, name: name.to_owned(), value, ..Default::default() };

@@ -145,7 +145,10 @@ fn a_protected_topic_keeps_its_retention_on_brokers_that_join_later() {
         restart_with(&mut cluster, &[("topic.policy.protected.pattern", "a"), ("retention.ms", if is_new { "5" } else { "-1" })]);
         assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "retention.ms", "-1"), ErrorCode::None);
         assert_eq!(replace_configs(&mut cluster, ConfigResource::broker(1), "retention.ms", "-1"), ErrorCode::None);
-        assert_eq!(replace_configs(&mut cluster, ConfigResource::broker(2), "retention.ms", if is_new { "-1" } else { "5" }), ErrorCode::None);
+        assert_eq!(
+            replace_configs(&mut cluster, ConfigResource::broker(2), "retention.ms", if is_new { "-1" } else { "5" }),
+            ErrorCode::None
+        );
         Arc::make_mut(&mut cluster.controller.image).cluster.brokers.remove(&2);
         assert_eq!(replace_configs(&mut cluster, ConfigResource::topic("a"), "segment.ms", "5"), POLICY_ERROR);
     }

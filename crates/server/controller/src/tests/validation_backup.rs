@@ -33,7 +33,9 @@ impl Cluster {
     fn with_validated_topic() -> Cluster {
         let mut cluster = Cluster::new(&[]);
         let mut request = registration(1, 1, -1);
-        request.features.push(broker_registration_request::Feature { name: schema_validation::VALIDATION_FEATURE.to_owned(), ..Default::default() });
+        request
+            .features
+            .push(broker_registration_request::Feature { name: schema_validation::VALIDATION_FEATURE.to_owned(), ..Default::default() });
         cluster.run(|controller| controller.register_broker(&request));
         cluster.heartbeat(1, false);
         assert_eq!(cluster.create_one(topic_with_configs("a", &FULL_VALIDATION_CONFIGS)), (ErrorCode::None, None));
@@ -45,7 +47,9 @@ impl Cluster {
         let mut delta = MetadataDelta::new(Arc::default());
         for VersionedRecord { record, .. } in snapshot::records(self.controller.image()) {
             match &record {
-                MetadataRecord::Config(config) if config.resource_type == TOPIC_RESOURCE && validation_configs::contains(&config.name) => continue,
+                MetadataRecord::Config(config) if config.resource_type == TOPIC_RESOURCE && validation_configs::contains(&config.name) => {
+                    continue;
+                }
                 MetadataRecord::Config(config) if config.resource_type != TOPIC_RESOURCE && !config.resource_name.is_empty() => {
                     let id: i32 = config.resource_name.parse().expect("an id that Apache Kafka's controller can parse");
                     assert!(id < 0 && id.to_string() == config.resource_name);
@@ -133,7 +137,10 @@ fn configs_set_by_an_older_controller_win_and_are_backed_up() {
     assert_eq!(*topic_configs(cluster.controller.image(), "a"), changed);
 
     assert_eq!(cluster.fail_over_with_image(Arc::clone(cluster.controller.image())), None);
-    assert_eq!((cluster.configs_after_kafka_snapshot("a"), cluster.configs_after_kafka_snapshot("b")), (changed, config_map(&[(ENABLE_CONFIG, "true")])));
+    assert_eq!(
+        (cluster.configs_after_kafka_snapshot("a"), cluster.configs_after_kafka_snapshot("b")),
+        (changed, config_map(&[(ENABLE_CONFIG, "true")]))
+    );
 }
 
 #[test]
@@ -179,7 +186,10 @@ fn no_request_changes_a_backup() {
     let image = Arc::clone(cluster.controller.image());
     let (holder, configs) = image.configs.iter().find(|(resource, _)| is_backup(resource)).expect("a backup");
     let deletions: Vec<_> = configs.keys().map(|name| (name.as_str(), DELETE, None)).collect();
-    assert_eq!(cluster.controller.incremental_alter_configs(&alter_configs_request(holder.type_.code(), &holder.name, &deletions)).records, []);
+    assert_eq!(
+        cluster.controller.incremental_alter_configs(&alter_configs_request(holder.type_.code(), &holder.name, &deletions)).records,
+        []
+    );
 }
 
 #[test]
@@ -194,7 +204,8 @@ fn backup_records_do_not_count_toward_the_request_limit() {
 #[test]
 fn a_config_that_only_brokers_may_have_can_be_deleted() {
     let mut cluster = Cluster::with_validated_topic();
-    let deletions = alter_configs_request(TOPIC_RESOURCE, "a", &[("confluent.key.schema.validation", DELETE, None), ("retention.ms", DELETE, None)]);
+    let deletions =
+        alter_configs_request(TOPIC_RESOURCE, "a", &[("confluent.key.schema.validation", DELETE, None), ("retention.ms", DELETE, None)]);
     let records = cluster.controller.incremental_alter_configs(&deletions).records;
     assert_eq!(records, [config_record(&ConfigResource::topic("a"), "confluent.key.schema.validation", None)]);
 }

@@ -62,7 +62,11 @@ impl GroupShard {
     }
 }
 
-pub(super) fn list_matching_groups<'a>(groups: impl Iterator<Item = &'a Group>, states_filter: &[String], types_filter: &[String]) -> Vec<ListedGroup> {
+pub(super) fn list_matching_groups<'a>(
+    groups: impl Iterator<Item = &'a Group>,
+    states_filter: &[String],
+    types_filter: &[String],
+) -> Vec<ListedGroup> {
     let is_in = |filter: &[String], name: &str| filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name));
     groups
         .filter(|group| is_in(states_filter, group.state_name()) && is_in(types_filter, group.group_type().name()))

@@ -10,7 +10,7 @@ use super::classic_group::{MemberProtocol, join_error};
 use super::records::{group_metadata_record, group_tombstones};
 use super::{
     AfterCommit, ClassicGroup, ClassicGroupMember, ClassicGroupState, ClientContext, Completed, Effects, Group, GroupCoordinatorConfig,
-    GroupShard, ParkedResponse, StaticMemberReplaced, OpContext, TimerAction, TimerKey, WaiterId,
+    GroupShard, OpContext, ParkedResponse, StaticMemberReplaced, TimerAction, TimerKey, WaiterId,
 };
 use crate::timers::Now;
 
@@ -208,7 +208,14 @@ impl ClassicGroup {
         self.complete_join(member_id, join_error(member_id, ErrorCode::RebalanceInProgress), &mut step.effects);
     }
 
-    fn add_member(&mut self, client: &ClientContext, request: JoinGroupRequest, member_id: String, waiter: WaiterId, step: &mut OpContext<'_>) {
+    fn add_member(
+        &mut self,
+        client: &ClientContext,
+        request: JoinGroupRequest,
+        member_id: String,
+        waiter: WaiterId,
+        step: &mut OpContext<'_>,
+    ) {
         let why = format_join_reason("new member", &request);
         let member = ClassicGroupMember {
             member_id: member_id.clone(),
@@ -285,7 +292,12 @@ impl ClassicGroup {
     ///
     /// Differs: if the JoinGroup was already completed by a rebalance or another replacement, the
     /// new id is in use and is kept. Kafka restores the old id even then, which fences the member.
-    pub(super) fn static_member_replaced(&mut self, replaced: StaticMemberReplaced, result: Result<(), ErrorCode>, step: &mut OpContext<'_>) {
+    pub(super) fn static_member_replaced(
+        &mut self,
+        replaced: StaticMemberReplaced,
+        result: Result<(), ErrorCode>,
+        step: &mut OpContext<'_>,
+    ) {
         let new_id = replaced.new_member_id.as_str();
         if self.member(new_id).is_none_or(|member| member.awaiting_join != Some(replaced.waiter)) {
             return;

@@ -335,7 +335,8 @@ impl GroupShard {
     /// Runs `act` on a classic group, if it still exists.
     fn with_group(&mut self, now: Now, group_id: &str, act: impl FnOnce(&mut ClassicGroup, &mut OpContext<'_>)) -> Effects {
         let Some(Group::Classic(group)) = self.groups.get_mut(group_id) else { return Effects::default() };
-        let mut step = OpContext { now, config: &self.config, timers: &mut self.timers, random: &mut self.random, effects: Effects::default() };
+        let mut step =
+            OpContext { now, config: &self.config, timers: &mut self.timers, random: &mut self.random, effects: Effects::default() };
         act(group, &mut step);
         step.effects
     }

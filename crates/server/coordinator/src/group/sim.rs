@@ -272,7 +272,6 @@ impl Sim {
         }
     }
 
-
     fn check(&mut self) {
         if let Some(group) = self.h.shard.classic_group("g") {
             let seed = self.seed;

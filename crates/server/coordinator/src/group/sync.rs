@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::{HeartbeatRequest, SyncGroupRequest, SyncGro
 
 use super::records::group_metadata_record;
 use super::{
-    AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, ParkedResponse, OpContext, TimerKey, WaiterId,
+    AfterCommit, ClassicGroup, ClassicGroupState, Completed, Effects, Group, GroupShard, OpContext, ParkedResponse, TimerKey, WaiterId,
 };
 use crate::timers::Now;
 

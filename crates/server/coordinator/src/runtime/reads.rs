@@ -16,7 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
-use super::{ShardFactory, PartitionLoader, Shard, operation_error};
+use super::{PartitionLoader, Shard, ShardFactory, operation_error};
 
 /// How long a batch may stay uncommitted before reads stop waiting for it.
 const COMMIT_STALL_MS: u64 = 200;

@@ -16,8 +16,8 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::reads::PendingReads;
 use super::{
-    ACTIVE, Completed, EffectsOf, FAILED, ShardJob, PartitionLoader, PartitionWriter, Reply, Shard, TransactionMarker, TransactionalProducer,
-    WaiterId,
+    ACTIVE, Completed, EffectsOf, FAILED, PartitionLoader, PartitionWriter, Reply, Shard, ShardJob, TransactionMarker,
+    TransactionalProducer, WaiterId,
 };
 use crate::timers::Now;
 

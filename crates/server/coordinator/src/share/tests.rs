@@ -141,7 +141,10 @@ fn reset_fences_writes_of_the_old_state_epoch() {
 #[test]
 fn topics_and_partitions_that_are_not_there_are_refused() {
     let mut it = Fixture::new();
-    assert_eq!(it.shard.initialize_state(time_at(0), key(), 0, 0, false).map_err(|e| e.code).err(), Some(ErrorCode::UnknownTopicOrPartition));
+    assert_eq!(
+        it.shard.initialize_state(time_at(0), key(), 0, 0, false).map_err(|e| e.code).err(),
+        Some(ErrorCode::UnknownTopicOrPartition)
+    );
     let negative = SharePartitionKey { partition: -1, ..key() };
     assert_eq!(it.shard.initialize_state(time_at(0), negative, 0, 0, true).map_err(|e| e.code).err(), Some(ErrorCode::InvalidRequest));
     it.initialize(0, 0);

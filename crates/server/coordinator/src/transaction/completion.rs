@@ -103,7 +103,9 @@ impl TransactionShard {
                 MarkerOutcome::Done => {
                     waiting.remove(partition);
                 }
-                MarkerOutcome::Retry => tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry"),
+                MarkerOutcome::Retry => {
+                    tracing::debug!(transactional_id = id, %partition, %error, "a marker could not be written, will retry")
+                }
                 MarkerOutcome::Abandon => {
                     tracing::warn!(transactional_id = id, %partition, %error, "a transaction marker was rejected with a fatal error; not retrying");
                     self.awaiting_markers.remove(id);

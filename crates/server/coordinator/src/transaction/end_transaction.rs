@@ -163,7 +163,9 @@ fn end_with_same_epoch(
         TransactionState::Ongoing => Ok((none, Some(metadata.prepared(request.commit, 0, NO_PRODUCER_ID, false, now.wall_ms)))),
         TransactionState::CompleteCommit if request.commit => Ok((none, None)),
         TransactionState::CompleteAbort if !request.commit => Ok((none, None)),
-        TransactionState::CompleteCommit | TransactionState::CompleteAbort | TransactionState::Empty => Err(invalid_state_error(metadata, request)),
+        TransactionState::CompleteCommit | TransactionState::CompleteAbort | TransactionState::Empty => {
+            Err(invalid_state_error(metadata, request))
+        }
     }
 }
 

@@ -435,14 +435,16 @@ impl Sim {
                             Err(error) => self.reply_error(at, error),
                         }
                     }
-                    0..=3 if !has_failed && writes_more && (producer.version == 2 || added.contains(&target)) => self.writes.push(InFlightWrite {
-                        at,
-                        incarnation: producer.incarnation,
-                        identity,
-                        transaction,
-                        partition: target,
-                        stage: WriteStage::New,
-                    }),
+                    0..=3 if !has_failed && writes_more && (producer.version == 2 || added.contains(&target)) => {
+                        self.writes.push(InFlightWrite {
+                            at,
+                            incarnation: producer.incarnation,
+                            identity,
+                            transaction,
+                            partition: target,
+                            stage: WriteStage::New,
+                        })
+                    }
                     4..=7 if !has_failed && !is_pending && wrote && (producer.version == 2 || !added.is_empty()) => {
                         self.producers[at].doing = ProducerState::Ending { transaction, commit: true };
                     }

@@ -16,8 +16,8 @@ use ottla_log::metadata::image::{AccessControlEntry, MetadataImage};
 use ottla_log::metadata::publisher::Publisher;
 use ottla_security::acl::{Authorizer, host_text};
 use ottla_security::internal::why_cidr_never_matches;
-use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::request_context::{Principal, RequestContext};
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 use ottla_wire::protocol::acls::{AclOperation, ResourceType};
@@ -43,7 +43,13 @@ pub struct AccessControl {
 impl AccessControl {
     pub fn new(authorizer: Authorizer, clock: Arc<dyn Clock>) -> AccessControl {
         let authorizer = RwLock::new(Arc::new(authorizer));
-        AccessControl { authorizer, version: AtomicU64::new(0), denials: Mutex::default(), early_requests: WarningLimiter::default(), clock }
+        AccessControl {
+            authorizer,
+            version: AtomicU64::new(0),
+            denials: Mutex::default(),
+            early_requests: WarningLimiter::default(),
+            clock,
+        }
     }
 
     pub fn is_loaded(&self) -> bool {
@@ -130,7 +136,8 @@ fn supports_cidr_hosts(image: &MetadataImage) -> bool {
 /// Logs one warning for the selected ACLs whose host is a network that can match no client.
 pub fn warn_of_unmatchable_hosts(image: &MetadataImage, is_selected: impl Fn(&AccessControlEntry) -> bool) {
     let entries = image.acls.entries.values();
-    let mut reasons = entries.filter_map(|entry| why_cidr_never_matches(&entry.host, supports_cidr_hosts(image)).filter(|_| is_selected(entry)));
+    let mut reasons =
+        entries.filter_map(|entry| why_cidr_never_matches(&entry.host, supports_cidr_hosts(image)).filter(|_| is_selected(entry)));
     if let Some(reason) = reasons.next() {
         match reasons.count() {
             0 => tracing::warn!("an ACL has no effect: {reason}"),

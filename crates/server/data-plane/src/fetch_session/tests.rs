@@ -71,7 +71,8 @@ fn an_incremental_response_leaves_out_what_did_not_change() {
     assert_ne!(id, 0);
     let context = sessions.open(id, 1, CLIENT, vec![], &[], 0).expect("the session");
     assert_eq!(context.wanted.len(), 3);
-    let (same, told) = sessions.close(&context, vec![partition_result(0, 0, b""), partition_result(1, 5, b"x"), partition_result(2, 0, b"")], 0);
+    let (same, told) =
+        sessions.close(&context, vec![partition_result(0, 0, b""), partition_result(1, 5, b"x"), partition_result(2, 0, b"")], 0);
     assert_eq!((same, partitions(&told)), (id, vec![1]));
     // The partition that had records comes last in the next request.
     let context = sessions.open(id, 2, CLIENT, vec![], &[], 0).expect("the session");
@@ -88,7 +89,8 @@ fn busy_partitions_do_not_starve_an_oversized_batch() {
             let context = sessions.open(id, epoch, CLIENT, vec![], &[], 0).expect("the session");
             let is_busy = |partition: i32| partition != large && busy >> partition & 1 == 1;
             let first = partitions_to_read(&context).into_iter().find(|&partition| partition == large || is_busy(partition));
-            let answer = |partition| partition_result(partition, 1, if is_busy(partition) || first == Some(partition) { b"x" } else { b"" });
+            let answer =
+                |partition| partition_result(partition, 1, if is_busy(partition) || first == Some(partition) { b"x" } else { b"" });
             sessions.close(&context, partitions_to_read(&context).into_iter().map(answer).collect(), 0);
             first == Some(large)
         });
@@ -221,5 +223,8 @@ fn all_idle_partitions_are_reread_a_few_per_request() {
     let sessions = sessions(10);
     let (id, _sets) = idle_session(&sessions, 4);
     let open = |epoch, now_ms| partitions_to_read(&sessions.open(id, epoch, CLIENT, vec![], &[], now_ms).expect("the session"));
-    assert_eq!([open(2, 1), open(3, IDLE_REREAD_INTERVAL_MS / 2), open(4, IDLE_REREAD_INTERVAL_MS)], [vec![], vec![0, 1], vec![0, 1, 2, 3]]);
+    assert_eq!(
+        [open(2, 1), open(3, IDLE_REREAD_INTERVAL_MS / 2), open(4, IDLE_REREAD_INTERVAL_MS)],
+        [vec![], vec![0, 1], vec![0, 1, 2, 3]]
+    );
 }

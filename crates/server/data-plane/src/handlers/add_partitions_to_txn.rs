@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use ottla_coordinator::transaction::ProducerIdAndEpoch;
 use ottla_coordinator::transaction::metadata::EPOCH_BUMP_VERSION;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::{TopicPartition, by_topic, with_each};
 use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Write};
@@ -100,7 +100,10 @@ async fn add_partitions(
 }
 
 /// Builds an error result per partition. Each topic name is copied only once, as it may be huge.
-fn error_results(transaction: &AddPartitionsToTxnTransaction, error: impl Fn(&str, i32) -> ErrorCode) -> Vec<AddPartitionsToTxnTopicResult> {
+fn error_results(
+    transaction: &AddPartitionsToTxnTransaction,
+    error: impl Fn(&str, i32) -> ErrorCode,
+) -> Vec<AddPartitionsToTxnTopicResult> {
     let mut topics: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     for topic in transaction.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
         topics.entry(&topic.name).or_default().extend(&topic.partitions);

@@ -97,7 +97,10 @@ fn supported(image: &MetadataImage, node_id: i32, version: i16) -> Vec<Supported
     let of_broker = image.cluster.broker(node_id).map(|broker| &broker.supported_features);
     let features = of_broker.or_else(|| image.cluster.controllers.get(&node_id).map(|controller| &controller.supported_features));
     // Hide the internal feature, which admin tools would otherwise offer to upgrade.
-    let shown = features.into_iter().flatten().filter(|&(name, &(min, _))| name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0));
+    let shown = features
+        .into_iter()
+        .flatten()
+        .filter(|&(name, &(min, _))| name != schema_validation::VALIDATION_FEATURE && (version >= 4 || min > 0));
     shown
         .map(|(name, &(min_version, max_version))| SupportedFeatureKey {
             name: name.clone(),

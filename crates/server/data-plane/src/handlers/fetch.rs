@@ -42,7 +42,7 @@ use ottla_wire::protocol::records::Records;
 
 use crate::access::{Access, Resource};
 use crate::context::Broker;
-use crate::fetch_session::{FetchContext, SessionParams, TopicKey, ReaderProperties, PartitionFetch};
+use crate::fetch_session::{FetchContext, PartitionFetch, ReaderProperties, SessionParams, TopicKey};
 use crate::leader_endpoints;
 
 /// The only `replica.selector.class` that does not always choose the leader.
@@ -224,7 +224,12 @@ pub fn mark_idle(context: &FetchContext, wanted: &PartitionFetch, partition: &Pa
 
 /// Reads until `min_bytes` are available or the wait times out. Session partitions that change
 /// during the wait are added to the request.
-pub async fn read_or_wait(broker: &Broker, ctx: &RequestContext, context: &mut FetchContext, limits: &FetchLimits) -> (ReadPass, Vec<PartitionLookup>) {
+pub async fn read_or_wait(
+    broker: &Broker,
+    ctx: &RequestContext,
+    context: &mut FetchContext,
+    limits: &FetchLimits,
+) -> (ReadPass, Vec<PartitionLookup>) {
     let mut partitions = look_up_partitions(broker, broker.access(ctx), &context.wanted, limits);
     let is_follower = limits.follower.is_some();
     let mut is_over = limits.max_wait_ms == 0 || (context.wanted.is_empty() && !context.is_incremental());
@@ -312,8 +317,15 @@ pub fn deny_unreadable(access: Access<'_>, image: &MetadataImage, wanted: &[Part
 }
 
 /// Reads all partitions once. With `is_first`, also records a follower's fetch offsets.
-pub fn read_partitions(broker: &Broker, context: &FetchContext, partitions: &[PartitionLookup], limits: &FetchLimits, is_first: bool) -> ReadPass {
-    let mut pass = ReadPass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
+pub fn read_partitions(
+    broker: &Broker,
+    context: &FetchContext,
+    partitions: &[PartitionLookup],
+    limits: &FetchLimits,
+    is_first: bool,
+) -> ReadPass {
+    let mut pass =
+        ReadPass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
         let wake_ups = count_wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
@@ -340,7 +352,9 @@ pub fn read_partitions(broker: &Broker, context: &FetchContext, partitions: &[Pa
             (Ok(partition), None) => partition.fetch(&params),
             (Ok(partition), Some((replica_id, broker_epoch))) => {
                 let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
-                partition.fetch_as_follower(&params, &follower, is_first).map(|outcome| apply_replication_quota(broker, partition, replica_id, outcome))
+                partition
+                    .fetch_as_follower(&params, &follower, is_first)
+                    .map(|outcome| apply_replication_quota(broker, partition, replica_id, outcome))
             }
         };
         let data = match outcome {
@@ -523,12 +537,8 @@ pub fn build_response(
         }
     }
     if ctx.api_version >= 16 {
-        response.node_endpoints = leader_endpoints::resolve_endpoints(image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
-            node_id,
-            host,
-            port,
-            rack,
-            ..Default::default()
+        response.node_endpoints = leader_endpoints::resolve_endpoints(image, &ctx.listener_name, leaders, |node_id, host, port, rack| {
+            NodeEndpoint { node_id, host, port, rack, ..Default::default() }
         });
     }
     response

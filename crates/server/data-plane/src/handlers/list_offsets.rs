@@ -25,8 +25,8 @@ use ottla_log::storage::log::{
 };
 use ottla_replication::leader_session::DEBUGGING_REPLICA;
 use ottla_replication::partition::Partition;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -146,7 +146,13 @@ fn denied_topic(topic: ListOffsetsTopic) -> ListOffsetsTopicResponse {
     ListOffsetsTopicResponse { name: topic.name, partitions, ..Default::default() }
 }
 
-fn look_up_offset(broker: &Broker, topic: &str, wanted: &ListOffsetsPartition, replica_id: i32, isolation_level: i8) -> Result<OffsetLookup, ErrorCode> {
+fn look_up_offset(
+    broker: &Broker,
+    topic: &str,
+    wanted: &ListOffsetsPartition,
+    replica_id: i32,
+    isolation_level: i8,
+) -> Result<OffsetLookup, ErrorCode> {
     let partition = broker.replicas.partition(topic, wanted.partition_index)?;
     partition.check_disk()?;
     let log = match replica_id {

@@ -78,7 +78,12 @@ pub(super) fn find_readable_topic<'a>(
     image.topics.topic(name).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn reject_partitions(results: &mut ResultsByTopic, topic: &OffsetCommitRequestTopic, partitions: &[OffsetCommitRequestPartition], error: ErrorCode) {
+fn reject_partitions(
+    results: &mut ResultsByTopic,
+    topic: &OffsetCommitRequestTopic,
+    partitions: &[OffsetCommitRequestPartition],
+    error: ErrorCode,
+) {
     if !partitions.is_empty() {
         let refused = |partition_index| OffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };
         results.entry((topic.name.clone(), topic.topic_id)).or_default().extend(partitions.iter().map(|it| refused(it.partition_index)));

@@ -47,7 +47,7 @@ use crate::context::Broker;
 use crate::coordinators::transaction_verification::{self, TransactionSupport, VerificationResult};
 use crate::leader_endpoints;
 use crate::reply::OptionalResponse;
-use crate::schema_validation::topic::{ProducedBatch, Rejection, RETRIABLE_ERROR};
+use crate::schema_validation::topic::{ProducedBatch, RETRIABLE_ERROR, Rejection};
 
 /// The client id that may write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
@@ -196,7 +196,12 @@ struct Transaction {
 
 impl Transaction {
     /// Verifies the partitions for which the request has transactional batches.
-    async fn verify_request(broker: &Broker, ctx: &RequestContext, image: &MetadataImage, request: &ProduceRequest) -> Result<Transaction, ErrorCode> {
+    async fn verify_request(
+        broker: &Broker,
+        ctx: &RequestContext,
+        image: &MetadataImage,
+        request: &ProduceRequest,
+    ) -> Result<Transaction, ErrorCode> {
         let mut batches = Vec::new();
         let mut producer = None;
         let mut transactional_id = None;
@@ -283,7 +288,12 @@ struct ProduceContext<'a> {
     transaction: Transaction,
 }
 
-async fn append_topic(shared: &ProduceContext<'_>, topic: TopicProduceData, topic_at: usize, pending: &mut Vec<PendingAck>) -> TopicProduceResponse {
+async fn append_topic(
+    shared: &ProduceContext<'_>,
+    topic: TopicProduceData,
+    topic_at: usize,
+    pending: &mut Vec<PendingAck>,
+) -> TopicProduceResponse {
     let &ProduceContext { broker, ctx, image, .. } = shared;
     let mut response =
         TopicProduceResponse { name: topic.name, topic_id: topic.topic_id, partition_responses: Vec::new(), ..Default::default() };
@@ -387,8 +397,9 @@ async fn append_partition(
     }
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
     let append = |content| {
-        let info =
-            partition.append_inspected(batch.bytes(), content, append, acks).map_err(|error| ProduceError::from_append_error(&partition, error))?;
+        let info = partition
+            .append_inspected(batch.bytes(), content, append, acks)
+            .map_err(|error| ProduceError::from_append_error(&partition, error))?;
         let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
         Ok::<_, ProduceError>((info, is_done))
     };

@@ -75,12 +75,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             .into_iter()
             .map(|(topic_id, partitions)| ShareAcknowledgeTopicResponse { topic_id, partitions, ..Default::default() })
             .collect(),
-        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
-            node_id,
-            host,
-            port,
-            rack,
-            ..Default::default()
+        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| {
+            NodeEndpoint { node_id, host, port, rack, ..Default::default() }
         }),
         ..Default::default()
     }

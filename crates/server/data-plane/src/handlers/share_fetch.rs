@@ -247,12 +247,8 @@ fn build_response(
             .into_iter()
             .map(|(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions, ..Default::default() })
             .collect(),
-        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| NodeEndpoint {
-            node_id,
-            host,
-            port,
-            rack,
-            ..Default::default()
+        node_endpoints: leader_endpoints::resolve_endpoints(&image, &ctx.listener_name, leaders, |node_id, host, port, rack| {
+            NodeEndpoint { node_id, host, port, rack, ..Default::default() }
         }),
         ..Default::default()
     }

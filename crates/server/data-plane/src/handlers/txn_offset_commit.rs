@@ -107,7 +107,12 @@ async fn commit(broker: &Arc<Broker>, ctx: &RequestContext, request: TxnOffsetCo
     broker.groups.commit_transactional_offsets(ctx, producer, request).await
 }
 
-fn reject_partitions(results: &mut ResultsByTopic, topic: &TxnOffsetCommitRequestTopic, partitions: &[TxnOffsetCommitRequestPartition], error: ErrorCode) {
+fn reject_partitions(
+    results: &mut ResultsByTopic,
+    topic: &TxnOffsetCommitRequestTopic,
+    partitions: &[TxnOffsetCommitRequestPartition],
+    error: ErrorCode,
+) {
     if !partitions.is_empty() {
         let refused =
             |partition_index| TxnOffsetCommitResponsePartition { partition_index, error_code: error.code(), ..Default::default() };

@@ -320,7 +320,8 @@ impl TelemetryState {
             self.instances.insert(id, ClientInstance::new(id, facts, self.version, &self.subscriptions));
         }
         let version = self.version;
-        let instance = self.instances.entry(id).or_insert_with(|| ClientInstance::new(id, ClientAttributes::from_request(id, ctx), version, &[]));
+        let instance =
+            self.instances.entry(id).or_insert_with(|| ClientInstance::new(id, ClientAttributes::from_request(id, ctx), version, &[]));
         instance.expires_ms = now_ms + MIN_EXPIRY_MS.max(i64::from(instance.interval_ms) * 3);
         instance
     }

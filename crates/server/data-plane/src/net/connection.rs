@@ -169,7 +169,9 @@ async fn respond(
 fn reject_connection(node: &Node, peer: &Peer, failure: AuthFailure) {
     match failure {
         AuthFailure::Disconnected => debug!(address = %peer.address, "the client disconnected before authenticating"),
-        AuthFailure::Refused { reason, .. } => warn_invalid_data(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name)),
+        AuthFailure::Refused { reason, .. } => {
+            warn_invalid_data(node, &peer.address, &format_args!("listener {}: {reason}", peer.listener_name))
+        }
     }
 }
 

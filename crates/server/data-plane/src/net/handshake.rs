@@ -7,7 +7,7 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
-use ottla_control_plane::authentication::{ListenerSecurity, AuthOutcome};
+use ottla_control_plane::authentication::{AuthOutcome, ListenerSecurity};
 use ottla_security::transport::{self, TlsStream, Transport};
 use ottla_server_common::request_context::Peer;
 use tokio::net::TcpStream;

@@ -97,11 +97,23 @@ impl Drop for ConnectionSlot {
 /// Accepts the connections of one listener and serves them with `role`, until the node shuts down.
 /// The task ends when the last connection has closed.
 // An `async fn` would compile the connections in the caller's crate, which is optimized for size.
-pub fn accept(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<ListenerSecurity>>, admissions: Arc<ConnectionLimiter>) -> Task<()> {
+pub fn accept(
+    role: Role,
+    listener: TcpListener,
+    name: Arc<str>,
+    gate: Option<Arc<ListenerSecurity>>,
+    admissions: Arc<ConnectionLimiter>,
+) -> Task<()> {
     boxed(accept_loop(role, listener, name, gate, admissions))
 }
 
-async fn accept_loop(role: Role, listener: TcpListener, name: Arc<str>, gate: Option<Arc<ListenerSecurity>>, admissions: Arc<ConnectionLimiter>) {
+async fn accept_loop(
+    role: Role,
+    listener: TcpListener,
+    name: Arc<str>,
+    gate: Option<Arc<ListenerSecurity>>,
+    admissions: Arc<ConnectionLimiter>,
+) {
     let (kind, node) = (role.listener_kind(), role.node());
     let principal = Arc::new(Principal::anonymous());
     let stranger = |address| Peer {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use ottla_control_plane::authentication::{ListenerSecurity, AuthOutcome};
+use ottla_control_plane::authentication::{AuthOutcome, ListenerSecurity};
 use ottla_security::sasl::{self, Refusal, ServerExchange, Step};
 use ottla_server_common::request_context::Peer;
 use ottla_wire::protocol::api_key::Api;
@@ -40,7 +40,10 @@ const MAX_MECHANISM_NAME_CHARS: usize = 20;
 pub(super) enum AuthFailure {
     Disconnected,
     /// `reason` is logged, and `response` is sent to the client.
-    Refused { reason: String, response: Option<Frame> },
+    Refused {
+        reason: String,
+        response: Option<Frame>,
+    },
 }
 
 impl AuthFailure {
@@ -66,7 +69,13 @@ pub(super) struct Session {
 
 impl Session {
     /// Returns the request for dispatch, or `None` if it started a re-authentication.
-    pub(super) async fn admit(&mut self, role: &Role, socket: &mut Socket, peer: &Peer, request: Bytes) -> Result<Option<Bytes>, AuthFailure> {
+    pub(super) async fn admit(
+        &mut self,
+        role: &Role,
+        socket: &mut Socket,
+        peer: &Peer,
+        request: Bytes,
+    ) -> Result<Option<Bytes>, AuthFailure> {
         let Some(ends_at) = self.ends_at else { return Ok(Some(request)) };
         let now = Instant::now();
         if api_key(&request) == Some(Api::SaslHandshake) && self.renewed_at.is_none_or(|last| now - last >= RENEWAL_INTERVAL) {
@@ -76,7 +85,10 @@ impl Session {
         }
         if now > ends_at {
             self.gate.count(AuthOutcome::Expired, self.mechanism);
-            return Err(AuthFailure::refused(format!("the session of {:?} has ended, and it has not logged in again", peer.principal.name)));
+            return Err(AuthFailure::refused(format!(
+                "the session of {:?} has ended, and it has not logged in again",
+                peer.principal.name
+            )));
         }
         Ok(Some(request))
     }
@@ -126,7 +138,12 @@ impl<'a> Login<'a> {
     }
 
     /// Records the result in the metrics, and delays a failure to slow down password guessing.
-    async fn record_outcome(&mut self, mut result: Result<AuthenticatedLogin, AuthFailure>, accepted: AuthOutcome, refused: AuthOutcome) -> Result<AuthenticatedLogin, AuthFailure> {
+    async fn record_outcome(
+        &mut self,
+        mut result: Result<AuthenticatedLogin, AuthFailure>,
+        accepted: AuthOutcome,
+        refused: AuthOutcome,
+    ) -> Result<AuthenticatedLogin, AuthFailure> {
         match &mut result {
             Ok(_) => self.gate.count(accepted, self.mechanism),
             Err(AuthFailure::Disconnected) => {}
@@ -200,7 +217,9 @@ impl<'a> Login<'a> {
         self.mechanism = mechanism;
         self.write(response(ErrorCode::None)?).await?;
         match self.renews {
-            Some(old) if old != wanted => Err(AuthFailure::refused(format!("the client tried to change the SASL mechanism from {old} to {wanted} during re-authentication"))),
+            Some(old) if old != wanted => Err(AuthFailure::refused(format!(
+                "the client tried to change the SASL mechanism from {old} to {wanted} during re-authentication"
+            ))),
             _ => Ok(exchange),
         }
     }

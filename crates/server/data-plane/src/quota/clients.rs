@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use ottla_controller::quotas::{CLIENT_ID, IP, USER};
 use ottla_log::metadata::image::ClientQuotasImage;
-use ottla_server_common::rate::{Rate, TokenBucket, SampleWindows};
+use ottla_server_common::rate::{Rate, SampleWindows, TokenBucket};
 
 /// The number of tracked clients that triggers the first cleanup of expired entries.
 const CLIENTS_BEFORE_SWEEP: usize = 1024;

@@ -15,8 +15,8 @@
 //! Differs: excess reads queue, and failures return KAFKA_STORAGE_ERROR. Kafka returns
 //! UNKNOWN_SERVER_ERROR in both cases.
 
-mod stats;
 mod request_reads;
+mod stats;
 mod tiers;
 
 use std::collections::HashMap;
@@ -29,9 +29,9 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+pub(crate) use self::request_reads::RequestReads;
 use self::stats::RemoteReadStats;
 pub use self::stats::TopicFetchCounts;
-pub(crate) use self::request_reads::RequestReads;
 use ottla_control_plane::config::{BrokerConfig, DynamicConfig};
 use ottla_log::storage::log::{FetchIsolation, MAX_TIMESTAMP, TimestampAndOffset};
 use ottla_replication::partition::Partition;
@@ -42,7 +42,7 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use self::tiers::{ReadFailure, ReadBatches, TieredLogReader};
+use self::tiers::{ReadBatches, ReadFailure, TieredLogReader};
 
 /// The memory budget for remote records not yet sent to consumers. Excludes the store's caches.
 const BUDGET_BYTES: usize = 64 << 20;
@@ -145,7 +145,8 @@ impl RemoteReads {
         deadline: Instant,
     ) -> Result<Option<TimestampAndOffset>, ErrorCode> {
         let tiers = TieredLogReader::new(&self.tier, partition)?;
-        let search = async { if timestamp == MAX_TIMESTAMP { tiers.latest_record().await } else { tiers.find_by_timestamp(timestamp).await } };
+        let search =
+            async { if timestamp == MAX_TIMESTAMP { tiers.latest_record().await } else { tiers.find_by_timestamp(timestamp).await } };
         let found = timeout_at(deadline, search).await.map_err(|_| ErrorCode::RequestTimedOut)?;
         found.map_err(|failure| self.account.failed(partition, None, failure))
     }
@@ -230,7 +231,10 @@ impl RemoteReads {
                 Some(memory) => memory,
                 None => self.reserve(read.records.len()).await,
             };
-            Ok(ReadBatches { records: Bytes::from_owner(BudgetedRecords { records: read.records, _memory: memory }), aborted: read.aborted })
+            Ok(ReadBatches {
+                records: Bytes::from_owner(BudgetedRecords { records: read.records, _memory: memory }),
+                aborted: read.aborted,
+            })
         };
         let read = timeout(READ_TIMEOUT, reading).await;
         match read.unwrap_or_else(|_| Err(ReadFailure::Store(format!("the read has waited {} s for {awaited}", READ_TIMEOUT.as_secs())))) {

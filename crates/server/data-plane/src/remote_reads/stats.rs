@@ -7,8 +7,8 @@ use std::time::Duration;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_replication::partition::Partition;
-use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::rate::{Rate, SampleWindows};
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::common::clock::Clock;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::sync::Mutex;
@@ -58,7 +58,12 @@ impl RemoteReadStats {
     pub(super) fn new(config: &BrokerConfig, clock: Arc<dyn Clock>) -> RemoteReadStats {
         let count = config.long("remote.log.manager.fetch.quota.window.num").max(1) as usize;
         let size_ms = config.long("remote.log.manager.fetch.quota.window.size.seconds").max(1) * 1000;
-        RemoteReadStats { clock, windows: SampleWindows { count, size_ms }, warning_limiter: WarningLimiter::default(), state: Mutex::default() }
+        RemoteReadStats {
+            clock,
+            windows: SampleWindows { count, size_ms },
+            warning_limiter: WarningLimiter::default(),
+            state: Mutex::default(),
+        }
     }
 
     pub(super) fn is_over_quota(&self, config: &BrokerConfig) -> bool {
@@ -95,8 +100,10 @@ impl RemoteReadStats {
         fetches.requests += 1;
         fetches.errors += 1;
         let trouble = state.troubles.entry(name.clone()).or_default();
-        let is_told = trouble.logged_ms.is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS) && self.warning_limiter.admit(now_ms).is_some();
-        *trouble = LastFailure { offset, reason: Some(reason.clone()), at_ms: now_ms, logged_ms: is_told.then_some(now_ms).or(trouble.logged_ms) };
+        let is_told =
+            trouble.logged_ms.is_none_or(|logged_ms| now_ms >= logged_ms + LOG_INTERVAL_MS) && self.warning_limiter.admit(now_ms).is_some();
+        *trouble =
+            LastFailure { offset, reason: Some(reason.clone()), at_ms: now_ms, logged_ms: is_told.then_some(now_ms).or(trouble.logged_ms) };
         drop(state);
         if is_told {
             tracing::error!("{name}: {reason}; its clients keep trying");

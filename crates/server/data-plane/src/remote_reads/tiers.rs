@@ -84,7 +84,12 @@ impl<'a> TieredLogReader<'a> {
     }
 
     /// Reads batches at `offset`. Also returns their segment span, or `None` for a local read.
-    async fn batches(&self, mut offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<(Bytes, Option<SegmentSpan>), ReadFailure> {
+    async fn batches(
+        &self,
+        mut offset: i64,
+        max_bytes: usize,
+        isolation: FetchIsolation,
+    ) -> Result<(Bytes, Option<SegmentSpan>), ReadFailure> {
         let is_committed = isolation == FetchIsolation::TransactionCommitted;
         let end = if is_committed { self.log.last_stable_offset() } else { self.log.high_watermark() };
         loop {
@@ -123,7 +128,13 @@ impl<'a> TieredLogReader<'a> {
 
     /// Adds aborted transactions before `to` that the span's manifest lists but later indexes lack.
     /// A replica that lost its producer snapshots cannot index a transaction's remote start.
-    async fn add_unindexed_aborts(&self, span: &SegmentSpan, records: &[u8], to: i64, found: &mut Vec<AbortedTransaction>) -> Result<(), ReadFailure> {
+    async fn add_unindexed_aborts(
+        &self,
+        span: &SegmentSpan,
+        records: &[u8],
+        to: i64,
+        found: &mut Vec<AbortedTransaction>,
+    ) -> Result<(), ReadFailure> {
         let Some(listed) = self.storage.aborted_txns(&span.segment).await.map_err(with_segment_context(span))? else {
             return self.add_aborts_from_markers(span, records, found).await;
         };
@@ -138,7 +149,12 @@ impl<'a> TieredLogReader<'a> {
 
     /// Adds the aborted transactions of a segment that has no ottla manifest, by looking up the
     /// markers of the transactions that its producer snapshot lists as open.
-    async fn add_aborts_from_markers(&self, span: &SegmentSpan, records: &[u8], found: &mut Vec<AbortedTransaction>) -> Result<(), ReadFailure> {
+    async fn add_aborts_from_markers(
+        &self,
+        span: &SegmentSpan,
+        records: &[u8],
+        found: &mut Vec<AbortedTransaction>,
+    ) -> Result<(), ReadFailure> {
         let open = self.storage.open_txns_after(&span.segment).await.map_err(with_segment_context(span))?;
         for txn in &open {
             let known = AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset };
@@ -274,7 +290,8 @@ impl<'a> TieredLogReader<'a> {
     }
 
     async fn find_timestamp_in_span(&self, span: &SegmentSpan, timestamp: i64) -> Result<Option<TimestampAndOffset>, ReadFailure> {
-        let found = self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(with_segment_context(span))?;
+        let found =
+            self.storage.find_by_timestamp(&span.segment, timestamp, span.start_offset).await.map_err(with_segment_context(span))?;
         let found = found.filter(|found| found.offset <= span.end_offset);
         Ok(found.map(|found| TimestampAndOffset { timestamp: found.timestamp_ms, offset: found.offset, leader_epoch: found.leader_epoch }))
     }

@@ -47,7 +47,11 @@ impl SchemaValidation {
 
     /// Reloads a topic's rules. Unchanged ones keep their id cache, as the registry may be down.
     fn update(&self, image: &MetadataImage, topic: &str) {
-        let rules = if is_exempt(topic) { Ok(ValidationRules::default()) } else { ValidationRules::of(&validation_backup::topic_configs(image, topic)) };
+        let rules = if is_exempt(topic) {
+            Ok(ValidationRules::default())
+        } else {
+            ValidationRules::of(&validation_backup::topic_configs(image, topic))
+        };
         let mut topics = self.topics.write();
         if rules.as_ref().is_ok_and(ValidationRules::is_empty) {
             // Keep the entry until it is idle, or a batch could overtake a deferred one.

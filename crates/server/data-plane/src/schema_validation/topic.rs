@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ottla_control_plane::schema_validation::registry::{self, warn_rate_limited};
-use ottla_control_plane::schema_validation::validator::{ValidationAttempt, TopicValidator, SchemaCheck};
+use ottla_control_plane::schema_validation::validator::{SchemaCheck, TopicValidator, ValidationAttempt};
 use ottla_controller::schema_validation::ValidationRules;
 use ottla_log::internal::validation::{MAX_RECORD_ERRORS, decompression_limits, invalid_records};
 use ottla_log::storage::errors::{AppendError, RecordError};
@@ -23,7 +23,7 @@ use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::{Instant, timeout};
 
-use super::deferred::{DeferredBatches, BatchPosition};
+use super::deferred::{BatchPosition, DeferredBatches};
 
 /// How long a request waits for the registry, for all its partitions together.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(3);

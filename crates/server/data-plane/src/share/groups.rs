@@ -10,8 +10,8 @@ use ottla_coordinator::group::share::{OffsetDeletion, StateDeletion, StateInitia
 use ottla_coordinator::group::{GroupError, validate_share_group_heartbeat};
 use ottla_coordinator::runtime::Effects;
 use ottla_coordinator::share::{SharePartitionKey, ShareStateError};
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::tasks::boxed;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;

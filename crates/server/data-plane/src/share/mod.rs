@@ -58,7 +58,7 @@ use ottla_wire::common::clock::Clock;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use self::share_partition::{StateChange, SharePartition, ShareSettings};
+use self::share_partition::{SharePartition, ShareSettings, StateChange};
 use super::coordinators::share_persister::SharePersister;
 use super::remote_reads::RemoteReads;
 

@@ -12,7 +12,7 @@ use ottla_coordinator::share::{ReadState, ShareStateError, WriteState};
 use ottla_server_common::tasks::boxed;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::{LoadedShareState, LoadedShare, SharePartitions, State, TopicIdPartition};
+use super::{LoadedShare, LoadedShareState, SharePartitions, State, TopicIdPartition};
 
 /// How long a fetch waits for the staleness checks, which then continue in the background.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);

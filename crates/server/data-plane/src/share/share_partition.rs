@@ -26,7 +26,7 @@ use ottla_coordinator::share::batches::StateBatch;
 use ottla_coordinator::share::{ReadState, WriteState};
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::in_flight::{AcquisitionLock, DeadLetterCause, InFlight, RecordState, RecordRange, Transition};
+use super::in_flight::{AcquisitionLock, DeadLetterCause, InFlight, RecordRange, RecordState, Transition};
 
 /// A share group's dynamic configs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,7 +145,8 @@ impl SharePartition {
             in_flight: InFlight::default(),
             next_transition: 0,
         };
-        let unlocked = |last_offset, state, delivery_count| RecordRange { last_offset, state, delivery_count, lock: None, transition: None };
+        let unlocked =
+            |last_offset, state, delivery_count| RecordRange { last_offset, state, delivery_count, lock: None, transition: None };
         let mut next_offset = start_offset;
         for batch in &read.state_batches {
             if batch.first_offset < next_offset || batch.last_offset < batch.first_offset || batch.last_offset == i64::MAX {
@@ -383,8 +384,13 @@ impl SharePartition {
             let holder = batches.iter().take_while(|batch| batch.base_offset <= wanted).last();
             last_acquired = holder.map_or(wanted, |batch| batch.last_offset.max(wanted)).min(last);
         }
-        let mut run =
-            RecordRange { last_offset: last_acquired, state: RecordState::Acquired, delivery_count: 1, lock: Some(lock.clone()), transition: None };
+        let mut run = RecordRange {
+            last_offset: last_acquired,
+            state: RecordState::Acquired,
+            delivery_count: 1,
+            lock: Some(lock.clone()),
+            transition: None,
+        };
         if self.in_flight.is_empty() {
             self.start_offset = self.start_offset.max(first);
         }

@@ -177,14 +177,22 @@ const MIN_METADATA_VERSION: MetadataVersion = MetadataVersion(7);
 /// The features in Kafka's order.
 pub const FEATURES: [Feature; 6] = [
     Feature { name: KRAFT_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(21))], dependencies: &[] },
-    Feature { name: TRANSACTION_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(24)), (2, MetadataVersion(24))], dependencies: &[] },
+    Feature {
+        name: TRANSACTION_VERSION,
+        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(24)), (2, MetadataVersion(24))],
+        dependencies: &[],
+    },
     Feature { name: GROUP_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(22))], dependencies: &[] },
     Feature {
         name: ELIGIBLE_LEADER_REPLICAS_VERSION,
         levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(26))],
         dependencies: &[(1, METADATA_VERSION, MetadataVersion::FIRST_WITH_ELR.0)],
     },
-    Feature { name: SHARE_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(28)), (2, MetadataVersion(31))], dependencies: &[] },
+    Feature {
+        name: SHARE_VERSION,
+        levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(28)), (2, MetadataVersion(31))],
+        dependencies: &[],
+    },
     Feature { name: STREAMS_VERSION, levels: &[(0, MIN_METADATA_VERSION), (1, MetadataVersion(29))], dependencies: &[] },
 ];
 

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::*;
 use super::delta::MetadataDelta;
 use super::features;
 use super::image::*;
-use super::record::{NewerKafkaRecord, MetadataRecord};
+use super::record::{MetadataRecord, NewerKafkaRecord};
 
 /// A record that contradicts earlier records, or that this build does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -150,7 +150,11 @@ impl Engine {
         match answer.content {
             FetchedContent::Diverging(end) => self.truncate(end, log)?,
             FetchedContent::Snapshot(id) if self.covers_snapshot(id, log)? => {
-                tracing::debug!(end_offset = id.end_offset, epoch = id.epoch, "the leader offered a snapshot that the local log already covers");
+                tracing::debug!(
+                    end_offset = id.end_offset,
+                    epoch = id.epoch,
+                    "the leader offered a snapshot that the local log already covers"
+                );
                 return Ok(commands);
             }
             FetchedContent::Snapshot(id) => {

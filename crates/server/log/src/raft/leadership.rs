@@ -114,8 +114,10 @@ impl Leadership {
     ///
     /// Returns `None` until that majority has reached the current epoch (Raft §5.4.2).
     pub fn majority_offset(&self, voters: &VoterSet, local: ReplicaKey, flushed: i64) -> Option<i64> {
-        let mut offsets: Vec<Option<i64>> =
-            voters.iter().map(|voter| if is_same_replica(voter, local) { Some(flushed) } else { self.progress(voter.key).end_offset }).collect();
+        let mut offsets: Vec<Option<i64>> = voters
+            .iter()
+            .map(|voter| if is_same_replica(voter, local) { Some(flushed) } else { self.progress(voter.key).end_offset })
+            .collect();
         offsets.sort_unstable_by(|a, b| b.cmp(a));
         let offset = offsets.get(voters.majority().saturating_sub(1)).copied().flatten()?;
         (offset > self.epoch_start_offset).then_some(offset)
@@ -125,7 +127,11 @@ impl Leadership {
     pub fn majority_contact_ms(&self, voters: &VoterSet, local: ReplicaKey, now_ms: u64) -> u64 {
         let mut contacts: Vec<u64> = voters
             .iter()
-            .map(|voter| if is_same_replica(voter, local) { now_ms } else { self.progress(voter.key).last_fetch_ms.unwrap_or(self.since_ms) })
+            .map(
+                |voter| {
+                    if is_same_replica(voter, local) { now_ms } else { self.progress(voter.key).last_fetch_ms.unwrap_or(self.since_ms) }
+                },
+            )
             .collect();
         contacts.sort_unstable_by(|a, b| b.cmp(a));
         contacts.get(voters.majority().saturating_sub(1)).copied().unwrap_or(now_ms)

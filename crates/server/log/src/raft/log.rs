@@ -102,10 +102,18 @@ impl RaftLog for MemoryLog {
         for batch in super::control::read_batches(&bytes) {
             let batch = batch.map_err(|error| RaftLogError::Failed(error.to_string()))?;
             if batch.base_offset != self.end_offset() {
-                return Err(RaftLogError::Failed(format!("batch base offset {} does not match log end offset {}", batch.base_offset, self.end_offset())));
+                return Err(RaftLogError::Failed(format!(
+                    "batch base offset {} does not match log end offset {}",
+                    batch.base_offset,
+                    self.end_offset()
+                )));
             }
             if batch.epoch < self.last_epoch() {
-                return Err(RaftLogError::Failed(format!("batch epoch {} is lower than the last epoch {}", batch.epoch, self.last_epoch())));
+                return Err(RaftLogError::Failed(format!(
+                    "batch epoch {} is lower than the last epoch {}",
+                    batch.epoch,
+                    self.last_epoch()
+                )));
             }
             let raw = bytes.slice(position..position + batch.size_bytes);
             position += batch.size_bytes;

@@ -80,7 +80,10 @@ impl Engine {
         let offset = self.log_end.end_offset;
         self.voters.add_kraft_version(offset, DYNAMIC_QUORUM_VERSION);
         self.voters.add_voters(offset + 1, voters.clone());
-        Ok(vec![Command::AppendControl { epoch: self.epoch, records: vec![RaftRecord::KRaftVersion(DYNAMIC_QUORUM_VERSION), RaftRecord::Voters(voters)] }])
+        Ok(vec![Command::AppendControl {
+            epoch: self.epoch,
+            records: vec![RaftRecord::KRaftVersion(DYNAMIC_QUORUM_VERSION), RaftRecord::Voters(voters)],
+        }])
     }
 }
 

@@ -99,7 +99,10 @@ mod tests {
             bad.add(block * BLOCK_BYTES_U64 + 7);
         }
         assert_eq!(bad.all(), [BLOCK_BYTES_U64..4 * BLOCK_BYTES_U64, 5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64]);
-        assert_eq!((bad.first_overlapping(0..BLOCK_BYTES_U64), bad.first_overlapping(4 * BLOCK_BYTES_U64..u64::MAX)), (None, Some(5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64)));
+        assert_eq!(
+            (bad.first_overlapping(0..BLOCK_BYTES_U64), bad.first_overlapping(4 * BLOCK_BYTES_U64..u64::MAX)),
+            (None, Some(5 * BLOCK_BYTES_U64..6 * BLOCK_BYTES_U64))
+        );
         let ends = std::iter::successors(Some(0), |end| Some(bad.add(*end).end));
         assert!(ends.take_while(|end| *end < 1 << 30).count() < 100);
     }

@@ -27,7 +27,6 @@ use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, Decompress
 
 use super::bad_blocks;
 use super::checkpoint;
-use super::truncated_records::TruncatedRecords;
 use super::errors::StorageError;
 use super::fs;
 use super::inspect::{InspectError, LogBatch, LogBatches, LogFile, snapshot_producers};
@@ -36,6 +35,7 @@ use super::log_dirs::CLUSTER_METADATA_DIR;
 use super::meta_properties::{META_PROPERTIES, MetaProperties};
 use super::partition_metadata::{self, PARTITION_METADATA};
 use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
+use super::truncated_records::TruncatedRecords;
 use super::unsynced_tail::UnsyncedTail;
 use indexes::{IndexChecker, TimeIndexChecker, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
@@ -331,7 +331,8 @@ impl<'a> Checker<'a> {
             self.found(path, None, "an index without its log", Repair::Lossless("it is removed"));
         }
         let first_base = bases.first().copied().unwrap_or(checkpointed_start);
-        let mut walk = LogScan { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..LogScan::default() };
+        let mut walk =
+            LogScan { first_base, log_start_offset: checkpointed_start, next_offset: first_base, unsynced_tail, ..LogScan::default() };
         let (mut is_damaged, mut is_unreadable) = (false, false);
         for (n, &base) in bases.iter().enumerate() {
             self.counts.segments += 1;

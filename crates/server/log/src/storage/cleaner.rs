@@ -51,7 +51,7 @@ pub(super) mod tests;
 
 use offset_map::OffsetMap;
 pub(super) use selection::{Cleanable, cleanable};
-use survivors::{Counts, LastProducerRecord, CompactionFilter};
+use survivors::{CompactionFilter, Counts, LastProducerRecord};
 pub(super) use throttle::Throttle;
 use transactions::AbortedTxnTracker;
 
@@ -270,7 +270,13 @@ impl Cleaner<'_> {
     }
 
     /// Compacts a group of adjacent segments into one segment.
-    fn clean_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut CompactionFilter<'_>, truncations: u64) -> Result<(), CleanError> {
+    fn clean_group(
+        &self,
+        log: &Log,
+        group: &[Arc<Segment>],
+        survivors: &mut CompactionFilter<'_>,
+        truncations: u64,
+    ) -> Result<(), CleanError> {
         let (Some(first), Some(last)) = (group.first(), group.last()) else { return Ok(()) };
         let (dir, base_offset) = (log.dir(), first.base_offset());
         survivors.keep_batch_before = last.read_next_offset()?;
@@ -301,7 +307,13 @@ impl Cleaner<'_> {
         error
     }
 
-    fn write_group(&self, log: &Log, group: &[Arc<Segment>], survivors: &mut CompactionFilter<'_>, cleaned: &Segment) -> Result<(), CleanError> {
+    fn write_group(
+        &self,
+        log: &Log,
+        group: &[Arc<Segment>],
+        survivors: &mut CompactionFilter<'_>,
+        cleaned: &Segment,
+    ) -> Result<(), CleanError> {
         let chunk = (self.config.io_buffer_size_bytes / self.config.threads.max(1) / 2).clamp(16 << 10, 1 << 20);
         let mut pending = Vec::new();
         for segment in group {

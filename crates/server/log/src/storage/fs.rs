@@ -304,7 +304,9 @@ pub fn set_modified_ms(path: &Path, modified_ms: i64) -> Result<(), StorageError
     faults::check(path)?;
     let modified = std::time::UNIX_EPOCH + std::time::Duration::from_millis(u64::try_from(modified_ms).unwrap_or(0));
     let _call = Call::begin_fast(path)?;
-    retry_on_fd_exhaustion(|| OpenOptions::new().write(true).open(path)).and_then(|file| file.set_modified(modified)).map_err(to_storage_error(path))
+    retry_on_fd_exhaustion(|| OpenOptions::new().write(true).open(path))
+        .and_then(|file| file.set_modified(modified))
+        .map_err(to_storage_error(path))
 }
 
 /// Makes a file read-only for everyone but the superuser.
@@ -364,7 +366,8 @@ pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
         return Err(StorageError::new(path, ErrorKind::StorageFull.into()));
     }
     faults::will_create(path);
-    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path)).map_err(to_storage_error(path))
+    retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path))
+        .map_err(to_storage_error(path))
 }
 
 /// Opens an existing file for reading and writing.

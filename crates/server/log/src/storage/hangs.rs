@@ -133,7 +133,8 @@ impl HangWatchdog {
 
     /// Returns the innermost directory that holds `path`.
     fn index_of(&self, path: &Path) -> Option<usize> {
-        let depth = |dir: &WatchedDir| [&dir.path, &dir.real_path].into_iter().find(|it| path.starts_with(it)).map(|it| it.as_os_str().len());
+        let depth =
+            |dir: &WatchedDir| [&dir.path, &dir.real_path].into_iter().find(|it| path.starts_with(it)).map(|it| it.as_os_str().len());
         self.dirs.iter().enumerate().filter_map(|(index, dir)| Some((depth(dir)?, index))).max().map(|(_, index)| index)
     }
 }
@@ -150,7 +151,9 @@ impl WatchedDir {
         };
         let (before, dir) = (self.health.set_stall(stall), self.path.display());
         match (before == StallLevel::Long, stall == StallLevel::Long) {
-            (false, true) if self.health.is_online() => tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions are delayed or rejected"),
+            (false, true) if self.health.is_online() => {
+                tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions are delayed or rejected")
+            }
             (true, false) => tracing::info!(%dir, "the disk is responsive again"),
             _ => {}
         }

@@ -37,10 +37,10 @@ use super::fs;
 use super::log::{AppendOrigin, LogOptions};
 use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
-    Boundary, DELETED_SUFFIX, OffsetLookup, INDEX_SUFFIX, LOG_SUFFIX, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
+    Boundary, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, OffsetLookup, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
     producer_batch, segment_path,
 };
-use super::tier_markers::{self, MISSING_TAIL_FILE, TierMarkers, TIERED_MARKER_FILE};
+use super::tier_markers::{self, MISSING_TAIL_FILE, TIERED_MARKER_FILE, TierMarkers};
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
 
@@ -249,7 +249,10 @@ impl LogLoader<'_> {
         let first_epoch_start = epochs.earliest().map(|(_, start)| start);
         let earlier_start = if is_start_known || has_lost_epochs { Some(self.options.log_start_offset) } else { first_epoch_start };
         let earlier_start = earlier_start.filter(|start| *start < log_start_offset);
-        match earlier_start.filter(|_| has_lost_epochs && !self.options.records_count_when_flushed).map(|start| self.checkpoint_start(start)) {
+        match earlier_start
+            .filter(|_| has_lost_epochs && !self.options.records_count_when_flushed)
+            .map(|start| self.checkpoint_start(start))
+        {
             Some(Err(error)) if !error.is_full() => return Err(error),
             _ => epochs.write_if_dirty()?,
         }
@@ -463,7 +466,10 @@ impl LogLoader<'_> {
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more_entries(base_offset, segment.aborted_count());
                 let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
-                if lacks_indexes && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?)) && segment.has_lost_records()? {
+                if lacks_indexes
+                    && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?))
+                    && segment.has_lost_records()?
+                {
                     segment.mark_tainted(0, if has_lost_entries { TaintedState::AbortedTransactions } else { TaintedState::State });
                 } else if lacks_indexes {
                     // Bad indexes are expected on empty segments after Apache Kafka was killed.
@@ -552,8 +558,7 @@ impl LogLoader<'_> {
                 Ok::<_, StorageError>(aside)
             };
             let (offset, aside) = (cut.offset, keep()?);
-            let what =
-                format_args!("(unrecoverable): truncating the log at offset {offset}, and keeping the rest in {}", aside.display());
+            let what = format_args!("(unrecoverable): truncating the log at offset {offset}, and keeping the rest in {}", aside.display());
             damage::report_damage(segment.path(), cut.position, what);
         }
         self.delete(later)

@@ -55,16 +55,16 @@ use super::unsynced_tail::UnsyncedTail;
 
 mod append;
 pub(crate) mod continuation;
-mod quarantine;
 mod deletion;
+mod duplicates;
 mod flush;
 mod flush_settings;
 mod gaps;
 mod local_retention;
 mod offsets;
+mod quarantine;
 mod read;
 pub(crate) mod repair;
-mod duplicates;
 mod retention;
 mod roll;
 mod swap;
@@ -74,9 +74,9 @@ pub(crate) mod upload;
 
 pub use append::{AppendInfo, AppendOrigin, AppendTransaction, LeaderAppend, VerificationGuard};
 use deletion::DeletedFiles;
+use flush_settings::SyncTracker;
 #[doc(hidden)]
 pub use flush_settings::Syncer;
-use flush_settings::SyncTracker;
 use offsets::{OffsetMetadata, Offsets};
 pub use read::{
     AbortedTransaction, EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, FetchIsolation,
@@ -222,7 +222,11 @@ impl Log {
         let loaded = if is_new { loader::new_empty_log(options) } else { loader::load(options, is_start_known)? };
         // High watermarks beyond the log end are common after a power cut, so they are left to the
         // next periodic checkpoint.
-        checkpoints.lower_offsets(&[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT], &options.topic_partition, loaded.log_end_offset)?;
+        checkpoints.lower_offsets(
+            &[RECOVERY_POINT_CHECKPOINT, CLEANER_OFFSET_CHECKPOINT],
+            &options.topic_partition,
+            loaded.log_end_offset,
+        )?;
         let (&active_base_offset, active) = loaded.segments.iter().next_back().expect("loading leaves an active segment");
         let log_end =
             OffsetMetadata { offset: loaded.log_end_offset, segment_base_offset: active_base_offset, position: active.size_bytes() };

@@ -462,7 +462,8 @@ impl LogDirs {
     /// `gone`.
     fn checkpoint_dir(&self, index: usize) -> Result<(), StorageError> {
         let gone = std::mem::take(&mut *self.dirs[index].gone());
-        let results = [self.checkpoint_dir_offsets(index), self.checkpoint_dir_high_watermarks(index), self.write_cleaner_checkpoint(index)];
+        let results =
+            [self.checkpoint_dir_offsets(index), self.checkpoint_dir_high_watermarks(index), self.write_cleaner_checkpoint(index)];
         let written: Result<(), StorageError> = results.into_iter().collect();
         if written.is_err() {
             self.dirs[index].gone().extend(gone);
@@ -529,7 +530,7 @@ impl LogDirs {
                 false => closed,
             };
             if all_at_once && closed.is_ok() {
-                logs.iter().for_each(|(_, log)| log.is_synced());
+                logs.iter().for_each(|(_, log)| log.mark_synced());
             }
             // Unresolved duplicate logs are not flushed or checkpointed, so the shutdown is
             // unclean.

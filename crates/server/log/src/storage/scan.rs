@@ -202,7 +202,10 @@ impl<'a> HeaderScanner<'a> {
     }
 
     /// Seeks to the position that `find` locates in the window.
-    pub(super) fn seek_with(&mut self, find: impl FnOnce(&mut ReadWindow<'a>, u64) -> Result<u64, StorageError>) -> Result<(), StorageError> {
+    pub(super) fn seek_with(
+        &mut self,
+        find: impl FnOnce(&mut ReadWindow<'a>, u64) -> Result<u64, StorageError>,
+    ) -> Result<(), StorageError> {
         let end = self.window.end;
         self.position = find(&mut self.window, end)?;
         Ok(())

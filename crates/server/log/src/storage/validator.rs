@@ -386,7 +386,10 @@ fn invalid_record(message: String) -> AppendError {
 }
 
 /// Validates the CRCs and offset order of replicated batches. Ignores a trailing partial batch.
-pub(super) fn check_replicated_batches<'a>(records: &'a [u8], topic_partition: &TopicPartition) -> Result<Vec<StampedBatch<'a>>, AppendError> {
+pub(super) fn check_replicated_batches<'a>(
+    records: &'a [u8],
+    topic_partition: &TopicPartition,
+) -> Result<Vec<StampedBatch<'a>>, AppendError> {
     let mut batches: Vec<StampedBatch<'a>> = Vec::new();
     for batch in Batches::new(records) {
         let batch = match batch {

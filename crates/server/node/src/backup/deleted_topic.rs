@@ -73,8 +73,12 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
     tiering.owns_bucket().await.map_err(|reason| anyhow!(reason))?;
     let store = Store::new(tiering.storage().clone());
     let backup = Backup::load(&store, &broker.cluster_id).await?;
-    let topic =
-        backup.metadata.deleted.iter().find(|topic| topic.id == request.topic_id).context("the broker's bucket has no such deleted topic")?;
+    let topic = backup
+        .metadata
+        .deleted
+        .iter()
+        .find(|topic| topic.id == request.topic_id)
+        .context("the broker's bucket has no such deleted topic")?;
     let indexes: Vec<i32> = request.partitions.iter().map(|(index, _)| *index).collect();
     let count = topic::partition_count(&store, &backup, topic).await?;
     let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));

@@ -87,7 +87,9 @@ impl ShutdownBackup {
         let (ends, logs) = tokio::join!(self.store_metadata_and_positions(), self.store_logs());
         let (now_ms, broker) = (ends?, &self.rounds.broker);
         logs?;
-        cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms).await.map_err(|error| error.to_string())
+        cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms)
+            .await
+            .map_err(|error| error.to_string())
     }
 
     /// Backs up the cluster metadata and log positions, and returns the backup's timestamp.
@@ -95,10 +97,12 @@ impl ShutdownBackup {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
         // Records above the high watermark may be acknowledged too, and the next start commits them.
-        let present =
-            rounds.map_logs(|_, partition, log| Some(ReplicaOffsets { high_watermark: log.log_end_offset(), ..position(partition, log) })).await;
+        let present = rounds
+            .map_logs(|_, partition, log| Some(ReplicaOffsets { high_watermark: log.log_end_offset(), ..position(partition, log) }))
+            .await;
         let image = broker.image();
-        let assigned = image.topics.iter().filter(|topic| !is_tiering_metadata_topic(&topic.name)).flat_map(|topic| topic.partitions.values());
+        let assigned =
+            image.topics.iter().filter(|topic| !is_tiering_metadata_topic(&topic.name)).flat_map(|topic| topic.partitions.values());
         let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
         let positions = rounds.positions_of(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
         let (metadata, positions) = tokio::join!(rounds.try_upload_metadata(), positions);

@@ -15,7 +15,7 @@ use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
-use ottla_tiered_storage::backup::cluster::{MetadataBackup, ReplicaOffsets, BrokerOffsets, is_tiering_metadata_topic};
+use ottla_tiered_storage::backup::cluster::{BrokerOffsets, MetadataBackup, ReplicaOffsets, is_tiering_metadata_topic};
 use ottla_tiered_storage::backup::{Store, logs, retention};
 use ottla_tiering::Tiering;
 use ottla_wire::common::topic_name;
@@ -120,7 +120,9 @@ impl BackupLoop {
             sleep(wait.min(MIN_METADATA_INTERVAL)).await;
             // Wake early when topics change: a new topic's segments cannot be restored without its
             // metadata.
-            let _ = timeout(wait.saturating_sub(MIN_METADATA_INTERVAL), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics)).await;
+            let _ =
+                timeout(wait.saturating_sub(MIN_METADATA_INTERVAL), self.broker.metadata.wait_for(|new| topics_fingerprint(new) != topics))
+                    .await;
         }
     }
 
@@ -147,7 +149,8 @@ impl BackupLoop {
     }
 
     fn metadata_of(&self, image: &MetadataImage) -> Result<MetadataBackup, String> {
-        let mut metadata = MetadataBackup::from_image(&self.store, image, is_secret, self.broker.clock.now_ms()).map_err(|error| error.to_string())?;
+        let mut metadata =
+            MetadataBackup::from_image(&self.store, image, is_secret, self.broker.clock.now_ms()).map_err(|error| error.to_string())?;
         let is_compacted = |topic: &str| self.broker.dynamic_config.log_config(image, topic).cleanup_policy.compact;
         let withheld = image.topics.iter().filter(|topic| self.is_withheld(&topic.name) && is_compacted(&topic.name));
         metadata.withheld.extend(withheld.map(|topic| format!("the records of {}", topic.name)));
@@ -196,12 +199,14 @@ impl BackupLoop {
     /// Returns a log's fingerprint if this broker backs it up.
     fn mark(&self, partition: &Partition, log: &Log) -> Option<LogFingerprint> {
         let topic = &partition.topic_partition().topic;
-        (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| LogFingerprint {
-            topic_id: partition.topic_id(),
-            leader_epoch: partition.leader_epoch(),
-            high_watermark: log.high_watermark(),
-            last_stable_offset: log.last_stable_offset(),
-            size_bytes: log.size_bytes(),
+        (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| {
+            LogFingerprint {
+                topic_id: partition.topic_id(),
+                leader_epoch: partition.leader_epoch(),
+                high_watermark: log.high_watermark(),
+                last_stable_offset: log.last_stable_offset(),
+                size_bytes: log.size_bytes(),
+            }
         })
     }
 

@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use ottla_balance::{Balancer, Cause, Event, Move, PartitionName, Reason, Rules};
-use ottla_control_plane::balancing::status::{StartedMove, MAX_LISTED_MOVES, RoundSummary, ENABLE_HINT, format_move_count, needs_operator, millis};
+use ottla_control_plane::balancing::status::{
+    ENABLE_HINT, MAX_LISTED_MOVES, RoundSummary, StartedMove, format_move_count, millis, needs_operator,
+};
 use ottla_data_plane::context::Node;
 use ottla_wire::internal::Collect;
 use tracing::{info, warn};
@@ -55,7 +57,9 @@ impl Journal {
                 Event::Hindered(_) => {}
             }
         }
-        dropped.into_iter().for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", format_move_count(moves)));
+        dropped
+            .into_iter()
+            .for_each(|(cause, moves)| info!("the balancer has dropped {} from its plan, because {cause}", format_move_count(moves)));
     }
 
     /// Records that a replica move completed, or why it was abandoned.
@@ -69,7 +73,11 @@ impl Journal {
             None => info!(partition = %one.name, bytes = one.bytes(), elapsed_ms = now_ms - since_ms, "the balancer has finished a move"),
         }
         let copied = if problem.is_none() { one.bytes() } else { copied };
-        self.node.balancer_status.shown().record_finished_move(StartedMove { one, since_ms, copied, problem }, now_ms, self.node.clock.now_ms());
+        self.node.balancer_status.shown().record_finished_move(
+            StartedMove { one, since_ms, copied, problem },
+            now_ms,
+            self.node.clock.now_ms(),
+        );
     }
 
     /// Publishes the balancer's status after a round.
@@ -84,7 +92,8 @@ impl Journal {
                 StartedMove { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
             });
             let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
-            self.begun.insert(one.name.clone(), StartedMove { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
+            self.begun
+                .insert(one.name.clone(), StartedMove { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });
         }
         let planned = balancer.waiting();
         let reasons: BTreeSet<Reason> = planned.iter().filter(|_| !rules.allows_moves()).map(|it| it.reason).collect_set();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_balance::throttle_markers::DIRECTORY;
-use ottla_control_plane::balancing::poll::{PollResponse, DirectoryReport, BrokerCommand, Poll, ReplicaReport, BrokerReport};
+use ottla_control_plane::balancing::poll::{BrokerCommand, BrokerReport, DirectoryReport, Poll, PollResponse, ReplicaReport};
 use ottla_control_plane::config::balancer::stray_comparison_rate;
 use ottla_control_plane::controller_link::link::QuorumLeader;
 use ottla_data_plane::context::Broker;
@@ -90,8 +90,10 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
     let mut error_codes = Vec::new();
     for (name, path) in &order.directories {
         let name = TopicPartition::new(&*name.topic, name.partition);
-        error_codes
-            .push(if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path)) }.code());
+        error_codes.push(
+            if lags { ErrorCode::RequestTimedOut } else { alter_replica_log_dirs::start_replica_move(broker, name, Path::new(path)) }
+                .code(),
+        );
         broker.replica_moves.notify_one();
     }
     BrokerReport {

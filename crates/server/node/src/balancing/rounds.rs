@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use indicatif::HumanBytes;
-use ottla_balance::{Balancer, ProduceRateMeter, Mode, Move, PartitionName, RoundOutput, ActionDelays};
-use ottla_control_plane::balancing::poll::{DirectoryReport, BrokerReport};
+use ottla_balance::{ActionDelays, Balancer, Mode, Move, PartitionName, ProduceRateMeter, RoundOutput};
+use ottla_control_plane::balancing::poll::{BrokerReport, DirectoryReport};
 use ottla_control_plane::balancing::status::{BalancerStatus, millis};
 use ottla_control_plane::config::balancer::{BalancerConfig, stored_settings_bitmask};
 use ottla_controller::balancer::{BalancerOutcome, BalancerStep, Reassignment, StoredSettings, Throttles, stored_settings};

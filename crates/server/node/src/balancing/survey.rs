@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_balance::throttle_markers::{self, FOLLOWER, REPLICA_LIST_CONFIGS, CONTROLLER_MARK};
-use ottla_balance::{Broker, Cause, Cluster, Directory, ProduceRateMeter, PartitionName, Partition, StoredReplica};
+use ottla_balance::throttle_markers::{self, CONTROLLER_MARK, FOLLOWER, REPLICA_LIST_CONFIGS};
+use ottla_balance::{Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica};
 use ottla_control_plane::balancing::poll::{self, BrokerReport};
 use ottla_control_plane::config::balancer::BalancerConfig;
 use ottla_controller::balancer::original_and_target_replicas;
@@ -53,7 +53,8 @@ fn partitions(image: &MetadataImage, config: &BalancerConfig, default_min_isr: u
         let value = |name: &str| configs.and_then(|configs| configs.get(name)).map_or("", |text| text.trim());
         let own = throttle_markers::entries(value(FOLLOWER.replicas)).filter(|entry| throttle_markers::has_marker(CONTROLLER_MARK, entry));
         let marked: BTreeSet<(i32, i32)> = own.filter_map(throttle_markers::parse_entry).collect_set();
-        let unthrottled = REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
+        let unthrottled =
+            REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
         let (name, is_excluded) = (Arc::<str>::from(topic.name.as_str()), config.excludes(&topic.name));
         let min_isr = value("min.insync.replicas").parse().unwrap_or(default_min_isr);
         for (&index, it) in &topic.partitions {

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_balance::Move;
-use ottla_balance::throttle_markers::{self, DIRECTORY, REPLICA_LIST_CONFIGS, CONTROLLER_MARK, SIDES, ThrottleSide};
+use ottla_balance::throttle_markers::{self, CONTROLLER_MARK, DIRECTORY, REPLICA_LIST_CONFIGS, SIDES, ThrottleSide};
 use ottla_control_plane::balancing::poll::BrokerReport;
 use ottla_controller::balancer::Throttles;
 use ottla_log::metadata::image::{ConfigResource, ConfigResourceType, MetadataImage};
@@ -33,7 +33,8 @@ fn throttled_replica_lists(image: &MetadataImage) -> impl Iterator<Item = (&str,
 fn rates_set_by_balancer(image: &MetadataImage) -> impl Iterator<Item = (i32, &'static str)> {
     let brokers = image.configs.iter().filter(|(resource, _)| resource.type_ == ConfigResourceType::Broker);
     brokers.flat_map(|(broker, configs)| {
-        let is_own = |side: &ThrottleSide| configs.get(side.rate).is_some_and(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK);
+        let is_own =
+            |side: &ThrottleSide| configs.get(side.rate).is_some_and(|rate| throttle_markers::owner_marker(rate) == CONTROLLER_MARK);
         SIDES.into_iter().filter(is_own).filter_map(|side| Some((broker.name.parse().ok()?, side.rate)))
     })
 }
@@ -41,14 +42,17 @@ fn rates_set_by_balancer(image: &MetadataImage) -> impl Iterator<Item = (i32, &'
 /// Returns a throttle entry's broker if it sent no report, so its log dir move may still be
 /// running.
 fn unreported_dir_move(image: &MetadataImage, reports: &BTreeMap<i32, BrokerReport>, topic: &str, entry: &str) -> Option<i32> {
-    let (partition, id) = throttle_markers::parse_entry(entry).filter(|_| entry.split_once(':').is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX))?;
+    let (partition, id) = throttle_markers::parse_entry(entry)
+        .filter(|_| entry.split_once(':').is_some_and(|(_, id)| throttle_markers::owner_marker(id) == DIR_MOVE_PREFIX))?;
     let has_reported = image.cluster.is_active(id) && reports.get(&id).is_some_and(|it| !it.directories.is_empty());
     (!has_reported && image.topics.partition(topic, partition)?.replicas.contains(&id)).then_some(id)
 }
 
 /// Returns whether balancer throttles remain in the metadata, which may indicate unfinished moves.
 pub(super) fn has_leftover_throttles(image: &MetadataImage) -> bool {
-    rates_set_by_balancer(image).next().is_some() || throttled_replica_lists(image).any(|(.., list)| throttle_markers::entries(list).any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)))
+    rates_set_by_balancer(image).next().is_some()
+        || throttled_replica_lists(image)
+            .any(|(.., list)| throttle_markers::entries(list).any(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)))
 }
 
 pub(super) struct ThrottleNeeds<'a> {
@@ -69,7 +73,8 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
         }
     }
     for (topic, name, list) in throttled_replica_lists(image) {
-        let own: BTreeSet<String> = throttle_markers::entries(list).filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)).map(str::to_owned).collect_set();
+        let own: BTreeSet<String> =
+            throttle_markers::entries(list).filter(|it| throttle_markers::has_marker(CONTROLLER_MARK, it)).map(str::to_owned).collect_set();
         let key = (topic.to_owned(), name);
         let wanted = changes.lists.entry(key.clone()).or_default();
         for (entry, id) in own.iter().filter_map(|entry| Some((entry, unreported_dir_move(image, reports, topic, entry)?))) {
@@ -81,11 +86,16 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
         }
     }
     // Keep the throttle rates during manual reassignments, which may rely on them.
-    changes.rates.extend(rates_set_by_balancer(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
+    changes
+        .rates
+        .extend(rates_set_by_balancer(image).filter(|rate| !needs.has_other_moves && !rates.contains(rate)).map(|rate| (rate, None)));
     let wanted = format!("{CONTROLLER_MARK}{}", needs.bytes_per_second);
     for (id, name) in rates {
         let present = image.configs.value(&ConfigResource::broker(id), name);
-        let (own, foreign) = (present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK), present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK));
+        let (own, foreign) = (
+            present.filter(|it| throttle_markers::owner_marker(it) == CONTROLLER_MARK),
+            present.filter(|it| throttle_markers::owner_marker(it) != CONTROLLER_MARK),
+        );
         let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
         if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
             notes.push(format!("broker {id} has its own {name}, which overrides balancer.throttle.bytes.per.second"));

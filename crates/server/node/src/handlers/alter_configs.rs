@@ -27,8 +27,9 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: AlterConf
         })
         .collect();
     let image = node.image();
-    let verdicts =
-        preprocess(&node.dynamic_config, RequestRoute::from_context(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
+    let verdicts = preprocess(&node.dynamic_config, RequestRoute::from_context(ctx, &image), &alterations, &|it| {
+        authorize(node.access(ctx), ctx.listener_kind, it)
+    });
     let mut remaining = AlterConfigsRequest { resources: Vec::new(), validate_only: request.validate_only, ..Default::default() };
     remaining.resources.extend(request.resources.iter().zip(&verdicts).filter(|(_, verdict)| verdict.is_none()).map(|(it, _)| it.clone()));
     let answers = match remaining.resources.is_empty() {

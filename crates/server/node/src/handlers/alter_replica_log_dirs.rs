@@ -45,7 +45,8 @@ pub(crate) async fn handle(
             for topic in dir.topics {
                 let partitions = results.entry(topic.name.clone()).or_default();
                 for partition_index in topic.partitions {
-                    let error_code = start_replica_move(&broker, TopicPartition::new(topic.name.clone(), partition_index), Path::new(&dir.path)).code();
+                    let error_code =
+                        start_replica_move(&broker, TopicPartition::new(topic.name.clone(), partition_index), Path::new(&dir.path)).code();
                     partitions.push(AlterReplicaLogDirPartitionResult { partition_index, error_code, ..Default::default() });
                 }
             }

@@ -11,7 +11,7 @@ use ottla_wire::protocol::acls::AclOperation;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
 
-use crate::delegation_tokens::{NO_TIME, forward_to_controller, check_login};
+use crate::delegation_tokens::{NO_TIME, check_login, forward_to_controller};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: CreateDelegationTokenRequest) -> CreateDelegationTokenResponse {
     let owner = tokens::owner(&request, &ctx.principal);

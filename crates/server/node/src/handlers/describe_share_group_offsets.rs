@@ -13,8 +13,8 @@ use ottla_coordinator::share::{SharePartitionKey, StateSummary, UNINITIALIZED_DE
 use ottla_data_plane::access::{Access, Resource};
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::coordinators::end_offsets::end_offsets;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Describe;

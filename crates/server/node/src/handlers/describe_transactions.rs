@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::messages::describe_transactions_response::TransactionState;
 use ottla_wire::protocol::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ottla_control_plane::config::{BrokerConfig, SecurityProtocol};
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::handlers::fetch::{serve_fetch, open_fetch_context};
+use ottla_data_plane::handlers::fetch::{open_fetch_context, serve_fetch};
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::Provenance;
 use ottla_log::metadata::publisher::Publisher;

@@ -27,8 +27,9 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: Increment
         })
         .collect();
     let image = node.image();
-    let verdicts =
-        preprocess(&node.dynamic_config, RequestRoute::from_context(ctx, &image), &alterations, &|it| authorize(node.access(ctx), ctx.listener_kind, it));
+    let verdicts = preprocess(&node.dynamic_config, RequestRoute::from_context(ctx, &image), &alterations, &|it| {
+        authorize(node.access(ctx), ctx.listener_kind, it)
+    });
     for (alteration, verdict) in alterations.iter().zip(&verdicts).filter(|_| !request.validate_only) {
         if alteration.resource_type == ConfigResourceType::BrokerLogger.code() && matches!(verdict, Some((ErrorCode::None, _))) {
             alter_loggers(alteration);

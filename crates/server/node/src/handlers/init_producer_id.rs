@@ -37,7 +37,8 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
 fn authorize(access: Access<'_>, request: &InitProducerIdRequest) -> Result<(), ErrorCode> {
     let Some(id) = &request.transactional_id else {
         // Since KIP-679, WRITE permission on any topic can replace IDEMPOTENT_WRITE.
-        let is_writer = !access.without_audit_log().may(IdempotentWrite, Resource::CLUSTER) && access.is_allowed_on_any(Write, ResourceType::Topic);
+        let is_writer =
+            !access.without_audit_log().may(IdempotentWrite, Resource::CLUSTER) && access.is_allowed_on_any(Write, ResourceType::Topic);
         return if is_writer { Ok(()) } else { access.check(IdempotentWrite, Resource::CLUSTER) };
     };
     access.check(Write, Resource::transactional_id(id))?;

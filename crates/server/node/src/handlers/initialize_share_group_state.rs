@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use ottla_coordinator::share::SharePartitionKey;
 use ottla_data_plane::context::Broker;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::initialize_share_group_state_response::{InitializeStateResult, PartitionResult};
 use ottla_wire::protocol::messages::{InitializeShareGroupStateRequest, InitializeShareGroupStateResponse};
 

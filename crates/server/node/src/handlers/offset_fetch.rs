@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::AclOperation::Describe;
 use ottla_wire::protocol::error_code::ErrorCode;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ottla_coordinator::share::SharePartitionKey;
 use ottla_data_plane::context::Broker;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::read_share_group_state_summary_response::{PartitionResult, ReadStateSummaryResult};
 use ottla_wire::protocol::messages::{ReadShareGroupStateSummaryRequest, ReadShareGroupStateSummaryResponse};
 

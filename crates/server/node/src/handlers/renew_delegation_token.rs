@@ -5,7 +5,7 @@ use ottla_data_plane::context::Node;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::{RenewDelegationTokenRequest, RenewDelegationTokenResponse};
 
-use crate::delegation_tokens::{NO_TIME, forward_to_controller, check_login};
+use crate::delegation_tokens::{NO_TIME, check_login, forward_to_controller};
 
 pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: RenewDelegationTokenRequest) -> RenewDelegationTokenResponse {
     match check_login(ctx) {

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use ottla_coordinator::share::{SharePartitionKey, WriteState};
 use ottla_data_plane::context::Broker;
-use ottla_server_common::request_context::RequestContext;
 use ottla_server_common::concurrent::run_concurrently;
+use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::messages::write_share_group_state_response::{PartitionResult, WriteStateResult};
 use ottla_wire::protocol::messages::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 

@@ -32,7 +32,9 @@ fn replica_unready_reason(image: &MetadataImage, broker_id: i32) -> Option<Strin
     match (behind, offline) {
         (0, 0) => None,
         (_, 0) => Some(format!("catching up: this broker is not in the ISR of {behind} of its partitions")),
-        _ => Some(format!("a log directory has failed, with {offline} of this broker's replicas: repair it, or move them to other brokers")),
+        _ => {
+            Some(format!("a log directory has failed, with {offline} of this broker's replicas: repair it, or move them to other brokers"))
+        }
     }
 }
 
@@ -70,7 +72,10 @@ mod tests {
 
     #[test]
     fn readiness_waits_only_for_replicas_that_can_catch_up() {
-        assert_eq!(reason_for_partition(2, &[2, 3], &[]).as_deref(), Some("catching up: this broker is not in the ISR of 1 of its partitions"));
+        assert_eq!(
+            reason_for_partition(2, &[2, 3], &[]).as_deref(),
+            Some("catching up: this broker is not in the ISR of 1 of its partitions")
+        );
         assert_eq!(reason_for_partition(2, &[1, 2], &[]), None, "another broker is dead");
         assert_eq!(reason_for_partition(-1, &[3], &[]), None, "there is no leader to copy from");
         assert_eq!(reason_for_partition(2, &[2, 3], &[1]), None, "a move adds the replica");

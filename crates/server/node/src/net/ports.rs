@@ -129,7 +129,9 @@ fn reserve(address: SocketAddr, options: SocketOptions) -> io::Result<ReservedSo
     let socket = match bind(address, options, false) {
         // On macOS the retry below would succeed despite an existing wildcard listener, such as a
         // container's published port, and steal its local clients.
-        Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && accepts_connections(address) => return Err(error),
+        Err(error) if error.kind() == ErrorKind::AddrInUse && cfg!(not(target_os = "linux")) && accepts_connections(address) => {
+            return Err(error);
+        }
         Err(error) if error.kind() == ErrorKind::AddrInUse => {
             // `listen` shows whether only old, closing connections hold the port.
             drop(bind(address, options, true)?.listen(1)?);

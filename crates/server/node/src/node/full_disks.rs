@@ -46,14 +46,14 @@ impl FullDirectories {
         if let Ok(Ok(short)) = timeout(QUERY_TIMEOUT, short).await {
             // Clear the full state here, because without producers no successful append would clear
             // it.
-            self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.has_space());
+            self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.clear_full());
             self.short = short;
         }
         let (config, now_ms) = (broker.config(), broker.clock.monotonic_ms());
         let is_overdue = now_ms - *self.since_ms.get_or_insert(now_ms) > u64::try_from(config.broker_session_timeout_ms).unwrap_or(0);
         // Without an active controller, the metadata is stale and no failover is possible.
         let has_controller = broker.controller.leader().borrow().id >= 0;
-        if !has_controller || !others.should_take_over_from(broker.node_id(), is_overdue) {
+        if !has_controller || !others.should_hand_over(broker.node_id(), is_overdue) {
             return;
         }
         let ends_node = is_last || self.short.contains(&config.metadata_log_dir);
@@ -70,7 +70,7 @@ pub(super) async fn must_exit_for_metadata(node: &Node, broker: Option<&Broker>)
         Some(broker) => PeerSpace::query_brokers(node.node_id(), &node.image(), &broker.inter_broker).await,
         None => PeerSpace::default(),
     };
-    (broker.is_none() || others.should_take_over_from(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
+    (broker.is_none() || others.should_hand_over(node.node_id(), true)) && !others.need_vote_of(node.node_id(), &voters(node).await)
 }
 
 #[derive(Clone, Copy)]
@@ -119,7 +119,7 @@ impl PeerSpace {
 
     /// Returns whether broker `id` should hand over its partitions. Unresponsive brokers may be
     /// full too, so the one with the lowest id waits one session timeout to see which survive.
-    fn should_take_over_from(&self, id: i32, is_overdue: bool) -> bool {
+    fn should_hand_over(&self, id: i32, is_overdue: bool) -> bool {
         self.with_space.iter().any(|&other| other < id || is_overdue)
     }
 
@@ -190,9 +190,9 @@ mod tests {
 
     #[test]
     fn a_full_broker_hands_over_only_if_others_may_have_space() {
-        assert!(!peer_space(&[], &[1, 2]).should_take_over_from(3, true));
-        assert!(peer_space(&[1], &[2]).should_take_over_from(3, false));
-        assert_eq!([false, true].map(|is_overdue| peer_space(&[2, 3], &[]).should_take_over_from(1, is_overdue)), [false, true]);
+        assert!(!peer_space(&[], &[1, 2]).should_hand_over(3, true));
+        assert!(peer_space(&[1], &[2]).should_hand_over(3, false));
+        assert_eq!([false, true].map(|is_overdue| peer_space(&[2, 3], &[]).should_hand_over(1, is_overdue)), [false, true]);
     }
 
     #[test]

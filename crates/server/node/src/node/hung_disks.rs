@@ -9,7 +9,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use ottla_data_plane::net::follower_connections::FollowerConnections;
-use ottla_log::internal::{HangLimits, HangWatchdog, HangReport, Workers};
+use ottla_log::internal::{HangLimits, HangReport, HangWatchdog, Workers};
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_log::storage::log_dirs::LogDirs;
 use tokio::sync::watch;
@@ -99,7 +99,8 @@ impl Watcher {
         // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms)) == Err(mpsc::RecvTimeoutError::Timeout) {
             let call_ms = if self.is_stopping.load(Ordering::Relaxed) { self.limit_ms.min(STOPPING_LIMIT_MS) } else { self.limit_ms };
-            let sight = self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR) });
+            let sight =
+                self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR) });
             let was_alarmed = alarm.is_on();
             alarm.note(sight, interval_ms, self.workers.map_or(usize::MAX, Workers::count));
             match (self.workers, was_alarmed, alarm.is_on()) {

@@ -1,11 +1,11 @@
 //! The node lifecycle: [`serve`] is the command line, [`server`] starts and stops a node, and
 //! [`temporary`] runs one inside a test. The other modules are background tasks and checks.
 
+pub(crate) mod bootstrap_check;
 mod broker_role;
 #[doc(hidden)]
 pub mod container;
 mod directories;
-pub(crate) mod bootstrap_check;
 mod full_disks;
 mod housekeeping;
 mod hung_disks;

@@ -111,7 +111,9 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
         if broker.is_stopping() {
             return;
         }
-        if failing >= FAILURE_REPORT_DELAY && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= DECLARE_LOST_DELAY) {
+        if failing >= FAILURE_REPORT_DELAY
+            && repairs.advise(topic_partition, &failure.advice, failure.has_no_source && failing >= DECLARE_LOST_DELAY)
+        {
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
         transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
@@ -198,8 +200,10 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
             Err(Failure { advice: format!("{reason}; Apache Kafka needs that permission for a repair"), has_no_source: false })
         }
         Some(RepairError::NoSource(reason)) => {
-            let advice =
-                format!("{reason}; the repair goes on when a replica can give the records. If none ever can, {}", data_loss_advice(&log, last));
+            let advice = format!(
+                "{reason}; the repair goes on when a replica can give the records. If none ever can, {}",
+                data_loss_advice(&log, last)
+            );
             Err(Failure { advice, has_no_source: true })
         }
         Some(error) => Err(Failure { advice: format!("the repair failed, and is tried again: {error}"), has_no_source: false }),

@@ -7,12 +7,12 @@
 pub(super) mod advice;
 pub(crate) mod check;
 mod command_line;
-mod services;
 mod environment;
 mod nodes;
 mod own_registry;
 mod remote;
 mod secure;
+mod services;
 mod stays_secure;
 
 use std::collections::BTreeMap;
@@ -31,16 +31,16 @@ use ottla_service::signals::StopSignals;
 use tracing::{info, warn};
 
 pub use self::command_line::command;
-use self::command_line::{Options, EarlyExit};
-use self::services::{RunningServices, Host};
+use self::command_line::{EarlyExit, Options};
 use self::secure::SecureSetup;
+use self::services::{Host, RunningServices};
 use super::load_bar::{LoadBar, StderrLogWriter};
 use super::missing_disk;
 use super::server::Server;
 pub(crate) use super::startup_topics::ReadTopics;
 use ottla_control_plane::config::BrokerConfig;
 use ottla_control_plane::schema_validation::registry;
-use ottla_control_plane::schema_validation::validator::{ValidatorFactory, Validator};
+use ottla_control_plane::schema_validation::validator::{Validator, ValidatorFactory};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::load_progress::LoadProgress;
 use ottla_log::storage::meta_properties::MetaProperties;
@@ -67,7 +67,12 @@ pub(crate) fn command_with(colocated_services: &[ColocatedService]) -> clap::Com
     services::add_option(command(), colocated_services)
 }
 
-pub(crate) fn main_with(args: Vec<OsString>, colocated_services: &[ColocatedService], open_validator: ValidatorFactory, read_topics: ReadTopics) -> ExitCode {
+pub(crate) fn main_with(
+    args: Vec<OsString>,
+    colocated_services: &[ColocatedService],
+    open_validator: ValidatorFactory,
+    read_topics: ReadTopics,
+) -> ExitCode {
     let options = match Options::parse_with(args, colocated_services) {
         Ok(options) => options,
         Err(EarlyExit::Help(help)) => {

@@ -41,7 +41,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
 use super::startup_topics::StartupTopics;
-use super::{directories, bootstrap_check, full_disks, pauses};
+use super::{bootstrap_check, directories, full_disks, pauses};
 use crate::delegation_tokens;
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;

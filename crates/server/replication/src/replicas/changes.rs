@@ -16,8 +16,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
 
 use super::{Replicas, assigned_directory};
-use crate::stall_bypass::{self, BypassableWork};
 use crate::partition::Partition;
+use crate::stall_bypass::{self, BypassableWork};
 
 #[derive(Clone, Copy)]
 pub(super) enum PartitionAction {
@@ -71,7 +71,13 @@ impl Replicas {
         self.backlog().due.clone_from(&due);
         self.host.behind().retain(|name| !due.contains(name));
         let all = |change| due.iter().map(move |name| (change, name.clone()));
-        self.change_all(&image, [PartitionAction::Remove, PartitionAction::Apply, PartitionAction::ReapplyRole, PartitionAction::Configure].into_iter().flat_map(all).collect());
+        self.change_all(
+            &image,
+            [PartitionAction::Remove, PartitionAction::Apply, PartitionAction::ReapplyRole, PartitionAction::Configure]
+                .into_iter()
+                .flat_map(all)
+                .collect(),
+        );
         self.backlog().due.clear();
         // An ISR change request or its response may have been deferred too.
         due.iter().for_each(|name| self.host.request_isr_change(name));

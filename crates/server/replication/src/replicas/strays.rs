@@ -237,7 +237,10 @@ impl Replicas {
                     stray.failed_tries = if stray.progress.end > before { 0 } else { stray.failed_tries };
                     if let KeepReason::ForNow(reason) = kept {
                         stray.failed_tries = stray.failed_tries.saturating_add(1);
-                        if stray.failed_tries >= TRIES_BEFORE_WARNING && stray.told.len() < MAX_LOGGED_REASONS && stray.told.insert(reason.clone()) {
+                        if stray.failed_tries >= TRIES_BEFORE_WARNING
+                            && stray.told.len() < MAX_LOGGED_REASONS
+                            && stray.told.insert(reason.clone())
+                        {
                             warn!("{shown} stays for now, because {reason}");
                         }
                     }
@@ -313,7 +316,8 @@ impl Replicas {
         let (config, now_ms) = ((self.log_configs)(&self.image(), &stray.name.topic), self.host.clock.now_ms());
         let (segments, place, starts) = (Arc::clone(segments), stray.progress.expired, (stray.log_start_offset, start));
         let place = read_stray(move || skip_expired(&segments, place, starts, |header| has_expired(header, &config, now_ms))).await?;
-        let early = || KeepReason::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
+        let early =
+            || KeepReason::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
         stray.progress.expired = place.ok_or_else(early)?;
         Ok(start)
     }
@@ -340,7 +344,9 @@ impl Replicas {
                     |offset| KeepReason::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
                 let (same, rest) = own.split_at(count_matching_batches(own, &records).map_err(lacks)?);
                 let last = same.last().ok_or_else(|| {
-                    KeepReason::ForNow("the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned())
+                    KeepReason::ForNow(
+                        "the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned(),
+                    )
                 })?;
                 (stray.progress.end, own) = (last.next_offset(), rest);
                 throttle_bytes(records.len() as u64, rate).await?;

@@ -1,6 +1,6 @@
 mod disks;
-mod removal;
 mod idle_followers;
+mod removal;
 
 use std::path::Path;
 

@@ -136,7 +136,13 @@ impl Replicas {
 
     /// Applies `config` to the partition's log, even if unused. Returns whether the partition must
     /// stay offline. `has_led` means that this broker is leader both before and after the change.
-    pub(super) fn try_apply_tier_config(&self, topic: &TopicImage, name: &TopicPartition, config: Option<TierConfig>, has_led: bool) -> bool {
+    pub(super) fn apply_tier_config_or_reject(
+        &self,
+        topic: &TopicImage,
+        name: &TopicPartition,
+        config: Option<TierConfig>,
+        has_led: bool,
+    ) -> bool {
         if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
             let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
             self.switch_tiering(&log, config, has_followers, has_led);
@@ -162,7 +168,7 @@ impl Replicas {
         let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
         let has_led =
             partition.is_leader() && topic.partition(name.partition).is_some_and(|it| it.leader_epoch == partition.leader_epoch());
-        if partition.with_same_log(|| self.try_apply_tier_config(topic, name, config, has_led)) {
+        if partition.with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, has_led)) {
             partition.set_offline();
             return true;
         }

@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
 use super::logs;
-use super::store::{BackupError, Result, Store, retry_if_replaced, backup_error, last_version_number, next_version_number};
+use super::store::{BackupError, Result, Store, backup_error, last_version_number, next_version_number, retry_if_replaced};
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
 
@@ -76,7 +76,8 @@ impl MetadataBackup {
     }
 
     pub fn image(&self) -> Result<MetadataImage> {
-        let unreadable = |reason: String| backup_error(format!("cannot read the metadata in the backup: {reason}; use the ottla that wrote it"));
+        let unreadable =
+            |reason: String| backup_error(format!("cannot read the metadata in the backup: {reason}; use the ottla that wrote it"));
         let mut delta = MetadataDelta::new(Arc::default());
         for value in &self.records {
             let (record, _) = MetadataRecord::from_value(value.clone()).map_err(|error| unreadable(error.to_string()))?;
@@ -256,7 +257,11 @@ impl Backup {
         let mut warnings = Vec::new();
         let versions = store.list(&metadata_folder(cluster_id)).await?;
         let Some(metadata) = store.newest(&versions).await?.into_result(&mut warnings)? else {
-            return Err(backup_error(format!("{} has no backup of the cluster {cluster_id}; {}", store.storage.bucket(), missing_backup_advice(store).await?)));
+            return Err(backup_error(format!(
+                "{} has no backup of the cluster {cluster_id}; {}",
+                store.storage.bucket(),
+                missing_backup_advice(store).await?
+            )));
         };
         let (positions, configs) = (BTreeMap::new(), BTreeMap::new());
         let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions, configs, is_final: false, warnings };

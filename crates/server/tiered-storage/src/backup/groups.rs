@@ -64,18 +64,30 @@ impl CoordinatorEntry {
 
     /// Decodes a `__consumer_offsets` entry if it is an offset commit.
     pub(super) fn offset_commit(&self) -> Result<Option<(OffsetCommitKey, OffsetCommitValue)>> {
-        (self.kind == OFFSET_COMMIT).then(|| Ok((decode_message(0, self.key.clone())?, decode_message(self.version, self.value.clone())?))).transpose()
+        (self.kind == OFFSET_COMMIT)
+            .then(|| Ok((decode_message(0, self.key.clone())?, decode_message(self.version, self.value.clone())?)))
+            .transpose()
     }
 }
 
 /// Reads each partition of `__consumer_offsets` and `__share_group_state`. Ignores records after
 /// `until_ms` and tombstones after `tombstones_until_ms`.
-pub(super) async fn read_entries(store: &Store, logs: &[RestoredPartition], until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<Vec<CoordinatorEntry>>> {
+pub(super) async fn read_entries(
+    store: &Store,
+    logs: &[RestoredPartition],
+    until_ms: i64,
+    tombstones_until_ms: i64,
+) -> Result<Vec<Vec<CoordinatorEntry>>> {
     let parts = logs.iter().map(|log| read_partition_entries(store, log, until_ms, tombstones_until_ms).boxed()).collect();
     run_concurrently(16, parts).await
 }
 
-async fn read_partition_entries(store: &Store, log: &RestoredPartition, until_ms: i64, tombstones_until_ms: i64) -> Result<Vec<CoordinatorEntry>> {
+async fn read_partition_entries(
+    store: &Store,
+    log: &RestoredPartition,
+    until_ms: i64,
+    tombstones_until_ms: i64,
+) -> Result<Vec<CoordinatorEntry>> {
     let Some(index) = &log.index else { return Ok(Vec::new()) };
     let mut by_key: BTreeMap<(i16, Bytes), Vec<CoordinatorEntry>> = BTreeMap::new();
     index
@@ -95,7 +107,12 @@ async fn read_partition_entries(store: &Store, log: &RestoredPartition, until_ms
             if kind == family {
                 entries.clear();
             }
-            entries.extend(record.value.map(split_i16_prefix).transpose()?.map(|(version, value)| CoordinatorEntry { kind, key, version, value }));
+            entries.extend(record.value.map(split_i16_prefix).transpose()?.map(|(version, value)| CoordinatorEntry {
+                kind,
+                key,
+                version,
+                value,
+            }));
             Ok(())
         })
         .await?;

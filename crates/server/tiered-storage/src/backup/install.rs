@@ -21,7 +21,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
 use super::cluster::{Backup, encode_records};
-use super::plan::{BROKER_EPOCH, RestorePlan, INITIAL_SNAPSHOT_ID, has_cluster_run};
+use super::plan::{BROKER_EPOCH, INITIAL_SNAPSHOT_ID, RestorePlan, has_cluster_run};
 use super::replicas::{self, LiveCluster};
 use super::store::{Result, Store, backup_error, run_concurrently};
 
@@ -73,7 +73,10 @@ impl Node {
         dirs.shutdown(BROKER_EPOCH);
         // Shutdown returns no errors, so check the broker epoch, which it writes only on success.
         if dirs.has_offline_directory() || self.open()?.previous_broker_epoch() != BROKER_EPOCH {
-            return Err(backup_error(format!("the logs of node {} could not be synced; check its disks and run the restore again", self.id)));
+            return Err(backup_error(format!(
+                "the logs of node {} could not be synced; check its disks and run the restore again",
+                self.id
+            )));
         }
         Ok(())
     }
@@ -98,8 +101,13 @@ impl Node {
         }
         let values = [plan.metadata.records.clone(), encode_records(users)?].concat();
         let snapshot = Snapshot { last_contained_log_timestamp_ms: time_ms, kraft_version, voters, values };
-        let (bytes, dir) = (snapshot.to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms).map_err(backup_error)?, self.metadata_log_dir.join(CLUSTER_METADATA_DIR));
-        fs::create_dir_all(&dir).and_then(|()| fs::write_atomically(&dir.join(INITIAL_SNAPSHOT_ID.file_name()), &bytes)).map_err(backup_error)?;
+        let (bytes, dir) = (
+            snapshot.to_bytes(INITIAL_SNAPSHOT_ID.epoch, time_ms).map_err(backup_error)?,
+            self.metadata_log_dir.join(CLUSTER_METADATA_DIR),
+        );
+        fs::create_dir_all(&dir)
+            .and_then(|()| fs::write_atomically(&dir.join(INITIAL_SNAPSHOT_ID.file_name()), &bytes))
+            .map_err(backup_error)?;
         fs::sync_dir(&self.metadata_log_dir).map_err(backup_error)
     }
 }

@@ -17,7 +17,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
 use super::format::stored;
-use super::store::{BackupError, Result, Store, run_blocking, backup_error, last_version_number, next_version_number};
+use super::store::{BackupError, Result, Store, backup_error, last_version_number, next_version_number, run_blocking};
 
 const READ_BYTES: usize = 1 << 20;
 const TARGET_OBJECT_BYTES: usize = 4 << 20;

@@ -18,6 +18,7 @@ mod format;
 mod groups;
 pub mod install;
 pub mod logs;
+pub mod partial_txns;
 pub mod partition;
 pub mod plan;
 pub mod replicas;
@@ -25,7 +26,6 @@ pub mod retention;
 pub mod sources;
 mod store;
 pub mod topic;
-pub mod partial_txns;
 pub mod unknown;
 
 pub use store::{BackupError, Store};

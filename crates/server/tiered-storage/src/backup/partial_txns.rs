@@ -48,7 +48,11 @@ async fn read_txn_state(store: &Store, index: &BackupIndex) -> Result<TxnsByProd
 }
 
 /// `states` are the partitions of `__transaction_state`.
-pub(super) async fn find_partial_txns(store: &Store, partitions: &[RestoredPartition], states: &[RestoredPartition]) -> Result<Vec<PartialTxn>> {
+pub(super) async fn find_partial_txns(
+    store: &Store,
+    partitions: &[RestoredPartition],
+    states: &[RestoredPartition],
+) -> Result<Vec<PartialTxn>> {
     let parts = states.iter().filter_map(|state| state.index.as_ref()).map(|index| read_txn_state(store, index).boxed()).collect();
     let coordinated: TxnsByProducer = run_concurrently(16, parts).await?.into_iter().flatten().collect();
     let places: BTreeMap<_, usize> = partitions.iter().enumerate().map(|(at, it)| ((it.topic.as_str(), it.partition), at)).collect_map();

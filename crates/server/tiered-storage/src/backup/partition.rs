@@ -13,7 +13,7 @@ use ottla_wire::internal::SharedSort;
 use super::cluster::{Backup, ReplicaOffsets};
 use super::format::stored;
 use super::logs::{BackupIndex, TxnProducerState};
-use super::store::{Result, Store, retry_if_replaced, backup_error, run_concurrently};
+use super::store::{Result, Store, backup_error, retry_if_replaced, run_concurrently};
 use crate::{History, IndexType, ListedSegment, LogStarts, RemoteError, SegmentMetadata};
 
 /// The leader epoch bump of a restore. It exceeds any elections since the last backup.
@@ -80,7 +80,12 @@ pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
         && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
 }
 
-pub(super) async fn plan_partitions(store: &Store, backup: &Backup, wanted: Vec<PartitionSpec>, reading: ScanDepth) -> Result<Vec<RestoredPartition>> {
+pub(super) async fn plan_partitions(
+    store: &Store,
+    backup: &Backup,
+    wanted: Vec<PartitionSpec>,
+    reading: ScanDepth,
+) -> Result<Vec<RestoredPartition>> {
     let mut parts = Vec::new();
     for wanted in &wanted {
         parts.push(retry_if_replaced(move || plan_partition(store, backup, wanted, reading)).boxed());
@@ -203,7 +208,9 @@ impl RestoredPartition {
             match flaw {
                 // The segment expired concurrently.
                 Some(flaw) if !listed.iter().any(|it| it.id == segment.id && it.is_whole) => return Err(flaw.into()),
-                Some(flaw) => self.record_lost_offsets(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {OFFSET_GAP_WARNING}")),
+                Some(flaw) => {
+                    self.record_lost_offsets(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {OFFSET_GAP_WARNING}"))
+                }
                 None => {}
             }
             counted_until = counted_until.max(offsets.end);
@@ -245,7 +252,8 @@ impl RestoredPartition {
                 self.record_lost_offsets(hole.start.max(self.log_start_offset)..hole.end, OFFSET_GAP_WARNING);
             }
         }
-        let unreadable = || backup_error(format!("the segments of {}-{} changed during the restore; try again", first.topic, first.partition));
+        let unreadable =
+            || backup_error(format!("the segments of {}-{} changed during the restore; try again", first.topic, first.partition));
         let history = history.ok_or_else(unreadable)?;
         let last = history.segments.last().ok_or_else(unreadable)?;
         if starts.is_segment_superseded(last) {

@@ -23,17 +23,17 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use super::cluster::{
-    self, Backup, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, BrokerOffsets, brokers_of, config_record, is_tiering_metadata_topic, target_replicas,
-    topic_configs,
+    self, Backup, BrokerOffsets, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of, config_record, is_tiering_metadata_topic,
+    target_replicas, topic_configs,
 };
 use super::format::stored;
 use super::groups;
 use super::logs::BackupIndex;
-use super::partition::{self, ScanDepth, RestoredPartition, PartitionSpec};
+use super::partial_txns::{self, PartialTxn};
+use super::partition::{self, PartitionSpec, RestoredPartition, ScanDepth};
 use super::retention::{self, RequiredRetention};
 use super::sources::{self, AffectedConnector};
-use super::store::{Result, Store, retry_if_replaced, backup_error, last_version_number, run_concurrently};
-use super::partial_txns::{self, PartialTxn};
+use super::store::{Result, Store, backup_error, last_version_number, retry_if_replaced, run_concurrently};
 use super::unknown::{self, AddedTopic, UnknownTopic};
 use crate::marker;
 
@@ -45,7 +45,8 @@ pub(super) const BROKER_EPOCH: i64 = 1;
 /// The producer id bump of a restore. It exceeds any allocations since the last backup.
 const PRODUCER_ID_BUMP: i64 = 1 << 40;
 const PLAINTEXT: i16 = 0;
-const WAS_SECURED_WARNING: &str = "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
+const WAS_SECURED_WARNING: &str =
+    "the old cluster had TLS or logins; without --secure or the old properties, the new one lets everybody in";
 
 #[derive(Clone, Default, PartialEq)]
 pub struct RestorePlan {
@@ -156,7 +157,8 @@ impl RestorePlan {
         let of_users = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic));
         let mut partitions = partition::plan_partitions(store, &backup, of_users, request.reading).await?;
         let connectors = sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
-        let of_coordinators = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic));
+        let of_coordinators =
+            partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic));
         let mut internal = partition::plan_partitions(store, &backup, of_coordinators, request.reading).await?;
         let states: Vec<_> = internal.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
         let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
@@ -296,7 +298,9 @@ impl RestorePlan {
         }
         let plan = match settled {
             Some(plan) => plan,
-            None if self.is_outdated(store).await? => store.put_if_absent(&final_plan_object_name(&id), &self.rebuild_plan(store, now_ms).await?).await?,
+            None if self.is_outdated(store).await? => {
+                store.put_if_absent(&final_plan_object_name(&id), &self.rebuild_plan(store, now_ms).await?).await?
+            }
             None => store.put_if_absent(&final_plan_object_name(&id), &self).await?,
         };
         plan.back_up(store, INITIAL_SNAPSHOT_ID.end_offset - 1).await?;
@@ -371,7 +375,11 @@ async fn source_cluster_id(store: &Store, request: &RestoreRequest, owner: Optio
     if !has_plan && (owner == Some(new) || has_cluster_run(store, new).await?) {
         return Err(backup_error(format!("the id {new} was used before; make a new --cluster-id with 'ottla storage random-uuid'")));
     }
-    if !has_plan && request.of_cluster.is_none() && !store.list(&plan_object_name(old)).await?.is_empty() && !has_cluster_run(store, old).await? {
+    if !has_plan
+        && request.of_cluster.is_none()
+        && !store.list(&plan_object_name(old)).await?.is_empty()
+        && !has_cluster_run(store, old).await?
+    {
         return Err(backup_error(format!(
             "a restore as the cluster {old} has begun; go on with --cluster-id {old}, or give it up and begin again with --of-cluster {}",
             store.get::<RestorePlan>(&plan_object_name(old)).await?.old_cluster_id

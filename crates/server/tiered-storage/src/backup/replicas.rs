@@ -10,7 +10,7 @@ use ottla_wire::protocol::batch::{BatchBuilder, Batches};
 use ottla_wire::protocol::compression::Compression;
 
 use super::partition::RestoredPartition;
-use super::store::{MAX_READ_RETRIES, Result, Store, run_blocking, backup_error};
+use super::store::{MAX_READ_RETRIES, Result, Store, backup_error, run_blocking};
 use crate::OpenTxn;
 
 const OFFSET_FIXES_PER_BATCH: usize = 100;
@@ -128,7 +128,8 @@ fn finalize_log(log: &Log, partition: &RestoredPartition, time_ms: i64) -> Resul
         let coordinator_epoch = active.iter().find(|it| it.producer_id == producer.id).map_or(0, |it| it.coordinator_epoch.max(0));
         let (producer_id, producer_epoch, is_aborted) = (producer.id, producer.epoch, producer.is_aborted);
         let open = OpenTxn { producer_id, producer_epoch, coordinator_epoch, first_offset, is_aborted };
-        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(backup_error)?).map_err(backup_error)?;
+        log.append_as_follower(&open.marker(log.log_end_offset(), partition.leader_epoch, time_ms).map_err(backup_error)?)
+            .map_err(backup_error)?;
     }
     for corrections in partition.corrections.chunks(OFFSET_FIXES_PER_BATCH) {
         let mut batch =

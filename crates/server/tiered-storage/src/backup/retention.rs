@@ -96,7 +96,9 @@ impl RetentionSetting {
     fn merge(self, first: &str, second: &str) -> String {
         let limit = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
         match self.kind {
-            SettingKind::Policy => Vec::from_iter(first.split(',').filter(|policy| second.split(',').any(|other| other == *policy))).join(","),
+            SettingKind::Policy => {
+                Vec::from_iter(first.split(',').filter(|policy| second.split(',').any(|other| other == *policy))).join(",")
+            }
             SettingKind::Limit | SettingKind::LocalLimit if limit(second) > limit(first) => second.to_owned(),
             SettingKind::Choice if second == self.safest => second.to_owned(),
             _ => first.to_owned(),
@@ -177,7 +179,8 @@ pub(super) fn restore_configs(
         }
         let (default, pair) = (setting.static_value(&Properties::new()), (name.to_owned(), old.clone()));
         // Do not restore a limit below the default, which could expire old records immediately.
-        let is_needed = setting.deletes_more(&default, &old) || (matches!(setting.kind, SettingKind::Policy | SettingKind::LocalLimit) && old != default);
+        let is_needed = setting.deletes_more(&default, &old)
+            || (matches!(setting.kind, SettingKind::Policy | SettingKind::LocalLimit) && old != default);
         if is_protection || (is_needed && !has_properties && setting.is_dynamic()) {
             records.push(config_record(&ConfigResource::broker_default(), name, &old));
             if is_protection { &mut notes.protected } else { &mut notes.restored }.push(pair);
@@ -208,7 +211,11 @@ fn old_value(setting: RetentionSetting, backup: &Backup, image: &MetadataImage, 
 
 /// Returns the broker configs that restored topics inherit and that could delete their records,
 /// each with the value that prevents this (`None` for the safest value).
-fn protective_configs(backup: &Backup, image: &MetadataImage, partitions: &[RestoredPartition]) -> BTreeMap<&'static str, Option<&'static str>> {
+fn protective_configs(
+    backup: &Backup,
+    image: &MetadataImage,
+    partitions: &[RestoredPartition],
+) -> BTreeMap<&'static str, Option<&'static str>> {
     let with_records = partitions.iter().filter(|it| it.end_offset > it.log_start_offset && !topic_name::is_internal(&it.topic));
     let with_records: BTreeSet<(&str, bool)> = with_records.map(|it| (it.topic.as_str(), it.index.is_some())).collect_set();
     let compacted: BTreeSet<Uuid> = backup.positions.values().filter(|(_, it)| it.is_compacted).map(|(_, it)| it.topic_id).collect_set();

@@ -181,7 +181,9 @@ async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], 
         let Some((_, versions)) = places.iter().max_by_key(|(_, versions)| versions.last_ms) else { continue };
         let KeyVersions { connector, partition, last: Some(last), .. } = versions else { continue };
         // MirrorMaker's heartbeats and checkpoints never read their offsets.
-        if has_only_fields(partition, &["sourceClusterAlias", "targetClusterAlias"]) || has_only_fields(partition, &["group", "topic", "partition"]) {
+        if has_only_fields(partition, &["sourceClusterAlias", "targetClusterAlias"])
+            || has_only_fields(partition, &["group", "topic", "partition"])
+        {
             continue;
         }
         // A correction keeps the original offset's timestamp, so a second restore selects it again.
@@ -191,7 +193,9 @@ async fn add_offset_corrections(store: &Store, topic: &mut [RestoredPartition], 
             (None, Some((time_ms, covered))) => {
                 (text(last), parse_placeholder(covered).is_none().then(|| text(covered)), Some(((*time_ms).max(0), covered.clone())))
             }
-            (None, None) => (text(last), None, Some((0, Bytes::from(Value::from(format!("{PLACEHOLDER_PREFIX}{}", text(last))).to_string())))),
+            (None, None) => {
+                (text(last), None, Some((0, Bytes::from(Value::from(format!("{PLACEHOLDER_PREFIX}{}", text(last))).to_string()))))
+            }
         };
         for (at, _) in places {
             topic[*at].corrections.extend(correction.clone().map(|(time_ms, value)| (time_ms, (key.clone(), value))));
@@ -221,7 +225,11 @@ async fn sample_key(store: &Store, topic: &[RestoredPartition]) -> Result<Bytes>
 }
 
 /// Rewinds the source connector offsets in `partitions`, which must be sorted by topic.
-pub(super) async fn rewind_source_offsets(store: &Store, partitions: &mut [RestoredPartition], unknown: &[UnknownTopic]) -> Result<Vec<AffectedConnector>> {
+pub(super) async fn rewind_source_offsets(
+    store: &Store,
+    partitions: &mut [RestoredPartition],
+    unknown: &[UnknownTopic],
+) -> Result<Vec<AffectedConnector>> {
     let mut topics: Vec<&mut [RestoredPartition]> = partitions.chunk_by_mut(|a, b| a.topic_id == b.topic_id).collect();
     let keys = run_concurrently(16, topics.iter().map(|topic| sample_key(store, topic).boxed()).collect()).await?;
     let mut outputs = OutputTopics { lacks_a_name: unknown.iter().any(|topic| topic.name.is_none()), ..OutputTopics::default() };

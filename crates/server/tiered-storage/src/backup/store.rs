@@ -82,7 +82,9 @@ impl<T> NewestVersion<T> {
     /// Returns the value, but fails if all versions are corrupt instead of treating it as missing.
     pub(super) fn into_result(self, warnings: &mut Vec<String>) -> Result<Option<T>> {
         if let (None, Some(damage)) = (&self.sound, self.damage.first()) {
-            return Err(backup_error(format!("{damage}, and no older version is intact; restore the object, or delete it to continue without it")));
+            return Err(backup_error(format!(
+                "{damage}, and no older version is intact; restore the object, or delete it to continue without it"
+            )));
         }
         warnings.extend(self.damage.iter().map(|damage| format!("{damage}; an older version is used")));
         Ok(self.sound.map(|(_, value)| value))

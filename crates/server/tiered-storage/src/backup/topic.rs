@@ -13,9 +13,9 @@ use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
 use super::cluster::{Backup, DeletedTopic};
 use super::format::{self, BackupCodec, stored};
-use super::partition::{self, ScanDepth, RestoredPartition, PartitionSpec};
-use super::store::{Result, Store, retry_if_replaced, backup_error};
 use super::partial_txns::{self, PartialTxn};
+use super::partition::{self, PartitionSpec, RestoredPartition, ScanDepth};
+use super::store::{Result, Store, backup_error, retry_if_replaced};
 use super::{groups, plan, unknown};
 
 /// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and [`PrepareLogsResponse`].
@@ -56,7 +56,13 @@ pub async fn plan_deleted_partitions(
     let (topic_id, leader_epoch, is_tiered) = (topic.id, topic.leader_epoch, partition::is_tiered(&topic.name, &topic.configs));
     let wanted = indexes
         .iter()
-        .map(|&index| PartitionSpec { name: TopicPartition::new(topic.name.clone(), index), topic_id, leader_epoch, is_tiered, is_final: false })
+        .map(|&index| PartitionSpec {
+            name: TopicPartition::new(topic.name.clone(), index),
+            topic_id,
+            leader_epoch,
+            is_tiered,
+            is_final: false,
+        })
         .collect();
     partition::plan_partitions(store, backup, wanted, reading).await
 }
@@ -73,8 +79,13 @@ impl TopicPlan {
             plan::partitions_in(&backup.metadata.image()?, false, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
         let mut states = partition::plan_partitions(store, backup, internal, ScanDepth::Least).await?;
         let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
-        let mut plan = TopicPlan { torn: partial_txns::find_partial_txns(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
-        for entry in groups::read_entries(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS)).await?.iter().flatten() {
+        let mut plan =
+            TopicPlan { torn: partial_txns::find_partial_txns(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };
+        for entry in groups::read_entries(store, &of_groups, topic.deleted_ms, topic.deleted_ms.saturating_sub(OFFSET_DELETION_WINDOW_MS))
+            .await?
+            .iter()
+            .flatten()
+        {
             if let Some((key, value)) = entry.offset_commit()?
                 && key.topic == topic.name
                 && (value.topic_id.is_zero() || value.topic_id == topic.id)

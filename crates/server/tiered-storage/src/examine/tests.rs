@@ -36,7 +36,8 @@ fn manifests_and_custom_metadata_are_written_as_the_plug_in_does() {
 #[test]
 fn each_flipped_bit_in_our_manifest_is_noticed() {
     let mut manifest = Manifest::parse(&golden(&format!("plain/{PATH}.rsm-manifest"))).unwrap();
-    manifest.additions = Some(ManifestExtensions { chunk_crcs: vec![1, 2, 3], index_crcs: [4; 5], aborted: Vec::new(), omits_txn_index: false });
+    manifest.additions =
+        Some(ManifestExtensions { chunk_crcs: vec![1, 2, 3], index_crcs: [4; 5], aborted: Vec::new(), omits_txn_index: false });
     let bytes = manifest.to_bytes();
     assert_eq!(Manifest::parse(&bytes), Ok(manifest));
     assert!(single_bit_flips(&bytes).all(|bytes| Manifest::parse(&bytes).is_err()));

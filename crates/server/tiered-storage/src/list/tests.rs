@@ -36,7 +36,14 @@ fn list_of_finished(ranges: &[(i64, i64)], history: &[(i32, i64)]) -> SegmentLis
 }
 
 fn view<'a>(list: &'a SegmentList, epochs: &'a [(i32, i64)], local: Range<i64>) -> ReplicaView<'a> {
-    ReplicaView { list, epochs, log_start_offset: epochs[0].1, local_log_start_offset: local.start, log_end_offset: local.end, without: &[] }
+    ReplicaView {
+        list,
+        epochs,
+        log_start_offset: epochs[0].1,
+        local_log_start_offset: local.start,
+        log_end_offset: local.end,
+        without: &[],
+    }
 }
 
 fn expire_by_size(view: ReplicaView<'_>, bytes: i64, local: &[(i64, u64)]) -> i64 {

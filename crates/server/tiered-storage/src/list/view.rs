@@ -203,7 +203,8 @@ impl<'a> ReplicaView<'a> {
         let list = self.list.with_stored_segments(stored);
         let earlier = || list.finished_segments_from(0).filter(|entry| entry.last_epoch < leader_epoch);
         // Ties go to the newest upload.
-        let last = earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_below_log_start(last))?;
+        let last =
+            earlier().rev().max_by_key(|entry| (entry.last_epoch, entry.end_offset)).filter(|last| !self.is_below_log_start(last))?;
         let start = earlier().map(|entry| entry.start_offset).min()?;
         Some((start.max(self.log_start_offset), list.metadata(last)))
     }
@@ -245,7 +246,9 @@ impl<'a> ReplicaView<'a> {
     /// Returns the events that re-register a diverged segment, so that it expires normally. Its
     /// leader epochs have ended, so it can never become part of this log.
     pub fn re_register_events(self, leader_epoch: i32, segment: &SegmentMetadata) -> Vec<Event> {
-        let is_foreign = |entry: SegmentEntry| entry.last_epoch < leader_epoch && !self.is_below_log_start(&entry) && self.shared_offsets(&entry).is_none();
+        let is_foreign = |entry: SegmentEntry| {
+            entry.last_epoch < leader_epoch && !self.is_below_log_start(&entry) && self.shared_offsets(&entry).is_none()
+        };
         if !SegmentEntry::new(segment, CopyFinished).is_some_and(is_foreign) {
             return Vec::new();
         }
@@ -265,7 +268,12 @@ impl<'a> ReplicaView<'a> {
         let known = self.list.entries.iter().filter(|entry| entry.last_epoch <= leader_epoch);
         known
             .filter(|entry| is_switched_off || self.is_below_log_start(entry) || is_needless(entry))
-            .map(|entry| DeletableSegment { id: entry.id, end_offset: entry.end_offset, size_bytes: entry.size_bytes.into(), state: entry.state })
+            .map(|entry| DeletableSegment {
+                id: entry.id,
+                end_offset: entry.end_offset,
+                size_bytes: entry.size_bytes.into(),
+                state: entry.state,
+            })
             .collect()
     }
 }

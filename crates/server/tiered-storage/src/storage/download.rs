@@ -14,7 +14,7 @@ use crate::encryption::DataKey;
 use crate::error::RemoteError;
 use crate::indexes;
 use crate::layout::{LOG_SUFFIX, Layout, MANIFEST_SUFFIX};
-use crate::manifest::{ManifestExtensions, MAX_MANIFEST_SIZE, Manifest};
+use crate::manifest::{MAX_MANIFEST_SIZE, Manifest, ManifestExtensions};
 use crate::segment::{IndexType, SegmentMetadata};
 
 /// Nearly all manifests are smaller than this.
@@ -194,8 +194,9 @@ impl RemoteStorage {
             return Err(self.damaged(&key, "two downloads of the object returned different contents"));
         }
         let opened = Arc::clone(opened);
-        let check =
-            move || -> Result<Bytes, String> { indexes::validate_index(index, opened.verify_and_decrypt(stored, |ours| ours.index_crcs[index as usize])?) };
+        let check = move || -> Result<Bytes, String> {
+            indexes::validate_index(index, opened.verify_and_decrypt(stored, |ours| ours.index_crcs[index as usize])?)
+        };
         self.decode(check).await?.map_err(|reason| self.damaged(&key, reason))
     }
 

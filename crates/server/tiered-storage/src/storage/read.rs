@@ -9,7 +9,7 @@ use ottla_wire::protocol::batch::{self, BATCH_OVERHEAD, BatchError, BatchHeader,
 
 use super::RemoteStorage;
 use super::download::OpenSegment;
-use crate::batches::{SegmentVerifier, BatchCursor};
+use crate::batches::{BatchCursor, SegmentVerifier};
 use crate::cache::{Download, EntryKind};
 use crate::error::RemoteError;
 use crate::indexes;
@@ -111,8 +111,8 @@ impl RemoteStorage {
         from_offset: i64,
     ) -> Result<Option<FoundRecord>, RemoteError> {
         let index = self.index(segment, IndexType::Timestamp).await?;
-        let mut offset =
-            indexes::time_entry_before(&index, segment.start_offset, timestamp_ms).map_or(from_offset, |entry| entry.offset.max(from_offset));
+        let mut offset = indexes::time_entry_before(&index, segment.start_offset, timestamp_ms)
+            .map_or(from_offset, |entry| entry.offset.max(from_offset));
         while let Some(VerifiedBatches { records, next_offset, .. }) = self.read(segment, offset, i64::MAX, 256 << 10, true).await? {
             match self.decode(move || find_record_by_timestamp(&records, timestamp_ms, from_offset)).await? {
                 Ok(None) => offset = next_offset,
@@ -142,7 +142,8 @@ impl RemoteStorage {
         if segment.txn_index_empty {
             return Ok(Arc::default());
         }
-        self.cached_index::<Arc<[AbortedTxn]>>(segment, IndexType::Transaction, |bytes| indexes::parse_aborted_txns(&bytes).map(Arc::from)).await
+        self.cached_index::<Arc<[AbortedTxn]>>(segment, IndexType::Transaction, |bytes| indexes::parse_aborted_txns(&bytes).map(Arc::from))
+            .await
     }
 
     /// Returns all aborted transactions that overlap the segment, or `None` if its manifest does not
@@ -232,11 +233,21 @@ impl Reader<'_> {
             if self.opened.manifest.additions.is_none() {
                 self.batches(start, first.size_bytes(), i64::MAX).await?;
             }
-            return Ok(Some(VerifiedBatches { records: Bytes::new(), first_offset: first.base_offset, next_offset: offset, is_near_end: false }));
+            return Ok(Some(VerifiedBatches {
+                records: Bytes::new(),
+                first_offset: first.base_offset,
+                next_offset: offset,
+                is_near_end: false,
+            }));
         }
         let (records, end) = self.batches(start, max_bytes, upper_offset).await?;
         if self.skips_cache {
-            return Ok(Some(VerifiedBatches { records, first_offset: first.base_offset, next_offset: end.next_offset, is_near_end: false }));
+            return Ok(Some(VerifiedBatches {
+                records,
+                first_offset: first.base_offset,
+                next_offset: end.next_offset,
+                is_near_end: false,
+            }));
         }
         let in_a_row = track_sequential_read(&self.opened, offset, end.next_offset, records.len() as u64).unwrap_or(0);
         let ahead = end.position..end.position + self.storage.0.config.read_ahead.min(READ_AHEAD_FACTOR * in_a_row);
@@ -324,7 +335,11 @@ impl Reader<'_> {
                 None if self.skips_cache => Arc::new(self.storage.download_block(&self.opened, number).await?.0),
                 None => {
                     let download = self.storage.download_block(&self.opened, number);
-                    self.storage.0.cache.get((self.segment.id, EntryKind::Block, number), self.opened.block_memory_bytes(number), download).await?
+                    self.storage
+                        .0
+                        .cache
+                        .get((self.segment.id, EntryKind::Block, number), self.opened.block_memory_bytes(number), download)
+                        .await?
                 }
             };
             let within = |position: u64| position.saturating_sub(number * index.block_size()).min(block.len() as u64) as usize;

@@ -21,7 +21,7 @@ use crate::encryption::{self, DataKey};
 use crate::error::RemoteError;
 use crate::indexes;
 use crate::layout::{self, INDEXES_SUFFIX, LOG_SUFFIX, Layout, MANIFEST_SUFFIX};
-use crate::manifest::{ManifestExtensions, Encryption, MAX_MANIFEST_SIZE, Manifest};
+use crate::manifest::{Encryption, MAX_MANIFEST_SIZE, Manifest, ManifestExtensions};
 use crate::segment::{IndexType, SegmentData, SegmentMetadata};
 
 /// With more aborted transactions than this, a manifest does not repeat the transaction index.
@@ -57,7 +57,12 @@ impl RemoteStorage {
         self.0.bucket.put(&key, text).await.map_err(|error| self.failed(&key, &error))?;
         // Read the manifest back, which also verifies read access before any local deletion.
         self.manifest_of(segment).await?;
-        Ok(layout::encode_custom_metadata(self.0.config.custom_fields, other_bytes + size, &self.0.config.prefix, &self.0.layout.path(segment)))
+        Ok(layout::encode_custom_metadata(
+            self.0.config.custom_fields,
+            other_bytes + size,
+            &self.0.config.prefix,
+            &self.0.layout.path(segment),
+        ))
     }
 
     async fn upload_log(&self, key: &str, mut encoder: Box<Encoder>) -> Result<Box<Encoder>, RemoteError> {
@@ -194,7 +199,8 @@ impl Encoder {
         let mut aborted = data.aborted;
         let omits_txn_index = aborted.len() > MAX_TXNS_IN_MANIFEST;
         aborted.retain(|txn| !omits_txn_index || txn.last_offset > segment.end_offset);
-        let additions = ManifestExtensions { chunk_crcs, index_crcs: files.each_ref().map(|file| crc32c::crc32c(file)), aborted, omits_txn_index };
+        let additions =
+            ManifestExtensions { chunk_crcs, index_crcs: files.each_ref().map(|file| crc32c::crc32c(file)), aborted, omits_txn_index };
         let (index_sizes, encryption) = (files.each_ref().map(|file| file.len() as u32), key.map(|(_, encryption)| encryption));
         Ok((Manifest { segment, chunks, index_sizes, encryption, additions: Some(additions) }, files))
     }
@@ -204,7 +210,10 @@ fn read(data: &SegmentData, position: u64, len: usize, mut bytes: Buffer) -> Res
     bytes.resize(len, 0);
     match fs::read_at(&data.log.file, &data.log_path, &mut bytes, data.log.position + position) {
         Ok(read) if read == len => Ok(bytes),
-        Ok(read) => Err(local_corruption_error(data, InvalidBatch { position: position + read as u64, reason: "the file ends too early".to_owned() })),
+        Ok(read) => Err(local_corruption_error(
+            data,
+            InvalidBatch { position: position + read as u64, reason: "the file ends too early".to_owned() },
+        )),
         Err(error) => Err(RemoteError::LocalRead(error.to_string())),
     }
 }

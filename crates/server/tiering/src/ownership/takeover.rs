@@ -106,10 +106,9 @@ impl Tiering {
             if marker::read(storage).await.map_err(text)?.0 != *found {
                 break;
             }
-            let (epoch, offset) =
-                self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
-                    format!("{}, or remove {}, which brings its deleted records back", waiting_message(cause), starts.url(storage))
-                })?;
+            let (epoch, offset) = self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
+                format!("{}, or remove {}, which brings its deleted records back", waiting_message(cause), starts.url(storage))
+            })?;
             let stored = starts.of(&[]);
             if stored > offset {
                 tracing::warn!(

@@ -7,7 +7,7 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{AbortedTxn, RemoteError, SegmentData, SegmentMetadata};
 use ottla_wire::common::file_slice::FileSlice;
 
-use super::{TieringRound, MAX_SEARCHES};
+use super::{MAX_SEARCHES, TieringRound};
 use crate::{new_id, text};
 
 const CUSTOM_METADATA_MAX_BYTES: &str = "remote.log.metadata.custom.metadata.max.bytes";

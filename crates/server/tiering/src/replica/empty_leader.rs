@@ -11,7 +11,7 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{LogStarts, SegmentMetadata};
 use tokio::time::timeout;
 
-use super::{TieringRound, MAX_SEARCHES, Step};
+use super::{MAX_SEARCHES, Step, TieringRound};
 use crate::lists::not_ready_error;
 use crate::status::QUIET_FAILURES;
 use crate::{partition_key, text, view};
@@ -47,7 +47,10 @@ impl TieringRound<'_> {
         } else {
             unchanged
         };
-        tiering.limits.on_disk(move || partition.lead_from_remote_state(leader_epoch, remote_log_state).map_err(|code| text(code.message()))).await?;
+        tiering
+            .limits
+            .on_disk(move || partition.lead_from_remote_state(leader_epoch, remote_log_state).map_err(|code| text(code.message())))
+            .await?;
         self.schedule_round_in(0);
         Ok(())
     }
@@ -74,14 +77,16 @@ impl TieringRound<'_> {
             }
             let name = self.replica.partition.topic_partition();
             let effect = format!("{name}: its only replica leads without comparing its end with the uploads");
-            self.tiering
-                .warnings
-                .warn_limited(&effect, &format!("{cause}; harmless unless the disk was restored from a snapshot, in which case stop the broker immediately"));
+            self.tiering.warnings.warn_limited(
+                &effect,
+                &format!("{cause}; harmless unless the disk was restored from a snapshot, in which case stop the broker immediately"),
+            );
             return Ok(false);
         }
         let end = self.history.log_end_offset;
         let own_epoch = self.log.epoch_of(end - 1);
-        let (last, deletion_end_offset) = self.view(|view| (view.resume_point_for_empty_log(leader_epoch, &[]), view.list.deletion_end_offset()))?;
+        let (last, deletion_end_offset) =
+            self.view(|view| (view.resume_point_for_empty_log(leader_epoch, &[]), view.list.deletion_end_offset()))?;
         let goes_on = |last: &SegmentMetadata| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch;
         let is_short = deletion_end_offset > end || last.is_some_and(|(_, last)| goes_on(&last));
         if is_short {
@@ -116,7 +121,12 @@ impl TieringRound<'_> {
         unreadable.map_or(Ok((unlisted, starts)), |error| Err(with_repair_hint(error)))
     }
 
-    async fn remote_log_state(&self, leader_epoch: i32, unlisted: &[SegmentMetadata], starts: &LogStarts) -> Result<RemoteLogState, String> {
+    async fn remote_log_state(
+        &self,
+        leader_epoch: i32,
+        unlisted: &[SegmentMetadata],
+        starts: &LogStarts,
+    ) -> Result<RemoteLogState, String> {
         let (tiering, history, name) = (self.tiering, &self.history, self.replica.partition.topic_partition());
         if let Some(later) = unlisted.iter().find(|it| it.leader_epochs.last().is_some_and(|&(epoch, _)| epoch >= leader_epoch)) {
             return Err(format!(
@@ -126,7 +136,9 @@ impl TieringRound<'_> {
         }
         let list = self.view(|view| view.list.with_stored_segments(unlisted))?;
         let (view, has_records) = (view(&list, history), history.log_start_offset < history.log_end_offset);
-        if let Some((first, segment)) = view.resume_point_for_empty_log(leader_epoch, &[]).filter(|(_, last)| !starts.is_segment_superseded(last)) {
+        if let Some((first, segment)) =
+            view.resume_point_for_empty_log(leader_epoch, &[]).filter(|(_, last)| !starts.is_segment_superseded(last))
+        {
             let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
             let end = tiering.tier.download_end(&segment).await.map_err(with_repair_hint)?;
             let epochs = end.epochs().map_err(with_repair_hint)?;
@@ -183,7 +195,13 @@ impl TieringRound<'_> {
 
     /// Returns whether the remote log ending with `last` extends the local log, and so can replace
     /// it from `start`. Fails if it does but some local records are missing from the store.
-    async fn is_contained_up_to(&self, view: ReplicaView<'_>, last: &SegmentMetadata, epochs: &[(i32, i64)], start: i64) -> Result<bool, String> {
+    async fn is_contained_up_to(
+        &self,
+        view: ReplicaView<'_>,
+        last: &SegmentMetadata,
+        epochs: &[(i32, i64)],
+        start: i64,
+    ) -> Result<bool, String> {
         let (first, end) = (view.local_log_start_offset.max(start), view.log_end_offset);
         if first >= end {
             return Ok(last.end_offset + 1 >= end);

@@ -11,7 +11,7 @@ use ottla_tiered_storage::records::SegmentState;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
 
-use super::{TieringRound, MAX_SEARCHES, Step};
+use super::{MAX_SEARCHES, Step, TieringRound};
 use crate::{MAX_SEGMENTS_PER_BATCH, text};
 
 impl TieringRound<'_> {

@@ -9,7 +9,7 @@ use ottla_server_common::concurrent::run_concurrently;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{ListedSegment, RemoteError, SegmentMetadata};
 
-use super::{TieringRound, MAX_SEARCHES};
+use super::{MAX_SEARCHES, TieringRound};
 use crate::{MAX_SEGMENTS_PER_BATCH, text};
 
 impl TieringRound<'_> {

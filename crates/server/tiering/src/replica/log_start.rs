@@ -1,6 +1,6 @@
 //! Synchronizes a leader's log start offset with the one in the store. The higher one wins.
 
-use super::{TieringRound, MAX_SEARCHES};
+use super::{MAX_SEARCHES, TieringRound};
 
 impl TieringRound<'_> {
     pub(super) async fn sync_log_start(&mut self) -> Result<(), String> {
@@ -19,7 +19,9 @@ impl TieringRound<'_> {
     /// Applies the deletions that an out-of-sync leader missed. Returns whether it has caught up.
     async fn learn_log_start(&mut self) -> Result<bool, String> {
         let (tiering, replica) = (self.tiering, self.replica);
-        if !self.memory.may_be_rolled_back && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?) {
+        if !self.memory.may_be_rolled_back
+            && (!replica.partition.may_have_missed_start() || self.view(|view| view.list.topic().is_empty())?)
+        {
             return Ok(true);
         }
         let permit = tiering.limits.searches.permit(MAX_SEARCHES).await;

@@ -116,7 +116,8 @@ fn a_remote_read_names_the_aborted_transactions_and_no_others() {
         batch.append(0, None, None, &[]).expect("appended");
         let batch = batch.finish().expect("a batch");
         let marker = segments::Record { kind: RecordKind::Marker { producer_id: 7, commits }, key: None, value: None };
-        let mut ledger = ReferenceLog { records: segments::decode_records(&batch).into_iter().chain([(9, marker)]).collect(), ..Default::default() };
+        let mut ledger =
+            ReferenceLog { records: segments::decode_records(&batch).into_iter().chain([(9, marker)]).collect(), ..Default::default() };
         ledger.check_remote_read(1, &batch, Some(aborted));
         violated_invariant(&mut ledger)
     };

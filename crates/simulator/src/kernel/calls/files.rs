@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use nix::libc;
 
-use super::{Syscall, Outcome, PASS_THROUGH, return_errno, return_value};
+use super::{Outcome, PASS_THROUGH, Syscall, return_errno, return_value};
 use crate::kernel::disk::{Health, Inode, PendingSync};
 use crate::kernel::process::{Descriptor, DiskId, NextAction, WaitCondition};
 use crate::kernel::{Event, FileOperation, HOST_FILES, SECOND, WALL_OFFSET_NS};
@@ -204,7 +204,9 @@ impl Syscall<'_> {
         }
         // Hide the creation time: a power cut recreates the files, which looks like a cloned disk.
         self.tracee.write(self.arguments[4] + STATX_BTIME_OFFSET, &[0; 16])?;
-        if let Some(inode) = self.disks[disk].to_simulated_inode(u64::from_le_bytes(self.tracee.read(self.arguments[4] + STATX_INODE_OFFSET)?)) {
+        if let Some(inode) =
+            self.disks[disk].to_simulated_inode(u64::from_le_bytes(self.tracee.read(self.arguments[4] + STATX_INODE_OFFSET)?))
+        {
             let modified_ns = self.disks[disk].modified_ns(inode).wrapping_add(WALL_OFFSET_NS);
             let time = [modified_ns / SECOND, modified_ns % SECOND].map(u64::to_le_bytes);
             self.tracee.write(self.arguments[4] + STATX_MTIME_OFFSET, time.as_flattened())?;

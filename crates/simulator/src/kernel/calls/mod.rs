@@ -17,7 +17,7 @@ use super::disk::Disk;
 use super::network::{Network, SocketId};
 use super::process::{Descriptor, NextAction, Process, ProcessId, WaitCondition};
 use super::tracee::{Registers, Tracee};
-use super::{ProcessExit, Event, Kernel};
+use super::{Event, Kernel, ProcessExit};
 
 /// The clock advances after this many system calls, so a busy program cannot freeze time.
 const SYSCALLS_PER_TICK: u64 = 50;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt;
 use anyhow::{Context, Result, bail};
 use nix::libc;
 
-use super::{Syscall, Outcome, PASS_THROUGH, return_errno, return_value};
+use super::{Outcome, PASS_THROUGH, Syscall, return_errno, return_value};
 use crate::kernel::Event;
 use crate::kernel::network::SocketId;
 use crate::kernel::process::Descriptor;

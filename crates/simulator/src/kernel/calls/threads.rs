@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 use nix::libc;
 
-use super::{Syscall, Outcome, return_errno, return_value};
+use super::{Outcome, Syscall, return_errno, return_value};
 use crate::kernel::process::{Descriptor, NextAction, WaitCondition};
 use crate::kernel::{MILLISECOND, SECOND, WALL_OFFSET_NS};
 
@@ -29,9 +29,9 @@ impl Syscall<'_> {
                 let until_ns = self.deadline_ns(timeout, command == libc::FUTEX_WAIT_BITSET)?.saturating_sub(lead_ns);
                 Ok(Outcome::After(WaitCondition::Futex { address, value }, until_ns, NextAction::Return(-i64::from(libc::ETIMEDOUT))))
             }
-            libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => {
-                return_value(self.process.wake(value as usize, |wait| matches!(wait, WaitCondition::Futex { address: at, .. } if at == address)))
-            }
+            libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET => return_value(
+                self.process.wake(value as usize, |wait| matches!(wait, WaitCondition::Futex { address: at, .. } if at == address)),
+            ),
             other => bail!("the simulator does not know the futex operation {other}"),
         }
     }

@@ -20,7 +20,12 @@ pub(super) struct Cluster {
     runtime: Runtime,
 }
 
-fn block_on_until<T>(runtime: &Runtime, deadline: Instant, doing: &str, work: impl Future<Output = Result<T, Failure>>) -> Result<T, String> {
+fn block_on_until<T>(
+    runtime: &Runtime,
+    deadline: Instant,
+    doing: &str,
+    work: impl Future<Output = Result<T, Failure>>,
+) -> Result<T, String> {
     let result = runtime.block_on(async { tokio::time::timeout_at(deadline.into(), work).await });
     result.unwrap_or_else(|_| Err("timed out".into())).map_err(|error| format!("cannot {doing}: {error}"))
 }
@@ -29,7 +34,12 @@ impl Cluster {
     pub(super) fn connect(broker: &str, deadline: Instant) -> Result<Cluster, String> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
         let connect = async { Ok(Admin::connect(&ClientConfig::with_servers(ClientKind::Admin, broker)?).await?) };
-        Ok(Cluster { admin: block_on_until(&runtime, deadline, "reach the broker", connect)?, broker: broker.to_owned(), deadline, runtime })
+        Ok(Cluster {
+            admin: block_on_until(&runtime, deadline, "reach the broker", connect)?,
+            broker: broker.to_owned(),
+            deadline,
+            runtime,
+        })
     }
 
     /// There is one broker, so each topic has one replica.

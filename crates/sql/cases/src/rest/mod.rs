@@ -178,7 +178,9 @@ impl RestCaseRun<'_> {
             let behind = if is_running { self.cluster.first_lagging(&readers)? } else { Some("a query is not running".to_owned()) };
             match behind {
                 None => return Ok(()),
-                Some(reason) if Instant::now() + POLL_INTERVAL * 10 > self.sql.deadline => return Err(format!("timed out: {reason}").into()),
+                Some(reason) if Instant::now() + POLL_INTERVAL * 10 > self.sql.deadline => {
+                    return Err(format!("timed out: {reason}").into());
+                }
                 Some(_) => std::thread::sleep(POLL_INTERVAL),
             }
         }

@@ -17,7 +17,12 @@ fn find_source<'a>(world: &'a TestEnv, name: &str) -> Result<&'a Arc<Source>, St
 }
 
 /// Compares the source's next record with the assertion, on the named columns or on all.
-pub(super) fn assert_next_record(assertion: &InsertValues, is_tombstone: bool, world: &TestEnv, pipeline: &mut Pipeline) -> Result<(), String> {
+pub(super) fn assert_next_record(
+    assertion: &InsertValues,
+    is_tombstone: bool,
+    world: &TestEnv,
+    pipeline: &mut Pipeline,
+) -> Result<(), String> {
     let source = find_source(world, &assertion.target.name)?;
     let all = source.schema.key().chain(source.schema.value().filter(|_| !is_tombstone)).map(|column| column.name.clone());
     let names: Vec<Name> =

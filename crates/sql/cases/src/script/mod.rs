@@ -46,7 +46,11 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
             }
         }
         if !run_statement_text.text.is_empty() {
-            add(&mut tests, Step::Statement(run_statement_text.text.to_owned(), run_statement_text.place.line), run_statement_text.place.line)?;
+            add(
+                &mut tests,
+                Step::Statement(run_statement_text.text.to_owned(), run_statement_text.place.line),
+                run_statement_text.place.line,
+            )?;
         }
     }
     let file: Arc<Path> = file.into();
@@ -109,7 +113,8 @@ impl Test {
                 let script = read_text(beside.as_deref().unwrap_or(Path::new(&path)))
                     .map_err(|reason| format!("Could not read {path}: {reason}"))?;
                 for run_statement_text in split(&script) {
-                    self.statement(run_statement_text.text, Grammar::Server).map_err(|error| format!("{path}:{}: {error}", run_statement_text.place.line))?;
+                    self.statement(run_statement_text.text, Grammar::Server)
+                        .map_err(|error| format!("{path}:{}: {error}", run_statement_text.place.line))?;
                 }
             }
             Statement::InsertValues(insert) => {
@@ -124,7 +129,8 @@ impl Test {
                 if let Statement::CreateSource(create) = &statement {
                     self.world.ensure_topic(create, 1);
                 }
-                self.pipeline.apply(self.world.execute(&statement, run_statement_text.text, &self.session).map_err(|error| error.message)?)?;
+                self.pipeline
+                    .apply(self.world.execute(&statement, run_statement_text.text, &self.session).map_err(|error| error.message)?)?;
             }
         }
         Ok(())

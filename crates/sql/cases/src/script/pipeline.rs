@@ -33,7 +33,9 @@ impl Pipeline {
                     running.driver.replace(&query)?;
                     running.query = query;
                 }
-                None => drop(self.queries.insert(query.id.clone(), RunningQuery { driver: Driver::start(&query, false)?, query, held: None })),
+                None => {
+                    drop(self.queries.insert(query.id.clone(), RunningQuery { driver: Driver::start(&query, false)?, query, held: None }))
+                }
             }
         }
         for query in applied.paused {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use ottla_cli::args::Options;
-use ottla_cli::connect::{admin_config, client_builder, describe_servers, connect_with_retry};
+use ottla_cli::connect::{admin_config, client_builder, connect_with_retry, describe_servers};
 use ottla_cli::session::Session;
 use ottla_cli::{local_registry, schema_registry};
 use ottla_client::ClientKind;
@@ -43,7 +43,8 @@ impl DirectBackend {
         };
         let registry = registry.map(|registry| Arc::new(HttpRegistry::from(registry)) as Arc<dyn SchemaRegistry>);
         let reader = consumer_config(client_builder(session, options, ClientKind::Consumer, ["command-config"])?)?;
-        let (admin, consumer): (ottla_client::Admin, _) = (connect_with_retry(session, &config).await?, connect_with_retry(session, &reader).await?);
+        let (admin, consumer): (ottla_client::Admin, _) =
+            (connect_with_retry(session, &config).await?, connect_with_retry(session, &reader).await?);
         let _notices = session.report_lost_brokers(admin.cluster());
         let topics = Topics::new(admin, consumer, registry, (megabytes as usize).saturating_mul(1 << 20))?;
         Ok(DirectBackend { topics, servers: describe_servers(&config), _notices })

@@ -11,7 +11,7 @@ use ottla_sql_language::{Name, Span, SqlResult, is_system_column};
 use self::joins::JoinInfo;
 use self::scope::{ExtraColumns, Scope, column_name};
 use crate::metastore::Metastore;
-use crate::wording::{join_commas, error_with_position, reject_at};
+use crate::wording::{error_with_position, join_commas, reject_at};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueryKind {
@@ -89,7 +89,9 @@ impl Analysis {
     }
 
     pub(crate) fn selected_exprs(&self) -> impl Iterator<Item = (&Expr, &Name)> {
-        self.items.iter().filter_map(|item| if let SelectEntry::Single(expression, alias) = item { Some((expression, alias)) } else { None })
+        self.items
+            .iter()
+            .filter_map(|item| if let SelectEntry::Single(expression, alias) = item { Some((expression, alias)) } else { None })
     }
 
     fn check_columns(&self) -> SqlResult<()> {

@@ -10,7 +10,7 @@ use ottla_wire::internal::SharedSort;
 
 use crate::metastore::Metastore;
 use crate::source::Source;
-use crate::wording::{error_with_position, reject_at, join_with_conjunction};
+use crate::wording::{error_with_position, join_with_conjunction, reject_at};
 
 /// The maximum number of sources in a query. It bounds the recursion depth of plan traversal.
 pub const MAX_SOURCES: usize = 32;

@@ -8,13 +8,13 @@ use ottla_sql_functions::{FunctionKind, function};
 use ottla_sql_language::ast::{Expr, ExprKind, JoinKind, MAX_WINDOWS_PER_ROW, SourceKind, Window, WindowKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, ROWTIME, SqlError, SqlResult, Value, is_window_bound, quoted};
 
-use super::context::{Context, INFINITE_GRACE_MS, changes_key, to_nullable_format, key_columns, compile_term, type_of, value_format};
+use super::context::{Context, INFINITE_GRACE_MS, changes_key, compile_term, key_columns, to_nullable_format, type_of, value_format};
 use super::projection::{DUPLICATE_KEY_HINT, NO_VALUE_COLUMNS_ERROR, Select, check_distinct, missing_keys_error};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, QueryKind, is_call_of};
 use crate::source::{KeyFormat, WindowInfo, WindowType, window_bounds};
 use crate::step::{Aggregation, Op, Step, Windowing};
-use crate::wording::{join_commas, plural, reject_at, join_with_conjunction};
+use crate::wording::{join_commas, join_with_conjunction, plural, reject_at};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -62,8 +62,10 @@ pub(crate) fn plan(input: Step, selects: &[Select], analysis: &Analysis, context
     if let Some(having) = having {
         step = context.filter(step, "Aggregate.HavingFilter", &uses.substitute_results(&having)?)?;
     }
-    let values =
-        values.iter().map(|(alias, expression)| Ok((alias.clone(), uses.substitute_results(expression)?))).collect::<SqlResult<Vec<_>>>()?;
+    let values = values
+        .iter()
+        .map(|(alias, expression)| Ok((alias.clone(), uses.substitute_results(expression)?)))
+        .collect::<SqlResult<Vec<_>>>()?;
     let step = context.project(step, "Aggregate.Project", key, &values)?;
     check_distinct(&step.schema, sink.is_some(), analysis.place)?;
     Ok(step)
@@ -167,7 +169,13 @@ fn result_name(index: usize) -> String {
 }
 
 /// Returns the output key columns, named by their SELECT aliases.
-fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &AggregateUsage<'_>, context: &Context<'_>) -> SqlResult<Vec<Column>> {
+fn output_key(
+    input: &Step,
+    groups: &[Expr],
+    selects: &[Select],
+    uses: &AggregateUsage<'_>,
+    context: &Context<'_>,
+) -> SqlResult<Vec<Column>> {
     let bounds = window_bounds().into_iter().filter(|_| uses.is_windowed && input.key.window.is_none());
     let compiler = context.compiler(&input.schema.columns.iter().cloned().chain(bounds).collect());
     let columns = selects.iter().map(|(alias, expression)| Ok(Column::value(alias.clone(), type_of(&compiler, expression)?)));
@@ -189,7 +197,13 @@ fn output_key(input: &Step, groups: &[Expr], selects: &[Select], uses: &Aggregat
     Ok(key)
 }
 
-fn check_groups_are_selected(groups: &[Expr], selects: &[Select], uses: &AggregateUsage<'_>, analysis: &Analysis, sink: &Name) -> SqlResult<()> {
+fn check_groups_are_selected(
+    groups: &[Expr],
+    selects: &[Select],
+    uses: &AggregateUsage<'_>,
+    analysis: &Analysis,
+    sink: &Name,
+) -> SqlResult<()> {
     if analysis.group_by.is_empty() {
         let text = |call: &Expr| match &call.kind {
             ExprKind::Call { name, arguments } if arguments.is_empty() => format!("{name}({ROWTIME})"),
@@ -290,7 +304,9 @@ fn plan_windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlRes
     let problem = match (advance, retention) {
         (Some(_), _) if size <= 0 => "Window size (sizeMs) must be larger than zero.".to_owned(),
         (None, _) if size <= 0 => "Gap time (inactivityGapMs) cannot be zero or negative.".to_owned(),
-        _ if size.max(grace).max(retention.unwrap_or(0)) > INFINITE_GRACE_MS => format!("Window durations must be at most {INFINITE_GRACE_MS} ms."),
+        _ if size.max(grace).max(retention.unwrap_or(0)) > INFINITE_GRACE_MS => {
+            format!("Window durations must be at most {INFINITE_GRACE_MS} ms.")
+        }
         (Some(advance), _) if advance <= 0 || advance > size => {
             format!(
                 "Window advancement interval should be more than zero and less than window duration which is {size} ms, but given advancement interval is: {advance} ms"
@@ -299,7 +315,9 @@ fn plan_windowing(window: &Window, is_final: bool, purpose: QueryKind) -> SqlRes
         (Some(advance), _) if size / advance > MAX_WINDOWS_PER_ROW => {
             format!("Each row would fall into {} windows, and the limit is {MAX_WINDOWS_PER_ROW}. Increase ADVANCE BY.", size / advance)
         }
-        _ if purpose == QueryKind::OneOff => return Ok(Windowing { size, advance, grace: INFINITE_GRACE_MS, retention: None, is_final: false }),
+        _ if purpose == QueryKind::OneOff => {
+            return Ok(Windowing { size, advance, grace: INFINITE_GRACE_MS, retention: None, is_final: false });
+        }
         (_, Some(retention)) if retention < size + grace => format!(
             "The retention period of the {} store Aggregate-Aggregate-Materialize must be no smaller than its {} plus the grace period. \
              Got {}=[{size}], grace=[{grace}], retention=[{retention}]",

@@ -14,7 +14,7 @@ use crate::analysis::QueryKind;
 use crate::analysis::scope::column_name;
 use crate::properties::{JSON_SCHEMAS, PULL_INTERPRETER, Settings};
 use crate::source::{KeyFormat, QueryTopic, Source, TimestampColumn, to_value_column};
-use crate::step::{Channel, KeyPart, Op, SourceStep, Step, CompiledTerm, TimeColumn};
+use crate::step::{Channel, CompiledTerm, KeyPart, Op, SourceStep, Step, TimeColumn};
 use crate::wording::reject_at;
 
 pub(crate) type Registry = Option<Arc<dyn SchemaRegistry>>;

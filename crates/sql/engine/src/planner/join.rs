@@ -11,7 +11,7 @@ use crate::analysis::joins::JoinInfo;
 use crate::analysis::scope::AliasedSource;
 use crate::analysis::{Analysis, QueryKind};
 use crate::source::to_value_column;
-use crate::step::{JoinStrategy, JoinStep, Op, Step};
+use crate::step::{JoinStep, JoinStrategy, Op, Step};
 use crate::topics::{Topics, require_topic};
 use crate::wording::reject_at;
 
@@ -51,7 +51,8 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>) -> SqlResult<Join
     let keyed = plan_join_keys(analysis, context)?;
     let sources = &analysis.scope.sources;
     let prefix = |index: usize| "L_".repeat(keyed.len() - 1 - index);
-    let step = plan_join_side(context, &sources[0], &format!("{}Left", prefix(0)), keyed[0].sides[0].as_ref(), analysis.joins[0].condition)?;
+    let step =
+        plan_join_side(context, &sources[0], &format!("{}Left", prefix(0)), keyed[0].sides[0].as_ref(), analysis.joins[0].condition)?;
     let mut joined = JoinPlan { step, key: JoinKey::Synthetic, copartitioned: Vec::new(), warnings: Vec::new() };
     for (index, (info, keyed)) in analysis.joins.iter().zip(&keyed).enumerate() {
         if matches!(joined.key, JoinKey::Foreign) {
@@ -129,7 +130,13 @@ fn shared_topic_warning(table: &Name) -> String {
 }
 
 /// Reads a source, rekeys it for its join, and prefixes its columns with its alias.
-fn plan_join_side(context: &Context<'_>, aliased: &AliasedSource, name: &str, keying: Option<&SideKeyPlan>, place: Span) -> SqlResult<Step> {
+fn plan_join_side(
+    context: &Context<'_>,
+    aliased: &AliasedSource,
+    name: &str,
+    keying: Option<&SideKeyPlan>,
+    place: Span,
+) -> SqlResult<Step> {
     let step = context.read(&format!("KafkaTopic_{name}"), &aliased.source, true)?;
     let step = context.materialize(rekey(context, step, name, keying, place)?, &format!("KafkaTopic_{name}-Reduce"))?;
     let schema = prefix_columns(aliased, &step.schema);
@@ -211,7 +218,8 @@ impl JoinPlanner<'_> {
                     context.internal(&format!("KSTREAM-{role}-{number:010}-store"), &side.schema, &key, &value_format(side))
                 };
                 let stores = Box::new([store(this, 2 * self.index, &left)?, store(other, 2 * self.index + 1, &right)?]);
-                let grace = if context.purpose == QueryKind::OneOff { Some(INFINITE_GRACE_MS) } else { within.grace.map(|grace| grace.millis()) };
+                let grace =
+                    if context.purpose == QueryKind::OneOff { Some(INFINITE_GRACE_MS) } else { within.grace.map(|grace| grace.millis()) };
                 if [within.before, within.after].iter().chain(&within.grace).any(|length| length.millis() >= INFINITE_GRACE_MS) {
                     return reject_at(info.place, format!("WITHIN durations must be less than {INFINITE_GRACE_MS} ms."));
                 }
@@ -221,9 +229,11 @@ impl JoinPlanner<'_> {
                 left = context.repartition(left, name)?;
                 JoinStrategy::StreamTable
             }
-            None if is_foreign => {
-                JoinStrategy::ForeignKey(compile_term(&context.compiler(&left.schema), &self.analysis.scope.flatten(&info.left)?, "Left Join Expression")?)
-            }
+            None if is_foreign => JoinStrategy::ForeignKey(compile_term(
+                &context.compiler(&left.schema),
+                &self.analysis.scope.flatten(&info.left)?,
+                "Left Join Expression",
+            )?),
             None => JoinStrategy::Tables,
         };
         let op = Op::Join(Arc::new(JoinStep { kind: kind_of_join, is_swapped: info.kind == JoinKind::Right, how, copies_key_to }));

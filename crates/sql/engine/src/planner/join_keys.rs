@@ -8,7 +8,7 @@ use ottla_sql_language::{Column, LogicalSchema, SqlResult, SqlType};
 use super::context::{Context, changes_key, type_of};
 use crate::analysis::joins::JoinInfo;
 use crate::analysis::scope::{AliasedSource, column_name, strip_qualifiers};
-use crate::analysis::{Analysis, SelectEntry, QueryKind};
+use crate::analysis::{Analysis, QueryKind, SelectEntry};
 use crate::source::KeyFormat;
 use crate::wording::reject_at;
 

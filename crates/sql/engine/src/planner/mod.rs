@@ -11,16 +11,19 @@ use ottla_sql_functions::FunctionKind;
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_sql_language::{Column, LogicalSchema, Name, SqlError, SqlResult, Value, WINDOWEND, WINDOWSTART, quoted};
 
-use self::context::{Context, WINDOWED_REPARTITION, changes_key, to_nullable_format, convert_rowtime_literals, source_format, time_column};
+use self::context::{Context, WINDOWED_REPARTITION, changes_key, convert_rowtime_literals, source_format, time_column, to_nullable_format};
 pub(crate) use self::join::CopartitionedSources;
 use self::join_keys::JoinKey;
-use self::projection::{NO_VALUE_COLUMNS_ERROR, Select, check_distinct, coerce_decimal_literals, missing_join_key_error, missing_keys_error, expand_star, expand_source_star, take_key};
+use self::projection::{
+    NO_VALUE_COLUMNS_ERROR, Select, check_distinct, coerce_decimal_literals, expand_source_star, expand_star, missing_join_key_error,
+    missing_keys_error, take_key,
+};
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, is_call_of};
 use crate::properties::{NEW_PLANNER, SUPPRESS};
 use crate::source::TimestampColumn;
 use crate::step::{Op, Step};
-use crate::wording::{join_commas, error_with_position, plural, reject_at};
+use crate::wording::{error_with_position, join_commas, plural, reject_at};
 
 #[derive(Clone, Copy)]
 pub(crate) struct SinkTarget<'a> {
@@ -65,7 +68,8 @@ pub(crate) fn plan(analysis: &Analysis, context: &Context<'_>, target: Option<Si
         (context.materialize(context.read("KsqlTopic", &scope.first().source, false)?, "KsqlTopic-Reduce")?, None, Vec::new(), Vec::new())
     };
     let synthetic = step.schema.key().filter(|_| matches!(join_key, Some(JoinKey::Synthetic))).map(|column| column.name.clone());
-    let mut all: Vec<Name> = synthetic.chain((0..scope.sources.len()).flat_map(|position| expand_source_star(analysis, position))).collect();
+    let mut all: Vec<Name> =
+        synthetic.chain((0..scope.sources.len()).flat_map(|position| expand_source_star(analysis, position))).collect();
     if let Some(filter) = &analysis.filter {
         // Convert literals first: in a join, flattening renames ROWTIME and the window bounds.
         let filter = if scope.is_join() { &convert_rowtime_literals(filter)? } else { filter };
@@ -188,7 +192,9 @@ fn project(
     }
     target.and_then(|target| target.timestamp).map(|timestamp| time_column(&step.schema, timestamp)).transpose()?;
     match target {
-        Some(target) if !missing.is_empty() => Err(missing_key_error(target.name, &missing, &own_key, analysis, join_key).at(analysis.place)),
+        Some(target) if !missing.is_empty() => {
+            Err(missing_key_error(target.name, &missing, &own_key, analysis, join_key).at(analysis.place))
+        }
         // Pull queries read this store, so it must represent NULL like the sink topic does.
         _ => {
             let own = source_format(&step);

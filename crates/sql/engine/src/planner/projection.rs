@@ -12,7 +12,7 @@ use ottla_wire::internal::SharedSort;
 
 use crate::analysis::scope::column_name;
 use crate::analysis::{Analysis, SelectEntry};
-use crate::wording::{join_commas, plural, reject_at, join_with_conjunction};
+use crate::wording::{join_commas, join_with_conjunction, plural, reject_at};
 
 /// An alias and an expression over the columns of a step.
 pub(crate) type Select = (Name, Expr);

@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use ottla_sql_functions::{Meter, coerce, resolve_constant};
 use ottla_sql_language::ast::{ComparisonOperator, Expr, ExprKind, LogicalOperator};
 use ottla_sql_language::{
-    Column, Span, Quoting, Row, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted,
+    Column, Quoting, Row, Span, SqlError, SqlResult, SqlType, Value, WINDOWSTART, is_window_bound, literal_text, quoted,
 };
 
 use crate::analysis::scope::column_name;

@@ -16,19 +16,19 @@ use ottla_streams::{Entry, Store, StoreReader, StreamsError};
 
 use self::access::{ALL_WINDOW_STARTS, Access, AccessPlanner};
 use crate::analysis::scope::column_name;
-use crate::analysis::{Analysis, SelectEntry, QueryKind};
+use crate::analysis::{Analysis, QueryKind, SelectEntry};
 use crate::catalog::Catalog;
 use crate::explain::Explanation;
 use crate::persistent::PersistentQuery;
 use crate::planner::context::{Context, compile_term, type_of};
-use crate::planner::projection::{identity_select, check_distinct, resolve_selects};
+use crate::planner::projection::{check_distinct, identity_select, resolve_selects};
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::Settings;
 use crate::run::data::{Key, Values};
 use crate::run::records;
 use crate::run::rows;
 use crate::source::{Source, window_bounds};
-use crate::step::{Channel, Op, Step, CompiledTerm};
+use crate::step::{Channel, CompiledTerm, Op, Step};
 use crate::wording::{PULL_HELP, reject_at};
 
 /// The result rows of a pull query. The caller enforces LIMIT.

@@ -8,8 +8,8 @@ use ottla_streams::{BoxError, Hopping, Sessions};
 use super::data::{Key, Values};
 use super::flow::{Flow, repartition_through};
 use super::records::{self, duration};
-use super::state_limit::{StateLimit, can_grow};
 use super::rows::unwrap_or_unwind;
+use super::state_limit::{StateLimit, can_grow};
 use crate::processing_log::Logger;
 use crate::step::Aggregation;
 

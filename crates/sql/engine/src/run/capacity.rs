@@ -57,7 +57,9 @@ pub(super) fn check_representable(format: Format, value: &Value, sql_type: &SqlT
             Err(format!("{format} cannot hold a NULL in an array"))
         }
         (Value::Array(items), SqlType::Array(of_items)) => items.iter().try_for_each(|item| check_representable(format, item, of_items)),
-        (Value::Map(entries), SqlType::Map(_, of_values)) => entries.values().try_for_each(|entry| check_representable(format, entry, of_values)),
+        (Value::Map(entries), SqlType::Map(_, of_values)) => {
+            entries.values().try_for_each(|entry| check_representable(format, entry, of_values))
+        }
         (Value::Struct(values), SqlType::Struct(fields)) => {
             values.iter().zip(fields.iter()).try_for_each(|(value, field)| check_representable(format, value, &field.sql_type))
         }

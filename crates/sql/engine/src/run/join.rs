@@ -11,7 +11,7 @@ use super::records::duration;
 use super::rows::unwrap_or_unwind;
 use crate::planner::context::INFINITE_GRACE_MS;
 use crate::processing_log::Logger;
-use crate::step::{JoinStrategy, JoinStep, Step};
+use crate::step::{JoinStep, JoinStrategy, Step};
 
 const DAY_MS: i64 = 86_400_000;
 

@@ -3,14 +3,14 @@
 mod aggregate;
 mod capacity;
 pub(crate) mod data;
-mod state_cache;
 mod flow;
 mod join;
 mod read;
 pub(crate) mod records;
-pub(crate) mod state_limit;
 pub(crate) mod rows;
 pub(crate) mod shortcut;
+mod state_cache;
+pub(crate) mod state_limit;
 
 use std::sync::Arc;
 
@@ -21,11 +21,11 @@ use ottla_streams::{Topic, Topology};
 
 use self::data::{Key, Values};
 use self::flow::{Flow, Rows, repartition_through};
-use self::state_limit::StateLimit;
 use self::shortcut::JsonFastPath;
+use self::state_limit::StateLimit;
 use crate::analysis::scope::column_name;
 use crate::processing_log::Logger;
-use crate::step::{JoinStrategy, KeyPart, Op, Sink, Step, CompiledTerm};
+use crate::step::{CompiledTerm, JoinStrategy, KeyPart, Op, Sink, Step};
 
 pub(crate) struct Builder<'a> {
     pub(crate) app: &'a Topology,

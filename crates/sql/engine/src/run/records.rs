@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_sql_formats::{Format as SqlFormat, RecordError, Serde};
-use ottla_sql_functions::{rescale_to_type, has_decimals};
+use ottla_sql_functions::{has_decimals, rescale_to_type};
 use ottla_sql_language::{Column, Row, Value};
 use ottla_streams::{BoxError, Format, Store, Unavailable, Windowed};
 
@@ -72,7 +72,8 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
     log: &Logger,
     row_of: fn(&mut T) -> &mut Row,
 ) -> Format<T> {
-    let limited: Vec<_> = columns.cloned().enumerate().filter(|(_, column)| capacity::has_unrepresentable_values(format, &column.sql_type)).collect();
+    let limited: Vec<_> =
+        columns.cloned().enumerate().filter(|(_, column)| capacity::has_unrepresentable_values(format, &column.sql_type)).collect();
     if limited.is_empty() {
         return plain;
     }
@@ -93,7 +94,8 @@ fn nullify_unrepresentable<'a, T: Clone + 'static>(
 
 pub(crate) fn internal_key_format(channel: &Channel, log: &Logger) -> Format<Key> {
     let layout = &channel.layout;
-    let keys = nullify_unrepresentable(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
+    let keys =
+        nullify_unrepresentable(key_format(channel, Some(log)), layout.key_format.format, layout.schema.key(), log, |key| &mut key.columns);
     let types: Vec<_> = layout.schema.key().map(|column| column.sql_type.clone()).collect();
     if !types.iter().any(has_decimals) {
         return keys;

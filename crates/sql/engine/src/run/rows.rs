@@ -14,7 +14,7 @@ use super::capacity;
 use super::data::Key;
 use crate::processing_log::Logger;
 use crate::source::Source;
-use crate::step::{Aggregation, KeyPart, Op, Step, CompiledTerm, TimeColumn};
+use crate::step::{Aggregation, CompiledTerm, KeyPart, Op, Step, TimeColumn};
 
 /// Appends headers, pseudo-columns, key columns and window bounds to a row.
 pub(crate) struct ColumnAppender {
@@ -185,14 +185,20 @@ impl Aggregation {
     fn check(&self, call: &Aggregate, state: &Value) -> Result<(), String> {
         let format = self.store.layout.value_format.format;
         capacity::check_representable(format, state, call.state_type())?;
-        if call.result_type() == call.state_type() { Ok(()) } else { capacity::check_representable(format, &call.result(state), call.result_type()) }
+        if call.result_type() == call.state_type() {
+            Ok(())
+        } else {
+            capacity::check_representable(format, &call.result(state), call.result_type())
+        }
     }
 
     pub(crate) fn merge(&self, state: &mut [Value], other: &[Value], log: &Logger) -> Result<(), BoxError> {
         let mut outcome = Ok(());
         for (index, (slot, value)) in state.iter_mut().zip(other).enumerate() {
             match index.checked_sub(self.kept.len()).and_then(|index| self.calls.get(index)) {
-                Some((expression, call)) => call.merge(slot, value, &mut |failure| log_aggregate_failure(failure, expression, other, log, &mut outcome)),
+                Some((expression, call)) => {
+                    call.merge(slot, value, &mut |failure| log_aggregate_failure(failure, expression, other, log, &mut outcome))
+                }
                 None if slot.is_null() => *slot = value.clone(),
                 None => {}
             }
@@ -211,7 +217,13 @@ impl Aggregation {
 }
 
 /// Applies the steps after the store to a stored row. `None` if it is filtered out.
-pub(crate) fn apply_after_store(step: &Step, key: &Key, stored: Row, deadline: Option<Instant>, log: &Logger) -> Result<Option<Row>, OverBudget> {
+pub(crate) fn apply_after_store(
+    step: &Step,
+    key: &Key,
+    stored: Row,
+    deadline: Option<Instant>,
+    log: &Logger,
+) -> Result<Option<Row>, OverBudget> {
     let (before, meter) = (|stored| apply_after_store(&step.inputs[0], key, stored, deadline, log), &mut Meter::with_deadline(deadline));
     match &step.op {
         Op::Aggregate(aggregation) => Ok(Some(aggregation.result(Some(key), stored, key.window))),

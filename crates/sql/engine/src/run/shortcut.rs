@@ -6,7 +6,7 @@
 
 use std::cell::RefCell;
 
-use ottla_sql_formats::{RowBuffer, Format as SqlFormat, Serde, Transcoder};
+use ottla_sql_formats::{Format as SqlFormat, RowBuffer, Serde, Transcoder};
 use ottla_sql_functions::{CompiledExpr, Meter, OverBudget};
 use ottla_sql_language::ast::{Expr, ExprKind, SourceKind};
 use ottla_streams::internal::{FastPathContext, shortcut};
@@ -14,9 +14,9 @@ use ottla_streams::{BoxError, Format, Topology};
 
 use super::data::Key;
 use super::rows::ColumnAppender;
-use super::{is_only_filtered, is_prefix_projection, as_column_index, records, mark_used};
+use super::{as_column_index, is_only_filtered, is_prefix_projection, mark_used, records};
 use crate::source::QueryTopic;
-use crate::step::{Op, Sink, Step, CompiledTerm, TimeColumn};
+use crate::step::{CompiledTerm, Op, Sink, Step, TimeColumn};
 
 thread_local! {
     static ROW_BUFFER: RefCell<RowBuffer> = RefCell::default();
@@ -117,7 +117,13 @@ impl JsonFastPath {
     }
 
     #[inline]
-    fn take(&self, passage: &mut FastPathContext<'_>, key_bytes: Option<&[u8]>, value: &[u8], draft: &mut RowBuffer) -> Result<(), EarlyExit> {
+    fn take(
+        &self,
+        passage: &mut FastPathContext<'_>,
+        key_bytes: Option<&[u8]>,
+        value: &[u8],
+        draft: &mut RowBuffer,
+    ) -> Result<(), EarlyExit> {
         let keeps_key = key_bytes.is_none_or(|bytes| self.keys.shared.as_ref().is_some_and(|serde| serde.is_canonical(bytes)));
         let key = match keeps_key && !self.keys.needs_decoding {
             true => None,

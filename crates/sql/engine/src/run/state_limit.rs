@@ -81,7 +81,14 @@ impl StateLimit {
     }
 
     /// Reverts aggregate states to `before`, largest first, until the group fits in a record.
-    pub(super) fn enforce_limit(&self, aggregation: &Aggregation, key: &Key, state: &mut [Value], before: &[Value], report: impl Fn(String)) {
+    pub(super) fn enforce_limit(
+        &self,
+        aggregation: &Aggregation,
+        key: &Key,
+        state: &mut [Value],
+        before: &[Value],
+        report: impl Fn(String),
+    ) {
         let first_call = aggregation.kept.len();
         while !self.fits(key, state) {
             let size = |index: &usize| self.size(state, *index);

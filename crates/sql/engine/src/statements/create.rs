@@ -10,12 +10,12 @@ use super::change::{CatalogChange, StatementEnv};
 use super::upgrade;
 use super::with_clause::{WithClause, prefixed_property};
 use crate::analysis::QueryKind;
-use crate::command::{InferredSchemas, InferredSchema};
-use crate::persistent::{QueryIdentity, PersistentQuery};
+use crate::command::{InferredSchema, InferredSchemas};
+use crate::persistent::{PersistentQuery, QueryIdentity};
 use crate::planner::context::{Context, new_channel, time_column};
 use crate::properties::{KEY_FORMAT, Settings, VALUE_FORMAT, WRAP_SINGLES};
 use crate::source::Source;
-use crate::wording::{lowercase_kind, reject_at, capitalized_kind};
+use crate::wording::{capitalized_kind, lowercase_kind, reject_at};
 
 pub(crate) fn plan_create(create: &CreateSource, situation: StatementEnv<'_>) -> SqlResult<CatalogChange> {
     if let Some(needless) = check_name(&create.name, create.kind, create.or_replace, create.if_not_exists, situation)? {
@@ -25,8 +25,11 @@ pub(crate) fn plan_create(create: &CreateSource, situation: StatementEnv<'_>) ->
         return Err(read_only_error(&create.name, create.kind));
     }
     let source = Arc::new(build_source(create, situation).map_err(|error| error.at(create.name.place))?);
-    let mut change =
-        CatalogChange { place: create.name.place, put: Some(source.clone()), ..CatalogChange::with_message(format!("{} created", capitalized_kind(create.kind))) };
+    let mut change = CatalogChange {
+        place: create.name.place,
+        put: Some(source.clone()),
+        ..CatalogChange::with_message(format!("{} created", capitalized_kind(create.kind)))
+    };
     if let Some(old) = situation.catalog.metastore.sources.get(&source.name) {
         upgrade::check_source(old, &source)?;
         if let Some(creating_query) = situation.catalog.creating_query(&source.name) {
@@ -40,7 +43,8 @@ pub(crate) fn plan_create(create: &CreateSource, situation: StatementEnv<'_>) ->
     if create.is_source && create.kind == SourceKind::Table {
         let context = Context::new(situation.settings, QueryKind::Persistent, situation.registry);
         let step = context.materialize(context.read("KsqlTopic", &source, true)?, "KsqlTopic-Reduce")?;
-        let selects: Vec<_> = source.schema.value().chain(source.schema.headers()).map(crate::planner::projection::identity_select).collect();
+        let selects: Vec<_> =
+            source.schema.value().chain(source.schema.headers()).map(crate::planner::projection::identity_select).collect();
         let step = context.project(step, "Project", source.schema.key().cloned().collect(), &selects)?;
         let id = format!("CST_{}_{}", source.name.to_uppercase(), situation.catalog.next_number);
         change.message = format!("Created query with ID {id}");
@@ -73,7 +77,8 @@ pub(crate) fn check_name(
 }
 
 fn read_only_error(name: &Identifier, kind: SourceKind) -> SqlError {
-    SqlError::new(format!("Cannot add {0} '{1}': CREATE OR REPLACE is not supported on source {0}s.", lowercase_kind(kind), name.name)).at(name.place)
+    SqlError::new(format!("Cannot add {0} '{1}': CREATE OR REPLACE is not supported on source {0}s.", lowercase_kind(kind), name.name))
+        .at(name.place)
 }
 
 /// Resolves the key or value format from the statement and defaults, without the registry.

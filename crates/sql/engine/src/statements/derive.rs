@@ -11,14 +11,14 @@ use super::create::{check_name, with_registered_name};
 use super::upgrade;
 use super::with_clause::WithClause;
 use crate::analysis::{Analysis, QueryKind};
-use crate::persistent::{QueryIdentity, PersistentQuery};
+use crate::persistent::{PersistentQuery, QueryIdentity};
 use crate::planner::context::{Context, new_channel, time_column};
 use crate::planner::projection::is_assignable;
 use crate::planner::{self, PlannedQuery, SinkTarget};
 use crate::properties::{TOPIC_PREFIX, WRAP_SINGLES};
 use crate::source::Source;
 use crate::step::{Sink, Step};
-use crate::wording::{join_commas, error_with_position, reject_at};
+use crate::wording::{error_with_position, join_commas, reject_at};
 
 const RESERVED_IDS: [&str; 4] = ["INSERTQUERY_", "CTAS_", "CSAS_", "CST_"];
 
@@ -142,7 +142,13 @@ fn plan(query: &Query, target: SinkTarget<'_>, statement: &str, situation: State
     planner::plan(&analysis, &context, Some(target))
 }
 
-fn plan_query_start(id: String, is_insert: bool, planned: PlannedQuery, sink: Sink, situation: StatementEnv<'_>) -> SqlResult<CatalogChange> {
+fn plan_query_start(
+    id: String,
+    is_insert: bool,
+    planned: PlannedQuery,
+    sink: Sink,
+    situation: StatementEnv<'_>,
+) -> SqlResult<CatalogChange> {
     let message = format!("Created query with ID {id}");
     let identity = QueryIdentity { id, statement: situation.statement, overrides: situation.overrides, is_insert };
     let query = PersistentQuery::new(identity, situation.settings, planned.step, Some(sink))?;
@@ -197,8 +203,9 @@ fn build_sink(create: &CreateAsSelect, with: WithClause<'_>, step: &Step, situat
 
 /// Whether the result's columns match the target's in order, with assignable types.
 fn is_compatible(result: &LogicalSchema, target: &LogicalSchema) -> bool {
-    let alike =
-        |(from, to): (&Column, &Column)| from.name == to.name && from.namespace == to.namespace && is_assignable(&from.sql_type, &to.sql_type);
+    let alike = |(from, to): (&Column, &Column)| {
+        from.name == to.name && from.namespace == to.namespace && is_assignable(&from.sql_type, &to.sql_type)
+    };
     result.columns.len() == target.columns.len() && result.key().chain(result.value()).zip(target.key().chain(target.value())).all(alike)
 }
 

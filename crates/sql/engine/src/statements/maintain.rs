@@ -11,7 +11,7 @@ use crate::catalog::Catalog;
 use crate::persistent::PersistentQuery;
 use crate::planner::context::new_channel;
 use crate::source::Source;
-use crate::wording::{join_commas, lowercase_kind, reject_at, capitalized_kind};
+use crate::wording::{capitalized_kind, join_commas, lowercase_kind, reject_at};
 
 pub(crate) fn drop_source(
     kind: SourceKind,
@@ -24,10 +24,18 @@ pub(crate) fn drop_source(
     let source = match metastore.sources.get(name) {
         Some(source) => source,
         None if if_exists => return Ok(CatalogChange::with_message(format!("Source {} does not exist.", quoted(name)))),
-        None => return reject_at(place, format!("{} {name} does not exist.{}", capitalized_kind(kind), metastore.did_you_mean(name, Some(kind)))),
+        None => {
+            return reject_at(
+                place,
+                format!("{} {name} does not exist.{}", capitalized_kind(kind), metastore.did_you_mean(name, Some(kind))),
+            );
+        }
     };
     if source.kind != kind {
-        return reject_at(place, format!("Incompatible data source type is {}, but statement was DROP {}", lowercase_kind(source.kind), lowercase_kind(kind)));
+        return reject_at(
+            place,
+            format!("Incompatible data source type is {}, but statement was DROP {}", lowercase_kind(source.kind), lowercase_kind(kind)),
+        );
     }
     if delete_topic && source.is_source {
         return reject_at(place, format!("Cannot delete topic for read-only source: {name}"));
@@ -67,13 +75,21 @@ pub(crate) fn drop_source(
     })
 }
 
-pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, SqlType)], situation: StatementEnv<'_>) -> SqlResult<CatalogChange> {
+pub(crate) fn alter(
+    kind: SourceKind,
+    name: &Identifier,
+    add: &[(Identifier, SqlType)],
+    situation: StatementEnv<'_>,
+) -> SqlResult<CatalogChange> {
     let (metastore, place, name) = (&situation.catalog.metastore, name.place, &name.name);
     let Some(old) = metastore.sources.get(name) else {
         return reject_at(place, format!("Source {name} does not exist.{}", metastore.did_you_mean(name, Some(kind))));
     };
     if old.is_source {
-        return reject_at(place, format!("Cannot alter {0} '{name}': ALTER operations are not supported on source {0}s.", lowercase_kind(kind)));
+        return reject_at(
+            place,
+            format!("Cannot alter {0} '{name}': ALTER operations are not supported on source {0}s.", lowercase_kind(kind)),
+        );
     }
     if old.kind != kind {
         return reject_at(
@@ -93,7 +109,10 @@ pub(crate) fn alter(kind: SourceKind, name: &Identifier, add: &[(Identifier, Sql
             );
         }
         if is_system_column(&column.name) {
-            return reject_at(column.place, format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name));
+            return reject_at(
+                column.place,
+                format!("'{}' is a reserved column name. You cannot use it as a name for a column.", column.name),
+            );
         }
         source.schema.columns.push(Column::value(column.name.clone(), sql_type.clone()));
     }
@@ -119,7 +138,9 @@ pub(crate) fn create_type(name: &Identifier, sql_type: &SqlType, if_not_exists: 
 pub(crate) fn drop_type(name: &Identifier, if_exists: bool, catalog: &Catalog) -> SqlResult<CatalogChange> {
     let (place, name) = (name.place, &name.name);
     match catalog.metastore.types.contains_key(name) {
-        true => Ok(CatalogChange { custom_type: Some((name.clone(), None)), ..CatalogChange::with_message(format!("Dropped type '{name}'")) }),
+        true => {
+            Ok(CatalogChange { custom_type: Some((name.clone(), None)), ..CatalogChange::with_message(format!("Dropped type '{name}'")) })
+        }
         false if if_exists => Ok(CatalogChange::with_message(format!("Type '{name}' does not exist"))),
         false => reject_at(place, format!("Type {name} does not exist.")),
     }

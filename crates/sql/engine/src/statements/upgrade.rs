@@ -28,7 +28,9 @@ pub(crate) fn check_source(old: &Source, new: &Source) -> SqlResult<()> {
     let mut issues: Vec<_> = pairs.iter().filter(|(_, old, new)| old != new).map(|(what, old, new)| issue(what, old, new)).collect();
 
     let keys = mismatched_columns(old.schema.key(), new.schema.key());
-    let others = [mismatched_columns(old.schema.value(), new.schema.value()), mismatched_columns(old.schema.headers(), new.schema.headers())].concat();
+    let others =
+        [mismatched_columns(old.schema.value(), new.schema.value()), mismatched_columns(old.schema.headers(), new.schema.headers())]
+            .concat();
     let reason = if !keys.is_empty() || old.schema.key().count() != new.schema.key().count() {
         Some(format!("Key columns must be identical. The following key columns are changed, missing or reordered: [{}]", join_commas(keys)))
     } else {

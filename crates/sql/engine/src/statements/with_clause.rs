@@ -45,7 +45,9 @@ pub(crate) fn prefixed_property(part: Part, rest: &str) -> String {
 impl<'a> WithClause<'a> {
     /// Parses a CREATE statement's WITH clause. `is_declared` is false for AS SELECT.
     pub(crate) fn from_create(properties: &'a Properties, is_declared: bool) -> SqlResult<WithClause<'a>> {
-        let with = WithClause::with_allowlist(properties, |name| COMMON_PROPERTIES.contains(&name) || (is_declared && DECLARATION_ONLY_PROPERTIES.contains(&name)))?;
+        let with = WithClause::with_allowlist(properties, |name| {
+            COMMON_PROPERTIES.contains(&name) || (is_declared && DECLARATION_ONLY_PROPERTIES.contains(&name))
+        })?;
         if let Some(other) = ["KEY_FORMAT", "VALUE_FORMAT"].into_iter().find(|other| with.has(other) && with.has("FORMAT")) {
             let advice = "Either use just 'FORMAT', or use 'KEY_FORMAT' and 'VALUE_FORMAT'.";
             let message =
@@ -195,9 +197,10 @@ impl<'a> WithClause<'a> {
         }
         let Some(text) = self.text("TIMESTAMP")? else {
             return match format {
-                Some(_) => {
-                    reject_at(self.place("TIMESTAMP_FORMAT"), "TIMESTAMP_FORMAT needs TIMESTAMP, which names the column that has this format.")
-                }
+                Some(_) => reject_at(
+                    self.place("TIMESTAMP_FORMAT"),
+                    "TIMESTAMP_FORMAT needs TIMESTAMP, which names the column that has this format.",
+                ),
                 None => Ok(None),
             };
         };

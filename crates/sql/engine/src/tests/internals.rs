@@ -3,7 +3,7 @@
 use ottla_sql_language::ast::Statement;
 use ottla_streams::RawRecord;
 
-use super::rig::{TestEngine, QueryRun};
+use super::rig::{QueryRun, TestEngine};
 
 const FORMATS: [&str; 7] = ["AVRO", "DELIMITED", "JSON", "JSON_SR", "KAFKA", "PROTOBUF", "PROTOBUF_NOSR"];
 
@@ -50,7 +50,8 @@ fn equal_keys_are_copartitioned_and_null_keys_never_join() {
 
 #[test]
 fn pull_query_routes_to_the_partition_of_a_joined_row() {
-    let rig = join_fixture("PROTOBUF", "JSON", "CREATE TABLE o AS SELECT code AS number, price, holds FROM items JOIN shelves ON code = place");
+    let rig =
+        join_fixture("PROTOBUF", "JSON", "CREATE TABLE o AS SELECT code AS number, price, holds FROM items JOIN shelves ON code = place");
     let mut run = rig.start_on("O", 4);
     insert(&rig, &mut run, "items", ["1, 10"]);
     insert(&rig, &mut run, "shelves", ["1, 5"]);
@@ -139,8 +140,9 @@ fn rowkey_is_the_key_of_the_last_join() {
 
 #[test]
 fn bytes_range_query_agrees_with_sql_comparison() {
-    let rig =
-        TestEngine::from_sql("CREATE SOURCE TABLE t (k BYTES PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='DELIMITED');");
+    let rig = TestEngine::from_sql(
+        "CREATE SOURCE TABLE t (k BYTES PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=1, VALUE_FORMAT='DELIMITED');",
+    );
     let mut run = rig.start("T");
     run.send("t a=1 é=2 z=3");
     assert_eq!(run.pull(&rig.pull("SELECT n FROM t WHERE k < TO_BYTES('b', 'utf8')")), ["[1]", "[2]"]);
@@ -148,8 +150,9 @@ fn bytes_range_query_agrees_with_sql_comparison() {
 
 #[test]
 fn pull_query_without_interpreter_nulls_only_the_failing_subexpression() {
-    let mut rig =
-        TestEngine::from_sql("CREATE SOURCE TABLE t (k STRING PRIMARY KEY, v STRING) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED');");
+    let mut rig = TestEngine::from_sql(
+        "CREATE SOURCE TABLE t (k STRING PRIMARY KEY, v STRING) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='DELIMITED');",
+    );
     let (mut run, select) = (rig.start("T"), "SELECT IFNULL(CAST(v AS INT), 7) FROM t");
     run.send("t a=x");
     assert_eq!(run.pull(&rig.pull(select)), ["[null]"]);

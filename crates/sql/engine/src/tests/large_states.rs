@@ -5,7 +5,8 @@ use super::rig::TestEngine;
 const LIMIT: usize = 40_000;
 
 fn rig(query: &str) -> TestEngine {
-    let mut rig = TestEngine::from_sql("CREATE STREAM j (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='j', PARTITIONS=1, VALUE_FORMAT='JSON');");
+    let mut rig =
+        TestEngine::from_sql("CREATE STREAM j (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='j', PARTITIONS=1, VALUE_FORMAT='JSON');");
     rig.session.insert("max.request.size".into(), LIMIT.to_string());
     rig.run(query);
     rig

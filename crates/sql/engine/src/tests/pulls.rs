@@ -22,7 +22,9 @@ fn a_pull_query_applies_having_and_the_projection_and_names_its_keys() {
 
 #[test]
 fn externally_partitioned_key_is_looked_up_in_all_partitions() {
-    let rig = TestEngine::from_sql("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, FORMAT='DELIMITED');");
+    let rig = TestEngine::from_sql(
+        "CREATE SOURCE TABLE t (id STRING PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, FORMAT='DELIMITED');",
+    );
     let (mut run, pull) = (rig.start("T"), rig.pull("SELECT * FROM t WHERE id = 'a'"));
     run.send("t a=1 b=2");
     assert_eq!((pull.keys(), run.pull(&pull)), (None, vec!["['a', 1]".to_owned()]));
@@ -37,8 +39,9 @@ fn a_condition_with_very_many_alternatives_is_a_scan() {
 
 #[test]
 fn comparing_a_time_column_with_an_invalid_string_is_rejected() {
-    let rig =
-        TestEngine::from_sql("CREATE SOURCE TABLE t (id STRING PRIMARY KEY, seen TIMESTAMP) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON');");
+    let rig = TestEngine::from_sql(
+        "CREATE SOURCE TABLE t (id STRING PRIMARY KEY, seen TIMESTAMP) WITH (KAFKA_TOPIC='t', PARTITIONS=1, FORMAT='JSON');",
+    );
     let refusal = |rest: &str| {
         let statement = rig.engine.parse(&format!("SELECT * FROM t WHERE {rest};")).unwrap();
         let ottla_sql_language::ast::Statement::Query(query) = statement else { panic!("{rest}") };

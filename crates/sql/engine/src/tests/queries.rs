@@ -31,7 +31,8 @@ fn table_with_timestamp_column_applies_tombstones_and_skips_invalid_times() {
 
 #[test]
 fn join_matches_after_rekey_across_partitions() {
-    let rig = TestEngine::from_sql(&format!("{SOURCES} CREATE TABLE o AS SELECT id, SUM(a * c) total FROM s JOIN t ON b = id GROUP BY id;"));
+    let rig =
+        TestEngine::from_sql(&format!("{SOURCES} CREATE TABLE o AS SELECT id, SUM(a * c) total FROM s JOIN t ON b = id GROUP BY id;"));
     let mut run = rig.start_on("O", 5);
     run.send("t x=10 y=100");
     assert_eq!(run.send("s p=1,x q=2,y r=3,x s=4,z"), ["x=10", "y=200", "x=40"]);
@@ -57,7 +58,10 @@ fn right_key_of_a_foreign_key_join_cannot_key_the_next_join() {
         format!("CREATE TABLE {name} (id STRING PRIMARY KEY, f STRING) WITH (KAFKA_TOPIC='{name}', PARTITIONS=1, FORMAT='JSON');")
     };
     let mut rig = TestEngine::from_sql(&["a", "b", "c"].map(table).concat());
-    rig.assert_rejects("CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON b.id = c.id;", "not supported as part of n-way joins");
+    rig.assert_rejects(
+        "CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON b.id = c.id;",
+        "not supported as part of n-way joins",
+    );
     rig.run("CREATE TABLE o AS SELECT * FROM a JOIN b ON a.f = b.id JOIN c ON a.id = c.id;");
 }
 

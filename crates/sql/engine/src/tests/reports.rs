@@ -58,7 +58,8 @@ fn null_foreign_key_retracts_the_match() {
         "CREATE TABLE orders (id STRING PRIMARY KEY, buyer STRING, n INT) WITH (KAFKA_TOPIC='orders', PARTITIONS=1, FORMAT='DELIMITED');
                   CREATE TABLE users (uid STRING PRIMARY KEY, name STRING) WITH (KAFKA_TOPIC='users', PARTITIONS=3, FORMAT='DELIMITED');";
     for (kind, expected) in [("LEFT", "o=2,"), ("INNER", "o=null")] {
-        let rig = TestEngine::from_sql(&format!("{tables} CREATE TABLE o AS SELECT id, n, name FROM orders {kind} JOIN users ON buyer = uid;"));
+        let rig =
+            TestEngine::from_sql(&format!("{tables} CREATE TABLE o AS SELECT id, n, name FROM orders {kind} JOIN users ON buyer = uid;"));
         let mut run = rig.start("O");
         run.send("users u=ada");
         assert_eq!(run.send("orders o=u,1"), ["o=1,ada"]);

@@ -12,7 +12,8 @@ use ottla_wire::internal::sync::Mutex;
 
 use crate::processing_log::row_text;
 use crate::{
-    AppliedCommand, Command, Engine, FinalRows, Incident, MemoryTopics, OutputRow, ProcessingLog, Properties, PullQuery, Select, TransientQuery,
+    AppliedCommand, Command, Engine, FinalRows, Incident, MemoryTopics, OutputRow, ProcessingLog, Properties, PullQuery, Select,
+    TransientQuery,
 };
 
 /// A mock registry that can reject a subject's schemas or be unavailable.
@@ -99,7 +100,13 @@ impl TestEngine {
         let driver = TestDriver::named(&query.application_id, |app| query.build(app, &log)).unwrap().partitions(partitions);
         let driver = driver.property("deserialization.exception.handler", &query.streams_properties()["deserialization.exception.handler"]);
         let sink = query.sink.as_ref().map(|sink| sink.topic.clone()).unwrap_or_default();
-        QueryRun { driver, sink, has_windows: query.sink.as_ref().is_some_and(|sink| sink.window.is_some()), read: HashMap::new(), incidents }
+        QueryRun {
+            driver,
+            sink,
+            has_windows: query.sink.as_ref().is_some_and(|sink| sink.window.is_some()),
+            read: HashMap::new(),
+            incidents,
+        }
     }
 
     pub(super) fn query(&self, select: &str) -> Box<Query> {

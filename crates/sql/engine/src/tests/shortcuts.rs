@@ -121,7 +121,9 @@ fn run_query(query: &PersistentQuery, has_shortcut: bool, seed: u64) -> Outcome 
 }
 
 fn test_engine((columns, properties): (&str, &str)) -> TestEngine {
-    TestEngine::from_sql(&format!("CREATE STREAM i ({columns} {COLUMNS}) WITH (KAFKA_TOPIC='i', PARTITIONS=3, VALUE_FORMAT='JSON'{properties});"))
+    TestEngine::from_sql(&format!(
+        "CREATE STREAM i ({columns} {COLUMNS}) WITH (KAFKA_TOPIC='i', PARTITIONS=3, VALUE_FORMAT='JSON'{properties});"
+    ))
 }
 
 fn has_shortcut(query: &PersistentQuery) -> bool {

@@ -6,7 +6,7 @@ use ottla_sql_formats::SchemaRegistry;
 use ottla_sql_language::ast::Statement;
 
 use super::rig::TestEngine;
-use crate::{Command, Engine, ProcessingLog, Properties, DryRunTopics, QueryStartParams, Topics, check_property};
+use crate::{Command, DryRunTopics, Engine, ProcessingLog, Properties, QueryStartParams, Topics, check_property};
 
 const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOPIC='s', PARTITIONS=2, VALUE_FORMAT='AVRO');
                  CREATE TABLE t (id STRING PRIMARY KEY, c INT) WITH (KAFKA_TOPIC='t', PARTITIONS=3, VALUE_FORMAT='JSON');";
@@ -14,8 +14,9 @@ const S: &str = "CREATE STREAM s (k STRING KEY, a INT, b STRING) WITH (KAFKA_TOP
 #[test]
 fn invalid_statement_reports_its_position_and_changes_nothing() {
     let mut rig = TestEngine::from_sql(S);
-    let state =
-        |rig: &TestEngine| (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count());
+    let state = |rig: &TestEngine| {
+        (rig.topics.all(), rig.registry.subjects("").unwrap(), rig.engine.sources().count(), rig.engine.queries().count())
+    };
     let (before, mut misplaced) = (state(&rig), Vec::new());
     for (statement, word, reason) in [
         ("CREATE STREAM o AS SELECT k, nope FROM s;", "nope", "SELECT column 'NOPE' cannot be resolved"),
@@ -169,7 +170,8 @@ fn dry_run_can_insert_into_a_source_it_created() {
 
 #[test]
 fn a_source_is_dropped_only_when_nothing_uses_it() {
-    let mut rig = TestEngine::from_sql(&format!("{S} CREATE STREAM o AS SELECT * FROM s; INSERT INTO o WITH (QUERY_ID='more') SELECT * FROM s;"));
+    let mut rig =
+        TestEngine::from_sql(&format!("{S} CREATE STREAM o AS SELECT * FROM s; INSERT INTO o WITH (QUERY_ID='more') SELECT * FROM s;"));
     rig.assert_rejects("DROP STREAM o;", "The following queries write into this source: [MORE]");
     rig.run("TERMINATE more; CREATE STREAM twin WITH (KAFKA_TOPIC='O', VALUE_FORMAT='AVRO');");
     rig.assert_rejects("DROP STREAM s;", "read from this source: [O]");

@@ -15,7 +15,7 @@ use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, SqlError, SqlResult, SqlType, is_system_column};
 
 pub use self::omissions::OmittedFieldFinder;
-pub use self::projection::{UsedFields, Projection, SchemaDrift};
+pub use self::projection::{Projection, SchemaDrift, UsedFields};
 pub use self::sample::{Sample, is_blank};
 pub use self::shape::{InferredType, Member, StringContent};
 use crate::format::{Format, FormatSpec, property};
@@ -82,7 +82,9 @@ pub fn guess(topic: &str, sample: &Sample, registry: Option<&dyn SchemaRegistry>
         }
         let written = frames.last().map(|frame| registry.schema(frame.id, Some(&subject))).transpose().map_err(failed)?.flatten();
         // Keys that fail to decode are either windowed or only resemble the wire format.
-        if part == Part::Key && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| decodes_no_sample(stored, last.id, &frames)) {
+        if part == Part::Key
+            && written.as_ref().zip(frames.last()).is_some_and(|(stored, last)| decodes_no_sample(stored, last.id, &frames))
+        {
             return Ok(sample.guess_without_schema());
         }
         // Prefer the latest schema, which has the newest columns. The Protobuf message type,

@@ -106,7 +106,8 @@ impl Projection {
             true => Root::Bare(guess.columns[0].name.to_string(), node(0)),
             false => Root::Columns(Fields::new(&guess.members, interest.has_star, |place, _| node(place))),
         };
-        let context = Context { interest: interest.clone(), is_time, texts: vec![None; INTERNED_STRINGS], surprise: SchemaDrift::default() };
+        let context =
+            Context { interest: interest.clone(), is_time, texts: vec![None; INTERNED_STRINGS], surprise: SchemaDrift::default() };
         Projection { part: guess.part, root, wanted: (0..used.len()).filter(|place| used[*place]).collect(), context }
     }
 
@@ -120,7 +121,9 @@ impl Projection {
 
     fn read_root(&mut self, bytes: &[u8], row: &mut [Value]) -> Result<(), RecordError> {
         match &mut self.root {
-            Root::Columns(_) if bytes.starts_with(&[0, 0]) => Err(RecordError::bad_record("The record appears to use the Schema Registry wire format")),
+            Root::Columns(_) if bytes.starts_with(&[0, 0]) => {
+                Err(RecordError::bad_record("The record appears to use the Schema Registry wire format"))
+            }
             Root::Columns(fields) => {
                 let text = decode_text(bytes).map_err(RecordError::bad_record)?;
                 let mut parser = Parser::new(&text, DIALECT);
@@ -130,7 +133,8 @@ impl Projection {
                 fields.read(&mut parser, 0, row, &mut self.context).and_then(|()| parser.end()).map_err(RecordError::bad_record)
             }
             Root::Bare(name, node) => {
-                let mut parser = Parser::new(json_text(self.part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?, DIALECT);
+                let mut parser =
+                    Parser::new(json_text(self.part, bytes).ok_or_else(|| RecordError::bad_record("It is not JSON"))?, DIALECT);
                 let read = match node {
                     Some(node) => node.read(&mut parser, 0, name, &mut self.context).map(|value| row[0] = value),
                     None => skip(&mut parser, 0),
@@ -241,7 +245,9 @@ impl Node {
             (_, Json::Null) => Some(Value::Null),
             (Node::Scalar(InferredType::BigInt), _) => json.as_long().map(Value::BigInt),
             // Map -0.0 to 0.0 to match Jackson, which parses via BigDecimal.
-            (Node::Scalar(InferredType::Double), _) => exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number })),
+            (Node::Scalar(InferredType::Double), _) => {
+                exact_double(json).map(|number| Value::Double(if number == 0.0 { 0.0 } else { number }))
+            }
             (Node::Scalar(InferredType::Text(_)), Json::String(text)) => Some(context.text(text)),
             (Node::Scalar(InferredType::Times), Json::String(text)) if (context.is_time)(text) => Some(context.text(text)),
             (Node::Scalar(InferredType::Boolean), Json::Bool(value)) => Some(Value::Boolean(*value)),

@@ -7,7 +7,7 @@ use ottla_serdes::internal::{Framed, Part, SchemaId};
 use ottla_sql_language::{Column, Namespace, SqlType, is_system_column};
 
 use super::SchemaGuess;
-use super::shape::{InferredType, Member, StringContent, InferenceRules, Shape};
+use super::shape::{InferenceRules, InferredType, Member, Shape, StringContent};
 use crate::format::{Format, FormatSpec, Wrapping};
 
 /// Members first seen after this many columns are left out.

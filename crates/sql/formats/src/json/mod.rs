@@ -15,7 +15,7 @@ use ottla_sql_language::{Column, Field, Row, Value};
 pub(crate) use self::cursor::skip;
 use self::read::Reader;
 pub(crate) use self::read::{as_json, exact_double};
-use self::scan::{Scanner, FieldUse};
+use self::scan::{FieldUse, Scanner};
 pub use self::transcode::{RowBuffer, Transcoder};
 use crate::error::RecordError;
 use crate::format::FormatSpec;
@@ -84,9 +84,12 @@ impl Json {
     /// The slow path, which reads any record and produces the errors.
     pub(crate) fn read_tree(&self, input: Input<'_>) -> Result<Row, RecordError> {
         if input.bytes.starts_with(&[0, 0]) {
-            return Err(RecordError::bad_record("The record appears to use the Schema Registry wire format; use the format JSON_SR, AVRO or PROTOBUF"));
+            return Err(RecordError::bad_record(
+                "The record appears to use the Schema Registry wire format; use the format JSON_SR, AVRO or PROTOBUF",
+            ));
         }
-        let text = decode_leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::bad_record)?;
+        let text =
+            decode_leading_text(input.bytes, |text| document(text, self.reader.is_strict).is_ok()).map_err(RecordError::bad_record)?;
         let document = document(&text, self.reader.is_strict)?;
         let row = match (&*self.fields, &document) {
             ([field], _) if self.is_unwrapped => self.reader.value(&document, &field.sql_type, input.uses(0)).map(|value| vec![value]),

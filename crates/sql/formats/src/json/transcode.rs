@@ -5,7 +5,7 @@ use std::ops::Range;
 use ottla_java::json::list;
 use ottla_sql_language::{Field, Row, SqlType, Value};
 
-use super::scan::{Scanner, FieldUse};
+use super::scan::{FieldUse, Scanner};
 use super::write;
 
 pub struct Transcoder {

@@ -10,7 +10,7 @@ use ottla_serdes::internal::{Cache, Framed, Part, SchemaId, SchemaText, WriterSc
 use ottla_sql_language::{Column, Row, SqlError, SqlResult, SqlType, Value};
 use ottla_wire::internal::sync::RwLock;
 
-use super::from_columns::{is_bare_message, message_name, options_of, generate_schema, root_type, unregistered_schema};
+use super::from_columns::{generate_schema, is_bare_message, message_name, options_of, root_type, unregistered_schema};
 use super::physical::SchemaCodec;
 use super::reading::ReadPlan;
 use super::writing::WritePlan;
@@ -137,8 +137,10 @@ impl RegistryCodec {
             return source.clone();
         }
         let is_own_avro = self.spec.format == Format::Avro && self.spec.schema_id().is_none();
-        let physical = SchemaCodec::from_message_indexes(&written.stored, path, options_of(&self.spec)).map(|physical| physical.with_warning_sink(self.registry.clone()));
-        let source = physical.and_then(|physical| RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
+        let physical = SchemaCodec::from_message_indexes(&written.stored, path, options_of(&self.spec))
+            .map(|physical| physical.with_warning_sink(self.registry.clone()));
+        let source =
+            physical.and_then(|physical| RowReader::new(physical, &self.root, self.spec.is_unwrapped(), is_own_avro)).map(Arc::new);
         written.sources.write().insert(path.to_vec(), source.clone(), written.stored.size(), None);
         source
     }
@@ -158,7 +160,8 @@ impl RegistryCodec {
             return Err(RecordError::bad_setup(self.wrong_type_message(&stored)));
         }
         registry.check_rules(&subject, stored.id)?;
-        let physical = SchemaCodec::from_message_name(&stored, message_name(&self.spec), options_of(&self.spec))?.with_warning_sink(self.registry.clone());
+        let physical = SchemaCodec::from_message_name(&stored, message_name(&self.spec), options_of(&self.spec))?
+            .with_warning_sink(self.registry.clone());
         let target = Arc::new(RowWriter::new(physical, &self.root, self.spec.is_unwrapped(), self.spec.format)?);
         self.targets.write().insert(topic.to_owned(), target.clone());
         Ok(target)
@@ -176,7 +179,9 @@ impl RowCodec for RegistryCodec {
         let mut buffer = [0; limits::DEPTH];
         let (path, data) = match written.stored.schema.schema_type {
             other if other != self.own.schema_type => return Err(RecordError::bad_record(self.wrong_type_message(&written.stored))),
-            SchemaType::Protobuf => frame.unambiguous_message(&mut buffer, |path| written.has_message(path)).map_err(RecordError::bad_record)?,
+            SchemaType::Protobuf => {
+                frame.unambiguous_message(&mut buffer, |path| written.has_message(path)).map_err(RecordError::bad_record)?
+            }
             _ => (&[][..], frame.data()),
         };
         match (self.source(&written, path), &self.plain) {

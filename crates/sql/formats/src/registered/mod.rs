@@ -1,13 +1,13 @@
 //! The AVRO, PROTOBUF, JSON_SR and PROTOBUF_NOSR formats. Like ksqlDB, they convert rows through
 //! Connect's data model, so bytes and schemas match Connect's converters.
 
-mod layouts;
 mod from_columns;
+mod layouts;
 mod physical;
 mod reading;
 mod writing;
 
-pub(crate) use self::layouts::{RegistryCodec, LenientJsonSrCodec, ProtobufNoSrCodec};
 pub(crate) use self::from_columns::{DEFAULT_PRECISION, PRECISION, generate_schema};
 pub use self::from_columns::{message_name, options_of, unregistered_schema};
+pub(crate) use self::layouts::{LenientJsonSrCodec, ProtobufNoSrCodec, RegistryCodec};
 pub use self::physical::SchemaCodec;

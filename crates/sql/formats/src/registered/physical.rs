@@ -49,8 +49,14 @@ impl SchemaCodec {
         SchemaCodec::from_parsed(stored, &*parsed, path, options)
     }
 
-    fn from_parsed(stored: &StoredSchema, parsed: &dyn ottla_schema::Schema, path: &[i32], options: Options) -> Result<SchemaCodec, RecordError> {
-        let plan = registry::build_codec(parsed, &stored.dependencies, path, options).map_err(|error| unusable_schema_error(stored, error))?;
+    fn from_parsed(
+        stored: &StoredSchema,
+        parsed: &dyn ottla_schema::Schema,
+        path: &[i32],
+        options: Options,
+    ) -> Result<SchemaCodec, RecordError> {
+        let plan =
+            registry::build_codec(parsed, &stored.dependencies, path, options).map_err(|error| unusable_schema_error(stored, error))?;
         Ok(SchemaCodec { plan, prefix: Frame::new_prefix(stored.id, path).prefix, id: stored.id, registry: None })
     }
 

@@ -5,8 +5,8 @@ use std::sync::{OnceLock, mpsc};
 
 use ottla_serdes::SerdesError;
 use ottla_serdes::internal::{
-    BoxedFuture, IdLocation, Notices, NoWriteRules, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version, registry_properties,
-    warn_about_read_rules,
+    BoxedFuture, IdLocation, NoWriteRules, Notices, RegisteredSchema, Registry, RegistryConfig, SchemaId, SchemaText, URL, Version,
+    registry_properties, warn_about_read_rules,
 };
 use tokio::runtime::{Builder, Handle, RuntimeFlavor};
 use tokio::sync::oneshot;
@@ -98,7 +98,10 @@ fn not_found_to_none<T>(answer: Result<T, SerdesError>) -> Result<Option<T>, Ser
 }
 
 /// Resolves a schema's references. A dangling one is an error, not a missing schema.
-async fn resolve_references(registry: &Registry, found: Result<RegisteredSchema, SerdesError>) -> Result<Option<StoredSchema>, SerdesError> {
+async fn resolve_references(
+    registry: &Registry,
+    found: Result<RegisteredSchema, SerdesError>,
+) -> Result<Option<StoredSchema>, SerdesError> {
     let Some(found) = not_found_to_none(found)? else { return Ok(None) };
     let found = registry.resolve(found).await?;
     Ok(Some(StoredSchema {
@@ -131,7 +134,8 @@ impl SchemaRegistry for HttpRegistry {
 
     fn latest(&self, subject: &str) -> Result<Option<StoredSchema>, RegistryError> {
         let (registry, subject) = (self.registry.clone(), subject.to_owned());
-        let request = async move { resolve_references(&registry, registry.version_in_context(&subject, Version::Latest, false).await).await };
+        let request =
+            async move { resolve_references(&registry, registry.version_in_context(&subject, Version::Latest, false).await).await };
         self.call(Box::pin(request)).map_err(to_registry_error)
     }
 

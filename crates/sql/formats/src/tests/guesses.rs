@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::layout::format_columns;
-use crate::{UsedFields, InferredType, StringContent, Projection, SchemaType};
+use crate::{InferredType, Projection, SchemaType, StringContent, UsedFields};
 
 fn guess_as_text(part: Part, sample: &[&[u8]]) -> String {
     let found = guess("t", part, sample, None).unwrap();
@@ -82,7 +82,13 @@ fn kind_is_more_specific_than_string() {
     let kinds: Vec<InferredType> = found.members.into_iter().map(|member| member.kind).collect();
     assert_eq!(
         kinds,
-        [InferredType::Unknown, InferredType::Times, InferredType::Text(StringContent::Numbers), InferredType::Text(StringContent::Times), InferredType::Array(InferredType::Unknown.into())]
+        [
+            InferredType::Unknown,
+            InferredType::Times,
+            InferredType::Text(StringContent::Numbers),
+            InferredType::Text(StringContent::Times),
+            InferredType::Array(InferredType::Unknown.into())
+        ]
     );
     assert_eq!(guess_from_values(&["1", "2", "N/A"]).members[0].kind, InferredType::Text(StringContent::Numbers));
 }

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use ottla_sql_language::{Column, NoTypes, Row, SqlResult, Value, parse_schema};
 
-use crate::{Format, FormatSpec, SchemaGuess, MemoryRegistry, Part, Sample, SchemaRegistry, Serde};
+use crate::{Format, FormatSpec, MemoryRegistry, Part, Sample, SchemaGuess, SchemaRegistry, Serde};
 
 fn is_time(text: &str) -> bool {
     text.starts_with("20")

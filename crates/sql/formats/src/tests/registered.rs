@@ -65,7 +65,10 @@ fn protobuf_keeps_a_null_only_with_a_nullable_representation() {
 fn names_keep_their_case_only_with_a_schema_id() {
     let (registry, spec) = (registry_with(SchemaType::Avro, PARCEL_SCHEMA), FormatSpec::new(Format::Avro));
     assert_eq!(infer_columns(&registry, &spec).unwrap(), "[`GRAMS` INTEGER, `TO` STRING, `FEE` DOUBLE]");
-    assert_eq!(infer_columns(&registry, &spec.clone().with(property::SCHEMA_ID, "7")).unwrap(), "[`grams` INTEGER, `to` STRING, `fee` DOUBLE]");
+    assert_eq!(
+        infer_columns(&registry, &spec.clone().with(property::SCHEMA_ID, "7")).unwrap(),
+        "[`grams` INTEGER, `to` STRING, `fee` DOUBLE]"
+    );
     assert_refused(infer_columns(&registry, &spec.clone().with(property::SCHEMA_ID, "8")), "does not exist in the Schema Registry");
     assert_refused(infer_columns(&registry, &FormatSpec::new(Format::Protobuf)), "You may want to set VALUE_FORMAT to 'AVRO'");
     let bare = registry_with(SchemaType::Avro, "\"string\"");

@@ -10,7 +10,7 @@ use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::Outcome;
-use crate::function::{Fold, AggregateImpl, AggregateSetup};
+use crate::function::{AggregateImpl, AggregateSetup, Fold};
 use crate::limits::replace_state;
 
 pub(super) fn build_by_offset(setup: &AggregateSetup, is_latest: bool) -> SqlResult<AggregateImpl> {

@@ -7,8 +7,8 @@ use ottla_sql_language::{Field, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::{Failure, Outcome};
-use crate::function::{Fold, AggregateImpl, AggregateSetup};
-use crate::limits::{replace_state, add_element_size};
+use crate::function::{AggregateImpl, AggregateSetup, Fold};
+use crate::limits::{add_element_size, replace_state};
 
 const MAX_HISTOGRAM_KEYS: usize = 1000;
 

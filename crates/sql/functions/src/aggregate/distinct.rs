@@ -10,7 +10,7 @@ use ottla_sql_language::{SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::Outcome;
-use crate::function::{Fold, AggregateImpl, AggregateSetup};
+use crate::function::{AggregateImpl, AggregateSetup, Fold};
 
 const INDEX_BITS: u32 = 14;
 const REGISTERS: usize = 1 << INDEX_BITS;

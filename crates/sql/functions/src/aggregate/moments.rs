@@ -8,7 +8,7 @@ use ottla_sql_language::{Field, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::{Failure, Outcome};
-use crate::function::{Fold, AggregateImpl, AggregateSetup};
+use crate::function::{AggregateImpl, AggregateSetup, Fold};
 
 pub(super) fn average(setup: &AggregateSetup) -> SqlResult<AggregateImpl> {
     build_moments(setup, None)

@@ -7,7 +7,7 @@ use ottla_sql_language::{Field, SqlError, SqlResult, SqlType, Value};
 
 use crate::arguments::{Arguments, items};
 use crate::failure::Outcome;
-use crate::function::{Fold, AggregateImpl, AggregateSetup};
+use crate::function::{AggregateImpl, AggregateSetup, Fold};
 use crate::java::compare;
 use crate::limits::replace_state;
 

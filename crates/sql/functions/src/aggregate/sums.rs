@@ -6,7 +6,7 @@ use ottla_sql_language::{SqlResult, SqlType, Value};
 use crate::arguments::Arguments;
 use crate::decimal;
 use crate::failure::{Failure, Outcome};
-use crate::function::{Fold, AggregateImpl, AggregateSetup};
+use crate::function::{AggregateImpl, AggregateSetup, Fold};
 
 pub(super) fn count(_: &AggregateSetup) -> SqlResult<AggregateImpl> {
     AggregateImpl::new(SqlType::BigInt, SqlType::BigInt, Sum { sql_type: SqlType::BigInt, counts: true })

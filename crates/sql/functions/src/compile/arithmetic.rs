@@ -21,10 +21,14 @@ pub(super) fn compile_binary<'e>(expr: &'e Expr, operator: ArithmeticOperator, l
     Ok(Node::new(expr, sql_type, move |context| {
         let before = context.held();
         match (left(context)?, right(context)?) {
-            (Value::Integer(left), Value::Integer(right)) => Ok(Value::Integer(apply_to_integers(operator, left.into(), right.into())? as i32)),
+            (Value::Integer(left), Value::Integer(right)) => {
+                Ok(Value::Integer(apply_to_integers(operator, left.into(), right.into())? as i32))
+            }
             (Value::BigInt(left), Value::BigInt(right)) => apply_to_integers(operator, left, right).map(Value::BigInt),
             (Value::Double(left), Value::Double(right)) => Ok(apply_to_doubles(operator, left, right).into()),
-            (Value::Decimal(left), Value::Decimal(right)) => context.charge_result(before, decimal::compute(operator, &left, &right, scale)?.into()),
+            (Value::Decimal(left), Value::Decimal(right)) => {
+                context.charge_result(before, decimal::compute(operator, &left, &right, scale)?.into())
+            }
             (left, right) if is_text => {
                 let parts = [&left, &right].map(|part| part.as_str().unwrap_or("null"));
                 check_bytes(parts[0].len() + parts[1].len())?;
@@ -74,7 +78,11 @@ fn apply_to_doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 
 
 pub(super) fn compile_unary<'e>(expr: &'e Expr, is_negative: bool, value: Node) -> SqlResult<Node<'e>> {
     let Some(sql_type) = value.sql_type.clone().filter(SqlType::is_number) else {
-        return Err(SqlError::new(format!("Unary plus or minus requires a number, but {} is {}.", value.expr, type_text(value.sql_type.as_ref()))));
+        return Err(SqlError::new(format!(
+            "Unary plus or minus requires a number, but {} is {}.",
+            value.expr,
+            type_text(value.sql_type.as_ref())
+        )));
     };
     let code = value.code;
     Ok(Node::new(expr, sql_type, move |context| match code(context)? {

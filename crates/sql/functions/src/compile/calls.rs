@@ -10,9 +10,9 @@ use crate::arguments::Arguments;
 use crate::catalog;
 use crate::context::{Code, Context};
 use crate::failure::{Outcome, fail};
-use crate::function::{Body, AggregateImpl, Function, FunctionKind, AggregateSetup};
+use crate::function::{AggregateImpl, AggregateSetup, Body, Function, FunctionKind};
 use crate::limits::check_type;
-use crate::signature::{ArgType, Bindings, ParamType, resolve_overload, join_commas};
+use crate::signature::{ArgType, Bindings, ParamType, join_commas, resolve_overload};
 
 pub(super) struct ResolvedCall {
     pub(super) function: &'static Function,

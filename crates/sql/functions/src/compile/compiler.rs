@@ -12,8 +12,8 @@ use crate::arguments::Arguments;
 use crate::budget::{Budget, Meter, OverBudget};
 use crate::cast::coerce;
 use crate::context::{Code, Context};
-use crate::failure::{Outcome, FailureCallback};
-use crate::function::{Body, AggregateImpl, FunctionKind};
+use crate::failure::{FailureCallback, Outcome};
+use crate::function::{AggregateImpl, Body, FunctionKind};
 use crate::java;
 use crate::settings::Settings;
 
@@ -197,14 +197,16 @@ impl Aggregate {
     /// Evaluates the arguments on `row` and adds them to `state`. An error leaves the state
     /// unchanged; the query must stop if the error [is fatal](crate::Failure::is_fatal).
     pub fn add(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
-        let add = |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.add(state, arguments));
+        let add =
+            |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.add(state, arguments));
         Context::run(row, (&self.budget, &mut *meter), report, add)?;
         meter.keep(&self.budget, state, Some(self.state_type()))
     }
 
     /// Subtracts `row` from `state`.
     pub fn undo(&self, state: &mut Value, row: &[Value], meter: &mut Meter, report: FailureCallback) -> Result<(), OverBudget> {
-        let undo = |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.undo(state, arguments));
+        let undo =
+            |context: &mut Context| with_evaluated_args(&self.arguments, context, |arguments, _| self.folding.fold.undo(state, arguments));
         Context::run(row, (&self.budget, meter), report, undo)
     }
 

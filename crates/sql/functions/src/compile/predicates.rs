@@ -93,8 +93,9 @@ impl Comparand {
             return Err(SqlError::new(format!("Cannot compare {} ({left_type}) to {} ({right_type}) with {name}.", left.expr, right.expr)));
         }
         // Convert a constant at compile time when that cannot affect the result.
-        let is_printed_double =
-            |value: &Value| double(value).and_then(|near| Ok(decimal::from_value(&near.into())? == decimal::from_value(value)?)) == Ok(true);
+        let is_printed_double = |value: &Value| {
+            double(value).and_then(|near| Ok(decimal::from_value(&near.into())? == decimal::from_value(value)?)) == Ok(true)
+        };
         let converts = match &right.constant {
             Some(Value::String(_)) => left_type.is_time(),
             Some(value @ Value::Decimal(_)) => *left_type == SqlType::Double && is_printed_double(value),
@@ -146,7 +147,9 @@ impl Comparand {
 
 fn struct_fields_differ(left: &SqlType, right: &SqlType) -> bool {
     match (left, right) {
-        (SqlType::Array(left), SqlType::Array(right)) | (SqlType::Map(_, left), SqlType::Map(_, right)) => struct_fields_differ(left, right),
+        (SqlType::Array(left), SqlType::Array(right)) | (SqlType::Map(_, left), SqlType::Map(_, right)) => {
+            struct_fields_differ(left, right)
+        }
         (SqlType::Struct(left), SqlType::Struct(right)) => {
             left.len() != right.len()
                 || left.iter().zip(right.iter()).any(|(a, b)| a.name != b.name || struct_fields_differ(&a.sql_type, &b.sql_type))

@@ -4,14 +4,14 @@ use ottla_java::json::{Json, Members, is_integer};
 use ottla_sql_language::{SqlType, Value};
 use ottla_wire::internal::SharedSort;
 
-use super::json_text::{parse, to_compact_string, quoted, unquoted};
+use super::json_text::{parse, quoted, to_compact_string, unquoted};
 use crate::arguments::{Arguments, int_from_usize};
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, ScalarClosure, functions};
 use crate::java;
-use crate::limits::{check_bytes, push_bounded, push_list, add_element_size};
-use crate::time::{format_date, time_text, format_timestamp};
+use crate::limits::{add_element_size, check_bytes, push_bounded, push_list};
+use crate::time::{format_date, format_timestamp, time_text};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "JSON":
     "EXTRACTJSONFIELD" ["VARCHAR input, VARCHAR path -> VARCHAR"]

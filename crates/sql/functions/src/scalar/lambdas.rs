@@ -9,7 +9,7 @@ use crate::context::{Code, Context};
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, functions};
 use crate::java::to_hash_map_order;
-use crate::limits::{add_size, add_element_size};
+use crate::limits::{add_element_size, add_size};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "LAMBDA":
     "FILTER" ["ARRAY<T> array, (T)BOOLEAN function -> ARRAY<T>", "MAP<K, V> map, (K, V)BOOLEAN biFunction -> MAP<K, V>"]

@@ -1,13 +1,13 @@
 //! Regular expression functions, using Java's regex syntax.
 
 use ottla_sql_language::Value;
-use ottla_wire::internal::java::regex::{RegexMatch, MissingGroup, Regex};
+use ottla_wire::internal::java::regex::{MissingGroup, Regex, RegexMatch};
 
 use crate::arguments::Arguments;
 use crate::cache::Cache;
 use crate::failure::{Failure, Outcome, fail};
 use crate::function::{Function, ScalarClosure, functions};
-use crate::limits::{push_bounded, add_element_size};
+use crate::limits::{add_element_size, push_bounded};
 
 pub(crate) const FUNCTIONS: &[Function] = functions! { "REGULAR EXPRESSION":
     "REGEXP_EXTRACT" ["VARCHAR pattern, VARCHAR input -> VARCHAR", "VARCHAR pattern, VARCHAR input, INT group -> VARCHAR"]

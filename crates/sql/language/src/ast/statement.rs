@@ -1,7 +1,7 @@
 //! The statement AST, including test-only statements.
 
 use super::expression::{Expr, Identifier};
-use super::query::{NodeSpan, Interval, Query};
+use super::query::{Interval, NodeSpan, Query};
 use crate::name::Name;
 use crate::schema::{Column, Namespace};
 use crate::types::SqlType;

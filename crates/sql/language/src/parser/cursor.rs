@@ -5,8 +5,8 @@ use std::fmt::Display;
 
 use crate::ast::Identifier;
 use crate::error::{Span, SqlError, SqlResult};
-use crate::lexer::{Token, TokenKind, is_reserved, describe_confusable, tokens_from};
-use crate::mask::{MASK, mask_secrets, mark_secret_tokens};
+use crate::lexer::{Token, TokenKind, describe_confusable, is_reserved, tokens_from};
+use crate::mask::{MASK, mark_secret_tokens, mask_secrets};
 use crate::name::{Name, quoted};
 use crate::standard::parser::{State, unexpected};
 use crate::types::SqlType;

@@ -3,7 +3,7 @@
 use super::cursor::Parser;
 use super::expression::{expression, first_repeated, time_unit, value_expression};
 use super::sql_type::integer;
-use crate::ast::{NodeSpan, Emit, Expr, Interval, Join, JoinKind, Query, Relation, SelectItem, Window, WindowKind, Within};
+use crate::ast::{Emit, Expr, Interval, Join, JoinKind, NodeSpan, Query, Relation, SelectItem, Window, WindowKind, Within};
 use crate::error::SqlResult;
 
 /// Limited because later passes recurse once per join.
@@ -45,7 +45,19 @@ pub(super) fn query(parser: &mut Parser<'_>, is_persistent: bool) -> SqlResult<B
     }
     let relations: Vec<_> = std::iter::once(&from).chain(joins.iter().take(MAX_JOINS).map(|join| &join.relation)).collect();
     parser.qualifiers.retain(|qualifier| !relations.iter().any(|relation| relation.source == *qualifier || relation.alias == *qualifier));
-    Ok(Box::new(Query { select, from, joins, window, filter, group_by, partition_by, having, emit, limit, at: NodeSpan(parser.since(start)) }))
+    Ok(Box::new(Query {
+        select,
+        from,
+        joins,
+        window,
+        filter,
+        group_by,
+        partition_by,
+        having,
+        emit,
+        limit,
+        at: NodeSpan(parser.since(start)),
+    }))
 }
 
 pub(super) fn parse_limit(parser: &mut Parser<'_>, statements: &str) -> SqlResult<Option<u32>> {
@@ -141,8 +153,9 @@ pub(super) fn parse_interval(parser: &mut Parser<'_>) -> SqlResult<Interval> {
 pub(crate) fn parse_window(parser: &mut Parser<'_>) -> SqlResult<Window> {
     let name = (parser.is_identifier(0) && parser.ahead(2).is("(")).then(|| parser.identifier()).transpose()?;
     let start = parser.peek().place;
-    let sized =
-        |parser: &mut Parser<'_>, words: &[&str]| words.iter().try_for_each(|word| parser.expect(word)).and_then(|()| parse_interval(parser));
+    let sized = |parser: &mut Parser<'_>, words: &[&str]| {
+        words.iter().try_for_each(|word| parser.expect(word)).and_then(|()| parse_interval(parser))
+    };
     let kind = match () {
         () if parser.eat("TUMBLING") => WindowKind::Tumbling { size: sized(parser, &["(", "SIZE"])? },
         () if parser.eat("HOPPING") => {

@@ -7,7 +7,7 @@ use super::expression::value_expression;
 use super::query::{parse_interval, parse_limit, query};
 use super::sql_type::{integer, literal, sql_type};
 use crate::ast::{
-    NodeSpan, ConnectorKind, Constraint, CreateAsSelect, CreateSource, Identifier, InsertInto, InsertValues, Interval, Listing, Print,
+    ConnectorKind, Constraint, CreateAsSelect, CreateSource, Identifier, InsertInto, InsertValues, Interval, Listing, NodeSpan, Print,
     Properties, Property, SourceKind, Statement, TableElement,
 };
 use crate::error::SqlResult;
@@ -302,7 +302,15 @@ fn parse_source(parser: &mut Parser<'_>, kind: SourceKind) -> SqlResult<CreateSo
     let name = parser.source_name()?;
     let elements = if parser.peek().is("(") { parser.parenthesized(table_element)? } else { Vec::new() };
     check_elements(parser, kind, &elements);
-    Ok(CreateSource { kind, name, elements, properties: parse_with_clause(parser, true)?, or_replace: false, if_not_exists: false, is_source: false })
+    Ok(CreateSource {
+        kind,
+        name,
+        elements,
+        properties: parse_with_clause(parser, true)?,
+        or_replace: false,
+        if_not_exists: false,
+        is_source: false,
+    })
 }
 
 pub(super) fn table_element(parser: &mut Parser<'_>) -> SqlResult<TableElement> {

@@ -374,7 +374,9 @@ const OPERATORS: &[(&str, u8)] = &[("||", 1), ("~", 1), ("+", 2), ("-", 2), ("*"
 /// Builds an expression from `operators`, with every operation parenthesized.
 fn fully_parenthesize(operators: &[(&str, u8)]) -> String {
     match (0..operators.len()).rev().min_by_key(|index| operators[*index].1) {
-        Some(top) => format!("({} {} {})", fully_parenthesize(&operators[..top]), operators[top].0, fully_parenthesize(&operators[top + 1..])),
+        Some(top) => {
+            format!("({} {} {})", fully_parenthesize(&operators[..top]), operators[top].0, fully_parenthesize(&operators[top + 1..]))
+        }
         None => "a".to_owned(),
     }
 }

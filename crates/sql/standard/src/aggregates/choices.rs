@@ -42,7 +42,8 @@ impl Fold for RowSelector {
     type State = SelectedRow;
 
     fn single(self, arguments: &[Value]) -> Option<SelectedRow> {
-        let keeps_null = matches!(self, RowSelector::Shared | RowSelector::First { skips_null: false } | RowSelector::Last { skips_null: false });
+        let keeps_null =
+            matches!(self, RowSelector::Shared | RowSelector::First { skips_null: false } | RowSelector::Last { skips_null: false });
         if !keeps_null && arguments.iter().any(Value::is_null) {
             return None;
         }

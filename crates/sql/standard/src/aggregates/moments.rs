@@ -116,7 +116,12 @@ impl Fold for Statistic {
         if arguments.iter().any(Value::is_null) {
             return None;
         }
-        Some(Moments { count: 1.0, y: VariableMoments::from_value(argument(arguments, 0)), x: VariableMoments::from_value(argument(arguments, 1)), products: 0.0 })
+        Some(Moments {
+            count: 1.0,
+            y: VariableMoments::from_value(argument(arguments, 0)),
+            x: VariableMoments::from_value(argument(arguments, 1)),
+            products: 0.0,
+        })
     }
 
     fn merge(self, moments: &mut Moments, later: &Moments) {

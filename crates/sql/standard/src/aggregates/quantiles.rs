@@ -11,7 +11,7 @@ use super::accumulator::{Accumulator, Aggregate, argument, check_size};
 use super::call::Call;
 use super::numbers::{difference, double_of, interval_parts, interval_quotient, rounded_quotient};
 use super::ranked::RankedMultiset;
-use crate::encoding::{from_key, from_ordinal, has_ordinals, encode_key, ordinal_of};
+use crate::encoding::{encode_key, from_key, from_ordinal, has_ordinals, ordinal_of};
 use crate::function::Outcome;
 use crate::types::Type;
 
@@ -38,7 +38,9 @@ pub(super) fn median(call: &mut Call) -> SqlResult<Aggregate> {
 pub(super) fn quantile(call: &mut Call, method: Method) -> SqlResult<Aggregate> {
     let is_descending = call.take_within_group();
     let [input, _] = call.types()?;
-    let fractions = call.capture(Fractions::from_value).ok_or_else(|| call.usage_error("needs a constant fraction from 0 to 1, or an array of them"))?;
+    let fractions = call
+        .capture(Fractions::from_value)
+        .ok_or_else(|| call.usage_error("needs a constant fraction from 0 to 1, or an array of them"))?;
     aggregate(call, Quantiles { input, method, fractions, is_descending })
 }
 
@@ -65,7 +67,12 @@ fn with_sample_type<T: Sample>(ty: Type, quantiles: Quantiles) -> Aggregate {
     let quantiles = Arc::new(quantiles);
     let start = |is_sliding: bool| {
         let quantiles = quantiles.clone();
-        move || Samples::<T> { quantiles: quantiles.clone(), ranked: RankedMultiset::new(), rows: is_sliding.then(VecDeque::new), held_bytes: 0 }
+        move || Samples::<T> {
+            quantiles: quantiles.clone(),
+            ranked: RankedMultiset::new(),
+            rows: is_sliding.then(VecDeque::new),
+            held_bytes: 0,
+        }
     };
     Aggregate::new(ty, start(false)).sliding(start(true))
 }
@@ -223,7 +230,8 @@ impl<T: Sample> Accumulator for Samples<T> {
 fn interpolate(from: &Value, to: &Value, parts: i64) -> Outcome {
     let weighted = |from: i128, to: i128| from * i128::from(FRACTION_DENOMINATOR - parts) + to * i128::from(parts);
     // Cannot overflow: the result lies between two `i64` values.
-    let between = |from: i64, to: i64| rounded_quotient(&weighted(from.into(), to.into()).into(), FRACTION_DENOMINATOR).to_i64().unwrap_or(from);
+    let between =
+        |from: i64, to: i64| rounded_quotient(&weighted(from.into(), to.into()).into(), FRACTION_DENOMINATOR).to_i64().unwrap_or(from);
     let share = || BigDecimal::new(BigInt::from(parts), FRACTION_PLACES.into());
     Ok(match (from, to) {
         (Value::Decimal(from), Value::Decimal(to)) => (&**from + (&**to - &**from) * share()).normalized().into(),

@@ -8,7 +8,7 @@ use ottla_sql_language::{MAX_PRECISION, SqlResult, Value};
 use super::accumulator::{Aggregate, argument};
 use super::call::Call;
 use super::fold::Fold;
-use super::numbers::{decimal_quotient, require_finite, interval_parts, interval_quotient, overflow};
+use super::numbers::{decimal_quotient, interval_parts, interval_quotient, overflow, require_finite};
 use crate::function::Outcome;
 use crate::types::Type;
 

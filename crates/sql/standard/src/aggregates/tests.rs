@@ -339,7 +339,8 @@ fn collections_fail_instead_of_truncating() {
 #[test]
 fn calls_with_other_constants_differ() {
     let value = column(0, Type::Integer);
-    let percentile = |fraction, is_descending| call_within_group("PERCENTILE_DISC", &[constant(fraction)], value.clone(), is_descending).unwrap();
+    let percentile =
+        |fraction, is_descending| call_within_group("PERCENTILE_DISC", &[constant(fraction)], value.clone(), is_descending).unwrap();
     assert_eq!(percentile(0.5, false), percentile(0.5, false));
     assert_ne!(percentile(0.5, false), percentile(0.9, false));
     assert_ne!(percentile(0.5, false), percentile(0.5, true));

@@ -160,7 +160,8 @@ impl Binder<'_> {
         rows: &mut Rows,
         pending: Vec<(ColumnId, PendingAggregate)>,
     ) -> SqlResult<Vec<(ColumnId, AggregateCall)>> {
-        let guarded = |call: &PendingAggregate| call.arguments.iter().map(|value| guard_with_filter(call.filter.as_ref(), value)).collect::<Vec<_>>();
+        let guarded =
+            |call: &PendingAggregate| call.arguments.iter().map(|value| guard_with_filter(call.filter.as_ref(), value)).collect::<Vec<_>>();
         let inputs = pending.iter().flat_map(|(_, call)| guarded(call).into_iter().chain(call.filter.clone())).collect();
         let mut columns = self.columns_for(rows, inputs).into_iter();
         let mut calls = Vec::new();

@@ -5,7 +5,7 @@ use ottla_sql_language::ast::ComparisonOperator;
 use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
 use ottla_sql_language::{ROWTIME, SqlResult, SqlType, Value, is_window_bound};
 
-use super::{Binder, with_span, reject_at};
+use super::{Binder, reject_at, with_span};
 use crate::expression::{Expr, Kind};
 use crate::functions::call;
 use crate::operators::{cast, compare};

@@ -5,7 +5,7 @@ use ottla_sql_language::ast::{ComparisonOperator, LogicalOperator};
 use ottla_sql_language::standard::{self as syntax, CastType, ExprKind};
 use ottla_sql_language::{Span, SqlResult, SqlType, Value};
 
-use super::{Binder, with_span, reject_at};
+use super::{Binder, reject_at, with_span};
 use crate::expression::{Expr, Kind};
 use crate::operators::{self, coerce, unify};
 use crate::plan::SubqueryKind;

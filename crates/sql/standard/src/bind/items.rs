@@ -6,8 +6,8 @@ use ottla_sql_language::standard::{self as syntax, ExprKind, SelectItem};
 use ottla_sql_language::{Name, Span, SqlResult, is_pseudo_column};
 use ottla_wire::internal::SharedSort;
 
-use super::scope::{Visibility, ScopeColumn, equals_ignoring_case, source_columns};
-use super::{Binder, with_span, reject_at};
+use super::scope::{ScopeColumn, Visibility, equals_ignoring_case, source_columns};
+use super::{Binder, reject_at, with_span};
 use crate::expression::Expr;
 use crate::operators::field;
 use crate::tables::Role;
@@ -72,8 +72,9 @@ impl Binder<'_> {
             ExprKind::Field { field, .. } => Some(field),
             _ => None,
         };
-        let is_named =
-            |column: &&ScopeColumn| Some(column.id) == value.as_column() && last.is_some_and(|last| equals_ignoring_case(&last.name, &column.name));
+        let is_named = |column: &&ScopeColumn| {
+            Some(column.id) == value.as_column() && last.is_some_and(|last| equals_ignoring_case(&last.name, &column.name))
+        };
         if let Some(column) = columns.iter().find(is_named) {
             let is_shared = is_pseudo_column(&column.name) || columns.iter().filter(|other| other.name == column.name).count() > 1;
             let source = column.source.as_ref().filter(|_| is_shared && self.is_join());
@@ -91,9 +92,12 @@ impl Binder<'_> {
         let is_outermost = self.outer.len() == 1;
         let mut columns: Vec<&ScopeColumn> = match source {
             Some(source) => source_columns(&self.level.columns, &source.name),
-            None => {
-                self.level.columns.iter().filter(|it| it.reach == Visibility::Plain || it.reach == Visibility::Synthetic && is_outermost).collect()
-            }
+            None => self
+                .level
+                .columns
+                .iter()
+                .filter(|it| it.reach == Visibility::Plain || it.reach == Visibility::Synthetic && is_outermost)
+                .collect(),
         };
         if let Some(name) = source.filter(|_| columns.is_empty()) {
             return expand_struct_fields(self.path(std::slice::from_ref(name))?, place);
@@ -108,7 +112,8 @@ impl Binder<'_> {
         }
         let is_join = self.is_join();
         let item = |column: &ScopeColumn| {
-            let heading = column.source.as_ref().filter(|_| is_join).map_or_else(|| column.name.clone(), |it| join_column_name(it, &column.name));
+            let heading =
+                column.source.as_ref().filter(|_| is_join).map_or_else(|| column.name.clone(), |it| join_column_name(it, &column.name));
             Item { heading, ..Item::new(self.column(column.id), column.name.clone(), place) }
         };
         Ok(columns.into_iter().map(item).collect())
@@ -136,6 +141,8 @@ impl Binder<'_> {
 }
 
 fn expand_struct_fields(base: Expr, place: Span) -> SqlResult<Vec<Item>> {
-    let Type::Struct(fields) = &base.ty else { return reject_at(place, format!("Only a STRUCT can be expanded with *, but this is {}.", base.ty)) };
+    let Type::Struct(fields) = &base.ty else {
+        return reject_at(place, format!("Only a STRUCT can be expanded with *, but this is {}.", base.ty));
+    };
     fields.iter().map(|(name, _)| Ok(Item::new(with_span(place, field(base.clone(), name))?, name.clone(), place))).collect()
 }

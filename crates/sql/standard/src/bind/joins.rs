@@ -7,8 +7,8 @@ use ottla_sql_language::{Span, SqlResult, Value, is_window_bound};
 
 use super::relations::Source;
 use super::rows::Rows;
-use super::scope::{Visibility, ScopeColumn, resolve_unqualified};
-use super::{Binder, with_span, reject_at};
+use super::scope::{ScopeColumn, Visibility, resolve_unqualified};
+use super::{Binder, reject_at, with_span};
 use crate::expression::{Expr, Kind};
 use crate::functions::call;
 use crate::operators::{compare, unify};
@@ -123,7 +123,8 @@ impl Binder<'_> {
         let key = self.within(columns, |binder| coalesce_pair(binder.expression(left)?, binder.expression(right)?)).ok()?;
         let name = Aliases::excluding_names(columns.iter().map(|column| &*column.name)).unique_alias(SYNTHETIC_KEY);
         let is_of_tables = key.is_pure() && key.arguments.iter().all(|side| !side.columns().is_empty());
-        is_of_tables.then(|| ScopeColumn { reach: Visibility::Synthetic, ..ScopeColumn::new(None, name, self.column_for(rows, key), Role::Key) })
+        is_of_tables
+            .then(|| ScopeColumn { reach: Visibility::Synthetic, ..ScopeColumn::new(None, name, self.column_for(rows, key), Role::Key) })
     }
 }
 

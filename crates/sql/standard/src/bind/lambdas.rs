@@ -4,7 +4,7 @@ use ottla_sql_language::standard::{self as syntax, Call, ExprKind};
 use ottla_sql_language::{Span, SqlResult};
 
 use super::pending::reject_aggregate_clauses;
-use super::{Binder, with_span, reject_at};
+use super::{Binder, reject_at, with_span};
 use crate::expression::{Expr, Iteration, Kind};
 use crate::functions::call;
 use crate::operators::{coerce, field, structure, unify};

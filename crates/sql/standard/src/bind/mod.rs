@@ -29,11 +29,11 @@ use ottla_sql_language::{Column, LogicalSchema, Name, Span, SqlError, SqlResult}
 use self::rows::Rows;
 use self::scope::SelectScope;
 use self::with::CommonTable;
+use crate::error::PlanError;
 use crate::expression::{ColumnId, Expr};
 use crate::functions::{self, Context};
 use crate::operators::to_display_expr;
 use crate::plan::{Columns, Op, Plan, QueryPlan, Subquery};
-use crate::error::PlanError;
 use crate::tables::Table;
 use crate::types::Type;
 

@@ -10,14 +10,16 @@ use super::{Binder, reject_at};
 use crate::aggregates::is_aggregate;
 use crate::expression::{ColumnId, Expr, Kind};
 use crate::function::Failure;
-use crate::operators::{cast, coerce, unary_sign, sort_key, unify};
+use crate::operators::{cast, coerce, sort_key, unary_sign, unify};
 use crate::plan::{Op, SortKey, WindowCall, WindowFrame, WindowFunction};
 use crate::types::Type;
 
 impl Binder<'_> {
     pub(super) fn window_call(&mut self, call: &Call, over: &Over, place: Span) -> SqlResult<Expr> {
         let name = &*call.name.name;
-        let (function, ty, arguments, filter) = if let Some(own) = POSITIONAL_FUNCTIONS.iter().find(|known| known.eq_ignore_ascii_case(name)) {
+        let (function, ty, arguments, filter) = if let Some(own) =
+            POSITIONAL_FUNCTIONS.iter().find(|known| known.eq_ignore_ascii_case(name))
+        {
             reject_aggregate_clauses(call, place)?;
             let arguments = call.arguments.iter().map(|argument| self.expression(argument)).collect::<SqlResult<_>>()?;
             let (ty, arguments) = bind_positional(name, arguments, place)?;

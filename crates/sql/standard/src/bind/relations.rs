@@ -2,11 +2,11 @@
 
 use ottla_sql_language::ast::{Identifier, SourceKind};
 use ottla_sql_language::standard::{self as syntax, Alias};
-use ottla_sql_language::{Name, Span, ROWTIME, SqlResult};
+use ottla_sql_language::{Name, ROWTIME, Span, SqlResult};
 
 use super::rows::Rows;
-use super::scope::{SelectScope, ScopeColumn, find_by_name};
-use super::{Binder, MAX_RELATIONS, Relation, with_span, headings, reject_at};
+use super::scope::{ScopeColumn, SelectScope, find_by_name};
+use super::{Binder, MAX_RELATIONS, Relation, headings, reject_at, with_span};
 use crate::expression::{ColumnId, Expr};
 use crate::functions::table_function;
 use crate::operators::field;
@@ -122,7 +122,8 @@ impl Binder<'_> {
 
 pub(super) fn to_derived_table(Relation { rows, outputs }: Relation) -> Source {
     let names: Vec<Name> = outputs.iter().map(|output| output.name.clone()).collect();
-    let mut columns: Vec<ScopeColumn> = outputs.iter().map(|output| ScopeColumn::new(None, output.name.clone(), output.id, Role::Value)).collect();
+    let mut columns: Vec<ScopeColumn> =
+        outputs.iter().map(|output| ScopeColumn::new(None, output.name.clone(), output.id, Role::Value)).collect();
     // Ambiguous join columns can also be referenced by their result headings.
     let headings = headings::deduplicate_names(outputs.iter().map(|output| output.heading.clone()).collect());
     for (output, heading) in outputs.iter().zip(headings).filter(|(_, heading)| !names.contains(heading)) {
@@ -137,7 +138,9 @@ fn apply_alias(mut source: Source, own: Option<&Name>, alias: Option<&Alias>) ->
     source.columns.iter_mut().for_each(|column| column.source = name.cloned());
     let mut shown = source.columns.iter_mut().filter(|column| column.role != Role::Pseudo);
     for new in alias.into_iter().flat_map(|alias| &alias.columns) {
-        let Some(column) = shown.next() else { return reject_at(new.place, format!("Too many column aliases: the table has no column left for {}.", new.name)) };
+        let Some(column) = shown.next() else {
+            return reject_at(new.place, format!("Too many column aliases: the table has no column left for {}.", new.name));
+        };
         column.name = new.name.clone();
     }
     Ok(source)

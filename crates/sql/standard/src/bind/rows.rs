@@ -112,7 +112,13 @@ impl Binder<'_> {
         id
     }
 
-    pub(super) fn add_partition_aggregate(&mut self, rows: &mut Rows, name: &str, column: ColumnId, partition: &[ColumnId]) -> SqlResult<ColumnId> {
+    pub(super) fn add_partition_aggregate(
+        &mut self,
+        rows: &mut Rows,
+        name: &str,
+        column: ColumnId,
+        partition: &[ColumnId],
+    ) -> SqlResult<ColumnId> {
         let function = WindowFunction::Aggregate(self.aggregate_of(name, column)?);
         Ok(self.add_window(rows, (function, vec![column]), partition, Vec::new()))
     }

@@ -6,7 +6,7 @@ use ottla_wire::common::suggest::closest;
 use ottla_wire::internal::SharedSort;
 
 use super::pending::PendingCalls;
-use super::{Binder, with_span, reject_at};
+use super::{Binder, reject_at, with_span};
 use crate::expression::{ColumnId, Expr};
 use crate::operators::field;
 use crate::plan::Columns;
@@ -68,7 +68,10 @@ pub(super) fn find_by_name<'a, T>(items: impl Iterator<Item = &'a T>, name: &str
 }
 
 pub(super) fn resolve_unqualified<'a>(columns: &'a [ScopeColumn], name: &Identifier) -> SqlResult<Option<&'a ScopeColumn>> {
-    require_unambiguous(find_by_name(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name), name)
+    require_unambiguous(
+        find_by_name(columns.iter().filter(|column| column.reach != Visibility::Merged), &name.name, |column| &column.name),
+        name,
+    )
 }
 
 pub(super) fn source_columns<'a>(columns: &'a [ScopeColumn], source: &str) -> Vec<&'a ScopeColumn> {
@@ -119,7 +122,12 @@ impl Binder<'_> {
     }
 
     /// Resolves the start of a path in one scope, and returns the remaining field names.
-    fn resolve_path_head<'p>(&self, path: &'p [Identifier], level: &SelectScope, is_own: bool) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
+    fn resolve_path_head<'p>(
+        &self,
+        path: &'p [Identifier],
+        level: &SelectScope,
+        is_own: bool,
+    ) -> SqlResult<Option<(Expr, &'p [Identifier])>> {
         let [first, rest @ ..] = path else { return Ok(None) };
         let last_called =
             |names: &[(Name, Expr)]| find_by_name(names.iter(), &first.name, |(name, _)| name).pop().map(|(_, value)| value.clone());

@@ -110,8 +110,7 @@ impl Binder<'_> {
             if binder.is_constant_key(key, items) {
                 return binder.expression(key);
             }
-            let is_column =
-                matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
+            let is_column = matches!(&key.kind, ExprKind::Path(path) if resolve_unqualified(&binder.level.columns, &path[0]).is_ok_and(|it| it.is_some()));
             let value = if is_column { binder.expression(key)? } else { binder.bind_item_or_expr(key, items, "GROUP BY")? };
             binder.level.calls.reject_calls_in(&value, "GROUP BY", key.place).map(|()| value)
         };
@@ -193,7 +192,14 @@ impl Binder<'_> {
         Keys::new(rows, values.into_iter().zip(ids).collect())
     }
 
-    fn aggregate(&mut self, rows: &mut Rows, keys: Vec<Expr>, calls: &mut PendingCalls, bind_after_grouping: &mut AfterGrouping, select: &Select) -> SqlResult<()> {
+    fn aggregate(
+        &mut self,
+        rows: &mut Rows,
+        keys: Vec<Expr>,
+        calls: &mut PendingCalls,
+        bind_after_grouping: &mut AfterGrouping,
+        select: &Select,
+    ) -> SqlResult<()> {
         let place = select.place;
         let sets = match &select.group_by {
             GroupBy::Sets { .. } if select.window.is_some() => {
@@ -214,10 +220,11 @@ impl Binder<'_> {
             None => self.keys(rows, keys),
         };
         let items = bind_after_grouping.items.iter_mut().map(|item| (&mut item.value, item.place));
-        let others = (bind_after_grouping.having.iter_mut().chain(&mut bind_after_grouping.qualify).chain(&mut bind_after_grouping.distinct_on))
-            .chain(bind_after_grouping.order.iter_mut().map(|key| &mut key.value))
-            .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
-            .chain(calls.tables.iter_mut().map(|(_, array)| array));
+        let others =
+            (bind_after_grouping.having.iter_mut().chain(&mut bind_after_grouping.qualify).chain(&mut bind_after_grouping.distinct_on))
+                .chain(bind_after_grouping.order.iter_mut().map(|key| &mut key.value))
+                .chain(calls.windows.iter_mut().flat_map(|window| window.inputs()))
+                .chain(calls.tables.iter_mut().map(|(_, array)| array));
         for (value, place) in items.chain(others.map(|value| (value, place))) {
             // A correlated subquery would still reference the column from before grouping.
             if repetition.is_some() && self.has_subquery_on(value, &keys.gone) {
@@ -255,11 +262,17 @@ impl Binder<'_> {
         }
         let order = self.sort_keys(&mut rows, bind_after_grouping.order);
         if !bind_after_grouping.distinct_on.is_empty() {
-            let (partition, order) = (self.columns_for(&mut rows, bind_after_grouping.distinct_on), append_tiebreakers(order.clone(), &rows.order));
+            let (partition, order) =
+                (self.columns_for(&mut rows, bind_after_grouping.distinct_on), append_tiebreakers(order.clone(), &rows.order));
             self.keep_first(&mut rows, &partition, order);
         }
         rows.sort(order);
-        let outputs = bind_after_grouping.items.into_iter().zip(ids).map(|(item, id)| Output { id, name: item.name, heading: item.heading }).collect();
+        let outputs = bind_after_grouping
+            .items
+            .into_iter()
+            .zip(ids)
+            .map(|(item, id)| Output { id, name: item.name, heading: item.heading })
+            .collect();
         Ok(Relation { rows, outputs })
     }
 }
@@ -283,7 +296,10 @@ fn select_item_position(key: &syntax::Expr, items: &[Item], clause: &str) -> Sql
                 found = find_by_name(items.iter(), &path[0].name, |item| &item.name);
             }
             if found.is_empty() {
-                found = items.iter().filter(|item| item.function.as_ref().is_some_and(|name| equals_ignoring_case(name, &path[0].name))).collect();
+                found = items
+                    .iter()
+                    .filter(|item| item.function.as_ref().is_some_and(|name| equals_ignoring_case(name, &path[0].name)))
+                    .collect();
             }
             if found.iter().skip(1).any(|item| item.value != found[0].value) {
                 return reject_at(key.place, format!("{clause} {} is ambiguous. Name its table, or give its number.", path[0].name));

@@ -4,7 +4,7 @@ use ottla_sql_language::standard::{self as syntax, SetOperator};
 use ottla_sql_language::{Name, SqlError, SqlResult};
 
 use super::rows::Rows;
-use super::{Binder, Output, Relation, with_span, reject_at};
+use super::{Binder, Output, Relation, reject_at, with_span};
 use crate::expression::{ColumnId, Expr};
 use crate::operators::{literal, needs_normalization, unify};
 use crate::plan::{Op, Plan, Set, SortKey};
@@ -12,7 +12,11 @@ use crate::types::Type;
 
 pub(super) fn check_widths(left: &Relation, right: &Relation) -> SqlResult<()> {
     let (left, right) = (left.outputs.len(), right.outputs.len());
-    if left == right { Ok(()) } else { Err(SqlError::new(format!("Both queries need the same number of columns, but they have {left} and {right}."))) }
+    if left == right {
+        Ok(())
+    } else {
+        Err(SqlError::new(format!("Both queries need the same number of columns, but they have {left} and {right}.")))
+    }
 }
 
 fn combine_rows(set: Set, sides: [Rows; 2]) -> Rows {

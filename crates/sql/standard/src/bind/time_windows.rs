@@ -4,7 +4,7 @@ use ottla_sql_language::ast::{MAX_WINDOWS_PER_ROW, Window, WindowKind};
 use ottla_sql_language::{SqlResult, Value, WINDOWEND, WINDOWSTART, is_window_bound};
 
 use super::rows::{Rows, append_tiebreakers};
-use super::scope::{Visibility, ScopeColumn};
+use super::scope::{ScopeColumn, Visibility};
 use super::{Binder, reject_at};
 use crate::expression::{ColumnId, Expr};
 use crate::function::Function;
@@ -20,7 +20,8 @@ impl Binder<'_> {
         sources.dedup();
         [WINDOWSTART, WINDOWEND].map(|name| {
             let bound = ScopeColumn::new(None, name.into(), self.new_column(Type::BigInt), Role::Pseudo);
-            let of_sources = sources.iter().map(|source| ScopeColumn { source: Some(source.clone()), reach: Visibility::Merged, ..bound.clone() });
+            let of_sources =
+                sources.iter().map(|source| ScopeColumn { source: Some(source.clone()), reach: Visibility::Merged, ..bound.clone() });
             self.level.columns.extend(std::iter::once(bound.clone()).chain(of_sources));
             bound.id
         })
@@ -73,7 +74,8 @@ impl Binder<'_> {
             let continues = times[0].as_i64().zip(times[1].as_i64()).is_some_and(|(time, previous)| time.saturating_sub(previous) <= gap);
             Ok(if continues { Value::Null } else { times[0].clone() })
         });
-        let begin = self.column_for(rows, Expr::call(begins.accepting_null(), Type::BigInt, vec![self.column(time), self.column(previous)]));
+        let begin =
+            self.column_for(rows, Expr::call(begins.accepting_null(), Type::BigInt, vec![self.column(time), self.column(previous)]));
         let latest = WindowFunction::Aggregate(self.aggregate_of("MAX", begin)?);
         let first = self.add_window(rows, (latest, vec![begin]), &partition, order);
         partition.push(first);

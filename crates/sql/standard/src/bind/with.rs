@@ -5,7 +5,7 @@ use ottla_sql_language::standard::{self as syntax, Body, SetOperator};
 use ottla_sql_language::{Name, SqlResult};
 
 use super::rows::Rows;
-use super::{Binder, Output, Relation, with_span, reject_at};
+use super::{Binder, Output, Relation, reject_at, with_span};
 use crate::expression::ColumnId;
 use crate::operators::coerce;
 use crate::plan::{Op, Plan, Set, SortKey};
@@ -35,10 +35,16 @@ impl Binder<'_> {
         let syntax::Query { body: Body::Set { operator: SetOperator::Union, is_all, left, right, place }, limit: None, offset: 0, .. } =
             &table.query
         else {
-            return reject_at(table.name.place, "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, without LIMIT.");
+            return reject_at(
+                table.name.place,
+                "A recursive CTE must be a base query, UNION or UNION ALL, and a recursive query, without LIMIT.",
+            );
         };
         if !(table.query.with.is_empty() && table.query.order_by.is_empty()) {
-            return reject_at(table.name.place, "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that uses it.");
+            return reject_at(
+                table.name.place,
+                "A recursive CTE cannot have its own WITH or ORDER BY. Move that to the query that uses it.",
+            );
         }
         let mut first = self.body(left, &[])?;
         rename(&mut first.outputs, table)?;

@@ -4,7 +4,7 @@ use bigdecimal::BigDecimal;
 use ottla_java::time::calendar::{DAY_MS, civil, epoch_day};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Param::{Any, Timestamp, Span, Text};
+use super::binding::Param::{Any, Span, Text, Timestamp};
 use super::binding::{Call, Definition};
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -127,7 +127,9 @@ fn extract_field(mut call: Call, name: &str, ty: Type, make: fn(i64, i64) -> Val
     let (identity, places) = (format!("{} {}", call.identity, field.names[0]), field.places);
     let source = match (&source.ty, field.of_interval) {
         (Type::Interval, Some(read)) => {
-            return Ok(Expr::strict_call(&identity, ty, vec![source], move |values| Ok(make(read(Interval::from_value(&values[0])), places))));
+            return Ok(Expr::strict_call(&identity, ty, vec![source], move |values| {
+                Ok(make(read(Interval::from_value(&values[0])), places))
+            }));
         }
         (Type::Time, _) if field.applies_to_time => source,
         (Type::Interval | Type::Time, _) => {

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use ottla_sql_language::{Entries, SqlResult, Value};
 use ottla_wire::internal::SharedSort;
 
-use super::binding::Param::{Any, List, Text, Integer};
+use super::binding::Param::{Any, Integer, List, Text};
 use super::binding::{Call, Definition};
 use super::conditional::min_or_max;
 use super::fallback;
 use crate::expression::{ColumnId, Expr};
 use crate::function::{Function, Outcome};
-use crate::operators::values::{collect_array, int_from_usize, excerpt, items, join_non_null, no_value, null_result, text, check_value_size};
+use crate::operators::values::{
+    check_value_size, collect_array, excerpt, int_from_usize, items, join_non_null, no_value, null_result, text,
+};
 use crate::operators::{array, cast_to, coerce, in_array, key_of, to_display_expr, unify};
 use crate::ordering::compare;
 use crate::types::Type;
@@ -116,8 +118,9 @@ pub(super) fn contains(call: Call) -> SqlResult<Expr> {
 fn position(call: Call) -> SqlResult<Expr> {
     let call = unify_with_element(call)?;
     let ty = call.ty(1).clone();
-    let function =
-        Function::new(call.identity, move |values| Ok(index_of(&values[0], &values[1], &ty)?.map(|index| int_from_usize(index + 1)).into()));
+    let function = Function::new(call.identity, move |values| {
+        Ok(index_of(&values[0], &values[1], &ty)?.map(|index| int_from_usize(index + 1)).into())
+    });
     Ok(Expr::call(function.accepting_null(), Type::Integer, call.arguments))
 }
 

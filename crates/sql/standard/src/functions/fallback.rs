@@ -8,7 +8,7 @@ use super::binding::Call;
 use crate::expression::Expr;
 use crate::function::Function;
 use crate::operators::values::null_result;
-use crate::operators::{to_display_expr, stream_plan, to_date, to_integer, to_timestamp};
+use crate::operators::{stream_plan, to_date, to_display_expr, to_integer, to_timestamp};
 use crate::types::Type;
 
 pub(super) fn call(call: Call) -> SqlResult<Expr> {

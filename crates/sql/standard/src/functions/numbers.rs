@@ -5,12 +5,12 @@ use ottla_java::decimal::double_value;
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{SqlResult, Value, double_text};
 
-use super::binding::Param::{Number, Integer};
+use super::binding::Param::{Integer, Number};
 use super::binding::{Call, Definition};
 use crate::expression::Expr;
 use crate::function::Outcome;
 use crate::operators::decimals::{self, ANY_DECIMAL, MAX_DIGITS, exact};
-use crate::operators::values::{double, checked_integer, integer, no_value};
+use crate::operators::values::{checked_integer, double, integer, no_value};
 use crate::operators::{arithmetic, may_be_inexact};
 use crate::types::Type;
 

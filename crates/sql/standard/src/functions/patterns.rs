@@ -4,7 +4,7 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 use regex::{Captures, Regex, RegexBuilder};
 
 use super::binding::Param::Text;
-use super::binding::{Call, Definition, CompiledArg};
+use super::binding::{Call, CompiledArg, Definition};
 use super::fallback;
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -17,10 +17,9 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["ILIKE"], |call| like(call, true)),
     (&["REGEXP_LIKE", "REGEXP_MATCHES"], |call| search(call, Type::Boolean, |pattern, text| pattern.is_match(text).into())),
     (&["REGEXP_SUBSTR"], |call| search(call, Type::String, |pattern, text| pattern.find(text).map(|found| found.as_str()).into())),
-    (
-        &["REGEXP_REPLACE"],
-        |call| if call.arguments.len() == 3 && !has_backreference(&call.arguments[2]) { fallback::call(call) } else { replace(call) },
-    ),
+    (&["REGEXP_REPLACE"], |call| {
+        if call.arguments.len() == 3 && !has_backreference(&call.arguments[2]) { fallback::call(call) } else { replace(call) }
+    }),
     (&["REGEXP_EXTRACT"], extract),
     (&["REGEXP_EXTRACT_ALL"], extract),
 ];

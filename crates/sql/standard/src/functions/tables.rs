@@ -1,16 +1,16 @@
 //! The table functions. Each gives an array with one element for each of its rows.
 
-use ottla_sql_functions::{Meter, FailureCallback};
+use ottla_sql_functions::{FailureCallback, Meter};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Param::{List, Timestamp, Span, Integer};
+use super::binding::Param::{Integer, List, Span, Timestamp};
 use super::binding::{Call, Definition};
 use super::{Context, fallback};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::interval::Interval;
 use crate::operators::values::{check_elements, collect_array, integer, no_value};
-use crate::operators::{to_display_expr, stream_plan};
+use crate::operators::{stream_plan, to_display_expr};
 use crate::types::Type;
 
 /// In the select list, these return the array itself.

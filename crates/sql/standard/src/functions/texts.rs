@@ -4,13 +4,15 @@ use std::collections::HashMap;
 
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Param::{Any, Text, Integer};
+use super::binding::Param::{Any, Integer, Text};
 use super::binding::{Call, Definition};
 use super::{collections, fallback, patterns};
 use crate::expression::{Expr, Kind};
 use crate::function::{Function, Outcome};
 use crate::operators::constants::parse_if_numeric;
-use crate::operators::values::{check_bytes, collect_array, int_from_usize, integer, join_non_null, no_value, null_result, raw_bytes, text, check_value_size};
+use crate::operators::values::{
+    check_bytes, check_value_size, collect_array, int_from_usize, integer, join_non_null, no_value, null_result, raw_bytes, text,
+};
 use crate::operators::{cast_to, coerce};
 use crate::types::Type;
 
@@ -18,14 +20,22 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["||"], concatenation),
     (&["CONCAT"], |call| concat(call, false)),
     (&["CONCAT_WS"], |call| concat(call.require_min_args(2)?, true)),
-    (&["LOWER", "LCASE"], |call| call.takes(&[Text])?.build(Type::String, |values| check_value_size(text(&values[0]).to_lowercase().into()))),
-    (&["UPPER", "UCASE"], |call| call.takes(&[Text])?.build(Type::String, |values| check_value_size(text(&values[0]).to_uppercase().into()))),
+    (&["LOWER", "LCASE"], |call| {
+        call.takes(&[Text])?.build(Type::String, |values| check_value_size(text(&values[0]).to_lowercase().into()))
+    }),
+    (&["UPPER", "UCASE"], |call| {
+        call.takes(&[Text])?.build(Type::String, |values| check_value_size(text(&values[0]).to_uppercase().into()))
+    }),
     (&["LENGTH", "LEN", "CHAR_LENGTH", "CHARACTER_LENGTH"], length),
     (&["OCTET_LENGTH"], |call| takes_text_or_bytes(call)?.build(Type::Integer, |values| Ok(int_from_usize(raw_bytes(&values[0]).len())))),
     (&["SUBSTR"], |call| substring(call, false)),
     (&["SUBSTRING"], |call| substring(call, true)),
-    (&["LEFT"], |call| call.takes(&[Text, Integer])?.build(Type::String, |values| Ok(left_or_right(text(&values[0]), integer(&values[1]), true)))),
-    (&["RIGHT"], |call| call.takes(&[Text, Integer])?.build(Type::String, |values| Ok(left_or_right(text(&values[0]), integer(&values[1]), false)))),
+    (&["LEFT"], |call| {
+        call.takes(&[Text, Integer])?.build(Type::String, |values| Ok(left_or_right(text(&values[0]), integer(&values[1]), true)))
+    }),
+    (&["RIGHT"], |call| {
+        call.takes(&[Text, Integer])?.build(Type::String, |values| Ok(left_or_right(text(&values[0]), integer(&values[1]), false)))
+    }),
     (&["STRPOS"], position),
     (&["INSTR"], |call| if call.arguments.len() <= 2 { position(call) } else { nth_position(call) }),
     (&["BTRIM", "TRIM"], |call| trim(call, true, true)),
@@ -45,7 +55,9 @@ pub(super) const FUNCTIONS: &[Definition] = &[
     (&["STRING_TO_ARRAY"], string_to_array),
     (&["STARTS_WITH"], |call| string_predicate(call, |text, part| text.starts_with(part))),
     (&["ENDS_WITH"], |call| string_predicate(call, |text, part| text.ends_with(part))),
-    (&["CONTAINS"], |call| if call.ty(0).is_text() { string_predicate(call, |text, part| text.contains(part)) } else { collections::contains(call) }),
+    (&["CONTAINS"], |call| {
+        if call.ty(0).is_text() { string_predicate(call, |text, part| text.contains(part)) } else { collections::contains(call) }
+    }),
 ];
 
 fn takes_text_or_bytes(call: Call) -> SqlResult<Call> {

@@ -4,8 +4,8 @@ use jiff::fmt::strtime::{self, BrokenDownTime};
 use jiff::tz::{Offset, TimeZone};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Param::{Timestamp, Text};
-use super::binding::{Call, Definition, CompiledArg};
+use super::binding::Param::{Text, Timestamp};
+use super::binding::{Call, CompiledArg, Definition};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::operators::cast_to;

@@ -6,8 +6,8 @@ use ottla_java::time::calendar::{DAY_MS, epoch_day, month_length};
 use ottla_sql_language::ast::ArithmeticOperator::{self, Add, Multiply, Subtract};
 use ottla_sql_language::{SqlResult, Value};
 
-use super::binding::Param::{Any, Timestamp, Number, Span, Text, Integer};
-use super::binding::{Call, Definition, CompiledArg};
+use super::binding::Param::{Any, Integer, Number, Span, Text, Timestamp};
+use super::binding::{Call, CompiledArg, Definition};
 use super::{calendar, fallback, time_formats};
 use crate::expression::Expr;
 use crate::function::Outcome;
@@ -90,7 +90,9 @@ fn shift_date(call: Call, operator: ArithmeticOperator) -> SqlResult<Expr> {
     let shifted = shift(call, operator, &Type::Timestamp)?;
     let Some(spelled) = spelled else { return if is_timestamp { Ok(shifted) } else { to_date(shifted, name) } };
     let forms = vec![spelled, cast_to(to_date(shifted.clone(), name)?, &Type::String)?, cast_to(shifted, &Type::String)?];
-    Ok(Expr::strict_call("IN THE FORM OF", Type::TimeText, forms, move |forms| Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())))
+    Ok(Expr::strict_call("IN THE FORM OF", Type::TimeText, forms, move |forms| {
+        Ok(forms[if is_date(text(&forms[0])) { 1 } else { 2 }].clone())
+    }))
 }
 
 /// Builds a DATE from year, month and day arguments.

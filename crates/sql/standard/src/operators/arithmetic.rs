@@ -9,7 +9,7 @@ use super::decimals::{self, exact};
 use super::interval::Interval;
 use super::mismatch::unsupported;
 use super::time_arithmetic;
-use super::values::{check_bytes, double, checked_integer, integer, no_value, null_result, text};
+use super::values::{check_bytes, checked_integer, double, integer, no_value, null_result, text};
 use crate::expression::{Expr, Kind};
 use crate::function::Outcome;
 use crate::types::Type;
@@ -52,7 +52,8 @@ fn numeric_operation(operator: ArithmeticOperator, left: Expr, right: Expr) -> E
     }
     let ty = decimals::result_type(operator, &left.ty, &right.ty);
     let places = if let Type::Decimal { scale, .. } = ty { scale } else { 0 };
-    let body = move |values: &[Value]| decimals::compute_with_scale(operator, &*exact(&values[0])?, &*exact(&values[1])?, places).map(Value::from);
+    let body =
+        move |values: &[Value]| decimals::compute_with_scale(operator, &*exact(&values[0])?, &*exact(&values[1])?, places).map(Value::from);
     Expr::strict_call(&name("DECIMAL"), ty, vec![left, right], body)
 }
 

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use bigdecimal::RoundingMode;
-use ottla_java::decimal::{to_plain_string, integer_digit_count};
+use ottla_java::decimal::{integer_digit_count, to_plain_string};
 use ottla_java::time::calendar::DAY_MS;
-use ottla_sql_functions::{Settings, format_date, time_text, format_timestamp};
+use ottla_sql_functions::{Settings, format_date, format_timestamp, time_text};
 use ottla_sql_language::ast::ExprKind;
 use ottla_sql_language::standard::CastType;
 use ottla_sql_language::{Name, SqlError, SqlResult, SqlType, Value, double_text};
@@ -14,10 +14,10 @@ use ottla_wire::internal::java::{number, trim};
 use super::decimals::{self, ANY_DECIMAL, exact, nearest_integer};
 use super::field_names::position_of;
 use super::interval::{Interval, out_of_range};
-use super::presentation::{to_display_value, display_type};
+use super::presentation::{display_type, to_display_value};
 use super::stream_plan;
 use super::time_text::{parse_instant, time_of_day};
-use super::values::{collect_array, double, excerpt, integer, items, no_value, text, check_value_size};
+use super::values::{check_value_size, collect_array, double, excerpt, integer, items, no_value, text};
 use crate::expression::Expr;
 use crate::function::{Failure, Outcome};
 use crate::types::Type;
@@ -113,9 +113,12 @@ pub(super) fn is_identity_cast(from: &Type, to: &Type, digits: DecimalRounding) 
         (Type::Null, _) | (Type::TimeText, Type::String) => true,
         (Type::Decimal { .. }, Type::Decimal { .. }) => digits == DecimalRounding::Kept,
         (Type::Array(from), Type::Array(to)) => is_identity_cast(from, to, digits),
-        (Type::Map(from_key, from), Type::Map(to_key, to)) => is_identity_cast(from_key, to_key, digits) && is_identity_cast(from, to, digits),
+        (Type::Map(from_key, from), Type::Map(to_key, to)) => {
+            is_identity_cast(from_key, to_key, digits) && is_identity_cast(from, to, digits)
+        }
         (Type::Struct(from), Type::Struct(to)) => {
-            from.len() == to.len() && from.iter().zip(to.iter()).all(|(from, to)| from.0 == to.0 && is_identity_cast(&from.1, &to.1, digits))
+            from.len() == to.len()
+                && from.iter().zip(to.iter()).all(|(from, to)| from.0 == to.0 && is_identity_cast(&from.1, &to.1, digits))
         }
         _ => from == to,
     }
@@ -229,7 +232,9 @@ fn from_text(text: &str, to: &Type, digits: DecimalRounding) -> Option<Value> {
         Type::Boolean => parse_bool(text).map(Value::Boolean),
         Type::Integer => text.parse().ok().map(Value::Integer),
         Type::BigInt => text.parse().ok().map(Value::BigInt),
-        Type::Double => number::parse_double(text).filter(|number| number.is_finite()).or_else(|| parse_non_finite(text)).map(Value::Double),
+        Type::Double => {
+            number::parse_double(text).filter(|number| number.is_finite()).or_else(|| parse_non_finite(text)).map(Value::Double)
+        }
         Type::Decimal { .. } => to_decimal(&decimals::parse(text)?.into(), to, digits).ok(),
         Type::Bytes => as_in_streams(SqlType::Bytes),
         Type::TimeText => parse_instant(text).map(|_| text.into()),

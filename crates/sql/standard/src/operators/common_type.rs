@@ -83,8 +83,9 @@ pub(crate) fn unify(mut values: Vec<Expr>) -> SqlResult<(Type, Vec<Expr>)> {
             value.ty = Type::TimeText;
         }
         let is_constant = value.as_constant().is_some();
-        common = common_type((&common, are_constants), (&value.ty, is_constant))
-            .ok_or_else(|| SqlError::new(format!("{common} and {} have no common type. {}", value.ty, conversion_hint(&common, &value.ty))))?;
+        common = common_type((&common, are_constants), (&value.ty, is_constant)).ok_or_else(|| {
+            SqlError::new(format!("{common} and {} have no common type. {}", value.ty, conversion_hint(&common, &value.ty)))
+        })?;
         are_constants &= is_constant;
     }
     let converted = values.into_iter().map(|value| coerce(value, &common)).collect::<SqlResult<_>>()?;

@@ -5,7 +5,7 @@ use ottla_sql_language::{SqlError, SqlResult, Value};
 use ottla_wire::internal::SharedSort;
 
 use super::cast::{DecimalRounding, cast_to, conversion};
-use super::common_type::{conversion_hint, coerce, common_type, unify};
+use super::common_type::{coerce, common_type, conversion_hint, unify};
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::ANY_DECIMAL;
 use super::interval::Interval;

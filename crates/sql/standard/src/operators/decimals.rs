@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use bigdecimal::num_bigint::BigInt;
 use bigdecimal::{BigDecimal, RoundingMode, Signed, ToPrimitive, Zero};
-use ottla_java::decimal::{MAX_SCALE, parse_with_limits, integer_digit_count};
+use ottla_java::decimal::{MAX_SCALE, integer_digit_count, parse_with_limits};
 use ottla_sql_language::ast::ArithmeticOperator;
 use ottla_sql_language::{MAX_PRECISION, Value, double_text};
 

@@ -10,8 +10,8 @@ use super::cast::{cast_to, to_integer};
 use super::common_type::{coerce, common_type, unify};
 use super::constants::{constant_text, parse_if_numeric};
 use super::decimals::pad_to_scale;
-use super::field_names::{exactly_one, position_of, equals_ignoring_case};
-use super::values::{integer, items, null_result, text, check_value_size};
+use super::field_names::{equals_ignoring_case, exactly_one, position_of};
+use super::values::{check_value_size, integer, items, null_result, text};
 use crate::expression::Expr;
 use crate::function::Function;
 use crate::ordering::compare;
@@ -93,8 +93,9 @@ pub(crate) fn field(base: Expr, name: &str) -> SqlResult<Expr> {
         Type::Map(key, value) if key.is_text() || *key == Type::Null => {
             Ok(Expr::strict_call("ENTRY BY NAME", Type::clone(&value), vec![base, Expr::constant(name, Type::String)], |values| {
                 let Value::Map(entries) = &values[0] else { return Ok(Value::Null) };
-                let similar =
-                    || exactly_one(entries.iter().filter(|(key, _)| equals_ignoring_case(text(key), text(&values[1])))).map(|(_, value)| value);
+                let similar = || {
+                    exactly_one(entries.iter().filter(|(key, _)| equals_ignoring_case(text(key), text(&values[1])))).map(|(_, value)| value)
+                };
                 Ok(entries.get(&values[1]).or_else(similar).cloned().unwrap_or_default())
             }))
         }

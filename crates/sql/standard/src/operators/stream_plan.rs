@@ -1,6 +1,6 @@
 //! Evaluates expressions with the streaming engine's compiler, to reuse its functions and casts.
 
-use ottla_sql_functions::{CompiledExpr, Compiler, MAX_VALUE_BYTES, Meter, OverBudget, FailureCallback, Settings};
+use ottla_sql_functions::{CompiledExpr, Compiler, FailureCallback, MAX_VALUE_BYTES, Meter, OverBudget, Settings};
 use ottla_sql_language::{SqlError, SqlResult, Value, ast};
 
 use super::values::too_large;

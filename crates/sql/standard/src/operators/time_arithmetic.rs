@@ -36,7 +36,9 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
     };
     match (operator, &left.ty, &right.ty) {
         (Add | Subtract, Type::Interval, Type::Interval) => call("INTERVAL", Type::Interval, vec![left, right], sum_of_intervals),
-        (Multiply | Divide, Type::Interval, factor) if factor.is_number() => call("INTERVAL", Type::Interval, vec![left, right], scale_interval),
+        (Multiply | Divide, Type::Interval, factor) if factor.is_number() => {
+            call("INTERVAL", Type::Interval, vec![left, right], scale_interval)
+        }
         (Add | Subtract, Type::Time, Type::Interval) => call("TIME", Type::Time, vec![left, right], shifted_time),
         (Add | Subtract, moment, Type::Interval) if is_moment(moment) => {
             call("TIMESTAMP", Type::Timestamp, vec![to_timestamp(left, symbol)?, right], shifted_timestamp)
@@ -51,9 +53,9 @@ pub(super) fn arithmetic(operator: ArithmeticOperator, left: Expr, right: Expr) 
         (Add, Type::Date, Type::Time) => call("DATE AND TIME", Type::Timestamp, vec![left, right], |_, date, time| {
             Ok(Value::Timestamp(integer(date) * DAY_MS + integer(time)))
         }),
-        (Subtract, Type::Date, Type::Date) => {
-            call("DAYS", Type::Integer, vec![left, right], |_, later, earlier| checked_integer(Some(integer(later) - integer(earlier)), true))
-        }
+        (Subtract, Type::Date, Type::Date) => call("DAYS", Type::Integer, vec![left, right], |_, later, earlier| {
+            checked_integer(Some(integer(later) - integer(earlier)), true)
+        }),
         (Subtract, Type::Time, Type::Time) => call("SPAN", Type::Interval, vec![left, right], time_difference),
         (Subtract, later, earlier) if is_moment(later) && is_moment(earlier) => {
             call("SPAN", Type::Interval, vec![to_timestamp(left, symbol)?, to_timestamp(right, symbol)?], time_difference)

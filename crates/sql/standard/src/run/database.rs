@@ -80,7 +80,8 @@ impl Database {
         let mut connection = Connection::open("")?;
         let is_cancelled = limits.is_cancelled.clone();
         connection.progress_handler(CANCEL_CHECK_INSTRUCTIONS, Some(move || is_cancelled.load(Relaxed)))?;
-        let calling = Callbacks(Arc::new(Mutex::new(CallbackState { is_cancelled: limits.is_cancelled.clone(), ..CallbackState::default() })));
+        let calling =
+            Callbacks(Arc::new(Mutex::new(CallbackState { is_cancelled: limits.is_cancelled.clone(), ..CallbackState::default() })));
         let database = Database { connection, calling, max_bytes: limits.max_bytes, state_bytes: Arc::default() };
         let kib = (limits.max_bytes / 16).min(MAX_CACHE_BYTES) >> 10;
         database.execute(&format!("PRAGMA journal_mode = OFF; PRAGMA temp_store = FILE; PRAGMA cache_size = -{kib}; BEGIN"))?;

@@ -72,7 +72,9 @@ impl SqliteGenerator<'_> {
     /// Materializes the uncorrelated inputs of a correlated subquery, so that they run once.
     pub(super) fn input_of(&mut self, plan: &Plan, input: &Plan) -> anyhow::Result<SelectBlock> {
         if let (Op::Limit { order, skip, take: Some(take) }, Op::Read(read)) = (&plan.op, &input.op) {
-            return self.read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX)))).map(SelectBlock::from_table);
+            return self
+                .read(read, Some((order, skip.saturating_add(*take).try_into().unwrap_or(usize::MAX))))
+                .map(SelectBlock::from_table);
         }
         let block = self.block(input)?;
         if has_constant_result(input) && !has_constant_result(plan) { self.stored(&block).map(SelectBlock::from_table) } else { Ok(block) }

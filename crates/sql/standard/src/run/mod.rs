@@ -6,8 +6,8 @@
 mod blocks;
 mod database;
 mod inputs;
-mod reading;
 mod memoize;
+mod reading;
 mod scalars;
 mod statements;
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use ottla_sql_language::standard::{FrameBound, FrameUnit, JoinKind, SetOperator};
 
-use super::blocks::{SelectBlock, TempTable, join_with_and, clause, name, names, order_by};
+use super::blocks::{SelectBlock, TempTable, clause, join_with_and, name, names, order_by};
 use super::database::Database;
 use super::reading::Reader;
 use crate::aggregates::Aggregate;
@@ -151,7 +151,10 @@ impl SqliteGenerator<'_> {
         let own = self.new_name();
         let columns = if set.columns.is_empty() { String::new() } else { format!("({})", names(&set.columns)) };
         // The OFFSET stops SQLite from copying the outer query into each branch.
-        Ok(SelectBlock::from_query(&format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"), set.columns.clone()))
+        Ok(SelectBlock::from_query(
+            &format!("WITH {own}{columns} AS ({compound} LIMIT -1 OFFSET 0) SELECT * FROM {own}"),
+            set.columns.clone(),
+        ))
     }
 
     fn aggregate_name(&mut self, aggregate: &Aggregate, arguments: &[ColumnId], is_sliding: bool) -> anyhow::Result<String> {

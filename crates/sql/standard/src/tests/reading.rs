@@ -62,7 +62,11 @@ fn fast_paths_agree_with_sqlite() {
         "SELECT ROWOFFSET FROM numbers ORDER BY t DESC, n LIMIT 7 OFFSET 450",
         "SELECT ROWOFFSET FROM numbers ORDER BY t NULLS FIRST LIMIT 500",
     ] {
-        assert_eq!(numbers().run_with_memory_limit(query, 1 << 30).unwrap(), numbers().run_with_memory_limit(query, 4_000).unwrap(), "{query}");
+        assert_eq!(
+            numbers().run_with_memory_limit(query, 1 << 30).unwrap(),
+            numbers().run_with_memory_limit(query, 4_000).unwrap(),
+            "{query}"
+        );
     }
     let mut memory = numbers();
     memory.run_with_memory_limit("SELECT DISTINCT n FROM numbers", 4_000).unwrap();

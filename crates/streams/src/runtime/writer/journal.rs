@@ -83,7 +83,9 @@ impl Journal {
 
     /// Returns whether any non-changelog record was sent.
     pub(super) fn has_sent_results(&self) -> bool {
-        self.entries.iter().any(|entry| entry.state == SendState::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
+        self.entries
+            .iter()
+            .any(|entry| entry.state == SendState::Sent && !matches!(self.output(entry).1.destination, Destination::Changelog(_)))
     }
 
     /// Marks all records for resending after a transaction abort.
@@ -126,7 +128,8 @@ mod tests {
 
     #[test]
     fn only_later_records_of_an_unsent_key_are_resent() {
-        let records = [("a", SendState::Sent), ("a", SendState::Unsent), ("b", SendState::Skipped), ("b", SendState::Sent), ("a", SendState::Sent)];
+        let records =
+            [("a", SendState::Sent), ("a", SendState::Unsent), ("b", SendState::Skipped), ("b", SendState::Sent), ("a", SendState::Sent)];
         let (mut journal, mut outputs) = (Journal::default(), Outputs::default());
         for (at, (key, state)) in records.into_iter().enumerate() {
             let record = RecordContext::for_timer(0, 0);

@@ -15,7 +15,7 @@ use super::journal::SendState;
 use super::{ProducerResult, Tasks, Writer};
 use crate::error::StreamsError;
 use crate::runtime::fault::client_error;
-use crate::runtime::topic_rules::{Violation, Rejection, caused_by_rejection};
+use crate::runtime::topic_rules::{Rejection, Violation, caused_by_rejection};
 
 /// The step size, about one batch, for probing records for further rejections.
 const STEP_BYTES: usize = 64 << 10;
@@ -68,7 +68,8 @@ impl Writer {
         } else {
             return Err(self.explain(attempt).await);
         }
-        let mut refusals = Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))));
+        let mut refusals =
+            Vec::from_iter(self.failures().iter().filter_map(|(at, error)| Some((*at, Rejection::from_broker_error(error)?))));
         if refusals.is_empty() {
             let is_delivered = attempt.is_ok() && self.failures().is_empty();
             return if is_delivered { Ok(false) } else { Err(self.explain(attempt).await) };

@@ -12,7 +12,7 @@ use ottla_wire::common::suggest;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
 
-use super::options::{to_pascal_case, pattern_type};
+use super::options::{pattern_type, to_pascal_case};
 
 pub(super) type AclsByResource = BTreeMap<ResourcePattern, BTreeSet<AccessControlEntry>>;
 
@@ -141,11 +141,7 @@ pub(super) fn parse_principals(options: &Options, flag: &str) -> Result<BTreeSet
         Some(_) => Ok(text.to_owned()),
         None => {
             let failure = Failure::new(format!("expected a string in format principalType:principalName but got {text}"));
-            Err(if text.is_empty() || options.uses_kafka_errors() {
-                failure
-            } else {
-                failure.advise(format!("did you mean User:{text}?"))
-            })
+            Err(if text.is_empty() || options.uses_kafka_errors() { failure } else { failure.advise(format!("did you mean User:{text}?")) })
         }
     };
     texts.map(check).collect()

@@ -46,7 +46,8 @@ pub(super) fn parse_queries(options: &Options) -> anyhow::Result<Vec<AccessQuery
         for entry in entries {
             let Some(principal) = Principal::parse(&entry.principal) else { continue };
             let operations = if entry.operation == AclOperation::All { pattern.resource_type.operations() } else { &[entry.operation] };
-            let question = |&operation| AccessQuery { principal: principal.clone(), host: host.clone(), operation, pattern: pattern.clone() };
+            let question =
+                |&operation| AccessQuery { principal: principal.clone(), host: host.clone(), operation, pattern: pattern.clone() };
             questions.extend(operations.iter().map(question));
         }
     }
@@ -128,8 +129,9 @@ impl<'a> Explanation<'a> {
     fn new(question: &'a AccessQuery, authorizer: &'a Authorizer, acls: &'a [Acl], program: &str) -> Explanation<'a> {
         let decision = authorizer.decide(&question.principal, &question.host, question.operation, question.resource());
         let opposing = acls.iter().filter(|acl| (acl.permission_type == Allow) != decision.is_allowed());
-        let matching =
-            |permission| acls.iter().filter(move |acl| acl.permission_type == permission && question.match_fields(authorizer, acl) == [true; 4]);
+        let matching = |permission| {
+            acls.iter().filter(move |acl| acl.permission_type == permission && question.match_fields(authorizer, acl) == [true; 4])
+        };
         let mut commands: Vec<String> = matching(Deny).map(|acl| format!("{program} --remove {}", format_acl_flags(acl))).collect();
         if matching(Allow).next().is_none() {
             commands.push(format!("{program} --add {}", format_acl_flags(&question.acl())));

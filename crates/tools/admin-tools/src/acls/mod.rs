@@ -246,7 +246,8 @@ async fn list(
         bindings.extend(session.with_progress("Listing ACLs", admin.describe_acls(filter)).await?);
     }
     let of = |principal: &str| group_by_resource(bindings.iter().filter(|it| it.entry.principal == principal).cloned());
-    let wanted = || group_by_resource(bindings.iter().filter(|it| principals.is_empty() || principals.contains(&it.entry.principal)).cloned());
+    let wanted =
+        || group_by_resource(bindings.iter().filter(|it| principals.is_empty() || principals.contains(&it.entry.principal)).cloned());
     match session.format() {
         Format::Json => print_json(session, &as_json(&wanted(), &[]))?,
         Format::Table => {
@@ -394,4 +395,5 @@ async fn remove_as_kafka(session: &mut Session, admin: &Admin, entries: &AclsByR
 }
 
 /// Java's message for a prompt without a terminal.
-const NO_CONSOLE_MESSAGE: &str = "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";
+const NO_CONSOLE_MESSAGE: &str =
+    "Cannot invoke \"java.io.Console.readLine()\" because the return value of \"java.lang.System.console()\" is null";

@@ -40,7 +40,8 @@ impl Action {
 }
 
 pub(super) async fn run(session: &mut Session, admin: &Admin, verb: Action) -> anyhow::Result<Exit> {
-    let status = if verb == Action::Status { balancer_status(admin).await? } else { set_paused(session, admin, verb == Action::Pause).await? };
+    let status =
+        if verb == Action::Status { balancer_status(admin).await? } else { set_paused(session, admin, verb == Action::Pause).await? };
     if session.format() == Format::Json {
         print_json(session, &status)?;
     } else {
@@ -68,7 +69,9 @@ async fn set_paused(session: &mut Session, admin: &Admin, is_paused: bool) -> an
                 continue;
             }
             Some(_) => {
-                return Err(Failure::new(format!("the controller does not report {PAUSED_CONFIG}={is_paused}")).advise("see 'ottla health'").into());
+                return Err(Failure::new(format!("the controller does not report {PAUSED_CONFIG}={is_paused}"))
+                    .advise("see 'ottla health'")
+                    .into());
             }
         }
         return Ok(status);
@@ -90,7 +93,11 @@ fn format_with_advice(it: &Value) -> String {
 
 fn print_details(session: &mut Session, status: &Value) -> anyhow::Result<()> {
     let (ended, planned) = (json_array(status, "ended"), json_array(status, "planned"));
-    let moves = [&ended[ended.len().saturating_sub(MAX_MOVES_SHOWN)..], json_array(status, "moving"), &planned[..planned.len().min(MAX_MOVES_SHOWN)]];
+    let moves = [
+        &ended[ended.len().saturating_sub(MAX_MOVES_SHOWN)..],
+        json_array(status, "moving"),
+        &planned[..planned.len().min(MAX_MOVES_SHOWN)],
+    ];
     if moves.iter().any(|it| !it.is_empty()) {
         writeln!(session.out)?;
         moves_table(moves.into_iter().flatten()).print(session)?;

@@ -16,7 +16,7 @@ use super::throttles::{self, Throttles};
 use crate::moves::Assignment;
 use crate::moves::disks::Disks;
 use crate::moves::guard::{self, Placement};
-use crate::moves::spread::{State, PlacementGoal, spread};
+use crate::moves::spread::{PlacementGoal, State, spread};
 use crate::moves::stalls;
 use crate::moves::summary::Summary;
 
@@ -146,7 +146,9 @@ async fn plan_cordons(session: &mut Session, admin: &Admin, request: &ResizeRequ
             (_, Some(config)) if config.value.as_deref() != Some("*") => {
                 let list = config.value.as_deref().unwrap_or_default();
                 if !list.is_empty() && config.source == ConfigSource::DynamicBrokerConfig {
-                    session.warn(format_args!("this replaces {CORDON_CONFIG}={list} of broker {id}; restore that config before re-adding the broker"));
+                    session.warn(format_args!(
+                        "this replaces {CORDON_CONFIG}={list} of broker {id}; restore that config before re-adding the broker"
+                    ));
                 }
                 cordons.push(id);
             }

@@ -7,14 +7,14 @@
 //! Invariant: without `--continuous`, only the displayed moves are executed. Invariant: all state
 //! is in the cluster, so rerunning the command resumes an interrupted run.
 
+mod collector;
 mod rounds;
 mod show;
-mod collector;
 
 use std::io::Write;
 use std::time::Duration;
 
-use ottla_balance::{Balancer, ActionDelays, excluded_topics};
+use ottla_balance::{ActionDelays, Balancer, excluded_topics};
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::output::{Format, print_json};
@@ -29,8 +29,8 @@ use super::resize::RESUME_HINT;
 use super::throttles::Throttles;
 use crate::counts::pluralize;
 use crate::moves::{self, guard};
-use rounds::BalancerLoop;
 use collector::StateCollector;
+use rounds::BalancerLoop;
 
 const DEFAULT_THROTTLE: u64 = 50 << 20;
 
@@ -98,7 +98,13 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, request: &Request)
     }
 }
 
-async fn run_once(session: &mut Session, admin: &Admin, request: &Request, mut survey: StateCollector, throttles: Throttles) -> anyhow::Result<Exit> {
+async fn run_once(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+    mut survey: StateCollector,
+    throttles: Throttles,
+) -> anyhow::Result<Exit> {
     let cluster = session.with_progress("Measuring sizes and traffic", survey.first_snapshot(admin, &throttles)).await?;
     // The throttle markers of an offline broker remain even after a completed run.
     let resumes = throttles.brokers().into_iter().any(|id| cluster.is_running(id));
@@ -136,7 +142,9 @@ async fn run_once(session: &mut Session, admin: &Admin, request: &Request, mut s
         writeln!(session.out, "Changed {} of {}.", rounds.done, pluralize(plan.moves.len(), "partition"))?;
     }
     if rounds.failed > 0 {
-        return Err(Failure::new(format!("{} of the plan did not end as planned", pluralize(rounds.failed, "move"))).advise(RESUME_HINT).into());
+        return Err(Failure::new(format!("{} of the plan did not end as planned", pluralize(rounds.failed, "move")))
+            .advise(RESUME_HINT)
+            .into());
     }
     Ok(if unresolved > 0 { EXIT_UNREPAIRED } else { Exit::SUCCESS })
 }

@@ -22,12 +22,12 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::plan::{CORDON_CONFIG, ResizeKind, Plan, ResizeRequest, plan};
+use super::plan::{CORDON_CONFIG, Plan, ResizeKind, ResizeRequest, plan};
 use super::throttles;
 use crate::counts::pluralize;
 use crate::moves::start::{PROPAGATION_TIMEOUT, RETRY_DELAY, start};
 use crate::moves::summary::Move;
-use crate::moves::{guard, format_ids};
+use crate::moves::{format_ids, guard};
 use crate::reassign_partitions;
 
 /// The maximum number of concurrent partition moves. It limits the extra disk space needed, and
@@ -136,7 +136,8 @@ async fn execute(session: &mut Session, admin: &Admin, request: &ResizeRequest, 
         plan.throttles.set(admin, moves, &[]).await?;
         let refusal = start(admin, moves).await.pop_first();
         // If one move is rejected, the others continue and need the throttle until they end.
-        reassign_partitions::wait_for_moves(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map()).await?;
+        reassign_partitions::wait_for_moves(session, admin, moves.iter().map(|it| (it.partition.clone(), it.to.clone())).collect_map())
+            .await?;
         plan.throttles.clear(session, admin, leaving).await?;
         if let Some((partition, error)) = refusal {
             return Err(Failure::new(format!("{partition} cannot be moved: {error}")).into());
@@ -155,7 +156,8 @@ async fn execute(session: &mut Session, admin: &Admin, request: &ResizeRequest, 
 }
 
 async fn cordon(session: &mut Session, admin: &Admin, goal: ResizeKind, brokers: &[i32]) -> Result<(), ClientError> {
-    let (type_, value) = if goal == ResizeKind::Add { (AlterConfigOpType::Delete, None) } else { (AlterConfigOpType::Set, Some("*".to_owned())) };
+    let (type_, value) =
+        if goal == ResizeKind::Add { (AlterConfigOpType::Delete, None) } else { (AlterConfigOpType::Set, Some("*".to_owned())) };
     let change = AlterConfigOp { name: CORDON_CONFIG.to_owned(), type_, value };
     let changes = brokers.iter().map(|id| (throttles::broker_resource(*id), vec![change.clone()])).collect_map();
     for (broker, result) in admin.incremental_alter_configs(&changes, false).await {

@@ -8,7 +8,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ottla_balance::throttle_markers::{self, DIRECTORY, FOLLOWER, LEADER, REPLICA_LIST_CONFIGS, REBALANCE_MARK, RESIZE_MARK, SIDES, ThrottleSide, has_marker, owner_marker, parse_entry};
+use ottla_balance::throttle_markers::{
+    self, DIRECTORY, FOLLOWER, LEADER, REBALANCE_MARK, REPLICA_LIST_CONFIGS, RESIZE_MARK, SIDES, ThrottleSide, has_marker, owner_marker,
+    parse_entry,
+};
 use ottla_cli::brokers::{RegisteredBrokers, down};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
@@ -177,7 +180,10 @@ impl Throttles {
     }
 
     fn own_rates(&self) -> BTreeSet<(i32, ThrottleSide)> {
-        self.own.iter().flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| parse_rate_marker(list, entry))).collect_set()
+        self.own
+            .iter()
+            .flat_map(|((_, list), entries)| entries.iter().filter_map(move |entry| parse_rate_marker(list, entry)))
+            .collect_set()
     }
 
     /// Like [`Throttles::set`], for long runs: first checks for rates that operators set meanwhile.
@@ -197,7 +203,12 @@ impl Throttles {
 
     /// Throttles these moves and the `shifts` between log directories. An offline broker cannot be
     /// given a rate, and needs none.
-    pub(super) async fn set(&mut self, admin: &Admin, moves: &[Move], shifts: &[TopicPartitionReplica]) -> Result<TopicErrors, ClientError> {
+    pub(super) async fn set(
+        &mut self,
+        admin: &Admin,
+        moves: &[Move],
+        shifts: &[TopicPartitionReplica],
+    ) -> Result<TopicErrors, ClientError> {
         let mut refusals = TopicErrors::new();
         let Some(rate) = self.rate else { return Ok(refusals) };
         let running = RegisteredBrokers::fetch(admin).await?.running();
@@ -259,7 +270,13 @@ impl Throttles {
         self.clear_except(session, admin, &[], kept).await
     }
 
-    async fn clear_except(&mut self, session: &mut Session, admin: &Admin, leaving: &[i32], mut kept: ReplicaLists) -> Result<(), ClientError> {
+    async fn clear_except(
+        &mut self,
+        session: &mut Session,
+        admin: &Admin,
+        leaving: &[i32],
+        mut kept: ReplicaLists,
+    ) -> Result<(), ClientError> {
         kept.retain(|_, entries| !entries.is_empty());
         if kept == self.own {
             return Ok(());

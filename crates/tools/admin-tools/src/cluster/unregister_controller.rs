@@ -50,5 +50,7 @@ fn add_exception_name(error: ClientError) -> anyhow::Error {
     if !text.contains("is not currently registered") {
         return error.into();
     }
-    Failure::new(text).with_java_exception(format!("org.apache.kafka.common.errors.{}", LaterErrorCode::ControllerIdNotRegistered.exception())).into()
+    Failure::new(text)
+        .with_java_exception(format!("org.apache.kafka.common.errors.{}", LaterErrorCode::ControllerIdNotRegistered.exception()))
+        .into()
 }

@@ -16,9 +16,9 @@ use ottla_wire::internal::{Collect, SharedSort};
 use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Map, Value, json};
 
+use super::description_table::{DescriptionTable, Row};
 use super::entity::EntityType;
 use super::known;
-use super::description_table::{DescriptionTable, Row};
 use super::options::Request;
 
 /// Returns the heading for an entity's configs. An empty name means the default entity.

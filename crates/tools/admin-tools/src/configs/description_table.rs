@@ -1,6 +1,6 @@
 //! A table with a wrapped description per row: in a last column, or below it on narrow terminals.
 
-use ottla_cli::output::{Column, COLUMN_GAP, Table, TableCell, Tone, printable, text, wrap_words};
+use ottla_cli::output::{COLUMN_GAP, Column, Table, TableCell, Tone, printable, text, wrap_words};
 use unicode_width::UnicodeWidthStr;
 
 const MIN_WIDTH: usize = 24;

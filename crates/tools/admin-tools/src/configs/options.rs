@@ -134,7 +134,10 @@ impl Request {
         let has_generic = ["entity-name", "entity-type", "entity-default"].iter().any(|name| options.has(name));
         let has_specific = NAME_FLAGS.iter().chain(&DEFAULTS_FLAGS).any(|(name, _)| options.has(name));
         if has_generic && has_specific {
-            return Err(invalid_argument(session, "--entity-{type,name,default} should not be used in conjunction with specific entity flags"));
+            return Err(invalid_argument(
+                session,
+                "--entity-{type,name,default} should not be used in conjunction with specific entity flags",
+            ));
         }
         let names = parse_entity_names(session, options)?;
         if session.compat() && options.has("bootstrap-server") && options.has("bootstrap-controller") {
@@ -300,7 +303,10 @@ fn check_alter(session: &mut Session, options: &Options, types: &[EntityType], n
         return Err(invalid_argument(session, "Only one of --add-config or --add-config-file must be specified"));
     }
     if !changes.iter().any(|flag| options.has(flag)) {
-        return Err(invalid_argument(session, "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter"));
+        return Err(invalid_argument(
+            session,
+            "At least one of --add-config, --add-config-file, or --delete-config must be specified with --alter",
+        ));
     }
     if session.compat() {
         let is_complete = types.len() == names.len();

@@ -122,7 +122,10 @@ mod tests {
 
     #[test]
     fn values_keep_inner_brackets_and_equals_signs() {
-        assert_eq!(pairs("listeners=[A://[::1]:1,B://[::1]:2],x=1"), to_owned_pairs(&[("listeners", "A://[::1]:1,B://[::1]:2"), ("x", "1")]));
+        assert_eq!(
+            pairs("listeners=[A://[::1]:1,B://[::1]:2],x=1"),
+            to_owned_pairs(&[("listeners", "A://[::1]:1,B://[::1]:2"), ("x", "1")])
+        );
         assert_eq!(pairs("listeners=A://[::1]:1"), to_owned_pairs(&[("listeners", "A://[::1]:1")]));
         assert_eq!(kafka_pairs("listeners=A://[::1]:1"), to_owned_pairs(&[("listeners", "A://::1:1")]));
         assert_eq!(pairs("match=client_id=a"), to_owned_pairs(&[("match", "client_id=a")]));

@@ -24,9 +24,9 @@ use serde_json::{Map, Value, json};
 
 use super::alter::{dry_run_heading, success_message};
 use super::changes::Changes;
+use super::description_table::{DescriptionTable, Row};
 use super::entity::EntityType;
 use super::known::{IP_QUOTAS, USER_AND_CLIENT_QUOTAS, is_user_or_client_quota};
-use super::description_table::{DescriptionTable, Row};
 use super::options::Request;
 use super::scram;
 
@@ -134,7 +134,8 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
         Format::Json => print_json(session, &all.iter().map(quotas_json).collect::<Vec<_>>())?,
         Format::Table if all.is_empty() => writeln!(session.out, "Nothing is set.")?,
         Format::Table => {
-            let mut meanings = DescriptionTable::new([text("ENTITY").whole(), text("CONFIG").whole(), text("VALUE").whole()], session.width());
+            let mut meanings =
+                DescriptionTable::new([text("ENTITY").whole(), text("CONFIG").whole(), text("VALUE").whole()], session.width());
             meanings.rows = all.iter().flat_map(rows).collect();
             session.out.write_all(meanings.render(session.color()).as_bytes())?;
         }
@@ -321,8 +322,9 @@ async fn alter_quotas(
         if changes.set.contains_key(name) || is_repeated && session.compat() {
             let failure = Failure::new(format!("{name} cannot be set and deleted at once"));
             // With Kafka's tool, the cluster rejects the request because of the duplicate name.
-            let refusal =
-                || java_exception::wrap_rethrown(ApiError::new(ErrorCode::InvalidRequest, Some(format!("Duplicate quota key {name}"))).into());
+            let refusal = || {
+                java_exception::wrap_rethrown(ApiError::new(ErrorCode::InvalidRequest, Some(format!("Duplicate quota key {name}"))).into())
+            };
             return Err(if session.compat() { refusal() } else { failure.into() });
         }
         ops.insert(name.clone(), None);

@@ -118,7 +118,9 @@ pub(super) fn build_alterations(
         if password.is_empty() {
             return Err(match session.compat() {
                 // In Kafka the client rejects an empty password, not the tool.
-                true => java_exception::wrap_rethrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into()),
+                true => {
+                    java_exception::wrap_rethrown(ApiError::new(ErrorCode::UnacceptableCredential, Some(EMPTY_PASSWORD.to_owned())).into())
+                }
                 false => Failure::new(EMPTY_PASSWORD).into(),
             });
         }

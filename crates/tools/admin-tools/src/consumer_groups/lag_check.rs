@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::describe::print_offsets;
 use super::rows;
-use super::selection::{STATUS_FLAGS, GroupSelection};
+use super::selection::{GroupSelection, STATUS_FLAGS};
 use crate::group_status::{GroupStatus, duration_text};
 
 /// The exit code if the lag cannot be determined, as in `ottla health`.

@@ -8,7 +8,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
 use super::selection::STATUS_FLAGS;
-use crate::group_tools::arguments::{check_exclusive, check_describe, require_groups, require_servers, selected_action};
+use crate::group_tools::arguments::{check_describe, check_exclusive, require_groups, require_servers, selected_action};
 use crate::group_tools::reset_flags;
 
 pub(crate) fn command() -> Command {

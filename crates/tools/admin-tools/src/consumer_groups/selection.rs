@@ -14,8 +14,8 @@ use ottla_client::admin::{Admin, ConsumerGroupDescription, GroupState};
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use crate::group_status::{DetailLevel, GroupStatus, GroupSampler, load};
-use crate::group_tools::{Kind, selected_group_ids, explain_error};
+use crate::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
+use crate::group_tools::{Kind, explain_error, selected_group_ids};
 
 pub(super) const STATUS_FLAGS: [&str; 4] = ["status", "max", "max-age", "wait"];
 

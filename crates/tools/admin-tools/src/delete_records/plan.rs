@@ -30,7 +30,11 @@ impl PlannedDeletion {
 }
 
 /// Returns the plan, or reports every invalid part of the request and returns the exit code.
-pub(super) async fn build_plan(session: &mut Session, admin: &Admin, request: &Request) -> anyhow::Result<Result<Vec<PlannedDeletion>, Exit>> {
+pub(super) async fn build_plan(
+    session: &mut Session,
+    admin: &Admin,
+    request: &Request,
+) -> anyhow::Result<Result<Vec<PlannedDeletion>, Exit>> {
     let (wanted, mut failures) = partitions(session, admin, request).await?;
     let ask = |spec: OffsetSpec| {
         let specs = wanted.keys().map(|partition| (partition.clone(), spec)).collect_map();

@@ -51,8 +51,8 @@ impl Request {
             }
             Cutoff::Offset(offset)
         } else if let Some(text) = options.value("before-time")? {
-            let moment =
-                time::parse_past_time(text, SystemClock::new().now_ms(), "--all").map_err(|error| Usage(format!("--before-time: {error}")))?;
+            let moment = time::parse_past_time(text, SystemClock::new().now_ms(), "--all")
+                .map_err(|error| Usage(format!("--before-time: {error}")))?;
             if !session.quiet() {
                 session.warn(format_args!("selecting records older than {}", time::utc_and_local_text(moment)));
             }

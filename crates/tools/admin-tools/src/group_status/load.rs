@@ -120,7 +120,9 @@ pub async fn offsets(admin: &Admin, groups: &mut [GroupStatus]) -> Result<(), Cl
             partitions.insert(partition, PartitionStatus { position, leader_epoch, ..PartitionStatus::default() });
         };
         match (committed.remove(&group.name), shares.remove(&group.name)) {
-            (Some(Ok(offsets)), _) => successful_results(offsets).for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None)),
+            (Some(Ok(offsets)), _) => {
+                successful_results(offsets).for_each(|(partition, it)| add(partition, it.offset, it.leader_epoch, None))
+            }
             (_, Some(Ok(offsets))) => successful_results(offsets).for_each(|(partition, it)| add(partition, it.start_offset, None, it.lag)),
             (Some(Err(error)), _) | (_, Some(Err(error))) => keep_first_error(&mut result, error),
             (None, None) => {}

@@ -111,7 +111,8 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
     blocked.partitions[0].1.position.log.stable = Some(10);
     let mut first = finish_sample(blocked.clone(), None, 0);
     first.partitions[0].1.position.next = NextRecord::Blocked(Some(UnreadRecord { timestamp: Some(0), ..UnreadRecord::default() }));
-    let later = [5, 30, 100].map(|second| finish_sample(blocked.clone(), Some(&first), second)).map(|it| (it.status(), it.is_blocked_for_long()));
+    let later =
+        [5, 30, 100].map(|second| finish_sample(blocked.clone(), Some(&first), second)).map(|it| (it.status(), it.is_blocked_for_long()));
     assert_eq!(later, [(Status::Active, false), (Status::Blocked, false), (Status::Blocked, true)]);
     // A job that commits on a timer does so even while blocked, so no commits means it died.
     (blocked.members, first.commits.repeat_offsets) = (Some(Vec::new()), true);
@@ -122,7 +123,8 @@ fn a_reader_behind_a_transaction_is_blocked_and_never_stalled() {
 #[test]
 fn periodic_commits_do_not_distort_the_time_to_catch_up() {
     let estimates = |backlog: i64, read_per_second: i64| -> Vec<Option<f64>> {
-        let samples = sample_every_second(true, 60, |second| (second / 5 * 5 * read_per_second, backlog + second * 300, NextRecord::Unknown));
+        let samples =
+            sample_every_second(true, 60, |second| (second / 5 * 5 * read_per_second, backlog + second * 300, NextRecord::Unknown));
         samples[10..].iter().map(|sample| sample.rates().seconds_to_catch_up).collect()
     };
     assert!(estimates(7, 300).iter().all(|seconds| *seconds == Some(0.0)));

@@ -58,7 +58,8 @@ impl Trend {
     pub(super) fn rates(&self, commit_interval_ms: Option<i64>) -> Rates {
         let Some(now) = self.0.back() else { return Rates::default() };
         let then = self.older_than(RATE_WINDOW_MS, now.at_ms).next();
-        let rate = |sum: fn(&Sample) -> Option<i64>| Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds_between(then?, now));
+        let rate =
+            |sum: fn(&Sample) -> Option<i64>| Some(sum(now)?.saturating_sub(sum(then?)?).max(0) as f64 / seconds_between(then?, now));
         Rates {
             consumed_per_second: rate(|it| it.consumed),
             produced_per_second: rate(|it| it.produced),

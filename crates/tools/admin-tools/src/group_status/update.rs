@@ -30,7 +30,13 @@ pub struct LookupLimits {
 }
 
 /// Computes the groups' lag and status. `logs` must be fetched after the committed offsets.
-pub async fn update(admin: &Admin, groups: &mut [GroupStatus], logs: &LogOffsetsByTopic, previous: &[&GroupStatus], lookups: Option<&mut LookupLimits>) {
+pub async fn update(
+    admin: &Admin,
+    groups: &mut [GroupStatus],
+    logs: &LogOffsetsByTopic,
+    previous: &[&GroupStatus],
+    lookups: Option<&mut LookupLimits>,
+) {
     let (previous, now_ms) = (
         previous.iter().filter(|group| group.members.is_some()).map(|group| (group.name.as_str(), *group)).collect_map(),
         SystemClock::new().now_ms(),

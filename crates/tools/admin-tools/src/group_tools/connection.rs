@@ -8,7 +8,7 @@ use ottla_client::ClientConfig;
 use ottla_client::admin::Admin;
 use ottla_wire::protocol::error_code::ErrorCode;
 
-use super::{Kind, GroupDeletionError};
+use super::{GroupDeletionError, Kind};
 
 const NO_BROKERS_MESSAGE: &str =
     "java.util.concurrent.ExecutionException: org.apache.kafka.common.KafkaException: Failed to find brokers to send ListGroups";

@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::java_exception::{exception, wrap_rethrown};
-use ottla_cli::output::{Elide, Format, MISSING, Table, TableCell, Tone, number, pad, print_json, text, max_width};
+use ottla_cli::output::{Elide, Format, MISSING, Table, TableCell, Tone, max_width, number, pad, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, Results};

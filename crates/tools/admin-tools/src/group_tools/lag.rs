@@ -1,6 +1,6 @@
 //! Computes a group's total lag, and formats the heading of its table.
 
-use ottla_cli::output::{Tone, or_dash, paint, split_by_width, printable};
+use ottla_cli::output::{Tone, or_dash, paint, printable, split_by_width};
 use unicode_width::UnicodeWidthStr;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -22,7 +22,10 @@ pub async fn all_offsets(admin: &Admin, group: &str) -> anyhow::Result<Offsets> 
 }
 
 /// Fails if any of the group's offsets could not be read, to avoid a silently incomplete copy.
-pub fn require_all_offsets(group: &str, listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>) -> anyhow::Result<Offsets> {
+pub fn require_all_offsets(
+    group: &str,
+    listed: Result<Results<TopicPartition, Option<OffsetAndMetadata>>, ClientError>,
+) -> anyhow::Result<Offsets> {
     let unreadable = || format!("cannot read the offsets of group '{group}'");
     let listed = match listed {
         Err(error) if error.is(ErrorCode::GroupIdNotFound) => BTreeMap::new(),

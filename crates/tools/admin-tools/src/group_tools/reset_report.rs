@@ -83,7 +83,8 @@ impl OldOffsets {
         let moves: Vec<i64> = self.0.iter().flat_map(moves).collect();
         let total = |sign: i64| moves.iter().filter(|by| by.signum() == sign).map(|by| by.unsigned_abs()).fold(0, u64::saturating_add);
         let effects = [(total(1), "skips"), (total(-1), "replays")].into_iter().filter(|(count, _)| *count > 0);
-        let effects: Vec<String> = effects.map(|(count, verb)| format!("{verb} up to {}", pluralize_with_commas(count, "record"))).collect();
+        let effects: Vec<String> =
+            effects.map(|(count, verb)| format!("{verb} up to {}", pluralize_with_commas(count, "record"))).collect();
         if effects.is_empty() || session.quiet() {
             return;
         }

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use ottla_cli::output::{Elide, Table, TableCell, number, pad, text, max_width};
+use ottla_cli::output::{Elide, Table, TableCell, max_width, number, pad, text};
 use ottla_wire::common::escape;
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
@@ -93,8 +93,12 @@ pub(crate) fn reset_rows(groups: &BTreeMap<String, NewOffsets>) -> Vec<ResetRow<
 }
 
 pub(crate) fn reset_table(groups: &BTreeMap<String, NewOffsets>) -> Table {
-    let mut table =
-        Table::new([text("GROUP").cut(Elide::Middle), text("TOPIC").cut(Elide::Middle), number("PARTITION").or("PART"), number("NEW-OFFSET")]);
+    let mut table = Table::new([
+        text("GROUP").cut(Elide::Middle),
+        text("TOPIC").cut(Elide::Middle),
+        number("PARTITION").or("PART"),
+        number("NEW-OFFSET"),
+    ]);
     for row in reset_rows(groups) {
         table.row([TableCell::from(row.group), row.topic.into(), row.partition.into(), row.new_offset.into()]);
     }

@@ -272,7 +272,11 @@ async fn since(session: &mut Session, admin: &Admin, partitions: &BTreeSet<Topic
 }
 
 /// Returns the committed offsets, falling back to the log end offset.
-async fn committed_or_end(admin: &Admin, committed: &CommittedOffsets, partitions: &BTreeSet<TopicPartition>) -> anyhow::Result<NewOffsets> {
+async fn committed_or_end(
+    admin: &Admin,
+    committed: &CommittedOffsets,
+    partitions: &BTreeSet<TopicPartition>,
+) -> anyhow::Result<NewOffsets> {
     let mut offsets = NewOffsets::new();
     let mut uncommitted = BTreeSet::new();
     for partition in partitions {

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use ottla_cli::exit::{Exit, Failure};
-use ottla_cli::output::{Format, Table, TableCell, Tone, number, print_json, format_tab_table, text};
+use ottla_cli::output::{Format, Table, TableCell, Tone, format_tab_table, number, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::admin::{Admin, QuorumInfo, QuorumReplica};
 use ottla_wire::common::clock::{Clock, SystemClock};

@@ -21,7 +21,13 @@ struct CommandDef {
     shell_only: bool,
 }
 
-const fn define_command(name: &'static str, about: &'static str, operands: &'static str, count: (usize, usize), shell_only: bool) -> CommandDef {
+const fn define_command(
+    name: &'static str,
+    about: &'static str,
+    operands: &'static str,
+    count: (usize, usize),
+    shell_only: bool,
+) -> CommandDef {
     CommandDef { name, about, operands, count, shell_only }
 }
 
@@ -36,7 +42,13 @@ static COMMANDS: [CommandDef; 10] = [
     define_command("ls", "List metadata nodes.", " [targets [targets ...]]", (0, UNLIMITED_ARGS), false),
     define_command("man", "Show the help text for a specific command.", " cmd", (1, 1), true),
     define_command("pwd", "Print the current working directory.", "", (0, 0), true),
-    define_command("tree", "Show the contents of metadata nodes in a tree structure.", " targets [targets ...]", (1, UNLIMITED_ARGS), false),
+    define_command(
+        "tree",
+        "Show the contents of metadata nodes in a tree structure.",
+        " targets [targets ...]",
+        (1, UNLIMITED_ARGS),
+        false,
+    ),
 ];
 
 /// State that is available only in interactive mode.
@@ -106,7 +118,8 @@ impl Shell {
     /// unescaped, so names with control characters are omitted.
     pub(super) fn completions(&self, path: &str) -> Vec<String> {
         let (before, last) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
-        let Some(PathMatch { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop() else {
+        let Some(PathMatch { node, .. }) = glob::find(&self.tree, &self.directory, if before.is_empty() { "." } else { before }).pop()
+        else {
             return Vec::new();
         };
         let slash = |name: &str| if self.tree.child(&node, name).is_some_and(|child| child.is_directory()) { "/" } else { "" };

@@ -73,7 +73,9 @@ impl Progress {
     }
 
     fn sum(&self) -> CopyProgress {
-        self.copies.values().fold(CopyProgress::default(), |sum, copy| CopyProgress { done: sum.done + copy.done, total: sum.total + copy.total })
+        self.copies
+            .values()
+            .fold(CopyProgress::default(), |sum, copy| CopyProgress { done: sum.done + copy.done, total: sum.total + copy.total })
     }
 
     /// Updates each replica's copy progress. Replicas missing from `now` are treated as complete.

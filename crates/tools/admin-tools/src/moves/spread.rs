@@ -1,6 +1,6 @@
 //! Plans replica assignments for selected partitions with the `balance` crate.
 
-pub(crate) use ottla_balance::spread::{Broker, Brokers, State, PlacementGoal};
+pub(crate) use ottla_balance::spread::{Broker, Brokers, PlacementGoal, State};
 
 use ottla_cli::exit::Failure;
 

@@ -67,7 +67,11 @@ impl Cost {
             _ if self.bytes == 0 => size,
             Some(0) => format!("{size}, which never ends with a throttle of 0"),
             Some(rate) => format!("{size}, about {} at {}/s a broker", time(rate), HumanBytes(rate)),
-            None => format!("{size} without a throttle, about {} if a broker copies {}/s", time(ASSUMED_BYTES_PER_SEC), HumanBytes(ASSUMED_BYTES_PER_SEC)),
+            None => format!(
+                "{size} without a throttle, about {} if a broker copies {}/s",
+                time(ASSUMED_BYTES_PER_SEC),
+                HumanBytes(ASSUMED_BYTES_PER_SEC)
+            ),
         }
     }
 }

@@ -23,7 +23,7 @@ use super::plan::{self, LogDirs, Plan};
 use super::{TerseError, message, print_status, throttles};
 use crate::moves::disks::Disks;
 use crate::moves::summary::Summary;
-use crate::moves::{Assignment, guard, format_ids, stalls};
+use crate::moves::{Assignment, format_ids, guard, stalls};
 
 /// The retry delay for a log directory move while the broker does not have the replica yet.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -49,7 +49,11 @@ pub(super) struct ExecuteOptions {
 }
 
 /// Returns the current replicas of partitions, or an error if a topic or partition does not exist.
-pub(super) async fn current_assignment(session: &Session, admin: &Admin, partitions: BTreeSet<&TopicPartition>) -> anyhow::Result<Assignment> {
+pub(super) async fn current_assignment(
+    session: &Session,
+    admin: &Admin,
+    partitions: BTreeSet<&TopicPartition>,
+) -> anyhow::Result<Assignment> {
     let topics: BTreeSet<&String> = partitions.iter().map(|partition| &partition.topic).collect_set();
     let topics: Vec<String> = topics.into_iter().cloned().collect();
     let described = fetch_assignment(session, admin, &topics).await?;
@@ -270,7 +274,10 @@ pub(super) async fn move_log_dirs(session: &mut Session, admin: &Admin, mut pend
         for replica in begun {
             let TopicPartitionReplica { topic_partition: partition, broker_id: broker } = &replica;
             let path = pending.remove(&replica).unwrap_or_default();
-            print_status(session, &format!("Successfully started moving log directory to {path} for replica {partition} with broker {broker} "))?;
+            print_status(
+                session,
+                &format!("Successfully started moving log directory to {path} for replica {partition} with broker {broker} "),
+            )?;
         }
         if pending.is_empty() {
             return Ok(());

@@ -159,7 +159,13 @@ fn run_action(session: &mut Session, options: &Options, action: Action) -> anyho
 }
 
 /// Follows the moves until they end, and then verifies them, which removes the throttles.
-async fn watch_and_verify(session: &mut Session, admin: &Admin, plan: &Plan, every: Duration, preserve_throttles: bool) -> anyhow::Result<Exit> {
+async fn watch_and_verify(
+    session: &mut Session,
+    admin: &Admin,
+    plan: &Plan,
+    every: Duration,
+    preserve_throttles: bool,
+) -> anyhow::Result<Exit> {
     match watch::follow(session, admin, plan, every).await? {
         Exit::SUCCESS => verify::run(session, admin, plan, preserve_throttles).await,
         interrupted => Ok(interrupted),

@@ -178,7 +178,9 @@ pub(super) fn parse_action(session: &Session, options: &Options) -> Result<Actio
     }
     let allowed = |option: &str| {
         let known = action.permitted_flags().contains(&option) || action.required().contains(&option);
-        known || ["bootstrap-server", "command-config"].contains(&option) || (!session.compat() && action.ottla_only_flags().contains(&option))
+        known
+            || ["bootstrap-server", "command-config"].contains(&option)
+            || (!session.compat() && action.ottla_only_flags().contains(&option))
     };
     let others = PLAN_FLAGS.iter().chain(&["watch", "dry-run"]);
     if let Some(option) = KAFKA_FLAGS.iter().chain(others).find(|option| options.has(option) && !allowed(option)) {

@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use super::plan::{LogDirs, Plan};
 use super::{TerseError, print_status, throttles};
 use crate::group_tools::partitions::check_existence;
-use crate::moves::{guard, format_ids};
+use crate::moves::{format_ids, guard};
 
 /// The current and the planned replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -204,7 +204,13 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, plan: &Plan, prese
                 let (word, tone) = state.word();
                 let cells = [format_ids(&state.current), format_ids(&state.target)].map(TableCell::from);
                 let [current, target] = cells;
-                table.row([TableCell::from(&partition.topic), partition.partition.into(), current, target, TableCell::with_tone(word, tone)]);
+                table.row([
+                    TableCell::from(&partition.topic),
+                    partition.partition.into(),
+                    current,
+                    target,
+                    TableCell::with_tone(word, tone),
+                ]);
             }
             table.print(session)?;
             for (replica, state) in by_broker() {

@@ -93,7 +93,8 @@ fn topics(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     let Some(file) = options.value("worker-config")?.filter(|file| !file.trim().is_empty()) else {
         return Err(options.mistake("--worker-config must be specified and non-blank", "--worker-config FILE is missing").into());
     };
-    let mut command = std::process::Command::new(ottla_wire::internal::process::executable_path().context("cannot find the current executable")?);
+    let mut command =
+        std::process::Command::new(ottla_wire::internal::process::executable_path().context("cannot find the current executable")?);
     command.arg0("ottla").arg("create-connect-topics").arg(format!("--worker-config={file}"));
     command.arg(match session.format() {
         Format::Plain => "--output=plain",

@@ -71,7 +71,13 @@ impl Daemon {
     }
 
     /// Spawns the server and waits until it is ready. Returns `None` if waiting is disabled.
-    pub(super) fn spawn_daemon(&self, session: &mut Session, program: &Path, words: &[&str], mark: &ServerMarker) -> anyhow::Result<Option<SpawnedServer>> {
+    pub(super) fn spawn_daemon(
+        &self,
+        session: &mut Session,
+        program: &Path,
+        words: &[&str],
+        mark: &ServerMarker,
+    ) -> anyhow::Result<Option<SpawnedServer>> {
         let (noun, path) = (self.noun, self.output_file(session)?);
         let cannot_write = || format!("cannot write {}", path.display());
         let mut output = OpenOptions::new().create(true).append(true).read(true).open(&path).with_context(cannot_write)?;

@@ -26,7 +26,8 @@ fn read_marker(entry: &fs::DirEntry, command: &str) -> Option<(Pid, ServerMarker
     let words = fs::read(entry.path().join("cmdline")).ok()?;
     let is_server = words.split(|byte| *byte == 0).nth(1) == Some(command.as_bytes());
     let environment = fs::read(entry.path().join("environ")).ok()?;
-    let value = environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARKER_VAR.as_bytes())?.strip_prefix(b"="))?;
+    let value =
+        environment.split(|byte| *byte == 0).find_map(|variable| variable.strip_prefix(MARKER_VAR.as_bytes())?.strip_prefix(b"="))?;
     is_server.then(|| (process, ServerMarker::parse(&String::from_utf8_lossy(value))))
 }
 

@@ -72,7 +72,8 @@ fn exec_sql(tool: &str, options: &Options, mut words: Vec<String>, secrets: &[(&
     words.extend(options.last("color").map(|when| format!("--color={when}")));
     words.extend(options.wait_limit()?.map(|limit| format!("--timeout={}", limit.as_millis())));
     words.extend(options.has("quiet").then(|| "--quiet".to_owned()));
-    let mut command = process::Command::new(ottla_wire::internal::process::executable_path().context("cannot find the current executable")?);
+    let mut command =
+        process::Command::new(ottla_wire::internal::process::executable_path().context("cannot find the current executable")?);
     command.arg0("ottla").args(["sql", "--as-ksql"]).args(words).envs(secrets.iter().filter_map(|(name, value)| Some((name, (*value)?))));
     Err(command.args(java_class::class_args(tool, None)).exec()).context("cannot run ottla sql")
 }

@@ -9,7 +9,7 @@ use std::io::Write;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure, Usage};
 use ottla_cli::java_exception;
-use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, pad, print_json, text, max_width};
+use ottla_cli::output::{Elide, Format, Table, TableCell, Tone, max_width, pad, print_json, text};
 use ottla_cli::session::Session;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, GroupState, OffsetAndMetadata, Results};

@@ -2,7 +2,7 @@
 //!
 //! Source: `ShareGroupService.printOffsets`, `printStates`, `printMembers`.
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_dash, pad, text, max_width};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 

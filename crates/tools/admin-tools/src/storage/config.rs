@@ -167,7 +167,9 @@ mod tests {
         let error = parse_config(&[("process.roles", "")]).expect_err("refused");
         assert_eq!(error, "Missing required configuration \"process.roles\" which has no default value.");
         assert!(parse_config(&[("controller.quorum.bootstrap.servers", "")]).is_err());
-        assert!(parse_config(&[("listeners", "PLAINTEXT://:9092")]).expect_err("refused").starts_with("controller.listener.names must contain"));
+        assert!(
+            parse_config(&[("listeners", "PLAINTEXT://:9092")]).expect_err("refused").starts_with("controller.listener.names must contain")
+        );
         assert!(parse_config(&[("node.id", "x")]).is_err());
     }
 }

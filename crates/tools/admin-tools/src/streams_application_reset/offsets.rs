@@ -64,7 +64,12 @@ pub(super) async fn new_offsets(
 }
 
 /// Returns the offset of the first record at or after a time, or else the log end offset.
-async fn offsets_for_time(session: &mut Session, admin: &Admin, partitions: &BTreeSet<TopicPartition>, moment: i64) -> anyhow::Result<NewOffsets> {
+async fn offsets_for_time(
+    session: &mut Session,
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    moment: i64,
+) -> anyhow::Result<NewOffsets> {
     let mut offsets = list(admin, partitions, OffsetSpec::Timestamp(moment)).await?;
     let without: BTreeSet<TopicPartition> =
         offsets.iter().filter(|(_, offset)| **offset < 0).map(|(partition, _)| partition.clone()).collect_set();

@@ -85,8 +85,15 @@ pub(super) async fn offsets(admin: &Admin, group: &StreamsGroupDescription, and_
     Ok(partitions.into_iter().map(row).collect())
 }
 
-async fn list_offsets(admin: &Admin, partitions: &BTreeSet<TopicPartition>, spec: OffsetSpec) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
+async fn list_offsets(
+    admin: &Admin,
+    partitions: &BTreeSet<TopicPartition>,
+    spec: OffsetSpec,
+) -> anyhow::Result<BTreeMap<TopicPartition, i64>> {
     let specs = partitions.iter().map(|partition| (partition.clone(), spec)).collect_map();
     let listed = admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await;
-    listed.into_iter().map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::wrap_future_error)?.offset))).try_collect_map()
+    listed
+        .into_iter()
+        .map(|(partition, listed)| Ok((partition, listed.map_err(java_exception::wrap_future_error)?.offset)))
+        .try_collect_map()
 }

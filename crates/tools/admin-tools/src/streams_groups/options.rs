@@ -7,7 +7,9 @@ use ottla_cli::args::{self, Options, connection_args, flag, optional_value, valu
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
 
-use crate::group_tools::arguments::{check_exclusive, check_describe, require_dry_run_or_execute, require_groups, require_servers, selected_action};
+use crate::group_tools::arguments::{
+    check_describe, check_exclusive, require_dry_run_or_execute, require_groups, require_servers, selected_action,
+};
 use crate::group_tools::reset_flags;
 
 pub(super) fn command() -> Command {
@@ -75,7 +77,8 @@ const ACTIONS: [(&str, Action); 5] = [
     ("delete-offsets", Action::DeleteOffsets),
 ];
 
-const RESET_TARGET_FLAGS: [&str; 8] = ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
+const RESET_TARGET_FLAGS: [&str; 8] =
+    ["to-offset", "to-datetime", "by-duration", "to-earliest", "to-latest", "to-current", "shift-by", "from-file"];
 
 pub(super) fn parse_action(session: &mut Session, options: &Options) -> Result<Action, Usage> {
     options.require_used_with("state", &["list", "describe"])?;

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use ottla_cli::output::{Elide, Table, TableCell, Tone, number, or_dash, pad, text, max_width};
+use ottla_cli::output::{Elide, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
 use ottla_client::admin::{StreamsMemberDescription, StreamsTasks};
 use serde::Serialize;
 

@@ -73,7 +73,13 @@ pub(super) async fn create(session: &mut Session, request: &Request, admin: &Adm
 }
 
 /// Records a topic change for output. `details` holds additional JSON fields.
-pub(super) fn record_change(outcome: &mut Outcome, session: &mut Session, topic: &str, text: Option<&str>, details: &Value) -> io::Result<()> {
+pub(super) fn record_change(
+    outcome: &mut Outcome,
+    session: &mut Session,
+    topic: &str,
+    text: Option<&str>,
+    details: &Value,
+) -> io::Result<()> {
     let mut change = serde_json::Map::from_iter([("topic".to_owned(), topic.into())]);
     change.extend(details.as_object().cloned().unwrap_or_default());
     outcome.done(session, text, change.into())

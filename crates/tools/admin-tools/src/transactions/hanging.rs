@@ -14,7 +14,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 
 use super::report::{self, Column, number, text, time};
-use super::{to_user_error, kafkas_message, producers, producers_message};
+use super::{kafkas_message, producers, producers_message, to_user_error};
 
 const MAX_ITEMS_PER_REQUEST: usize = 500;
 

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use ottla_cli::output::{self, Format, Table, TableCell, print_json, format_tab_table};
+use ottla_cli::output::{self, Format, Table, TableCell, format_tab_table, print_json};
 use ottla_cli::session::Session;
 use ottla_cli::time;
 use serde_json::{Map, Value};

@@ -19,7 +19,7 @@ use ottla_client::{ClientConfig, ClientKind};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde_json::{Value, json};
 
-use super::events::{Events, Emitter};
+use super::events::{Emitter, Events};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-consumer", parser: Parser::Argparse4j, command, run };
 
@@ -139,7 +139,9 @@ async fn consume(session: &mut Session, request: &Request) -> anyhow::Result<Exi
     consumer.set_rebalance_listener(Box::new(move |event| match event {
         RebalanceEvent::Assigned(partitions) => listening.emit("partitions_assigned", partitions_json(partitions)),
         // Report lost partitions as revoked, like Java's default `onPartitionsLost`.
-        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => listening.emit("partitions_revoked", partitions_json(partitions)),
+        RebalanceEvent::Revoked(partitions) | RebalanceEvent::Lost(partitions) => {
+            listening.emit("partitions_revoked", partitions_json(partitions))
+        }
     }));
     let outcome = read(request, &consumer, &events, &mut signals).await;
     let requested = || emitter.emit("shutdown_requested", json!({}));
@@ -216,7 +218,8 @@ async fn read(request: &Request, consumer: &Consumer, events: &Events, signals: 
                 Ok(committed) => committed,
                 Err(exit) => return Ok(Some(exit)),
             };
-            let offsets: Vec<Value> = offsets.iter().map(|(partition, next)| partition_json(partition, [("offset", next.offset)])).collect();
+            let offsets: Vec<Value> =
+                offsets.iter().map(|(partition, next)| partition_json(partition, [("offset", next.offset)])).collect();
             emitter.emit(
                 "offsets_committed",
                 match committed {

@@ -22,7 +22,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::json;
 use tokio::time::Instant;
 
-use super::events::{Events, Emitter};
+use super::events::{Emitter, Events};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-producer", parser: Parser::Argparse4j, command, run };
 

@@ -26,7 +26,7 @@ use serde_json::{Value, json};
 use tokio::sync::Notify;
 
 use super::ack_pattern::AckPattern;
-use super::events::{Events, Emitter};
+use super::events::{Emitter, Events};
 
 pub const TOOL: Tool = Tool { name: "kafka-verifiable-share-consumer", parser: Parser::Argparse4j, command, run };
 

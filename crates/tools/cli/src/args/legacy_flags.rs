@@ -52,7 +52,12 @@ pub(super) enum Handling<'a> {
 
 /// Looks up an unknown flag among the legacy flags. `attached` is its `=` value, and `next` is the
 /// following argument.
-pub(super) fn read<'a>(command: &'a Command, name: &str, attached: Option<&str>, next: Option<&str>) -> Result<Option<Handling<'a>>, Usage> {
+pub(super) fn read<'a>(
+    command: &'a Command,
+    name: &str,
+    attached: Option<&str>,
+    next: Option<&str>,
+) -> Result<Option<Handling<'a>>, Usage> {
     let find = |name: &str| command.get_arguments().find(|arg| arg.get_long() == Some(name));
     if name == "zookeeper" && find("bootstrap-server").is_some() {
         // Tutorials run ZooKeeper and the broker on one machine, so suggest the same host.

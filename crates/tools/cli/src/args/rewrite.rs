@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 use ottla_wire::common::suggest;
 
 use super::legacy_flags::{self, Handling};
-use super::{OtherTools, Arity, later, short_flags, misplaced, pasted, arity};
+use super::{Arity, OtherTools, arity, later, misplaced, pasted, short_flags};
 use crate::exit::Usage;
 
 #[derive(Debug, Default, PartialEq, Eq)]

@@ -110,7 +110,9 @@ fn flags_of_earlier_releases_name_their_successors() {
     assert!(rewrite_line("--zookeeper=zk1:2181,zk2:2181/kafka").unwrap_err().ends_with("--bootstrap-server HOST:9092"));
     assert!(rewrite_line("--blacklist t").unwrap_err().starts_with("--blacklist no longer exists: use --include"));
     for former in ["--broker-list", "--zookeeper", "--whitelist"] {
-        assert!(rewrite(&sample_command(), &split_words(&format!("{former} x")), true).unwrap_err().0.ends_with(" is not a recognized option"));
+        assert!(
+            rewrite(&sample_command(), &split_words(&format!("{former} x")), true).unwrap_err().0.ends_with(" is not a recognized option")
+        );
     }
 }
 

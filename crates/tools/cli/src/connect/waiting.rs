@@ -203,7 +203,8 @@ fn is_transient(session: &Session, error: &ClientError) -> bool {
         ClientError::Connect(failures) if session.compat() && has_no_address(failures) => false,
         ClientError::Connect(failures) => {
             // A permanent error at any of a hostname's IP addresses applies to the whole hostname.
-            let hopeless: BTreeSet<&str> = failures.failures.iter().filter(|it| is_permanent(&it.error)).map(|it| &*it.server).collect_set();
+            let hopeless: BTreeSet<&str> =
+                failures.failures.iter().filter(|it| is_permanent(&it.error)).map(|it| &*it.server).collect_set();
             failures.failures.iter().any(|failure| !hopeless.contains(&*failure.server))
         }
         ClientError::Request(RequestError::Disconnected { reason, .. }) => reason.is_transient(),

@@ -23,7 +23,7 @@ use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::api_key::Api;
 
 use super::addresses::{self, Addresses};
-use super::clusters::{NON_UNIQUE_CLUSTER_IDS, ClusterCache, ClusterInfo};
+use super::clusters::{ClusterCache, ClusterInfo, NON_UNIQUE_CLUSTER_IDS};
 use super::store::{Entry, Profiles};
 use crate::consent::Consent;
 use crate::local_broker::LocalBroker;
@@ -61,7 +61,14 @@ impl KnownProfile {
         let own = addresses::from_properties(&properties).unwrap_or_default();
         let seen = clusters.get(&cluster_cache_key(&properties)).cloned().unwrap_or_default();
         let addresses = Addresses::parse(&format!("{own},{}", seen.nodes.join(",")));
-        KnownProfile { name: name.to_owned(), read_only: entry.read_only, ask_first: entry.ask_first, properties, addresses, cluster_id: seen.id }
+        KnownProfile {
+            name: name.to_owned(),
+            read_only: entry.read_only,
+            ask_first: entry.ask_first,
+            properties,
+            addresses,
+            cluster_id: seen.id,
+        }
     }
 
     /// Returns whether the cluster's id is known and is not a widely shared default.
@@ -112,7 +119,8 @@ impl KnownProfile {
             (Some(id), _) => NON_UNIQUE_CLUSTER_IDS.contains(&id),
             (None, _) => true,
         };
-        let [own, others] = [self, other].map(|profile| Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default()));
+        let [own, others] =
+            [self, other].map(|profile| Addresses::parse(addresses::from_properties(&profile.properties).unwrap_or_default()));
         let nodes = Addresses::parse(&met.nodes.join(","));
         // A profile that bootstraps from an advertised address is for the same cluster.
         is_undetectable
@@ -321,7 +329,9 @@ impl ProfileSelection {
         let (name, own) = (&profile.name, own.unwrap_or_default());
         match by {
             // Apply an explicit `--profile` to any address, which may be a controller or a tunnel.
-            ChosenBy::Flag => Ok(Profile { properties: profile.properties.clone(), ..self.profile_for_other_address(given, Some(profile)) }),
+            ChosenBy::Flag => {
+                Ok(Profile { properties: profile.properties.clone(), ..self.profile_for_other_address(given, Some(profile)) })
+            }
             ChosenBy::Variable if named.is_none() && is_named => Err(format!(
                 "KAFKA_PROFILE names '{name}' at {own}, but KAFKA_BOOTSTRAP_SERVERS is {foreign}; unset one of them, or add --profile {name}"
             )),
@@ -390,7 +400,8 @@ impl ProfileSelection {
         let (guarded, also) = (self.guarded.clone(), also.map(|profile| profile.name.clone()));
         let consent = Arc::clone(&self.consent);
         let find = move |met: Option<&ClusterInfo>| {
-            let found = guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, met)).cloned();
+            let found =
+                guarded.iter().find(|profile| also.as_ref() == Some(&profile.name) || profile.matches_cluster(&given, met)).cloned();
             if found.as_ref().is_some_and(|profile| !profile.read_only) {
                 consent.expect_prompt();
             }

@@ -16,7 +16,7 @@ use ottla_client::ProfileChooser;
 
 use crate::session::Session;
 
-pub(crate) use choice::{ProfileSelection, ChosenBy, ChosenProfile};
+pub(crate) use choice::{ChosenBy, ChosenProfile, ProfileSelection};
 pub use store::{Entry, Profiles};
 
 /// Returns the profile chooser for this invocation's clients. `asked` is the value of `--profile`.

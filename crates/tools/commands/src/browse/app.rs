@@ -133,7 +133,9 @@ impl App {
             ViewRequest::Say(text) => self.message = Some(text.into()),
             ViewRequest::Ask(question, text) => self.prompt = Some(Prompt::new(question, text)),
             ViewRequest::Records(topic, at) => self.records = Some(Records::new(&self.context, topic, at)),
-            ViewRequest::Copy(text) if text.len() > MAX_CLIPBOARD_BYTES => self.message = Some("The value is too large to copy; e exports it".into()),
+            ViewRequest::Copy(text) if text.len() > MAX_CLIPBOARD_BYTES => {
+                self.message = Some("The value is too large to copy; e exports it".into())
+            }
             ViewRequest::Copy(text) => {
                 self.message = Some("Sent the value to the terminal's clipboard".into());
                 return Effect::Send(format!("\x1b]52;c;{}\x07", STANDARD.encode(&text)));

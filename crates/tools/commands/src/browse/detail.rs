@@ -5,7 +5,7 @@ use std::fmt::Write;
 use bytes::Bytes;
 use indicatif::HumanBytes;
 use ottla_cli::time::TimeFormat;
-use ottla_record_tools::readable::{self, TokenKind, Layout};
+use ottla_record_tools::readable::{self, Layout, TokenKind};
 use ottla_wire::common::escape;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style};

@@ -8,7 +8,7 @@ use ottla_cli::output::{Elide, MISSING, TableCell, Tone, or_dash};
 use ratatui::layout::Rect;
 use tokio::sync::watch;
 
-use super::canvas::{Canvas, Column, MUTED_STYLE, count, pluralize, line, rate, style};
+use super::canvas::{Canvas, Column, MUTED_STYLE, count, line, pluralize, rate, style};
 use super::job::{Context, Job, NeededNames, set_needed_names};
 use super::keys::{Hints, Key, PromptKind, ViewRequest};
 use super::list::{FilteredList, Selection};
@@ -234,7 +234,11 @@ impl Group {
         let notes = self.0.notes();
         let above = area.height.min(3 + notes.len() as u16);
         for (row, note) in (2..above).zip(&notes) {
-            canvas.put_elided(line(area, row.into()), &note.message, style(if note.severity == "info" { Tone::Quiet } else { Tone::Warning }));
+            canvas.put_elided(
+                line(area, row.into()),
+                &note.message,
+                style(if note.severity == "info" { Tone::Quiet } else { Tone::Warning }),
+            );
         }
         let area = Rect { y: area.y + above, height: area.height - above, ..area };
         let (partitions, height) = (&self.0.partitions, usize::from(area.height).saturating_sub(1));

@@ -10,10 +10,10 @@ use ottla_record_tools::readable::{self, Layout};
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ratatui::layout::Rect;
 
-use super::canvas::{Canvas, Column, MUTED_STYLE, count, pluralize, line, rate};
+use super::canvas::{Canvas, Column, MUTED_STYLE, count, line, pluralize, rate};
 use super::detail::{RecordDetail, style_of};
 use super::job::Context;
-use super::keys::{Hints, Key, PromptKind, ViewRequest, ScrollStep};
+use super::keys::{Hints, Key, PromptKind, ScrollStep, ViewRequest};
 use super::reading::export::Export;
 use super::reading::pages::Origin;
 use super::reading::row::{Part, Row};
@@ -110,7 +110,9 @@ impl Records {
                 let last = search.as_ref().filter(|search| search.is_condition() == (letter == 'w')).map_or("", Search::as_str);
                 return ViewRequest::Ask(if letter == 'w' { PromptKind::Condition } else { PromptKind::Text }, last.to_owned());
             }
-            (Key::Letter('p'), None) => return ViewRequest::Ask(PromptKind::Partition, partition.map(|it| it.to_string()).unwrap_or_default()),
+            (Key::Letter('p'), None) => {
+                return ViewRequest::Ask(PromptKind::Partition, partition.map(|it| it.to_string()).unwrap_or_default());
+            }
             (Key::Letter('t'), None) => return ViewRequest::Ask(PromptKind::Time, String::new()),
             (Key::Letter('o'), None) => return ViewRequest::Ask(PromptKind::Offset, String::new()),
             (Key::Back, None) if search.is_none() => return ViewRequest::Leave,
@@ -259,7 +261,11 @@ impl Records {
         };
         let Some(search) = &window.scope.search else {
             let reading = if window.is_reading() && !window.is_following { " · Reading…" } else { "" };
-            return format!("{note}{} in {}{reading}", pluralize(extent.records, "record"), pluralize(extent.partitions as i64, "partition"));
+            return format!(
+                "{note}{} in {}{reading}",
+                pluralize(extent.records, "record"),
+                pluralize(extent.partitions as i64, "partition")
+            );
         };
         let found = format!("{} found", count(window.rows.len() as i64));
         let state = match (window.is_complete(), window.is_reading()) {
@@ -313,7 +319,9 @@ impl Records {
         if rows.is_empty() && window.is_complete() {
             let why = if window.scope.search.is_some() { "Nothing was found." } else { "There are no records. f waits for new ones." };
             canvas.draw_placeholder(area, if window.is_following { "Waiting for records…" } else { why });
-            for (number, text) in window.remarks.iter().flat_map(|draw_placeholder| wrap_words(draw_placeholder, area.width.into())).enumerate() {
+            for (number, text) in
+                window.remarks.iter().flat_map(|draw_placeholder| wrap_words(draw_placeholder, area.width.into())).enumerate()
+            {
                 canvas.put_elided(line(area, 4 + number), &text, MUTED_STYLE);
             }
         }

@@ -11,7 +11,7 @@ use super::canvas::{Canvas, Column, count, rate};
 use super::job::{Context, Job, NeededNames, set_needed_names};
 use super::keys::{Hints, Key, PromptKind, ViewRequest};
 use super::list::FilteredList;
-use super::reading::topics::{self, TopicStats, Report};
+use super::reading::topics::{self, Report, TopicStats};
 
 pub(super) const HINTS: Hints = &[("Enter", "records"), ("/", "filter"), ("s", "sort"), ("Tab", "groups")];
 

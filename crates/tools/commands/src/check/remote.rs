@@ -12,7 +12,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::{Session, runtime};
-use ottla_record_tools::remote_options::{RemoteOptions, to_user_error, no_segments_error};
+use ottla_record_tools::remote_options::{RemoteOptions, no_segments_error, to_user_error};
 use ottla_tiered_storage::{History, ListedSegment, RemoteError, RemoteStorage, SegmentMetadata};
 use ottla_wire::common::escape;
 use ottla_wire::internal::Collect;
@@ -54,7 +54,11 @@ async fn check(session: &mut Session, remote: &RemoteOptions, topic: Option<&str
 }
 
 /// Checks a partition's segments. An unresponsive store is an error, not a finding.
-async fn check_partition<'a>(storage: &RemoteStorage, listed: &'a [ListedSegment], bar: &ProgressBar) -> Result<PartitionCheck<'a>, RemoteError> {
+async fn check_partition<'a>(
+    storage: &RemoteStorage,
+    listed: &'a [ListedSegment],
+    bar: &ProgressBar,
+) -> Result<PartitionCheck<'a>, RemoteError> {
     let mut checked = PartitionCheck { listed, history: None, findings: Vec::new(), notes: Vec::new() };
     let (turns, mut tasks) = (Arc::new(Semaphore::new(CONCURRENT_SEGMENTS)), Vec::new());
     for segment in listed {
@@ -107,7 +111,11 @@ async fn check_segment(
     }
 }
 
-async fn check_history(storage: &RemoteStorage, segments: Vec<SegmentMetadata>, checked: &mut PartitionCheck<'_>) -> Result<(), RemoteError> {
+async fn check_history(
+    storage: &RemoteStorage,
+    segments: Vec<SegmentMetadata>,
+    checked: &mut PartitionCheck<'_>,
+) -> Result<(), RemoteError> {
     checked.history = storage.history(segments).await?;
     let Some(history) = &checked.history else { return Ok(()) };
     checked.findings.extend(history.holes().iter().map(|hole| format!("no segment has the offsets {} to {}", hole.start, hole.end - 1)));

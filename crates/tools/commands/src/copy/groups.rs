@@ -20,7 +20,8 @@ pub(super) type SkippedGroups = BTreeMap<String, String>;
 async fn read(admin: &Admin, groups: &[String], is_wanted: &dyn Fn(&str) -> bool) -> anyhow::Result<BTreeMap<String, GroupOffsets>> {
     let mut found: BTreeMap<String, GroupOffsets> = BTreeMap::new();
     for (group, listed) in offsets_of_groups(admin, groups).await {
-        for (partition, committed) in require_all_offsets(&group, listed)?.into_iter().filter(|(partition, _)| is_wanted(&partition.topic)) {
+        for (partition, committed) in require_all_offsets(&group, listed)?.into_iter().filter(|(partition, _)| is_wanted(&partition.topic))
+        {
             let offset = GroupOffset { offset: committed.offset, metadata: committed.metadata };
             found.entry(partition.topic).or_default().entry(group.clone()).or_default().insert(partition.partition, offset);
         }
@@ -73,7 +74,13 @@ pub(super) async fn find_active(admin: &Admin, groups: &[String]) -> SkippedGrou
 }
 
 /// Returns the groups whose offsets for topic `name` must not be copied.
-pub(super) async fn find_skipped(admin: &Admin, name: &str, groups: &GroupOffsets, notes: &JournalMeta, overwrites: bool) -> anyhow::Result<SkippedGroups> {
+pub(super) async fn find_skipped(
+    admin: &Admin,
+    name: &str,
+    groups: &GroupOffsets,
+    notes: &JournalMeta,
+    overwrites: bool,
+) -> anyhow::Result<SkippedGroups> {
     let names: Vec<String> = groups.keys().cloned().collect();
     let mut skipped = find_active(admin, &names).await;
     if overwrites {
@@ -90,7 +97,11 @@ pub(super) async fn find_skipped(admin: &Admin, name: &str, groups: &GroupOffset
 
 /// Translates and commits the offsets. Returns the skipped groups and those that the broker
 /// rejected, and removes both from `groups`.
-pub(super) async fn commit(sink: &mut TopicSink, groups: &mut GroupOffsets, overwrites: bool) -> anyhow::Result<(SkippedGroups, SkippedGroups)> {
+pub(super) async fn commit(
+    sink: &mut TopicSink,
+    groups: &mut GroupOffsets,
+    overwrites: bool,
+) -> anyhow::Result<(SkippedGroups, SkippedGroups)> {
     let (topic, mut refused) = (&sink.topic, SkippedGroups::new());
     if groups.is_empty() {
         return Ok((SkippedGroups::new(), refused));

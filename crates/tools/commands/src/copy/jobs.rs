@@ -9,7 +9,7 @@ use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, print_json};
 use ottla_cli::session::Session;
-use ottla_record_tools::relay::{FileSink, CopyProgress};
+use ottla_record_tools::relay::{CopyProgress, FileSink};
 use serde_json::{Value, json};
 
 use super::origin::CopySource;
@@ -80,7 +80,10 @@ pub(super) async fn run(session: &mut Session, options: &Options, jobs: Vec<Job>
         let printed = print_json(session, &results_json(results, is_list, false));
         ignore_closed_stdout(session, printed.is_ok());
     } else if is_list {
-        print_line(session, &format!("Copied {} ({}) of {topics}.", pluralize_with_commas(total.records, "record"), HumanBytes(total.bytes)));
+        print_line(
+            session,
+            &format!("Copied {} ({}) of {topics}.", pluralize_with_commas(total.records, "record"), HumanBytes(total.bytes)),
+        );
     }
     Ok(exit)
 }

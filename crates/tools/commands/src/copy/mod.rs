@@ -102,7 +102,10 @@ async fn copy(session: &mut Session, options: &Options, route: CopyMode, period:
                 return Err(Failure::new(format!("'{}' is not a folder", dir.display())).advise("create it first").into());
             }
             let side = ClusterConnection::connect_default(session, options).await?;
-            (open_topics(session, options, &side, &selection.select_in_cluster(&side.admin, &side.label).await?, true).await?, CopyTarget::Dir(dir))
+            (
+                open_topics(session, options, &side, &selection.select_in_cluster(&side.admin, &side.label).await?, true).await?,
+                CopyTarget::Dir(dir),
+            )
         }
         CopyMode::SeveralFromDir(selection, dir) => {
             let origins = open_files(options, &dir, &selection.select_in_dir(session, &dir)?)?;
@@ -150,7 +153,13 @@ async fn connect_target(session: &mut Session, options: &Options) -> anyhow::Res
     }
 }
 
-async fn open_topics(session: &Session, options: &Options, side: &ClusterConnection, names: &[String], has_groups: bool) -> anyhow::Result<Vec<CopySource>> {
+async fn open_topics(
+    session: &Session,
+    options: &Options,
+    side: &ClusterConnection,
+    names: &[String],
+    has_groups: bool,
+) -> anyhow::Result<Vec<CopySource>> {
     let (mut groups, mut origins) = (SourceGroups::new(names), Vec::new());
     for name in names {
         origins.push(CopySource::from_topic(session, options, side, name, has_groups, &mut groups).await?);

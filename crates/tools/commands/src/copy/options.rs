@@ -29,8 +29,7 @@ pub(crate) fn command() -> Command {
             value("include", "REGEX", "Copy all topics whose full name matches, instead of TOPIC"),
             value("exclude", "REGEX", "Skip topics whose full name matches"),
             value("to-dir", "DIR", "Copy each topic to DIR/TOPIC.ottla").value_hint(ValueHint::DirPath),
-            value("from-dir", "DIR", "Copy from a directory written by --to-dir [default: all its topics]")
-                .value_hint(ValueHint::DirPath),
+            value("from-dir", "DIR", "Copy from a directory written by --to-dir [default: all its topics]").value_hint(ValueHint::DirPath),
         ])
         .next_help_heading("Time range")
         .args([
@@ -118,7 +117,9 @@ fn check_name(name: &str) -> Result<(), Usage> {
 
 /// When restoring from files, accepts the standard or the `--to-*` connection flags, but not both.
 fn reject_two_clusters(options: &Options) -> Result<(), Usage> {
-    TARGET_CLUSTER_FLAGS.into_iter().try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
+    TARGET_CLUSTER_FLAGS
+        .into_iter()
+        .try_for_each(|name| options.conflict(name, &["bootstrap-server", "command-config", "profile", "connect-to"]))
 }
 
 impl CopyMode {

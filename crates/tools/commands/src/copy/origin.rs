@@ -56,8 +56,10 @@ impl CopySource {
             return Err(no_such_topic(session, &side.admin, name, ErrorCode::UnknownTopicOrPartition.into()).await);
         };
         if !options.has("no-configs") {
-            let entries =
-                side.configs(name).await.map_err(|error| Failure::new(one_line(&error)).advise("add --no-configs to copy without the topic's configs"))?;
+            let entries = side
+                .configs(name)
+                .await
+                .map_err(|error| Failure::new(one_line(&error)).advise("add --no-configs to copy without the topic's configs"))?;
             configs::describe(&entries, &mut description);
         }
         // Read group offsets first, so that none is beyond the end of the copy.
@@ -100,7 +102,17 @@ impl CopySource {
         }
         let source = Source::from_file(archive, &description, options.has("allow-gaps"));
         let (whole, period) = (description.partitions.clone(), Period::default());
-        Ok(CopySource { description, source, topic: None, name, open_transactions: Vec::new(), awaits_groups: false, period, whole, late: 0 })
+        Ok(CopySource {
+            description,
+            source,
+            topic: None,
+            name,
+            open_transactions: Vec::new(),
+            awaits_groups: false,
+            period,
+            whole,
+            late: 0,
+        })
     }
 
     pub(super) fn choose_groups(&mut self, options: &Options, by_default: bool) {

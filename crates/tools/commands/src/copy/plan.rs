@@ -10,7 +10,7 @@ use ottla_cli::args::join_names;
 use ottla_cli::output::{Format, Tone, paint, printable, wrap_words};
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
-use ottla_record_tools::relay::{GroupOffsets, Period, CopyProgress};
+use ottla_record_tools::relay::{CopyProgress, GroupOffsets, Period};
 use serde_json::{Value, json};
 
 use super::groups::SkippedGroups;
@@ -74,8 +74,11 @@ impl Plan {
         };
         let mut groups: Vec<String> = self.groups.keys().take(MAX_GROUPS_LISTED).cloned().collect();
         groups.extend((self.groups.len() > MAX_GROUPS_LISTED).then(|| format!("{} more", self.groups.len() - MAX_GROUPS_LISTED)));
-        let groups =
-            if self.awaits_groups { "none; within a cluster only with --group or --all-groups".to_owned() } else { join_names(groups, "and") };
+        let groups = if self.awaits_groups {
+            "none; within a cluster only with --group or --all-groups".to_owned()
+        } else {
+            join_names(groups, "and")
+        };
         let mut rows = vec![("From", self.source.0.clone()), ("To", self.target.0.clone()), ("Time", self.times()), ("Records", amount)];
         rows.extend([("Configs", format_configs(&self.configs)), ("Meanwhile", format_configs(&self.temporary)), ("Groups", groups)]);
         rows.extend(self.left_out.iter().map(|(name, reason)| ("Left out", format!("{name}: {reason}"))));

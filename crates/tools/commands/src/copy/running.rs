@@ -8,7 +8,7 @@ use indicatif::{HumanBytes, HumanCount, ProgressBar, ProgressStyle};
 use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_cli::signals::Signals;
-use ottla_record_tools::relay::{RetryBackoff, Sink, Source, CopyProgress, run_copy};
+use ottla_record_tools::relay::{CopyProgress, RetryBackoff, Sink, Source, run_copy};
 
 use super::plan::Plan;
 

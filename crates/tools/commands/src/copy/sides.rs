@@ -46,8 +46,7 @@ impl ClusterConnection {
         if name.is_none() && servers.is_none() && !properties.contains_key("bootstrap.servers") {
             return Err(Usage::new("--to-command-config has no bootstrap.servers; add --to-bootstrap-server or --to-profile").into());
         }
-        let mut builder =
-            ClientConfig::builder(ClientKind::Admin).profile_from(profile::target_chooser(session, name)?).file(properties);
+        let mut builder = ClientConfig::builder(ClientKind::Admin).profile_from(profile::target_chooser(session, name)?).file(properties);
         if let Some(servers) = servers {
             builder = builder.flag("bootstrap.servers", servers);
         }

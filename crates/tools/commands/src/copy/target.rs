@@ -66,7 +66,9 @@ impl PlannedTopic {
         let name = self.topic.name.clone();
         let id = match request(side, &self.topic, false).await {
             Err(error) if error.is(ErrorCode::TopicAlreadyExists) => {
-                return Err(Failure::new(format!("topic '{name}' was created after the copy was planned")).advise("run the command again to make a new plan").into());
+                return Err(Failure::new(format!("topic '{name}' was created after the copy was planned"))
+                    .advise("run the command again to make a new plan")
+                    .into());
             }
             created => created.with_context(|| format!("cannot create topic '{name}'"))?.topic_id,
         };
@@ -83,7 +85,9 @@ pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Resul
     loop {
         let answer = cluster.send_to_any(&request).await;
         match answer.and_then(|answer| ApiError::check(answer.error_code, None).map(|()| answer)) {
-            Ok(answer) => return Ok(JournalMeta { producer_id: answer.producer_id, producer_epoch: answer.producer_epoch, ..JournalMeta::default() }),
+            Ok(answer) => {
+                return Ok(JournalMeta { producer_id: answer.producer_id, producer_epoch: answer.producer_epoch, ..JournalMeta::default() });
+            }
             Err(error) => attempts.pause(error).await?,
         }
     }

@@ -6,7 +6,7 @@ use anyhow::Context;
 use ottla_cli::args::Options;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
-use ottla_record_tools::relay::{PartitionRange, FileSink, RetryBackoff, Sink};
+use ottla_record_tools::relay::{FileSink, PartitionRange, RetryBackoff, Sink};
 use serde_json::json;
 
 use super::origin::CopySource;

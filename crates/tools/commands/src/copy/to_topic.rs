@@ -53,7 +53,11 @@ fn journal_path(dir: &Path, source: &Description, target: &Description) -> PathB
 }
 
 fn write_options(options: &Options, values: &Configs) -> WriteOptions {
-    WriteOptions { max_batch_bytes: configs::max_batch_bytes(values), appends: options.has("append"), allows_gaps: options.has("allow-gaps") }
+    WriteOptions {
+        max_batch_bytes: configs::max_batch_bytes(values),
+        appends: options.has("append"),
+        allows_gaps: options.has("allow-gaps"),
+    }
 }
 
 /// Returns a warning if `--allow-gaps` assumes that unverified records were copied.
@@ -66,7 +70,8 @@ fn unverified_warning(records: i64) -> Option<String> {
 /// backfill. Returns warnings for gaps the user has allowed. `values` are the target's configs.
 async fn check_missing_records(options: &Options, origin: &CopySource, sink: &TopicSink, values: &Configs) -> anyhow::Result<Vec<String>> {
     let (name, mut warnings) = (&sink.topic.name, Vec::new());
-    let refused = |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to continue without those records"));
+    let refused =
+        |text: String, flag: &str| Failure::new(text).advise(format!("name a new topic, or add {flag} to continue without those records"));
     if let Some((partition, offsets)) = sink.find_skipped_range(&origin.description) {
         let (first, last) = (offsets.start, offsets.end - 1);
         let text = format!("topic '{name}' lacks offsets {first} to {last} of partition {partition}, and its copy is already past them");
@@ -112,7 +117,8 @@ impl Target {
                 .into());
         }
         let entries = side.configs(name).await?;
-        let (values, own) = (ottla_admin_tools::config_values::values(&entries), ottla_admin_tools::config_values::topic_overrides(&entries));
+        let (values, own) =
+            (ottla_admin_tools::config_values::values(&entries), ottla_admin_tools::config_values::topic_overrides(&entries));
         let journal = Journal::open(&journal_path(dir, source, &found))?;
         let is_changed = |name: &String| journal.as_ref().is_some_and(|journal| journal.notes().changed_configs.contains_key(name));
         if let Some((config, _)) = given.iter().find(|(name, value)| values.get(*name) != Some(value) && !is_changed(name)) {
@@ -297,7 +303,10 @@ pub(super) async fn copy(
     let changed = &sink.journal.notes().changed_configs;
     if !matches!(ran, Ok(Ok(_))) && !changed.is_empty() {
         // Keep the temporary configs, because an in-flight request still needs them.
-        session.warn(format_args!("topic '{name}' will have its original {} restored when the copy is complete", join_names(changed.keys(), "and")));
+        session.warn(format_args!(
+            "topic '{name}' will have its original {} restored when the copy is complete",
+            join_names(changed.keys(), "and")
+        ));
     }
     let tally = match ran? {
         Ok(tally) => tally,
@@ -308,7 +317,8 @@ pub(super) async fn copy(
         groups::commit(&mut sink, &mut plan.groups, options.has("overwrite-offsets")).await
     };
     let (skipped, refused) = match signals.run_deferring_signal(running::SHUTDOWN_TIMEOUT, finishing).await {
-        Ok(finished) => finished.context("all records were copied, but restoring configs or committing group offsets failed; run the same command to finish")?,
+        Ok(finished) => finished
+            .context("all records were copied, but restoring configs or committing group offsets failed; run the same command to finish")?,
         Err(exit) => {
             session.warn("stopped after the last record; run the same command to finish");
             return Ok(Outcome::Interrupted(exit));

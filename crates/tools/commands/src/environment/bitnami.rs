@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
 use ottla_cli::session::Session;
-use ottla_log::metadata::config::container::{ACCOUNT_ENV_VARS, Account, Accounts, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV, ContainerEnv};
+use ottla_log::metadata::config::container::{ACCOUNT_ENV_VARS, Account, Accounts, ContainerEnv, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV};
 use ottla_log::metadata::config::variables::{self, CLUSTER_ID};
 
 use super::Properties;
@@ -31,7 +31,8 @@ const COMMAND_VARIABLES: [(&str, &str); 4] = [
 ];
 
 /// Deprecated Bitnami variables and their replacements.
-const RENAMED_VARIABLES: [(&str, &str); 2] = [("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"), ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS")];
+const RENAMED_VARIABLES: [(&str, &str); 2] =
+    [("KAFKA_BROKER_USER", "KAFKA_CLIENT_USERS"), ("KAFKA_BROKER_PASSWORD", "KAFKA_CLIENT_PASSWORDS")];
 
 /// Returns whether this is a Bitnami-specific variable rather than a Kafka property.
 pub(super) fn is_special_variable(variable: &str) -> bool {
@@ -117,7 +118,9 @@ pub(super) fn configure_security(
         bail!("ALLOW_PLAINTEXT_LISTENER forbids it, but no listener has TLS or SASL; see KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP");
     }
     let is_property = |variable: &str| variables::property(variable).is_some_and(|name| set.contains_key(&name));
-    if let Some((former, current)) = RENAMED_VARIABLES.into_iter().find(|(former, _)| is_property(former) && listeners.iter().any(is_secured)) {
+    if let Some((former, current)) =
+        RENAMED_VARIABLES.into_iter().find(|(former, _)| is_property(former) && listeners.iter().any(is_secured))
+    {
         bail!("{former} is a variable of older images; set {current} instead");
     }
     let mut layers = PropertyLayers { set, mounted };

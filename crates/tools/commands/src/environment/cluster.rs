@@ -3,7 +3,7 @@
 use anyhow::bail;
 use ottla_cli::session::Session;
 use ottla_log::metadata::config;
-use ottla_log::metadata::config::container::{INITIAL_CONTROLLERS_ENV, ContainerEnv, requested_broker_count};
+use ottla_log::metadata::config::container::{ContainerEnv, INITIAL_CONTROLLERS_ENV, requested_broker_count};
 
 use super::Properties;
 
@@ -51,8 +51,9 @@ pub(super) fn check_zookeeper(session: &mut Session, given: &Properties, is_form
         let number = |name: &str| text(name).parse::<i64>().unwrap_or(0);
         // Without a ZooKeeper setting, only a replica count that would break groups implies other
         // brokers.
-        let counts =
-            |name: &str| if has_zookeeper { is_replica_count_config(name) } else { name == "offsets.topic.replication.factor" && !is_formatted };
+        let counts = |name: &str| {
+            if has_zookeeper { is_replica_count_config(name) } else { name == "offsets.topic.replication.factor" && !is_formatted }
+        };
         // Single-broker configs often lower the internal replication factors but not the minimum
         // ISR.
         let is_left = |name: &str| name.ends_with(".min.isr") && number("offsets.topic.replication.factor") == 1;

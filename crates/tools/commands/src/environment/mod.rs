@@ -108,7 +108,10 @@ fn property_variables(environment: &Properties, mounted: &Properties) -> Propert
 }
 
 /// Returns the properties that these variables set. `read` reads a file that a variable names.
-fn properties_from_env(variables: &BTreeMap<String, String>, read: impl Fn(&str) -> anyhow::Result<String>) -> anyhow::Result<BTreeMap<String, String>> {
+fn properties_from_env(
+    variables: &BTreeMap<String, String>,
+    read: impl Fn(&str) -> anyhow::Result<String>,
+) -> anyhow::Result<BTreeMap<String, String>> {
     let secret = |path: &str| read(path).map(|text| text.trim_end_matches(['\r', '\n']).to_owned());
     let mut all = BTreeMap::new();
     for (variable, value) in variables {
@@ -156,7 +159,11 @@ fn with_newer_names(mut all: BTreeMap<String, String>) -> BTreeMap<String, Strin
 }
 
 /// Returns the complete properties of a node in a container.
-fn merge_properties(defaults: BTreeMap<String, String>, file: BTreeMap<String, String>, set: BTreeMap<String, String>) -> BTreeMap<String, String> {
+fn merge_properties(
+    defaults: BTreeMap<String, String>,
+    file: BTreeMap<String, String>,
+    set: BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
     let mut all = with_newer_names(file);
     all.extend(with_newer_names(set));
     let says_where = LISTENER_CONFIGS.iter().any(|name| all.contains_key(*name));

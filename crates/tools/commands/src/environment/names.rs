@@ -51,7 +51,8 @@ pub(super) fn restore_listener_names(set: Properties, node: &Properties) -> anyh
     for (name, value) in set {
         if let Some(whole) = restore_name(&name, &listeners).filter(|whole| *whole != name) {
             all.entry(whole).or_insert(value);
-        } else if let Some(stem) = name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| restore_name(it, &listeners))
+        } else if let Some(stem) =
+            name.strip_suffix(".file").filter(|_| !variables::is_known(&name)).and_then(|it| restore_name(it, &listeners))
         {
             let text = std::fs::read_to_string(&value).with_context(|| format!("cannot read {value}"))?;
             all.insert(stem, text.trim_end_matches(['\r', '\n']).to_owned());

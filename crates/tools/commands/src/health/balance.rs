@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use indicatif::HumanBytes;
 use ottla_admin_tools::moves::disks::clamp_size;
-use ottla_balance::{Cluster, Directory, LoadMetric, PartitionName, Partition, Plan, Reason, PlanScope, StoredReplica};
+use ottla_balance::{Cluster, Directory, LoadMetric, Partition, PartitionName, Plan, PlanScope, Reason, StoredReplica};
 use serde_json::Value;
 
 use super::facts::{Broker, Disk, Snapshot};
-use super::report::{BALANCE_CHECK, Check, AffectedItems, Status};
+use super::report::{AffectedItems, BALANCE_CHECK, Check, Status};
 
 const REBALANCE_HINT: &str = "run 'ottla cluster rebalance'; with --dry-run it only shows the moves";
 const BALANCER_HINT: &str = "'ottla cluster balancer status' says when the balancer mends that, or why not";

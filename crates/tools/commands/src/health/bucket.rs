@@ -5,7 +5,7 @@ use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
 use ottla_tiered_storage::report::PartitionReport;
 
 use super::facts::{Broker, Snapshot, Upload};
-use super::report::{Check, AffectedItems, Status};
+use super::report::{AffectedItems, Check, Status};
 
 /// The delay after which a pending segment upload or a due backup counts as late.
 const MAX_UPLOAD_DELAY_MS: u64 = 300_000;

@@ -4,9 +4,9 @@
 
 use ottla_admin_tools::counts::pluralize;
 
-use super::facts::{Broker, Snapshot, Quorum};
 use super::checks::require_leader;
-use super::report::{Check, AffectedItems, Report, Status};
+use super::facts::{Broker, Quorum, Snapshot};
+use super::report::{AffectedItems, Check, Report, Status};
 
 pub(super) fn evaluate(facts: &Snapshot, node: i32) -> Report {
     let is_unknown = !facts.brokers.contains_key(&node) && matches!(&facts.quorum, Quorum::Led(it) if it.log_end_offset(node).is_none());

@@ -10,8 +10,8 @@ use ottla_tiered_storage::records::{METADATA_TOPIC, OWNER_TOPIC};
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::service_report::{ServiceReport, State};
 
-use super::facts::{Broker, Snapshot, DataGap, Quorum, Unreachable};
-use super::report::{Check, AffectedItems, Report, Status};
+use super::facts::{Broker, DataGap, Quorum, Snapshot, Unreachable};
+use super::report::{AffectedItems, Check, Report, Status};
 
 /// The disk usage threshold for a warning.
 const NEARLY_FULL_PERCENT: i128 = 90;

@@ -32,8 +32,8 @@ use serde_json::Value;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::facts::{AddingReplicas, Broker, Disk, Snapshot, DataGap, Fetched, Quorum, Topic, Unreachable};
-use super::request::{MAX_ITEMS_PER_REQUEST, DENIED_PREFIX, UNUSED_NAME, check_error_code, send_once, topic_configs};
+use super::facts::{AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable};
+use super::request::{DENIED_PREFIX, MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once, topic_configs};
 use super::{hanging, uploads};
 
 const CLIENT_ID: &str = "ottla-health";
@@ -41,7 +41,11 @@ const DESCRIBE_CLUSTER: &str = "Describe on the cluster";
 
 /// Returns the snapshot, or why no broker responds. The outer error is non-retriable, such as a
 /// wrong password. Without `is_whole`, it omits transactions, uploads and the balancer.
-pub(super) async fn collect_snapshot(config: &ClientConfig, limit: Duration, is_whole: bool) -> anyhow::Result<Result<Snapshot, Unreachable>> {
+pub(super) async fn collect_snapshot(
+    config: &ClientConfig,
+    limit: Duration,
+    is_whole: bool,
+) -> anyhow::Result<Result<Snapshot, Unreachable>> {
     let cluster = match Cluster::connect(config, CLIENT_ID).await {
         Ok(cluster) => cluster,
         Err(error) => {
@@ -150,7 +154,8 @@ pub(super) async fn collect_snapshot(config: &ClientConfig, limit: Duration, is_
         };
     }
     if is_whole && matches!(facts.quorum, Quorum::Led(_)) {
-        facts.balancer = send_once(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::extract_status(&it)).into();
+        facts.balancer =
+            send_once(&source, &balancer_status::request()).await.ok().and_then(|it| balancer_status::extract_status(&it)).into();
     }
     Ok(Ok(facts))
 }
@@ -418,7 +423,9 @@ async fn min_isrs(source: &Connection, names: &[&str]) -> Vec<Fetched<MinIsr>> {
             let config = configs.iter().find(|config| config.name == MIN_ISR_KEY);
             let value = config.and_then(|config| config.value.as_deref()?.parse::<usize>().ok());
             let is_inherited = config.is_some_and(|config| config.config_source != DYNAMIC_TOPIC_CONFIG);
-            value.map(|replicas| MinIsr { replicas, is_inherited }).ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {MIN_ISR_KEY}")))
+            value
+                .map(|replicas| MinIsr { replicas, is_inherited })
+                .ok_or_else(|| DataGap::permanent(format!("the brokers do not tell {MIN_ISR_KEY}")))
         }));
     }
     values

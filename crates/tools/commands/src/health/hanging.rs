@@ -15,7 +15,7 @@ use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition,
 use ottla_wire::protocol::messages::{DescribeProducersRequest, DescribeTransactionsRequest, ListOffsetsRequest, ListTransactionsRequest};
 use tokio::task::JoinSet;
 
-use super::facts::{Broker, Snapshot, DataGap, Fetched};
+use super::facts::{Broker, DataGap, Fetched, Snapshot};
 use super::request::{MAX_ITEMS_PER_REQUEST, UNUSED_NAME, check_error_code, send_once};
 
 /// The default `transaction.max.timeout.ms`. Newer transactions may still complete normally.
@@ -76,7 +76,12 @@ async fn old_transactions(
     (found, gap)
 }
 
-async fn query_leader(connection: Connection, leader: i32, requests: Vec<DescribeProducersRequest>, now_ms: i64) -> (Vec<OpenTxn>, Option<DataGap>) {
+async fn query_leader(
+    connection: Connection,
+    leader: i32,
+    requests: Vec<DescribeProducersRequest>,
+    now_ms: i64,
+) -> (Vec<OpenTxn>, Option<DataGap>) {
     let (mut found, mut gap) = (Vec::new(), None);
     for mut request in requests {
         if let Err(gap) = retain_unstable(&connection, &mut request.topics).await {

@@ -9,10 +9,10 @@
 mod balance;
 mod bucket;
 mod can_stop;
+mod checks;
 mod facts;
 mod gather;
 mod hanging;
-mod checks;
 mod report;
 mod request;
 mod screen;

@@ -124,7 +124,14 @@ impl Check {
     }
 
     fn add(&mut self, severity: Status, kind: &'static str, message: String, advice: &str) {
-        self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items: AffectedItems::new(""), is_lasting: false });
+        self.findings.push(Finding {
+            severity,
+            kind,
+            message,
+            advice: advice.to_owned(),
+            items: AffectedItems::new(""),
+            is_lasting: false,
+        });
     }
 
     /// Adds a finding such as "2 partitions offline: a-0, a-1", unless there are no items.

@@ -6,7 +6,7 @@ use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirs
 use ottla_wire::protocol::messages::describe_quorum_response::{PartitionData, ReplicaState};
 use ottla_wire::protocol::messages::metadata_response::MetadataResponsePartition;
 
-use super::facts::{AddingReplicas, Broker, Disk, Snapshot, DataGap, Fetched, Quorum, Topic, Unreachable, Upload};
+use super::facts::{AddingReplicas, Broker, DataGap, Disk, Fetched, Quorum, Snapshot, Topic, Unreachable, Upload};
 use super::report::{Report, Status};
 use super::{can_stop, checks, screen};
 
@@ -38,7 +38,12 @@ fn voter(replica_id: i32, log_end_offset: i64, fetched_ago_ms: i64, caught_up_ag
 
 /// Returns a quorum whose leader is the first voter.
 fn quorum(current_voters: Vec<ReplicaState>) -> Quorum {
-    Quorum::from_response(PartitionData { leader_id: current_voters[0].replica_id, high_watermark: 100, current_voters, ..Default::default() })
+    Quorum::from_response(PartitionData {
+        leader_id: current_voters[0].replica_id,
+        high_watermark: 100,
+        current_voters,
+        ..Default::default()
+    })
 }
 
 /// Returns a topic with these replicas and ISRs. The first in an ISR is the leader.

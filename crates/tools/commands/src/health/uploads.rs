@@ -9,7 +9,7 @@ use ottla_wire::protocol::messages::ListOffsetsRequest;
 use ottla_wire::protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use tokio::task::JoinSet;
 
-use super::facts::{Snapshot, DataGap, Fetched, Upload};
+use super::facts::{DataGap, Fetched, Snapshot, Upload};
 use super::request::{MAX_ITEMS_PER_REQUEST, check_error_code, send_once, topic_configs};
 
 /// The ListOffsets sentinels for earliest local, latest tiered and latest offset.

@@ -51,7 +51,11 @@ impl Invocation {
             (None, Some(short)) => Invocation::parse_words(session, short.tool.noun(), short.command(), words).with_short_command(short),
             (None, None) => {
                 let command = own.iter().map(|own| (own.command)()).find(|command| command.get_name() == noun)?;
-                Invocation { has_local_broker: LOCAL_BROKER_COMMANDS.contains(&noun), ..Invocation::parse_words(session, noun, command, words) }.with_operands()
+                Invocation {
+                    has_local_broker: LOCAL_BROKER_COMMANDS.contains(&noun),
+                    ..Invocation::parse_words(session, noun, command, words)
+                }
+                .with_operands()
             }
         })
     }

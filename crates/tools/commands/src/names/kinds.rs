@@ -155,7 +155,9 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
         "schema-registry" => Kind::Addresses("schema.registry.url"),
         "profile" | "to-profile" => Kind::Profiles,
 
-        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker" | "to-brokers" => Kind::Cluster(NameKind::Brokers),
+        "broker" | "broker-id" | "broker-logger" | "can-stop" | "node-id" | "remove-broker" | "to-brokers" => {
+            Kind::Cluster(NameKind::Brokers)
+        }
         "controller-id" => Kind::Cluster(NameKind::Voters),
         "controller-directory-id" => Kind::Cluster(NameKind::VoterDirectories),
         "application-id" => Kind::Cluster(NameKind::Groups(None)),
@@ -173,7 +175,9 @@ fn kind_by_name(program: &str, name: &str) -> Option<Kind> {
         "delete-config" => Kind::ConfigNames,
         "config" | "add-config" | "append-config" | "subtract-config" => Kind::Pairs(PropertyScope::Entity),
         "override" => Kind::Pairs(PropertyScope::Node),
-        "command-property" | "consumer-property" | "producer-property" | "producer-props" => Kind::Pairs(PropertyScope::Client(client(program))),
+        "command-property" | "consumer-property" | "producer-property" | "producer-props" => {
+            Kind::Pairs(PropertyScope::Client(client(program)))
+        }
         "reader-property" => Kind::Pairs(PropertyScope::Reader),
         "property" if client(program) == ClientKind::Producer => Kind::Pairs(PropertyScope::Reader),
         "formatter-property" | "property" => Kind::Pairs(PropertyScope::Formatter),

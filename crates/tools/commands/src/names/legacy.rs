@@ -8,7 +8,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_wire::internal::SharedSort;
 
-use super::answer::{Completion, Candidates};
+use super::answer::{Candidates, Completion};
 use super::cache::is_safe_completion;
 use super::call::Invocation;
 use super::cluster::NameKind;

@@ -12,8 +12,8 @@ mod answer;
 mod cache;
 mod call;
 mod cluster;
-mod legacy;
 mod kinds;
+mod legacy;
 mod line;
 mod offers;
 mod properties;
@@ -30,7 +30,7 @@ use ottla_cli::session::Session;
 
 use crate::short::SHORT_COMMANDS;
 use crate::{OwnCommand, TOOLS};
-use answer::{Completion, Candidate, Candidates};
+use answer::{Candidate, Candidates, Completion};
 use call::Invocation;
 use kinds::Kind;
 use line::{LastToken, Line, Shell, UNRESOLVED_CHAR};
@@ -81,7 +81,9 @@ fn complete_line<'a>(session: &Session, own: &[OwnCommand], line: &'a Line) -> O
     let call = match (crate::find_tool(&program.into()), words) {
         (Some(tool), _) => Invocation::from_tool(session, tool, words),
         (None, []) if typed.starts_with('-') => return names(typed, ["--help", "--version"].map(Candidate::new).into()),
-        (None, [help, rest @ ..]) if help == "help" && !rest.is_empty() => return names(typed, verbs(&Invocation::read(session, own, rest)?)),
+        (None, [help, rest @ ..]) if help == "help" && !rest.is_empty() => {
+            return names(typed, verbs(&Invocation::read(session, own, rest)?));
+        }
         (None, _) if words.is_empty() || words == ["help"] => {
             let commands = crate::commands(own).into_iter().map(|(name, about)| Candidate::new(name).described(&about));
             return names(typed, commands.chain(words.is_empty().then(|| Candidate::new("help").described("Explain a command"))).collect());
@@ -128,8 +130,9 @@ fn complete_at_cursor<'a>(session: &Session, mut call: Invocation, mut typed: &'
 }
 
 fn flags(command: &Command) -> Vec<Candidate> {
-    let offer =
-        |arg: &Arg| Some(Candidate::new(format!("--{}", arg.get_long()?)).described(&arg.get_help().cloned().unwrap_or_default().to_string()));
+    let offer = |arg: &Arg| {
+        Some(Candidate::new(format!("--{}", arg.get_long()?)).described(&arg.get_help().cloned().unwrap_or_default().to_string()))
+    };
     command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(offer).collect()
 }
 

@@ -11,7 +11,7 @@ use ottla_log::metadata::features::MetadataVersion;
 use ottla_record_tools::console_consumer::{deserializer, formatter};
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::answer::{Completion, Candidate, Candidates};
+use super::answer::{Candidate, Candidates, Completion};
 use super::call::Invocation;
 use super::cluster::{self, NameKind};
 use super::kinds::{self, Kind, PropertyScope};
@@ -19,7 +19,13 @@ use super::properties;
 use crate::{schemas, short};
 
 /// Completes the last item of a comma-separated list.
-pub(super) fn complete_list_item<'a>(session: &Session, call: &Invocation, kind: Kind, arg: Option<&Arg>, value: &'a str) -> Option<Completion<'a>> {
+pub(super) fn complete_list_item<'a>(
+    session: &Session,
+    call: &Invocation,
+    kind: Kind,
+    arg: Option<&Arg>,
+    value: &'a str,
+) -> Option<Completion<'a>> {
     // Ignore commas inside brackets, as in `cleanup.policy=[compact,delete]`.
     let end = value.rfind("=[").filter(|at| !value[*at..].contains(']')).unwrap_or(value.len());
     let (earlier, item) = value.split_at(value[..end].rfind(',').map_or(0, |comma| comma + 1));
@@ -38,7 +44,13 @@ pub(super) fn complete_list_item<'a>(session: &Session, call: &Invocation, kind:
 }
 
 /// Completes the prefix `typed`. Returns `None` if that needs a cluster and the line selects none.
-pub(super) fn complete_value<'a>(session: &Session, call: &Invocation, kind: Kind, arg: Option<&Arg>, mut typed: &'a str) -> Option<Completion<'a>> {
+pub(super) fn complete_value<'a>(
+    session: &Session,
+    call: &Invocation,
+    kind: Kind,
+    arg: Option<&Arg>,
+    mut typed: &'a str,
+) -> Option<Completion<'a>> {
     let of_cluster = |names: NameKind, owner: &str| cluster::names(session, call.address(), names, owner);
     let of_registry = |subject: Option<&str>| cluster::registry_names(session, call.address(), call.program == "schemas", subject);
     let versions = |flag: &str| call.subject(flag).map(|subject| of_registry(Some(&subject))).unwrap_or_default();
@@ -84,7 +96,8 @@ pub(super) fn complete_value<'a>(session: &Session, call: &Invocation, kind: Kin
         Kind::Pairs(pairs) => match typed.split_once('=') {
             Some((name, value)) => {
                 typed = value.rsplit(['[', ',']).next().unwrap_or(value);
-                let offer = |text: String| if value.starts_with('[') || text.ends_with(':') { Candidate::open(text) } else { Candidate::new(text) };
+                let offer =
+                    |text: String| if value.starts_with('[') || text.ends_with(':') { Candidate::open(text) } else { Candidate::new(text) };
                 let values = properties::values(pairs, call.entity_type().unwrap_or("topics"), name);
                 return answer(typed, values.into_iter().map(offer).collect());
             }

@@ -36,12 +36,16 @@ pub(super) fn values(pairs: PropertyScope, entity_type: &str, name: &str) -> Vec
         PropertyScope::Entity if entity_type == "broker-loggers" => LOG_LEVELS,
         PropertyScope::Entity => config_choices(configs::config_definition(entity_type, name)),
         PropertyScope::Node => config_choices(config::broker().get(name)),
-        PropertyScope::Client(kind) => client::internal::properties(kind).into_iter().find(|(known, _)| *known == name).unwrap_or_default().1,
+        PropertyScope::Client(kind) => {
+            client::internal::properties(kind).into_iter().find(|(known, _)| *known == name).unwrap_or_default().1
+        }
         PropertyScope::Formatter if name == "timestamp.format" => &["utc", "local", "ms"],
         PropertyScope::Formatter if name.starts_with("print.") => BOOLEANS,
         PropertyScope::Formatter if DESERIALIZERS.contains(&name) => return parse_help_list(&deserializer::names()),
         PropertyScope::Reader if name.starts_with("parse.") || name == "ignore.error" => BOOLEANS,
-        PropertyScope::Features if name == METADATA_VERSION => return MetadataVersion::all().map(|(version, _)| version.0.to_string()).collect(),
+        PropertyScope::Features if name == METADATA_VERSION => {
+            return MetadataVersion::all().map(|(version, _)| version.0.to_string()).collect();
+        }
         PropertyScope::Features => {
             let levels = FEATURES.iter().filter(|feature| feature.name == name).flat_map(|feature| feature.levels);
             return levels.map(|(level, _)| level.to_string()).collect();

@@ -32,7 +32,9 @@ pub(super) fn read(short: &ShortCommand, words: &[String], flags: &mut Vec<(Stri
             short::OperandKind::Entity => (Kind::Entities, entity),
             short::OperandKind::Config => (Kind::ConfigNames, None),
             short::OperandKind::NewConfig => (Kind::Pairs(PropertyScope::Entity), None),
-            short::OperandKind::Principal | short::OperandKind::Operations if words.peek().is_some_and(|word| resource_type(word).is_some()) => {
+            short::OperandKind::Principal | short::OperandKind::Operations
+                if words.peek().is_some_and(|word| resource_type(word).is_some()) =>
+            {
                 continue;
             }
             short::OperandKind::Principal if has(&|id| ["principal", "allow-principal", "deny-principal"].contains(&id)) => continue,

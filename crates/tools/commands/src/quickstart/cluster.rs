@@ -8,7 +8,7 @@ use ottla_cli::exit::Exit;
 use ottla_cli::session::Session;
 use ottla_wire::common::escape::shell_word;
 
-use super::{Broker, Step, run_step, show, start, tool, format_command, wrap_text};
+use super::{Broker, Step, format_command, run_step, show, start, tool, wrap_text};
 
 const CREATE: Step = Step {
     about: "This topic has 3 partitions, and each node keeps a copy (a replica) of each:",

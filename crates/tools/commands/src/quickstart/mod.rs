@@ -295,8 +295,10 @@ mod tests {
 
     #[test]
     fn what_is_shown_fits_the_smallest_terminal() {
-        let shown =
-            STEPS.iter().flat_map(|step| [wrap_text(step.about), format_command(step)]).chain([CONSOLE_MESSAGE, END_MESSAGE, INSTALL, NEXT_STEPS].map(str::to_owned));
+        let shown = STEPS
+            .iter()
+            .flat_map(|step| [wrap_text(step.about), format_command(step)])
+            .chain([CONSOLE_MESSAGE, END_MESSAGE, INSTALL, NEXT_STEPS].map(str::to_owned));
         for line in shown.flat_map(|text| text.lines().map(str::to_owned).collect::<Vec<_>>()) {
             assert!(line.len() <= COLUMNS, "{line}");
         }

@@ -9,11 +9,11 @@ use ottla_cli::output::{Format, Table, TableCell, number, print_json, printable,
 use ottla_cli::session::Session;
 use ottla_cli::time::utc_text;
 use ottla_tiered_storage::backup::cluster::Backup;
+use ottla_tiered_storage::backup::partial_txns::PartialTxn;
 use ottla_tiered_storage::backup::partition::RestoredPartition;
 use ottla_tiered_storage::backup::plan::RestorePlan;
 use ottla_tiered_storage::backup::sources::{AffectedConnector, SourceOffset};
 use ottla_tiered_storage::backup::topic::TopicPlan;
-use ottla_tiered_storage::backup::partial_txns::PartialTxn;
 use ottla_tiered_storage::backup::unknown::UnknownTopic;
 use ottla_wire::common::topic_name;
 use ottla_wire::internal::Collect;

@@ -111,7 +111,8 @@ async fn build_leader_logs(admin: &Admin, topic: &DeletedTopic, plan: &TopicPlan
     loop {
         for (&id, request) in &waiting {
             let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: request.to_fields(), ..Default::default() };
-            let Some(progress) = PrepareLogsResponse::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) else {
+            let Some(progress) = PrepareLogsResponse::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields)
+            else {
                 let advice = "this requires Alter on the cluster, and all brokers must run ottla with backups enabled";
                 return Err(Failure::new(format!("broker {id} rejected the request to restore the topic")).advise(advice).into());
             };

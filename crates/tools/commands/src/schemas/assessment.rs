@@ -8,7 +8,7 @@ use ottla_serdes::internal::{self as serdes, LocalSchema, PublishMode, Registry,
 
 use super::breaks::{self, BreakingChange, NamedSchema};
 use super::file::{self, InvalidFile};
-use super::registry::{ignore_not_found, version_numbers, ignore_unsupported};
+use super::registry::{ignore_not_found, ignore_unsupported, version_numbers};
 use super::warnings::Warnings;
 
 const INVALID_SCHEMA: i32 = 42201;
@@ -65,12 +65,16 @@ impl Candidate<'_> {
         let mut earlier = versions;
         if missing.is_empty() {
             let text = schema.publish_imports(registry, subject, PublishMode::LookUp, normalize).await?;
-            let registered = ignore_not_found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.to_user_error(error))?;
+            let registered =
+                ignore_not_found(registry.look_up(subject, &text, normalize).await).map_err(|error| self.to_user_error(error))?;
             if let Some(number) = registered.and_then(|registered| registered.version) {
                 result.verdict = CheckResult::Registered(number);
                 earlier = &versions[..versions.partition_point(|version| *version < number)];
             } else {
-                let answer = self.query_compatibility(&text, breaks::versions_to_check(own_level, versions)).await.map_err(|error| self.to_user_error(error))?;
+                let answer = self
+                    .query_compatibility(&text, breaks::versions_to_check(own_level, versions))
+                    .await
+                    .map_err(|error| self.to_user_error(error))?;
                 if !answer.is_compatible {
                     result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
                     if result.breaks.is_empty() {
@@ -83,7 +87,8 @@ impl Candidate<'_> {
             result.verdict = CheckResult::Unconfirmed;
             result.breaks = compare(registry, subject, versions, new, (own_level, policy), false).await?;
             for (import, parsed) in missing {
-                let (versions, rules) = (version_numbers(registry, &import, false).await?, fetch_level_and_policy(registry, &import).await?);
+                let (versions, rules) =
+                    (version_numbers(registry, &import, false).await?, fetch_level_and_policy(registry, &import).await?);
                 let new = NamedSchema { name: &format!("the new {import}"), schema: &*parsed };
                 result.breaks.extend(compare(registry, &import, &versions, new, rules, true).await?);
                 result.new_imports.push(import);
@@ -115,7 +120,8 @@ impl Candidate<'_> {
             if levels.is_empty() {
                 break;
             }
-            let stored = self.registry.resolve(self.registry.version_in_context(self.subject, Version::Number(number), false).await?).await?;
+            let stored =
+                self.registry.resolve(self.registry.version_in_context(self.subject, Version::Number(number), false).await?).await?;
             let (name, schema) = (format!("version {number}"), stored.parse()?);
             let old = NamedSchema { name: &name, schema: &*schema };
             levels.into_iter().for_each(|level| warnings.compare(old, new, level, policy));

@@ -31,7 +31,12 @@ pub(super) fn versions_to_check<T>(level: Level, earlier: &[T]) -> &[T] {
 }
 
 /// Returns the incompatibilities in the directions that the level requires.
-pub(super) fn find_breaks(old: NamedSchema<'_>, new: NamedSchema<'_>, level: Level, policy: Policy) -> Result<Vec<BreakingChange>, SchemaError> {
+pub(super) fn find_breaks(
+    old: NamedSchema<'_>,
+    new: NamedSchema<'_>,
+    level: Level,
+    policy: Policy,
+) -> Result<Vec<BreakingChange>, SchemaError> {
     let mut breaks = Vec::new();
     for (is_protected, is_backward, reader, writer) in [(level.is_backward(), true, new, old), (level.is_forward(), false, old, new)] {
         if !is_protected {

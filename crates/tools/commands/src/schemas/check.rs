@@ -72,7 +72,9 @@ pub(super) fn report_result(
         CheckResult::Compatible => ("compatible", Exit::SUCCESS, format!("{path} is compatible with {target} ({level}).")),
         CheckResult::Registered(number) => ("registered", Exit::SUCCESS, format!("{path} is version {number} of {target} already.")),
         CheckResult::Incompatible => ("incompatible", Exit::FAILURE, format!("{path} is incompatible with {target} ({level}).")),
-        CheckResult::Closed(mode) => ("closed", EXIT_NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}.")),
+        CheckResult::Closed(mode) => {
+            ("closed", EXIT_NOT_CONFIRMED, format!("{path} breaks nothing ({level}), but {target} is in the mode {mode}."))
+        }
         CheckResult::Unconfirmed => {
             let imports = join_names(assessment.new_imports.iter().map(String::as_str), "and");
             let sentence =

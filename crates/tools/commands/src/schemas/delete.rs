@@ -12,7 +12,7 @@ use ottla_serdes::internal::{Registry, Version};
 use serde_json::{Value, json};
 
 use super::options;
-use super::registry::{require_versions, fetch, format_versions, version_numbers, ignore_unsupported};
+use super::registry::{fetch, format_versions, ignore_unsupported, require_versions, version_numbers};
 
 struct VersionToDelete {
     /// The subject's real name, with any alias resolved.
@@ -115,12 +115,19 @@ async fn select_versions(registry: &Registry, subject: &str, version: Option<Ver
     if live.is_empty() {
         return Ok(chosen);
     }
-    let failure = Failure::new(format!("--permanent destroys only what is soft deleted, and '{subject}' still has {}", format_versions(&live)));
+    let failure =
+        Failure::new(format!("--permanent destroys only what is soft deleted, and '{subject}' still has {}", format_versions(&live)));
     Err(failure.advise("delete without --permanent first").into())
 }
 
 /// Determines the effect of deleting a version, and rejects it if another schema references it.
-async fn inspect_version(registry: &Registry, subject: &str, number: i32, permanent: bool, with_subject: bool) -> anyhow::Result<VersionToDelete> {
+async fn inspect_version(
+    registry: &Registry,
+    subject: &str,
+    number: i32,
+    permanent: bool,
+    with_subject: bool,
+) -> anyhow::Result<VersionToDelete> {
     let version = Version::Number(number);
     let schema = registry.version(subject, version, permanent).await?;
     let (id, own) = (schema.id, schema.subject.unwrap_or_else(|| subject.to_owned()));

@@ -50,7 +50,8 @@ pub(super) async fn run(
             _ => return Err(Failure::new(format!("'{subject}' has only one version")).advise("specify a file to compare it with").into()),
         },
     };
-    let (old, new) = (load_input(session, options, registry, subject, &old).await?, load_input(session, options, registry, subject, &new).await?);
+    let (old, new) =
+        (load_input(session, options, registry, subject, &old).await?, load_input(session, options, registry, subject, &new).await?);
     let diff = unified_diff(&old, &new);
     let mut found = Vec::new();
     if session.format() != Format::Plain {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use ottla_cli::args::Options;
 use ottla_cli::exit::Usage;
 use ottla_cli::session::Session;
-use ottla_schema::names::{qualify_reference, is_context, is_reserved};
+use ottla_schema::names::{is_context, is_reserved, qualify_reference};
 use ottla_schema::{SchemaType, Strictness};
 use ottla_serdes::internal::{LocalSchema, Reference, Registry, SchemaFile, Version};
 

@@ -12,7 +12,7 @@ use ottla_serdes::internal::{RegisteredSchema, Registry, Version};
 use ottla_wire::internal::Collect;
 use serde_json::{Value, json};
 
-use super::registry::{require_versions, ignore_not_found, version_numbers, ignore_unsupported, summary};
+use super::registry::{ignore_not_found, ignore_unsupported, require_versions, summary, version_numbers};
 
 const MAX_IN_FLIGHT: usize = 8;
 

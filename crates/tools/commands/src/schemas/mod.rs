@@ -57,8 +57,11 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
     session.log_to_stderr();
     let (action, operands) = options::action(&options).map_err(advised)?;
     options.require_used_with("against-include", &["against"])?;
-    let result =
-        if options.has("against") { against::run(session, &options, operands[0]) } else { run_with_registry(session, &options, action, &operands) };
+    let result = if options.has("against") {
+        against::run(session, &options, operands[0])
+    } else {
+        run_with_registry(session, &options, action, &operands)
+    };
     match result {
         Err(error) if action == "check" => Ok(check::report_error(session, &error)),
         result => result,
@@ -76,7 +79,13 @@ fn run_with_registry(session: &mut Session, options: &Options, action: &str, ope
     })
 }
 
-async fn run_action(session: &mut Session, options: &Options, registry: &Registry, action: &str, operands: &[&str]) -> anyhow::Result<Exit> {
+async fn run_action(
+    session: &mut Session,
+    options: &Options,
+    registry: &Registry,
+    action: &str,
+    operands: &[&str],
+) -> anyhow::Result<Exit> {
     let (first, second) = (operands.first().copied(), operands.get(1).copied());
     // The number of operands was already validated.
     match action {

@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 
 use super::delete::confirm_hard_delete;
 use super::options;
-use super::registry::{version_numbers, unknown_subject};
+use super::registry::{unknown_subject, version_numbers};
 
 const LEVEL: &str = "compatibilityLevel";
 

@@ -148,7 +148,11 @@ mod tests {
             ottla_schema::parse(SchemaType::Avro, &text, &[], Strictness::Stored).unwrap()
         });
         let mut warnings = Warnings::default();
-        warnings.compare_tags(NamedSchema { name: "old", schema: &*old }, others.as_object().unwrap(), NamedSchema { name: "new", schema: &*new });
+        warnings.compare_tags(
+            NamedSchema { name: "old", schema: &*old },
+            others.as_object().unwrap(),
+            NamedSchema { name: "new", schema: &*new },
+        );
         warnings.0.into_iter().map(|warning| warning.hazard.field).collect()
     }
 

@@ -7,7 +7,7 @@ use ottla_security::acl::host_text;
 use ottla_security::internal::Network;
 use ottla_wire::common::{suggest, topic_name};
 
-use super::definition::{Flags, OperandKind, Operand, ShortCommand};
+use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
 /// The ACL resource types, which match the `kafka-acls` flag names.

@@ -5,7 +5,7 @@ use ottla_cli::exit::Usage;
 use ottla_cli::secret_text;
 use ottla_wire::common::suggest;
 
-use super::definition::{Flags, OperandKind, Operand, ShortCommand};
+use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
 const TYPE: Operand = Operand {

@@ -3,7 +3,7 @@
 use ottla_cli::args::{flag, value};
 use ottla_cli::exit::Usage;
 
-use super::definition::{Flags, OperandKind, Operand, ShortCommand};
+use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
 const GROUPS: Operand = Operand { names: OperandKind::Group, usage: "GROUP...", help: "The consumer groups" };

@@ -47,7 +47,9 @@ pub(crate) fn run(noun: &str, words: &[OsString]) -> Option<Exit> {
         session.redact_secrets_in(&text);
         match form::classify(&shorts, &text, session.compat())? {
             CommandStyle::Short(short, has_verb) => run_short(&mut session, short, has_verb, &text),
-            CommandStyle::Kafkas(_) if text == ["-h"] && !session.compat() => help(&mut session, definition::verbs_overview(&shorts), &text),
+            CommandStyle::Kafkas(_) if text == ["-h"] && !session.compat() => {
+                help(&mut session, definition::verbs_overview(&shorts), &text)
+            }
             CommandStyle::Kafkas(namesake) => tool::parse_and_run(namesake, &mut session, words.to_vec(), print_short_commands),
         }
     });

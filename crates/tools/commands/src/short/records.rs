@@ -4,7 +4,7 @@ use ottla_cli::args::flag;
 use ottla_cli::exit::Usage;
 use ottla_record_tools::{console_consumer, console_producer};
 
-use super::definition::{Flags, OperandKind, Operand, ShortCommand};
+use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
 pub(super) const PRODUCE: ShortCommand = ShortCommand {

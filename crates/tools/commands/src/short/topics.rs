@@ -2,7 +2,7 @@
 
 use ottla_cli::exit::Usage;
 
-use super::definition::{Flags, OperandKind, Operand, ShortCommand};
+use super::definition::{Flags, Operand, OperandKind, ShortCommand};
 use super::short_args::ShortArgs;
 
 const TOPICS: Operand = Operand { names: OperandKind::Topic, usage: "TOPIC...", help: "Topic names" };

@@ -148,14 +148,22 @@ impl RecordDecoder {
     }
 
     /// Applies the filter. Unreadable records pass, so that printing them reports the error.
-    pub(super) async fn matches_filter(decoding: Option<&mut RecordDecoder>, filter: &Filter, record: &PrintableRecord<'_>) -> anyhow::Result<bool> {
+    pub(super) async fn matches_filter(
+        decoding: Option<&mut RecordDecoder>,
+        filter: &Filter,
+        record: &PrintableRecord<'_>,
+    ) -> anyhow::Result<bool> {
         let Some(decoding) = decoding.filter(|_| filter.reads_key_or_value()) else { return Ok(filter.passes(record).unwrap_or(true)) };
         decoding.fetch_and_decode(record).await?;
         Ok(filter.passes(&decoding.view(record)).unwrap_or(true))
     }
 
     /// Returns the current record for printing, with a warning if it could not be decoded.
-    pub(crate) fn current<'a>(&'a mut self, session: &mut Session, record: &PrintableRecord<'a>) -> Result<PrintableRecord<'a>, FormatError> {
+    pub(crate) fn current<'a>(
+        &'a mut self,
+        session: &mut Session,
+        record: &PrintableRecord<'a>,
+    ) -> Result<PrintableRecord<'a>, FormatError> {
         if let Some(problem) = self.problem.take() {
             if self.tolerance == ErrorPolicy::Refused {
                 return Err(FormatError::new(problem));

@@ -132,7 +132,8 @@ impl Formatter {
         let null_header = properties.get("null.literal").map_or(template::NULL_HEADER, String::as_str).as_bytes().to_vec();
         properties.entry("null.literal".to_owned()).or_default();
         // The template comes from the user, so its colour codes may reach the terminal unescaped.
-        let parts = parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(mark_trusted_bytes(text)) } else { part }).collect();
+        let parts =
+            parts.into_iter().map(|part| if let Part::Text(text) = &part { Part::Text(mark_trusted_bytes(text)) } else { part }).collect();
         let mut columns = Columns::new(&properties, compat, warn)?;
         columns.null_header = null_header;
         Ok(Formatter::Template(parts, columns))

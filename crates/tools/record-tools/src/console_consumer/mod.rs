@@ -17,7 +17,6 @@ pub mod formatter;
 mod in_pipe;
 pub(crate) mod key;
 mod latest;
-mod terminal_style;
 pub(crate) mod options;
 mod partitions;
 mod printer;
@@ -30,6 +29,7 @@ pub(crate) mod schemas;
 pub(crate) mod search;
 pub(crate) mod stop;
 mod tail;
+mod terminal_style;
 mod transactions;
 mod unknown_fields;
 mod waiting;
@@ -86,7 +86,12 @@ pub(crate) fn run(session: &mut Session, options: &Options, confluents: Option<S
     result
 }
 
-async fn consume(session: &mut Session, request: &ConsumerArgs, decoding: Option<Box<RecordDecoder>>, mut search: Search) -> anyhow::Result<Exit> {
+async fn consume(
+    session: &mut Session,
+    request: &ConsumerArgs,
+    decoding: Option<Box<RecordDecoder>>,
+    mut search: Search,
+) -> anyhow::Result<Exit> {
     let stop = StopSignal::listen()?;
     search.set_interrupt(&stop);
     if let Some(bucket) = &request.remote {
@@ -103,7 +108,8 @@ async fn consume(session: &mut Session, request: &ConsumerArgs, decoding: Option
         Ok(consumer) => consumer,
         Err(error) => return exit_unreachable(session, request.systest_events, error),
     };
-    let finder = match PartitionFinder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics")) {
+    let finder = match PartitionFinder::new(&request.source, request.partitions.clone(), request.config.boolean("exclude.internal.topics"))
+    {
         Ok(finder) => finder.with_auto_create(may_auto_create_topic(session, &request.config)),
         // Kafka's tool detects an invalid topic name only once it starts consuming.
         Err(error) if session.compat() && matches!(&request.source, Source::Topics(topics) if !topics[0].trim().is_empty()) => {

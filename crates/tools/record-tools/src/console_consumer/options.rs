@@ -21,7 +21,7 @@ use super::decoding::RecordDecoder;
 use super::filter::{self, Filter};
 use super::formatter::{self, Formatter};
 use super::partitions::{PartitionChoice, Source};
-use super::printing::{resolve_renamed_option, parse_properties, parse_output_options};
+use super::printing::{parse_output_options, parse_properties, resolve_renamed_option};
 use super::ranges::{self, OffsetRange};
 use super::search::{self, Search};
 use super::{latest, schemas};
@@ -423,7 +423,9 @@ fn config(
 fn remote_start_position(options: &Options, config: &ClientConfig, by_group: bool, start: StartPosition) -> Result<StartPosition, Usage> {
     match start {
         _ if by_group => Err(Usage::new("a group needs a broker; with --remote, remove group.id")),
-        StartPosition::Configured | StartPosition::Latest if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") => {
+        StartPosition::Configured | StartPosition::Latest
+            if options.has("offset") || config.string("auto.offset.reset") != Some("earliest") =>
+        {
             Err(Usage::new("--remote does not wait for new records; for the last ones use --tail N or --from TIME"))
         }
         StartPosition::Configured | StartPosition::Latest => Ok(StartPosition::Earliest),

@@ -193,7 +193,11 @@ pub(super) async fn list_offsets<'a>(
 }
 
 /// Fetches the end offsets, capped at `limit`.
-pub(super) async fn fetch_end_offsets(consumer: &Consumer, partitions: &BTreeSet<TopicPartition>, limit: Option<i64>) -> Result<Offsets, ClientError> {
+pub(super) async fn fetch_end_offsets(
+    consumer: &Consumer,
+    partitions: &BTreeSet<TopicPartition>,
+    limit: Option<i64>,
+) -> Result<Offsets, ClientError> {
     let mut ends = list_offsets(consumer, partitions, OffsetSpec::Latest).await?;
     ends.known.values_mut().for_each(|end| *end = limit.unwrap_or(i64::MAX).min(*end));
     Ok(ends)

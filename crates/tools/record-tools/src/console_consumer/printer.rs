@@ -193,7 +193,9 @@ impl<'a> Printer<'a> {
         self.progress.hide();
         match (end, self.stop.now()) {
             // A signal has interrupted a filter.
-            (EndReason::Failed(error), signal @ StopReason::Signal(_)) if self.request.is_search && error.is::<FormatError>() => EndReason::Stopped(signal),
+            (EndReason::Failed(error), signal @ StopReason::Signal(_)) if self.request.is_search && error.is::<FormatError>() => {
+                EndReason::Stopped(signal)
+            }
             (end, _) => end,
         }
     }
@@ -201,7 +203,12 @@ impl<'a> Printer<'a> {
 
 /// Formats a record that passes the filter, once per `--select` result. Returns whether it passed.
 #[inline]
-fn write_if_matching(request: &ConsumerArgs, record: &PrintableRecord<'_>, selected: &[Vec<u8>], out: &mut Vec<u8>) -> Result<bool, FormatError> {
+fn write_if_matching(
+    request: &ConsumerArgs,
+    record: &PrintableRecord<'_>,
+    selected: &[Vec<u8>],
+    out: &mut Vec<u8>,
+) -> Result<bool, FormatError> {
     if !request.filter.passes(record)? {
         return Ok(false);
     }

@@ -80,7 +80,8 @@ pub(crate) fn parse_output_options(
     if search.has_selection() && !prints_value {
         return Err(Usage::new("--select replaces the value, but values are not printed with these options").into());
     }
-    let decodings = settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.has_selection()], searched)?;
+    let decodings =
+        settings.decodings(session, options, &mut formatter, [prints_key, prints_value && !search.has_selection()], searched)?;
     let mut decoding = decodings.printed;
     search.decoding = decodings.searched;
     if session.terminals.stdout && session.format() == Format::Table && !session.compat() {

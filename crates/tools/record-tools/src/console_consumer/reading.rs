@@ -149,7 +149,9 @@ impl<'a> ReadLoop<'a> {
         // After an incomplete read, any value that `--latest` has collected may be outdated.
         let end = match (end, self.latest.take()) {
             (EndReason::Done, Some(latest)) => self.print_latest(session, writer, latest).await.err().unwrap_or(EndReason::Done),
-            (EndReason::Idle, Some(_)) => EndReason::Failed(Failure::new("timed out before the end of the topic").advise("raise --timeout-ms").into()),
+            (EndReason::Idle, Some(_)) => {
+                EndReason::Failed(Failure::new("timed out before the end of the topic").advise("raise --timeout-ms").into())
+            }
             (end, _) => end,
         };
         self.printer.ended(end)
@@ -369,6 +371,7 @@ fn leaderless_error(partitions: &BTreeSet<TopicPartition>) -> anyhow::Error {
 
 pub(crate) fn with_record_position(record: &PrintableRecord<'_>, error: FormatError) -> anyhow::Error {
     let place = format!("the record at offset {} of {}-{} cannot be printed", record.offset, record.topic, record.partition);
-    let cause = Failure::new(format!("{place}: {error}")).with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
+    let cause =
+        Failure::new(format!("{place}: {error}")).with_java_exception("org.apache.kafka.common.errors.SerializationException".to_owned());
     anyhow::Error::from(cause).context(error).context(place)
 }

@@ -54,7 +54,8 @@ pub(super) async fn consume(
         decoding.conclude(session);
     }
     printer.search.conclude(session);
-    if let Some(notice) = printer.search.key.as_mut().filter(|_| matches!(end, EndReason::Done)).and_then(|key| key.not_found(None, false)) {
+    if let Some(notice) = printer.search.key.as_mut().filter(|_| matches!(end, EndReason::Done)).and_then(|key| key.not_found(None, false))
+    {
         session.warn(notice);
     }
     match close_output(session, writer, stop, end).await {

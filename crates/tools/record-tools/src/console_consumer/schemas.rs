@@ -10,7 +10,7 @@ use ottla_cli::{local_registry, schema_registry};
 use ottla_schema::{CodecOptions, SchemaType};
 use ottla_serdes::internal::{Decoder, Notices, References, Registry, URL};
 
-use super::decoding::{RecordDecoder, ErrorPolicy};
+use super::decoding::{ErrorPolicy, RecordDecoder};
 use super::formatter::Formatter;
 use crate::schema_options::{self, PARTS, Properties, flag_name, take_boolean};
 

@@ -139,7 +139,10 @@ impl Search {
             key: key.as_deref().or(decoded.key),
             value: value.as_deref().or(decoded.value),
             headers: headers.as_deref().unwrap_or(decoded.headers),
-            shown: &[if of_key.is_some_and(Deserializer::prints_json) { DataFormat::Json(None) } else { decoded.shown[0] }, decoded.shown[1]],
+            shown: &[
+                if of_key.is_some_and(Deserializer::prints_json) { DataFormat::Json(None) } else { decoded.shown[0] },
+                decoded.shown[1],
+            ],
             ..decoded
         };
         let stopped = |flag: &str, excess: AbortReason| FormatError::new(format!("--{flag} was stopped, because {excess}"));

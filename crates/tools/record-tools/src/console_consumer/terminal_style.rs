@@ -3,7 +3,7 @@
 use ottla_cli::output::{Tone, paint};
 use ottla_cli::terminal::mark_trusted_bytes;
 
-use crate::readable::{self, TokenKind, Layout};
+use crate::readable::{self, Layout, TokenKind};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TerminalStyle {
@@ -16,7 +16,10 @@ impl TerminalStyle {
     pub(super) fn new(has_color: bool) -> TerminalStyle {
         let code = |kind: TokenKind| mark_trusted_bytes(format!("\x1b[{}m", kind.color().map_or(1, |color| 30 + color)).as_bytes());
         let kinds = [TokenKind::Name, TokenKind::String, TokenKind::Number, TokenKind::Literal, TokenKind::Hex, TokenKind::Escape];
-        TerminalStyle { codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(), reset: mark_trusted_bytes(b"\x1b[0m") }
+        TerminalStyle {
+            codes: kinds.into_iter().filter(|_| has_color).map(|kind| (kind, code(kind))).collect(),
+            reset: mark_trusted_bytes(b"\x1b[0m"),
+        }
     }
 
     /// Appends text that is not part of a record.

@@ -16,7 +16,12 @@ const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
 /// Waits until all topics exist. Returns true if it had to wait, meaning all records are new.
-pub(super) async fn wait_for_topic(session: &mut Session, request: &ConsumerArgs, consumer: &Consumer, finder: &PartitionFinder) -> Result<bool, EndReason> {
+pub(super) async fn wait_for_topic(
+    session: &mut Session,
+    request: &ConsumerArgs,
+    consumer: &Consumer,
+    finder: &PartitionFinder,
+) -> Result<bool, EndReason> {
     let Source::Topics(topics) = &request.source else { return Ok(false) };
     let (began, mut was_missing, mut has_warned) = (Instant::now(), false, false);
     loop {

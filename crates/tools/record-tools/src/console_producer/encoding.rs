@@ -11,7 +11,7 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 use ottla_schema::{Schema, SchemaType};
 use ottla_serdes::internal::{
-    Encoder, Framed, LocalSchema, Part, NoWriteRules, PublishMode, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
+    Encoder, Framed, LocalSchema, NoWriteRules, Part, PublishMode, References, RegisteredSchema, Registry, SchemaId, SchemaText, Version,
     subject_name,
 };
 use ottla_serdes::{SerdesError, SubjectNameStrategy};
@@ -57,7 +57,11 @@ impl EncodedParts {
 
 impl<'a> RecordEncoder<'a> {
     /// Loads the schemas without registering any. Returns `None` if there is nothing to encode.
-    pub(super) async fn load_schemas(session: &mut Session, schemas: &'a Schemas, topic: Option<&str>) -> anyhow::Result<Option<RecordEncoder<'a>>> {
+    pub(super) async fn load_schemas(
+        session: &mut Session,
+        schemas: &'a Schemas,
+        topic: Option<&str>,
+    ) -> anyhow::Result<Option<RecordEncoder<'a>>> {
         let mut encoding = RecordEncoder {
             schemas,
             encoders: [None, None],
@@ -123,7 +127,8 @@ impl<'a> RecordEncoder<'a> {
             {
                 let UnregisteredSchema { schema, subject, publication, check_contract_rules } = unpublished;
                 let registered = schema.publish(registry(self.schemas)?, &subject, publication, self.schemas.normalize).await?;
-                self.encoders[at] = Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(check_contract_rules, &registered, choice.place)?);
+                self.encoders[at] =
+                    Some(Encoder::new(&*schema.parsed, &choice.codec)?.naming(check_contract_rules, &registered, choice.place)?);
                 encoded = self.convert(record, place);
             }
         }
@@ -170,7 +175,10 @@ fn big_endian(text: &[u8], size: usize) -> Option<Vec<u8>> {
 }
 
 fn registry(schemas: &Schemas) -> Result<&Registry, Usage> {
-    schemas.registry.as_ref().ok_or_else(|| Usage::new("no schema registry is configured; add --schema-registry URL, or specify a schema file"))
+    schemas
+        .registry
+        .as_ref()
+        .ok_or_else(|| Usage::new("no schema registry is configured; add --schema-registry URL, or specify a schema file"))
 }
 
 /// Resolves the schema of either the key or the value.
@@ -225,7 +233,8 @@ impl SchemaResolver<'_> {
                     None => Vec::new(),
                 };
                 if usages.iter().all(|(known, _)| *known != subject) {
-                    (found, unpublished) = (None, Some(UnregisteredSchema { schema: schema.clone(), subject, publication, check_contract_rules }));
+                    (found, unpublished) =
+                        (None, Some(UnregisteredSchema { schema: schema.clone(), subject, publication, check_contract_rules }));
                 }
             }
         }
@@ -277,7 +286,8 @@ impl SchemaResolver<'_> {
         let other = found.subject.clone().unwrap_or_default();
         match registry(self.schemas)?.confine(&subject, found).await {
             Err(error) if error.is_not_found() => {
-                let failure = Failure::new(format!("for subject '{subject}', the registry resolves schema {id} to '{other}' in another context"));
+                let failure =
+                    Failure::new(format!("for subject '{subject}', the registry resolves schema {id} to '{other}' in another context"));
                 Err(failure.advise(format!("use --{}-subject instead, or put that context into the URL", self.part.name())).into())
             }
             found => Ok(found?),

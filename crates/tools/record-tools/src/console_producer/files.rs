@@ -8,7 +8,7 @@ use ottla_cli::session::Session;
 use ottla_client::producer::ProducerRecord;
 
 use super::options::{Input, ProducerArgs};
-use super::split::{Item, InputSplitter};
+use super::split::{InputSplitter, Item};
 use super::{MAX_JSON_ESCAPE_BYTES, SendLoop, source};
 
 /// Validates all input files up front and returns their total known size. `max_bytes` limits files

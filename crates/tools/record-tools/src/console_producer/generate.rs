@@ -141,25 +141,34 @@ pub(super) struct RecordGenerator {
 
 impl RecordGenerator {
     /// Creates a generator. `encodings` holds the key and value serialization schemas.
-    pub(super) fn new(session: &mut Session, generation: &GenerateOptions, encodings: [Option<&LocalSchema>; 2]) -> anyhow::Result<RecordGenerator> {
+    pub(super) fn new(
+        session: &mut Session,
+        generation: &GenerateOptions,
+        encodings: [Option<&LocalSchema>; 2],
+    ) -> anyhow::Result<RecordGenerator> {
         let [of_keys, of_values] = encodings;
         let values = match &generation.model {
             GeneratorSource::Samples(text) => {
-                let made = of_values.map_or_else(|| Generator::from_samples(text), |it| Generator::from_samples_and_schema(text, &*it.parsed));
+                let made =
+                    of_values.map_or_else(|| Generator::from_samples(text), |it| Generator::from_samples_and_schema(text, &*it.parsed));
                 made.map_err(|reason| Failure::new(format!("--sample: {reason}")))?
             }
             GeneratorSource::Schema(schema) => {
                 let is_avro = of_values.is_some_and(|encoding| encoding.parsed.schema_type() == SchemaType::Avro);
                 generator(session, schema, if is_avro { UnionEncoding::Named } else { UnionEncoding::Bare })?
             }
-            GeneratorSource::Encoding => generator(session, of_values.context("--generate needs a source or the values' schema")?, UnionEncoding::Named)?,
+            GeneratorSource::Encoding => {
+                generator(session, of_values.context("--generate needs a source or the values' schema")?, UnionEncoding::Named)?
+            }
         };
         let keys = match (&generation.key_field, of_keys) {
             (Some(name), _) if !values.has_field(name) => {
                 return Err(Usage(format!("--generate-key: the records have no top-level field '{}'", excerpt(name))).into());
             }
             (Some(name), _) => KeySource::Field { name: name.clone(), as_json: of_keys.is_some() },
-            (None, Some(schema)) if !generation.has_fixed_key => KeySource::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?)),
+            (None, Some(schema)) if !generation.has_fixed_key => {
+                KeySource::Generated(Box::new(generator(session, schema, UnionEncoding::Named)?))
+            }
             (None, _) => KeySource::None,
         };
         if let (None, Some(rate)) = (generation.count, generation.rate)

@@ -8,7 +8,7 @@ use ottla_wire::common::text;
 use super::SendLoop;
 use super::json_input::JsonRecordSplitter;
 use super::options::ProducerArgs;
-use crate::record_json::{self, RecordJsonError, ParsedRecord};
+use crate::record_json::{self, ParsedRecord, RecordJsonError};
 
 impl SendLoop<'_> {
     /// Sends the JSON records that end on this line. The inner error means invalid input.
@@ -56,7 +56,11 @@ impl SendLoop<'_> {
     }
 
     /// Sends the records that [`JsonRecordSplitter`] has collected.
-    pub(super) async fn send_json_records(&mut self, session: &mut Session, ended: Vec<(u64, Vec<u8>)>) -> anyhow::Result<anyhow::Result<()>> {
+    pub(super) async fn send_json_records(
+        &mut self,
+        session: &mut Session,
+        ended: Vec<(u64, Vec<u8>)>,
+    ) -> anyhow::Result<anyhow::Result<()>> {
         let longest = self.max_line_bytes();
         self.records.limit(longest);
         for (line, text) in ended {

@@ -42,7 +42,12 @@ impl BlockReader {
     }
 }
 
-fn read_blocks(mut input: impl Read, blocks: &mpsc::Sender<io::Result<Vec<u8>>>, reusable: &std::sync::mpsc::Receiver<Vec<u8>>, longest: usize) {
+fn read_blocks(
+    mut input: impl Read,
+    blocks: &mpsc::Sender<io::Result<Vec<u8>>>,
+    reusable: &std::sync::mpsc::Receiver<Vec<u8>>,
+    longest: usize,
+) {
     let mut block = Vec::new();
     loop {
         let start = block.len();

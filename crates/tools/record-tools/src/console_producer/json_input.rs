@@ -13,7 +13,8 @@ use crate::record_json::{self, ParsedRecord};
 pub fn read_all(text: &str, most: usize, has_schema: [bool; 2]) -> Result<Vec<(ParsedRecord, [bool; 2])>, Failure> {
     let (mut open, mut records) = (JsonRecordSplitter::default(), Vec::new());
     for (number, line) in (1..).zip(text.trim_start_matches('\u{feff}').lines()) {
-        let stray = || Failure::new(format!("line {number} is not a record")).advise("expected records like {\"key\":\"k\",\"value\":\"v\"}");
+        let stray =
+            || Failure::new(format!("line {number} is not a record")).advise("expected records like {\"key\":\"k\",\"value\":\"v\"}");
         for (number, record) in open.take(line.as_bytes(), number).ok_or_else(stray)? {
             if records.len() == most {
                 return Err(Failure::new(format!("there are more than {most} records")).advise("send them with 'ottla produce'"));

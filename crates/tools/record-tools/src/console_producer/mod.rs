@@ -60,7 +60,7 @@ use tokio::sync::Notify;
 
 use super::record_json::exported;
 use crate::console_consumer::progress::{Progress, record_count};
-use destination::{PendingRecord, Destination};
+use destination::{Destination, PendingRecord};
 use encoding::RecordEncoder;
 use generate::RecordGenerator;
 use input::{BlockReader, LineSplitter};
@@ -111,7 +111,9 @@ async fn produce(session: &mut Session, request: &ProducerArgs, config: &ClientC
         None => None,
     };
     let generated = match &request.input {
-        Input::Generated(generation) => Some(RecordGenerator::new(session, generation, encoding.as_ref().map_or([None; 2], RecordEncoder::loaded))?),
+        Input::Generated(generation) => {
+            Some(RecordGenerator::new(session, generation, encoding.as_ref().map_or([None; 2], RecordEncoder::loaded))?)
+        }
         _ => None,
     };
     let has_schema = encoding.as_ref().is_some_and(|encoding| encoding.parts()[1]);
@@ -208,8 +210,11 @@ impl DeliveryFailures {
             error => error.to_string(),
         };
         if error.is(ErrorCode::MessageTooLarge) {
-            let limit =
-                if why.contains("max.request.size") { "raise the limit with --command-property" } else { "raise the topic's max.message.bytes" };
+            let limit = if why.contains("max.request.size") {
+                "raise the limit with --command-property"
+            } else {
+                "raise the topic's max.message.bytes"
+            };
             why = format!("{}; {limit}", why.trim_end_matches('.'));
         }
         let place = request.place(*line);
@@ -460,7 +465,8 @@ impl<'a> SendLoop<'a> {
         if !matches!(self.request.input, Input::Json) {
             return if is_first { self.reject_oversized_record(self.line) } else { Ok(()) };
         }
-        let ended = self.records.feed_fragment(piece, self.line).ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
+        let ended =
+            self.records.feed_fragment(piece, self.line).ok_or_else(|| Failure::new(format!("line {} is not a record", self.line)))?;
         self.send_json_records(session, ended).await?
     }
 
@@ -500,7 +506,9 @@ impl<'a> SendLoop<'a> {
                         self.send_record(session, record, None).await?;
                     }
                     Err(_) if is_blank => {}
-                    Err(failure) => self.handle_invalid_line(session, reader.explained(failure, line, self.line, session.compat()).into())?,
+                    Err(failure) => {
+                        self.handle_invalid_line(session, reader.explained(failure, line, self.line, session.compat()).into())?
+                    }
                 }
             }
             Input::Template(reader) => {

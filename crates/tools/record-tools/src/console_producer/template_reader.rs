@@ -47,7 +47,10 @@ impl TemplateReader {
                     None => reader.prefix = text,
                 },
                 Part::Field(field @ (Field::KeyLength | Field::ValueLength | Field::ValueLengthBytes)) => {
-                    return Err(mistake(format!("{} can only be printed, not parsed; input fields end at the next separator", field.token())));
+                    return Err(mistake(format!(
+                        "{} can only be printed, not parsed; input fields end at the next separator",
+                        field.token()
+                    )));
                 }
                 Part::Field(field) => {
                     if let Some(DelimitedField { field: before, until: None }) = reader.steps.last() {

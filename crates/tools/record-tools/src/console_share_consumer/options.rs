@@ -16,7 +16,7 @@ use ottla_client::{ClientConfig, ClientKind};
 use crate::console_consumer::decoding::RecordDecoder;
 use crate::console_consumer::formatter::{self, Formatter};
 use crate::console_consumer::options::resolve_group_id;
-use crate::console_consumer::printing::{resolve_renamed_option, parse_properties, parse_output_options};
+use crate::console_consumer::printing::{parse_output_options, parse_properties, resolve_renamed_option};
 use crate::console_consumer::search::{self, Search};
 use crate::console_consumer::{deserializer, filter, schemas};
 
@@ -125,7 +125,8 @@ impl ShareConsumerArgs {
         let property_option = resolve_renamed_option(session, options, "consumer-property", "command-property")?;
         let config_option = resolve_renamed_option(session, options, "consumer-config", "command-config")?;
         let (config, group) = config(session, options, property_option, config_option)?;
-        let (formatter, decoding) = parse_output_options(session, options, None, options.has("reject-message-on-error"), &mut Search::default())?;
+        let (formatter, decoding) =
+            parse_output_options(session, options, None, options.has("reject-message-on-error"), &mut Search::default())?;
         let timeout_ms: Option<i32> = options.parsed("timeout-ms")?;
         let max_messages: Option<i32> = options.parsed("max-messages")?;
         Ok(ShareConsumerArgs {

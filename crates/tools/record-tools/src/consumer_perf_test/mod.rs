@@ -237,8 +237,9 @@ fn print_results(session: &mut Session, request: &PerfArgs, all: PeriodStats, st
 
 /// Connects, and checks that the topic exists.
 async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Consumer> {
-    let consumer =
-        connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout)).await.map_err(connect::unwrap_client_error)?;
+    let consumer = connect::connect_or_defer::<Consumer>(session, &request.config, Some(request.timeout))
+        .await
+        .map_err(connect::unwrap_client_error)?;
     if let (Topics::One(topic), false) = (&request.topics, session.compat()) {
         match consumer.partitions_for(topic).await.map_err(connect::unwrap_client_error) {
             Ok(_) => {}

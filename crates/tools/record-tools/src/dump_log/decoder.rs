@@ -153,8 +153,9 @@ impl Decoder {
             }
             Decoder::RemoteLogMetadata => {
                 let value = record.value.clone().ok_or_else(|| "it has no value".to_owned());
-                let text =
-                    value.and_then(remote_log::format_record).unwrap_or_else(|reason| format!("Error at offset {offset}, skipping. {reason}"));
+                let text = value
+                    .and_then(remote_log::format_record)
+                    .unwrap_or_else(|reason| format!("Error at offset {offset}, skipping. {reason}"));
                 Ok((None, Some(DecodedValue::Text(text))))
             }
         }
@@ -177,10 +178,17 @@ fn parse_error(error: &RecordError) -> String {
     }
 }
 
-fn coordinator_record(coordinator: Coordinator, offset: i64, key: &Bytes, value: Option<&Bytes>) -> (Option<DecodedValue>, Option<DecodedValue>) {
+fn coordinator_record(
+    coordinator: Coordinator,
+    offset: i64,
+    key: &Bytes,
+    value: Option<&Bytes>,
+) -> (Option<DecodedValue>, Option<DecodedValue>) {
     let key_only = |text: String| (Some(DecodedValue::Text(text)), None);
     match try_coordinator_record(coordinator, key, value) {
-        Ok((key, value)) => (Some(DecodedValue::Json(key)), Some(value.map_or_else(|| DecodedValue::Text("<DELETE>".to_owned()), DecodedValue::Json))),
+        Ok((key, value)) => {
+            (Some(DecodedValue::Json(key)), Some(value.map_or_else(|| DecodedValue::Text("<DELETE>".to_owned()), DecodedValue::Json)))
+        }
         Err(RecordDecodeError::Type(number)) => key_only(format!("Unknown record type {number} at offset {offset}, skipping.")),
         Err(RecordDecodeError::Other(reason)) => key_only(format!("Error at offset {offset}, skipping. {reason}")),
     }
@@ -191,7 +199,11 @@ enum RecordDecodeError {
     Other(String),
 }
 
-fn try_coordinator_record(coordinator: Coordinator, key: &Bytes, value: Option<&Bytes>) -> Result<(Value, Option<Value>), RecordDecodeError> {
+fn try_coordinator_record(
+    coordinator: Coordinator,
+    key: &Bytes,
+    value: Option<&Bytes>,
+) -> Result<(Value, Option<Value>), RecordDecodeError> {
     let no_version = |name: &str| RecordDecodeError::Other(format!("Could not read version from {name}'s buffer."));
     let unreadable = |version: i16, name: &str, reason: &dyn std::fmt::Display| {
         RecordDecodeError::Other(format!("Could not read record with version {version} from {name}'s buffer due to: {reason}."))

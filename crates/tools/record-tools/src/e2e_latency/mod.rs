@@ -201,8 +201,9 @@ mod tests {
     #[run_benchmark]
     fn received_record_must_match_the_sent_one() {
         let header = RecordHeader { key: "h".into(), value: None };
-        let checked =
-            |received: &[ConsumerRecord], headers: &[RecordHeader]| check_received_record(received, b"k", b"v", headers).map_err(|failure| failure.message);
+        let checked = |received: &[ConsumerRecord], headers: &[RecordHeader]| {
+            check_received_record(received, b"k", b"v", headers).map_err(|failure| failure.message)
+        };
         let sent = record(Some("k"), "v", std::slice::from_ref(&header));
         assert_eq!(checked(std::slice::from_ref(&sent), std::slice::from_ref(&header)), Ok(()));
         assert_eq!(checked(std::slice::from_ref(&sent), &[]), Ok(()));

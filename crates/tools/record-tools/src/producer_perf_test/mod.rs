@@ -33,8 +33,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::metrics::{self, Metric};
 use super::payload::{RandomPayloads, SplittableRandom};
-use options::{PayloadSource, KeyContent, PerfArgs};
-use report::{Report, Summary, RecordTag};
+use options::{KeyContent, PayloadSource, PerfArgs};
+use report::{RecordTag, Report, Summary};
 
 pub const TOOL: Tool = Tool { name: "kafka-producer-perf-test", parser: Parser::Argparse4j, command: options::command, run };
 

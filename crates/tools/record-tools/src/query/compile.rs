@@ -7,10 +7,10 @@ use jaq_core::{Compiler, Filter};
 use ottla_cli::args::join_names;
 use ottla_wire::common::suggest;
 
+use super::field_access::{FieldAccess, all_terms};
 use super::library;
 use super::meter::MAX_DEPTH;
 use super::metered::Metered;
-use super::field_access::{FieldAccess, all_terms};
 
 pub(super) const VARIABLES: [&str; 6] = ["$key", "$headers", "$topic", "$partition", "$offset", "$timestamp"];
 const MAX_FILTER_BYTES: usize = 16 << 10;

@@ -86,7 +86,8 @@ fn parse_value(tokens: &mut Tokens<'_>, levels: usize) -> Option<Val> {
         b'f' => Val::Bool(false),
         b'n' => Val::Null,
         _ => {
-            let is_integer = token.len() <= MAX_INTEGER_DIGITS && token != "-0" && token.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
+            let is_integer =
+                token.len() <= MAX_INTEGER_DIGITS && token != "-0" && token.bytes().all(|byte| byte == b'-' || byte.is_ascii_digit());
             let integer = if is_integer { Num::from_str_radix(token, 10) } else { None };
             Val::Num(integer.unwrap_or_else(|| Num::Dec(Rc::new(token.to_owned()))))
         }

@@ -66,7 +66,8 @@ pub(super) fn definitions() -> Vec<Def> {
     let own = jaq_core::load::parse(DEFINITIONS, |parser| parser.defs()).expect("the definitions above are valid");
     let all = jaq_core::defs().chain(jaq_std::defs()).chain(jaq_json::defs()).chain(own);
     // Drop jaq definitions that would shadow our native function of the same name.
-    all.filter(|definition| !EXCLUDED_FUNCTIONS.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2)).collect()
+    all.filter(|definition| !EXCLUDED_FUNCTIONS.contains(&definition.name) && (definition.name, definition.args.len()) != ("test", 2))
+        .collect()
 }
 
 pub(super) fn functions() -> Vec<Fun<Metered>> {

@@ -6,12 +6,12 @@
 //! Invariant: a filter reads only its record and the clock, and stays within `meter`'s limits.
 
 mod compile;
+mod field_access;
 mod json;
 mod library;
 mod meter;
 mod metered;
 mod patterns;
-mod field_access;
 mod tally;
 mod value;
 

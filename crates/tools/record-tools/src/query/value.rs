@@ -14,7 +14,7 @@ use jaq_core::{Error, Exn, ValR, ValT, ValX};
 use jaq_json::{Num, Rc, Val};
 
 use super::json;
-use super::meter::{self, MAX_DEPTH, AbortReason};
+use super::meter::{self, AbortReason, MAX_DEPTH};
 
 /// The metered size of a value in bytes, excluding its string data and members.
 const VALUE_OVERHEAD_BYTES: usize = 32;
@@ -36,17 +36,18 @@ pub(super) struct Value(pub(super) Val);
 /// Returns the deep size of a value, which may be nested at most `levels` deep.
 fn deep_size(value: &Val, levels: usize) -> usize {
     let below = || levels.checked_sub(1).unwrap_or_else(|| meter::stop(AbortReason::Depth));
-    VALUE_OVERHEAD_BYTES + match value {
-        Val::Arr(items) => {
-            let levels = below();
-            items.iter().map(|item| deep_size(item, levels)).sum()
+    VALUE_OVERHEAD_BYTES
+        + match value {
+            Val::Arr(items) => {
+                let levels = below();
+                items.iter().map(|item| deep_size(item, levels)).sum()
+            }
+            Val::Obj(members) => {
+                let levels = below();
+                members.iter().map(|(name, member)| deep_size(name, levels) + deep_size(member, levels)).sum()
+            }
+            scalar => shallow_size(scalar),
         }
-        Val::Obj(members) => {
-            let levels = below();
-            members.iter().map(|(name, member)| deep_size(name, levels) + deep_size(member, levels)).sum()
-        }
-        scalar => shallow_size(scalar),
-    }
 }
 
 pub(super) fn size(value: &Val) -> usize {
@@ -207,7 +208,9 @@ impl ValT for Value {
     fn map_range<'a, I: Iterator<Item = ValX<'a, Value>>>(self, range: Range<&Value>, opt: Opt, f: impl Fn(Value) -> I) -> ValX<'a, Value> {
         meter::charge_allocation(shallow_size(&self.0));
         let carried = &ExceptionSlot::default();
-        carried.restore_exception(self.0.map_range(unwrap_range(&range), opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))))
+        carried.restore_exception(
+            self.0.map_range(unwrap_range(&range), opt, |old| f(Value(old)).map(move |new| carried.stash_exception(new))),
+        )
     }
 
     fn as_bool(&self) -> bool {
@@ -296,7 +299,9 @@ impl Mul for Value {
                 meter::check_string_length(text.len().max(1).saturating_mul(times));
                 meter::charge_allocation(text.len().saturating_mul(times));
             }
-            (Val::Num(_), Val::Num(_)) if shallow_size(&self.0) + shallow_size(&other.0) > MAX_PRODUCT_BYTES => meter::stop(AbortReason::Memory),
+            (Val::Num(_), Val::Num(_)) if shallow_size(&self.0) + shallow_size(&other.0) > MAX_PRODUCT_BYTES => {
+                meter::stop(AbortReason::Memory)
+            }
             (Val::Num(_), Val::Num(_)) => meter::charge_allocation(shallow_size(&self.0) + shallow_size(&other.0)),
             _ => meter::charge_allocation(size(&self.0) + size(&other.0)),
         }

@@ -128,7 +128,8 @@ impl ArchiveScan {
             return None;
         }
         self.index.push(Entry { partition, next, position, is_gap: !self.partitions.contains_key(&partition) });
-        self.partitions.insert(partition, PartitionRange { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
+        self.partitions
+            .insert(partition, PartitionRange { end: next, bytes: Some(extent.bytes.unwrap_or(0) + batches.len() as u64), ..extent });
         self.times = times;
         Some(())
     }

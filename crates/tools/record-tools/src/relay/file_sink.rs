@@ -16,7 +16,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::BatchHeader;
 use rustix::fs::{Access, access};
 
-use super::archive::{ArchiveError, GAP_FRAME, HEADER_FRAME, ArchiveHeader, MAGIC, RECORDS_FRAME, ArchiveScan, TRAILER_FRAME, VERSION};
+use super::archive::{ArchiveError, ArchiveHeader, ArchiveScan, GAP_FRAME, HEADER_FRAME, MAGIC, RECORDS_FRAME, TRAILER_FRAME, VERSION};
 use super::description::{Description, PartitionRange};
 use super::frames;
 use super::select::PartitionChunk;
@@ -52,7 +52,8 @@ impl FileSink {
         let refused = |path: &Path, why: &dyn std::fmt::Display| {
             Err(Failure::new(format!("{} {why}", path.display())).advise("choose another name, or add --overwrite").into())
         };
-        let scan = |path: &Path, mut file: &File| ArchiveScan::from_reader(&mut file).with_context(|| format!("cannot read {}", path.display()));
+        let scan =
+            |path: &Path, mut file: &File| ArchiveScan::from_reader(&mut file).with_context(|| format!("cannot read {}", path.display()));
         let is_ours = |scan: &ArchiveScan| scan.head.as_ref().is_some_and(|head| head.source == source.key());
         let partial = frames::open_locked(&partial_path, false)?;
         let mut kept = ArchiveScan::default();

@@ -158,8 +158,14 @@ impl Journal {
     }
 
     fn read_with(path: &Path, file: File, arrived: &mut dyn FnMut(i32, Range<i64>, i64)) -> anyhow::Result<Journal> {
-        let mut journal =
-            Journal { path: path.to_owned(), file, length: 0, notes: JournalMeta::default(), lanes: BTreeMap::new(), unwritten: Vec::new() };
+        let mut journal = Journal {
+            path: path.to_owned(),
+            file,
+            length: 0,
+            notes: JournalMeta::default(),
+            lanes: BTreeMap::new(),
+            unwritten: Vec::new(),
+        };
         journal.replay(arrived)?;
         Ok(journal)
     }
@@ -214,7 +220,8 @@ impl Journal {
     }
 
     pub(super) fn partition_state(&self, partition: i32) -> &PartitionState {
-        static UNUSED: PartitionState = PartitionState { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
+        static UNUSED: PartitionState =
+            PartitionState { read: 0, in_doubt: VecDeque::new(), target_end: 0, epochs: 0, arrived: 0, missed: Vec::new() };
         self.lanes.get(&partition).unwrap_or(&UNUSED)
     }
 

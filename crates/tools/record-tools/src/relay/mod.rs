@@ -23,11 +23,11 @@ mod tests;
 mod topic;
 mod topic_sink;
 
-pub use description::{Description, PartitionRange, GroupOffset, GroupOffsets};
+pub use description::{Description, GroupOffset, GroupOffsets, PartitionRange};
 pub use file_sink::FileSink;
 pub use journal::{Journal, JournalMeta};
 pub use period::Period;
-pub use pump::{Sink, CopyProgress, run_copy};
+pub use pump::{CopyProgress, Sink, run_copy};
 pub use source::{Source, deleted_offsets_error};
 pub use topic::{RetryBackoff, Topic};
 pub use topic_sink::{TopicSink, WriteOptions};

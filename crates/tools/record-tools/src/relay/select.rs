@@ -29,7 +29,12 @@ impl PartitionChunk {
 
 /// Returns the committed batches from `wanted.start`. `aborted` has the first offset and the
 /// producer id of each aborted transaction. The last batch in `bytes` may be incomplete.
-pub(super) fn select_committed(partition: i32, bytes: &Bytes, mut aborted: Vec<(i64, i64)>, wanted: Range<i64>) -> Result<PartitionChunk, BatchError> {
+pub(super) fn select_committed(
+    partition: i32,
+    bytes: &Bytes,
+    mut aborted: Vec<(i64, i64)>,
+    wanted: Range<i64>,
+) -> Result<PartitionChunk, BatchError> {
     aborted.sort_unstable();
     let mut aborted = aborted.into_iter().peekable();
     let mut aborting = BTreeSet::new();

@@ -7,7 +7,7 @@ use ottla_wire::internal::validation_configs;
 use ottla_wire::protocol::batch::{BatchBuilder, BatchView, ControlRecord, Record};
 use ottla_wire::protocol::compression::Compression;
 
-use super::archive::{ArchiveError, MAGIC, ArchiveScan};
+use super::archive::{ArchiveError, ArchiveScan, MAGIC};
 use super::journal::JournalStep;
 use super::pack::pack;
 use super::select::select_committed;

@@ -50,7 +50,8 @@ impl RetryBackoff {
 
     /// Waits before the next attempt, or returns the error if it should not be retried.
     pub async fn pause(&mut self, error: anyhow::Error) -> anyhow::Result<()> {
-        let may_pass = error.is::<RetriableError>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
+        let may_pass =
+            error.is::<RetriableError>() || error.downcast_ref::<ClientError>().is_some_and(|error| error.recovery().is_retriable());
         let (since, failures) = self.failing.get_or_insert_with(|| (Instant::now(), 0));
         if !may_pass || (*failures > 0 && since.elapsed() >= self.admin.cluster().call_timeout()) {
             return Err(error);

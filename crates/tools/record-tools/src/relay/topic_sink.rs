@@ -34,7 +34,7 @@ use ottla_wire::protocol::messages::produce_response::PartitionProduceResponse;
 
 use super::description::Description;
 use super::journal::{Journal, JournalStep};
-use super::pack::{push_range, pack};
+use super::pack::{pack, push_range};
 use super::select::PartitionChunk;
 use super::topic::{RetriableError, Topic};
 
@@ -172,7 +172,8 @@ impl TopicSink {
     /// Always reads one round, since a journal restored from backup may be behind the target.
     async fn search(&mut self, partition: i32, range: &Range<i64>) -> anyhow::Result<()> {
         let name = self.topic.partition(partition);
-        let (mut seen, mut unconfirmed_count) = (self.journal.partition_state(partition).target_end, self.journal.partition_state(partition).unconfirmed_count());
+        let (mut seen, mut unconfirmed_count) =
+            (self.journal.partition_state(partition).target_end, self.journal.partition_state(partition).unconfirmed_count());
         // Counts the offsets removed by retention or compaction since this copy's last batch.
         let mut removed = 0;
         while seen.max(range.start) < range.end {
@@ -318,7 +319,8 @@ impl TopicSink {
             let request = ProduceRequest { transactional_id: None, acks: -1, timeout_ms, topic_data: vec![topic], ..Default::default() };
             let connection = &connections[&leader];
             let version = connection.version_up_to::<ProduceRequest>(self.topic.highest_version()).map_err(ClientError::from)?;
-            pending.push((connection.start_at(&request, version, self.topic.response_timeout(), true).map_err(ClientError::from)?, headers));
+            pending
+                .push((connection.start_at(&request, version, self.topic.response_timeout(), true).map_err(ClientError::from)?, headers));
         }
         for (pending, headers) in pending {
             let response = pending.answer().await.map_err(ClientError::from)?;
@@ -341,13 +343,17 @@ impl TopicSink {
             let advised = |advice: &str| Failure::new(format!("{place}: {error}")).advise(format!("{advice}, and run this again")).into();
             return Err(match code {
                 // A batch that was not visible during recovery already has this sequence number.
-                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => RetriableError(format!("{place}: {error}")).into(),
+                ErrorCode::OutOfOrderSequenceNumber | ErrorCode::DuplicateSequenceNumber => {
+                    RetriableError(format!("{place}: {error}")).into()
+                }
                 // Before Kafka 2.5, a producer whose state has expired must restart at sequence 0.
                 ErrorCode::UnknownProducerId => {
                     self.diverged.insert(partition, partition_state.position());
                     RetriableError(format!("{place}: {error}")).into()
                 }
-                ErrorCode::InvalidTimestamp => advised("raise the target's message.timestamp.before.max.ms or message.timestamp.after.max.ms"),
+                ErrorCode::InvalidTimestamp => {
+                    advised("raise the target's message.timestamp.before.max.ms or message.timestamp.after.max.ms")
+                }
                 ErrorCode::MessageTooLarge => advised("raise its max.message.bytes"),
                 ErrorCode::InvalidRecord if is_of_schema => advised("disable the target's schema validation for the copy"),
                 ErrorCode::InvalidRecord => advised("if these records have no key, set its cleanup.policy to delete"),

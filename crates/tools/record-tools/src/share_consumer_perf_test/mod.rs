@@ -230,7 +230,8 @@ fn print_results(session: &mut Session, request: &PerfArgs, counts: &[Count], ti
 async fn connect(session: &mut Session, request: &PerfArgs) -> anyhow::Result<Vec<Arc<ShareConsumer>>> {
     let mut consumers = Vec::new();
     for config in &request.configs {
-        let consumer = connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrap_client_error)?;
+        let consumer =
+            connect::connect_or_defer::<ShareConsumer>(session, config, Some(request.timeout)).await.map_err(unwrap_client_error)?;
         consumers.push(Arc::new(consumer));
     }
     if !session.compat() {

@@ -9,11 +9,11 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::client;
-use super::options::{BROKER_OPTIONS, Options, EnvPrecedence, UNSUPPORTED};
+use super::options::{BROKER_OPTIONS, EnvPrecedence, Options, UNSUPPORTED};
 use crate::jaas::LoginModule;
 use crate::java_class::{LOGIN, LOGIN_HANDLER, SERVER_HANDLER};
 use crate::oauth::jwt::Jwt;
-use crate::oauth::key_source::{JWKS_URL, KeySource, JwksLocation, RefreshTiming};
+use crate::oauth::key_source::{JWKS_URL, JwksLocation, KeySource, RefreshTiming};
 use crate::quote::quote;
 use crate::settings::{SettingError, Settings};
 
@@ -58,7 +58,8 @@ impl Rules {
         };
         let audience =
             options.flag("check.audience", false)?.then(|| required("client.id", "oauth.check.audience needs it")).transpose()?;
-        let (checks_type, names, timing) = (options.flag("check.access.token.type", true)?, username_claims(&options)?, refresh_timing(&options)?);
+        let (checks_type, names, timing) =
+            (options.flag("check.access.token.type", true)?, username_claims(&options)?, refresh_timing(&options)?);
         let (mut settings, module) = options.to_kafka_settings(settings, module)?;
         settings.set(JWKS_URL, url);
         let mut location = JwksLocation::new(&settings, &module)?;

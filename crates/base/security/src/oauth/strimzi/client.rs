@@ -6,7 +6,7 @@
 
 use std::path::PathBuf;
 
-use super::options::{CLIENT_OPTIONS, Options, EnvPrecedence};
+use super::options::{CLIENT_OPTIONS, EnvPrecedence, Options};
 use crate::http::Form;
 use crate::jaas::LoginModule;
 use crate::java_class::LOGIN_HANDLER;
@@ -40,7 +40,8 @@ pub(crate) fn is_named(settings: &Settings) -> bool {
 pub(crate) fn build_token_source(settings: &Settings, module: &LoginModule) -> Result<(TokenSource, LoginModule), SettingError> {
     // Ignore the environment if Kafka's own properties are set, so it cannot redirect the secret.
     let has_kafkas_names = settings.text(TOKEN_URL).or(retriever::client_id(settings, module)).is_some();
-    let options = Options::read(settings, module, &[CLIENT_OPTIONS], if has_kafkas_names { EnvPrecedence::Ignored } else { EnvPrecedence::Yields })?;
+    let options =
+        Options::read(settings, module, &[CLIENT_OPTIONS], if has_kafkas_names { EnvPrecedence::Ignored } else { EnvPrecedence::Yields })?;
     let written = CREDENTIALS.into_iter().find(|name| module.text(&format!("oauth.{name}")).is_some());
     let credential = written.or_else(|| CREDENTIALS.into_iter().find(|name| options.text(name).is_some()));
     let (mut settings, mut module) = options.to_kafka_settings(settings, module)?;

@@ -48,7 +48,8 @@ impl Options {
     pub(super) fn read(settings: &Settings, module: &LoginModule, lists: &[&str], outside: EnvPrecedence) -> Result<Options, SettingError> {
         let mut options = Options { values: BTreeMap::new(), property: settings.name(jaas::PROPERTY) };
         for (name, value) in module.below("oauth.") {
-            let is_known = [COMMON_OPTIONS, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED].iter().any(|list| list.split(' ').any(|known| known == name));
+            let is_known =
+                [COMMON_OPTIONS, CLIENT_OPTIONS, BROKER_OPTIONS, UNSUPPORTED].iter().any(|list| list.split(' ').any(|known| known == name));
             if !is_known && !name.starts_with(EXTENSION) && !name.starts_with("ssl.truststore.") {
                 return Err(options.error(name, "is not supported: check its spelling, or remove it"));
             }

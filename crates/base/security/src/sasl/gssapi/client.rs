@@ -13,7 +13,7 @@ use ottla_kerberos::{Config, Context, Credential, Initiator, Login, RefreshPolic
 use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 
-use super::options::{self, ANY_PRINCIPAL, KEYTAB, Options, PRINCIPAL, SERVICE_NAME, CredentialStore};
+use super::options::{self, ANY_PRINCIPAL, CredentialStore, KEYTAB, Options, PRINCIPAL, SERVICE_NAME};
 use super::{NO_SECURITY_LAYER, allows_no_security_layer, host_name, krb5_conf};
 use crate::jaas::{self, JaasContext};
 use crate::quote::quote;

@@ -79,7 +79,9 @@ impl Options {
 
     fn from_ibm_module(module: &LoginModule) -> Result<Options, SettingError> {
         check_option_case(module, &["principal", "useKeytab", "useDefaultKeytab", "useCcache", "useDefaultCcache"])?;
-        let store = |url: &str, default: &str| module.text(url).map(store_from_name).or(is_true(module, default).then_some(CredentialStore::Default));
+        let store = |url: &str, default: &str| {
+            module.text(url).map(store_from_name).or(is_true(module, default).then_some(CredentialStore::Default))
+        };
         let options = Options {
             principal: module.text("principal").map(str::to_owned),
             keytab: store("useKeytab", "useDefaultKeytab"),

@@ -69,7 +69,10 @@ impl GssapiServer {
         if let Some(service) = &self.required_service
             && !context.service().components().first().is_some_and(|first| first.eq_ignore_ascii_case(service))
         {
-            return Err(auth_failure(format!("the ticket is for {}, not for the service {service}", quote(&context.service().to_string()))));
+            return Err(auth_failure(format!(
+                "the ticket is for {}, not for the service {service}",
+                quote(&context.service().to_string())
+            )));
         }
         let user = self.namer.short_name(context.client()).map_err(auth_failure)?;
         let accepted = Box::new(AcceptedClient { context, user, has_offered_layers: false });

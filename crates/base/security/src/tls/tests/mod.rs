@@ -7,7 +7,7 @@ mod trust;
 
 use rustls::{ClientConnection, ServerConnection};
 
-use super::in_memory::{transfer_tls_bytes, run_handshake};
+use super::in_memory::{run_handshake, transfer_tls_bytes};
 use super::{ClientTls, ServerTls, server_name};
 use crate::certificates::{Authority, Issued, Validity};
 use crate::security_protocol::SecurityProtocol;

@@ -164,7 +164,11 @@ fn a_peer_cannot_act_as_an_authority() {
 fn a_certificate_is_useless_without_its_key() {
     let root = root();
     let [one, other] = [(); 2].map(|()| signer(&keystore_settings(&leaf(&root, |_| {}))));
-    assert_key_refused(CertifiedKey::new(one.cert, other.key), &truststore_settings(leaf_pem(&root)), "not signed with the key of the certificate");
+    assert_key_refused(
+        CertifiedKey::new(one.cert, other.key),
+        &truststore_settings(leaf_pem(&root)),
+        "not signed with the key of the certificate",
+    );
 }
 
 #[test]
@@ -206,8 +210,12 @@ fn name_constraints_hold() {
         let truststore = truststore_settings(leaf_pem(trusted));
         assert_mutual_tls(&[&keystore_settings(&leaf(&middle, |_| {})), &truststore], "CN=leaf");
         assert_refused(&issue_certificate("CN=leaf", &["localhost", "other"], Some(&middle), |_| {}), trusted, "name constraints");
-        let by_subject = server(&[&keystore_settings(&issue_certificate("CN=other", &[], Some(&middle), |it| it.is_ca = IsCa::ExplicitNoCa))]);
-        assert_contains(&connect_to("other", &client(&[&truststore]), &by_subject).unwrap_err().client, "needs the alternative name DNS:other");
+        let by_subject =
+            server(&[&keystore_settings(&issue_certificate("CN=other", &[], Some(&middle), |it| it.is_ca = IsCa::ExplicitNoCa))]);
+        assert_contains(
+            &connect_to("other", &client(&[&truststore]), &by_subject).unwrap_err().client,
+            "needs the alternative name DNS:other",
+        );
     }
 }
 

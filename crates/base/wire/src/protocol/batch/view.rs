@@ -2,8 +2,8 @@
 
 use super::header::{BatchHeader, compute_crc};
 use super::record::{
-    DeltaBase, Cursor, TRUNCATED_ERROR, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, VarintReader, header_count, parse_body, summarize,
-    varint_size,
+    Cursor, DeltaBase, LONGER_THAN_CONTENT, NEGATIVE_LENGTH, NULL_HEADER_KEY, TRUNCATED_ERROR, VarintReader, header_count, parse_body,
+    summarize, varint_size,
 };
 use super::survey::{Survey, survey};
 use super::{BATCH_OVERHEAD, BatchError, DecompressionLimits, Record, RecordRef, RecordSummary};
@@ -285,7 +285,13 @@ impl<'a> RecordCursor<'a> {
                 Err(error) => Source::Ended(Some(BatchError::Decompression { index: 0, reason: error.to_string() })),
             },
         };
-        RecordCursor { base: DeltaBase::from_header(header), limits, count: usize::try_from(header.record_count).unwrap_or(0), read: 0, source }
+        RecordCursor {
+            base: DeltaBase::from_header(header),
+            limits,
+            count: usize::try_from(header.record_count).unwrap_or(0),
+            read: 0,
+            source,
+        }
     }
 
     /// Returns the next record's body: a slice of the batch, or the whole of `buffer`.

@@ -26,7 +26,11 @@ struct Builder<'a> {
     moving: BTreeMap<TopicPartition, String>,
 }
 
-pub(super) fn assign(topics: &TopicRacks, racks: &Racks<'_>, claims: OwnershipClaims<'_>) -> (Assignment, BTreeMap<TopicPartition, String>) {
+pub(super) fn assign(
+    topics: &TopicRacks,
+    racks: &Racks<'_>,
+    claims: OwnershipClaims<'_>,
+) -> (Assignment, BTreeMap<TopicPartition, String>) {
     let total: usize = topics.values().map(Vec::len).sum();
     let count = claims.owned.len().max(1);
     let mut builder = Builder {

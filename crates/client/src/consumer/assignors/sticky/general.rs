@@ -8,7 +8,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::java::hash::{bucket, capacity};
 use ottla_wire::internal::{Collect, SharedSort};
 
-use super::{OwnershipClaims, NO_GENERATION, PreviousAssignment, Racks};
+use super::{NO_GENERATION, OwnershipClaims, PreviousAssignment, Racks};
 use crate::consumer::assignors::{Assignment, Member, TopicRacks};
 
 struct Builder<'a> {
@@ -86,7 +86,13 @@ impl<'a> Movements<'a> {
     }
 }
 
-pub(super) fn assign(topics: &TopicRacks, members: &[Member], previous: &[PreviousAssignment], racks: &Racks<'_>, claims: OwnershipClaims<'_>) -> Assignment {
+pub(super) fn assign(
+    topics: &TopicRacks,
+    members: &[Member],
+    previous: &[PreviousAssignment],
+    racks: &Racks<'_>,
+    claims: OwnershipClaims<'_>,
+) -> Assignment {
     let mut before: HashMap<TopicPartition, (&str, i32)> = HashMap::new();
     for (member, previous) in members.iter().zip(previous) {
         let generation = match previous.generation {

@@ -114,7 +114,8 @@ pub(super) fn assign(topics: &TopicRacks, members: &[Member], kind: Kind) -> Ass
 }
 
 fn claims<'a>(topics: &TopicRacks, members: &'a [Member], previous: &[PreviousAssignment]) -> OwnershipClaims<'a> {
-    let mut claims = OwnershipClaims { owned: Vec::new(), disputed: BTreeSet::new(), same_subscriptions: true, max_generation: NO_GENERATION };
+    let mut claims =
+        OwnershipClaims { owned: Vec::new(), disputed: BTreeSet::new(), same_subscriptions: true, max_generation: NO_GENERATION };
     let mut wanted: HashSet<&str> = HashSet::new();
     let mut owners: HashMap<TopicPartition, usize> = HashMap::new();
     for (at, (member, before)) in members.iter().zip(previous).enumerate() {

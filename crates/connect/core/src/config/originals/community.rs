@@ -2,8 +2,8 @@
 //!
 //! Source: their config classes.
 
-use super::KeyPolicy::{Unsupported, Ignored};
-use super::{JavaPluginRules, Rule, JAVA_TUNING, conversion_rule, rename_rule};
+use super::KeyPolicy::{Ignored, Unsupported};
+use super::{JAVA_TUNING, JavaPluginRules, Rule, conversion_rule, rename_rule};
 
 pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
     ("io.aiven.kafka.connect.opensearch.", &[OPENSEARCH]),

@@ -3,8 +3,8 @@
 //! Source: the config classes of kafka-connect-jdbc, -elasticsearch, -storage-cloud and -datagen,
 //! and of the converters in schema-registry, from Confluent Platform 5.5 on.
 
-use super::KeyPolicy::{NoEffect, Unsupported, Ignored, Outdated};
-use super::{JDBC_DRIVER_RULES, JavaPluginRules, Rule, JAVA_TUNING};
+use super::KeyPolicy::{Ignored, NoEffect, Outdated, Unsupported};
+use super::{JAVA_TUNING, JDBC_DRIVER_RULES, JavaPluginRules, Rule};
 
 pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
     ("io.confluent.connect.jdbc.", &[JDBC, JDBC_DRIVER_RULES]),
@@ -79,7 +79,10 @@ const REGISTRY: &[Rule] = &[
          json.indent.output id.compatibility.strict",
         JAVA_TUNING,
     ),
-    ("use.schema.id=-1 use.schema.guid use.latest.with.metadata", Unsupported("a version cannot be chosen. Use use.latest.version instead")),
+    (
+        "use.schema.id=-1 use.schema.guid use.latest.with.metadata",
+        Unsupported("a version cannot be chosen. Use use.latest.version instead"),
+    ),
     (
         "context.name.strategy reference.subject.name.strategy reference.lookup.only=false skip.known.types=true \
          avro.remove.java.properties=false json.oneof.for.nullables=true",

@@ -6,8 +6,8 @@ use ottla_client::ClientKind::{Consumer, Producer};
 use ottla_connect_api::Properties;
 use ottla_connect_rest::ConfigCompat;
 
-use super::KeyPolicy::{NoEffect, Unsupported, Ignored, Fallback, ClientPrefix, DebeziumDriverPrefix, OldValue, Renamed};
-use super::{NO_JMX, JDBC_DRIVER_RULES, JavaPluginRules, Rule, ReplacementKey, JAVA_TUNING, conversion_rule, rename_rule};
+use super::KeyPolicy::{ClientPrefix, DebeziumDriverPrefix, Fallback, Ignored, NoEffect, OldValue, Renamed, Unsupported};
+use super::{JAVA_TUNING, JDBC_DRIVER_RULES, JavaPluginRules, NO_JMX, ReplacementKey, Rule, conversion_rule, rename_rule};
 use crate::config::layout::{MAX_ALIASES, list_values};
 
 pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
@@ -59,7 +59,10 @@ const COMMON_CDC_RULES: &[Rule] = &[
     ("guardrail.collections.max=0", Ignored("the number of tables has no limit")),
     ("openlineage.integration.enabled=false", Ignored("no lineage is reported")),
     ("column.mask.* column.truncate.*", Unsupported("values cannot be hashed. Mask the columns with column.mask.with.N.chars instead")),
-    ("snapshot.query.mode=select_all", Unsupported("Java classes do not run here. Write the queries in snapshot.select.statement.overrides")),
+    (
+        "snapshot.query.mode=select_all",
+        Unsupported("Java classes do not run here. Write the queries in snapshot.select.statement.overrides"),
+    ),
     (
         "source.struct.version=v2 sourceinfo.struct.maker transaction.metadata.factory",
         Unsupported("only the default event format is supported. Remove it if consumers can read that"),
@@ -86,7 +89,10 @@ const POSTGRES: &[Rule] = &[
         "plugin.name=decoderbufs|wal2json|wal2json_rds|wal2json_streaming|wal2json_rds_streaming",
         Fallback("pgoutput", "only pgoutput is read, which needs a publication and a slot of its own"),
     ),
-    ("snapshot.isolation.mode=read_committed|read_uncommitted", Fallback("repeatable_read", "a snapshot always reads one consistent point in time")),
+    (
+        "snapshot.isolation.mode=read_committed|read_uncommitted",
+        Fallback("repeatable_read", "a snapshot always reads one consistent point in time"),
+    ),
     (
         "slot.drop.on.stop slot.drop_on_stop=false",
         NoEffect("each restart would lose changes. The slot outlasts the connector, and fills the disk until you drop it"),
@@ -181,7 +187,10 @@ const SINK: &[Rule] = &[
 ];
 
 const EXTRACT_KEYS: &[Rule] = &[
-    ("drop.deletes", Renamed(ReplacementKey { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], old_key_wins: true })),
+    (
+        "drop.deletes",
+        Renamed(ReplacementKey { name: "delete.handling.mode", values: &[("true", "drop"), ("false", "none")], old_key_wins: true }),
+    ),
     // Without the `source.` prefix, `ts_ms` would mean the processing time.
     conversion_rule("add.source.fields", "add.fields", &[("ts_ms", "source.ts_ms:ts_ms")]),
     ("operation.header=false", Unsupported("the header has another name now. Replace it with add.headers=op")),

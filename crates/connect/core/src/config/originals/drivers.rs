@@ -6,7 +6,7 @@
 //! MariaDB's driver 3.5.
 
 use super::KeyPolicy::Unsupported;
-use super::{RuleKey, Rule, entries};
+use super::{Rule, RuleKey, entries};
 
 /// The parameters that our drivers for the JDBC connectors read.
 pub(in crate::config) const SUPPORTED: &str = "user password options currentSchema ApplicationName tcpKeepAlive connectTimeout loginTimeout \

@@ -5,8 +5,8 @@
 
 use ottla_client::ClientKind::{Admin, Consumer, Producer};
 
-use super::KeyPolicy::{NoEffect, Ignored, ClientPrefix, ConnectionPrefix};
-use super::{NO_JMX, JavaPluginRules, Rule, JAVA_TUNING, rename_rule};
+use super::KeyPolicy::{ClientPrefix, ConnectionPrefix, Ignored, NoEffect};
+use super::{JAVA_TUNING, JavaPluginRules, NO_JMX, Rule, rename_rule};
 
 pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
     ("org.apache.kafka.connect.transforms.ReplaceField", &[REPLACE_FIELD]),

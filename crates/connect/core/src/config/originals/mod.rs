@@ -70,7 +70,8 @@ const NO_JMX: KeyPolicy = KeyPolicy::NoEffect("ottla has no JMX, and its worker 
 /// A class name prefix and its rules. The first rule that matches a key wins.
 type JavaPluginRules = (&'static str, &'static [&'static [Rule]]);
 
-const COMPLETE_RULES: [&[JavaPluginRules]; 4] = [kafka::PLUGIN_RULES, debezium::PLUGIN_RULES, confluent::PLUGIN_RULES, community::PLUGIN_RULES];
+const COMPLETE_RULES: [&[JavaPluginRules]; 4] =
+    [kafka::PLUGIN_RULES, debezium::PLUGIN_RULES, confluent::PLUGIN_RULES, community::PLUGIN_RULES];
 
 fn rules_of(class: &str) -> Option<&'static [&'static [Rule]]> {
     let mut originals = COMPLETE_RULES.into_iter().flatten().chain(confluent::COMMERCIAL_PLUGINS).chain(debezium::INCOMPLETE_RULES);

@@ -215,11 +215,17 @@ mod tests {
             let mut members: Members = [member("a1", "a"), member("b1", "b")].into();
             simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND);
             let lost = members.remove("b1").unwrap().held;
-            assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["a1"], Assignment { delay: 10 * SECOND, ..Assignment::default() });
+            assert_eq!(
+                simulate_rebalance(&mut assignor, &jobs, &mut members, SECOND)["a1"],
+                Assignment { delay: 10 * SECOND, ..Assignment::default() }
+            );
             assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, 4 * SECOND)["a1"].delay, 7 * SECOND);
             members.extend(returns.then(|| member("b2", "b")));
             let (now, heir) = if returns { (5 * SECOND, "b2") } else { (11 * SECOND, "a1") };
-            assert_eq!(simulate_rebalance(&mut assignor, &jobs, &mut members, now)[heir], Assignment { assigned: lost, ..Assignment::default() });
+            assert_eq!(
+                simulate_rebalance(&mut assignor, &jobs, &mut members, now)[heir],
+                Assignment { assigned: lost, ..Assignment::default() }
+            );
         }
     }
 

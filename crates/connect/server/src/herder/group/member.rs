@@ -23,7 +23,7 @@ use tracing::{error, info, warn};
 use super::assignor::{Assignor, Members, ReservedJobs};
 use super::lease::Lease;
 use super::protocol::{Assignment, Protocol, WorkerState};
-use crate::herder::core::{Core, CONFIG_TIMEOUT};
+use crate::herder::core::{CONFIG_TIMEOUT, Core};
 use crate::herder::membership::Leader;
 use crate::herder::schedule::Schedule;
 use crate::herder::settings::{ClusterSettings, NO_URL};

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, LOCATION};
 use hyper::{Method, Response, StatusCode};
 use ottla_connect_api::Properties;
-use ottla_connect_core::config::{requests_java_runtime, missing_plugins, lacks_other_class, old_names, providers_in};
+use ottla_connect_core::config::{lacks_other_class, missing_plugins, old_names, providers_in, requests_java_runtime};
 use ottla_connect_rest::bodies::{self, NewConnector};
 use ottla_connect_rest::encode_segment;
 use ottla_connect_rest::secrets::HIDDEN;
@@ -109,7 +109,9 @@ impl HybridRequest<'_> {
 
     pub(super) async fn check_name(&self, name: &str, is_for_java: bool) -> Result<()> {
         if is_for_java && !is_addressable(name) {
-            return Err(RestError::bad_request(format!("Java's REST API cannot address the name {name:?}; choose one without /, \\ and %")));
+            return Err(RestError::bad_request(format!(
+                "Java's REST API cannot address the name {name:?}; choose one without /, \\ and %"
+            )));
         }
         if !self.java.is_child() || !self.worker.exactly_once() {
             return Ok(());

@@ -5,8 +5,8 @@
 //!
 //! Invariant: only the leader allocates connector names, after checking both groups.
 
-mod hybrid;
 mod changes;
+mod hybrid;
 mod metrics;
 mod moving;
 mod reads;

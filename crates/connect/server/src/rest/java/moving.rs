@@ -20,8 +20,8 @@ use serde_json::{Value, json};
 use tokio::time::{Instant, sleep, timeout_at};
 use tracing::info;
 
-use super::hybrid::{HybridRequest, connector_path};
 use super::changes::offsets_body;
+use super::hybrid::{HybridRequest, connector_path};
 use crate::herder::HerderError;
 use crate::java::exclude_old_tasks;
 use crate::rest::error::{RestError, Result, ok};
@@ -127,7 +127,11 @@ impl ConnectorMove<'_> {
         let (both, name) = (self.both, self.name);
         if side == WorkerRuntime::Native {
             let state = both.herder.target_state(name).await?;
-            return Ok(both.native_connector(name).await?.map(|it| ExistingConnector { config: it.config, task_count: it.task_count, state }));
+            return Ok(both.native_connector(name).await?.map(|it| ExistingConnector {
+                config: it.config,
+                task_count: it.task_count,
+                state,
+            }));
         }
         let Some(found) = both.java.find(name).await? else { return Ok(None) };
         let state = match found.target_state {
@@ -170,7 +174,9 @@ impl ConnectorMove<'_> {
         unset.retain(|key| can_run_here && !self.config.contains_key(*key));
         if !unset.is_empty() {
             let keys = unset.join(" and ");
-            return refuse(format!("Java's workers may have other converters than this one; set {keys} and their properties in the connector config."));
+            return refuse(format!(
+                "Java's workers may have other converters than this one; set {keys} and their properties in the connector config."
+            ));
         }
         let is_sink = both.plugins.connector_type(&self.config) == Some(PluginType::Sink);
         if self.old_group().is_none() && both.worker.exactly_once() && !is_sink {

@@ -51,7 +51,11 @@ impl HybridRequest<'_> {
                     Some(answer) if host.is_some() => answer,
                     Some(mut answer) => self.sanitize(&connector.config, &mut answer).await.map(|()| answer)?,
                     None if part == "info" => self.last_info(name, connector),
-                    None => self.unassigned_status(name, connector, live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS_MESSAGE)),
+                    None => self.unassigned_status(
+                        name,
+                        connector,
+                        live.as_ref().map_or_else(|reason| reason.0.as_str(), |_| NO_STATUS_MESSAGE),
+                    ),
                 };
             }
             all[name] = expanded;
@@ -140,7 +144,8 @@ impl HybridRequest<'_> {
     /// Warns of a name in both groups, after an interrupted move or direct use of Java's API.
     fn warn_of_duplicate(&self, name: &str, status: &mut Value) {
         if status["connector"].is_object() && status["connector"]["trace"].is_null() {
-            status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' removes the duplicate"));
+            status["connector"]["trace"] =
+                json!(format!("Java's workers have a connector {name} too; 'ottla connect move' removes the duplicate"));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use ottla_connector_datum::Datum;
 
-use super::{ConvertError, to_exact_decimal, nearest_float};
+use super::{ConvertError, nearest_float, to_exact_decimal};
 use crate::sink::loss::Loss;
 
 const NUMBER_ROUNDED: ConvertError = ConvertError::Value("has a number that MySQL's JSON would round; make the column a LONGTEXT");

@@ -1,6 +1,6 @@
 use ottla_connect_api::{Field, Struct};
-use proptest::prelude::*;
 use ottla_connector_datum::time::parse_zone;
+use proptest::prelude::*;
 
 use super::*;
 use crate::driver::Unit;
@@ -53,7 +53,10 @@ fn numeric_strings_are_not_rounded_in_sqlite() {
 fn the_infinite_times_of_change_capture_stay_infinite() {
     assert_eq!(convert_for_dialect(Dialect::Postgres, "time.Date", -2_147_472_692, SqlType::Date), text("infinity"));
     assert_eq!(convert_for_dialect(Dialect::Postgres, "time.Date", -2_147_472_691, SqlType::Date), text("-infinity"));
-    assert_eq!(convert_for_dialect(Dialect::Postgres, "time.Timestamp", 9_223_372_036_825_200_i64, SqlType::Timestamp(3)), text("infinity"));
+    assert_eq!(
+        convert_for_dialect(Dialect::Postgres, "time.Timestamp", 9_223_372_036_825_200_i64, SqlType::Timestamp(3)),
+        text("infinity")
+    );
     assert_eq!(fit(Value::Timestamp(-9_223_372_036_832_400), SqlType::Timestamp(3)), text("-infinity"));
 }
 

@@ -2,10 +2,10 @@
 
 use bigdecimal::{BigDecimal, ToPrimitive};
 use ottla_connect_api::{Schema, Value};
-use ottla_connector_datum::{Datum, bit_text, hex};
 use ottla_connector_datum::time::format_time;
+use ottla_connector_datum::{Datum, bit_text, hex};
 
-use super::{ValueConverter, ConvertError, NOT_A_NUMBER, OUT_OF_RANGE, TOO_MANY_DIGITS, SUBSECONDS_LOST, check_digits, to_exact_decimal};
+use super::{ConvertError, NOT_A_NUMBER, OUT_OF_RANGE, SUBSECONDS_LOST, TOO_MANY_DIGITS, ValueConverter, check_digits, to_exact_decimal};
 use crate::dialect::Dialect;
 use crate::driver::{Cell, Unit};
 

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ottla_wire::internal::java::number::double;
 
-use super::cursor::{Cursor, CORRUPT_EVENT, Decoded};
+use super::cursor::{CORRUPT_EVENT, Cursor, Decoded};
 use super::numbers;
 
 /// The server's own nesting limit is 100.
@@ -62,7 +62,8 @@ impl Json {
         const REMOVE: u8 = 2;
         while !changes.0.is_empty() {
             let operation = changes.byte()?;
-            let mut legs = parse_json_path(str::from_utf8(changes.packed_bytes()?).map_err(|_| CORRUPT_EVENT)?).ok_or(BAD_PARTIAL_UPDATE)?;
+            let mut legs =
+                parse_json_path(str::from_utf8(changes.packed_bytes()?).map_err(|_| CORRUPT_EVENT)?).ok_or(BAD_PARTIAL_UPDATE)?;
             let value = match operation {
                 REMOVE => None,
                 _ => Some(Reader::nested(changes.packed_bytes()?, legs.len())?),
@@ -72,7 +73,9 @@ impl Json {
                 continue;
             };
             match (legs.iter().try_fold(&mut *self, Json::child).ok_or(BAD_PARTIAL_UPDATE)?, last, value) {
-                (Json::Array(items), PathSegment::Index(index), Some(value)) if operation == INSERT => items.insert(index.min(items.len()), value),
+                (Json::Array(items), PathSegment::Index(index), Some(value)) if operation == INSERT => {
+                    items.insert(index.min(items.len()), value)
+                }
                 (Json::Array(items), PathSegment::Index(index), None) if index < items.len() => drop(items.remove(index)),
                 (Json::Object(members), PathSegment::Key(key), value) => {
                     match (members.binary_search_by(|(other, _)| (other.len(), other).cmp(&(key.len(), &key))), value) {
@@ -241,7 +244,10 @@ mod tests {
 
     #[test]
     fn decoded_values_match_query_results() {
-        assert_eq!([12_345_678.9, 1e20, 1e23, 1e-7, 1e-4].map(format_double), ["12345678.9", "100000000000000000000", "1E23", "1E-7", "0.0001"]);
+        assert_eq!(
+            [12_345_678.9, 1e20, 1e23, 1e-7, 1e-4].map(format_double),
+            ["12345678.9", "100000000000000000000", "1E23", "1E-7", "0.0001"]
+        );
         assert_eq!(format_opaque(15, Cursor(&[0, 0xff])).unwrap(), r#""base64:type15:AP8=""#);
         assert_eq!(format_opaque(11, Cursor(&(1_i64 << 24 | 500_000).to_le_bytes())).unwrap(), r#""00:00:01.500000""#);
     }

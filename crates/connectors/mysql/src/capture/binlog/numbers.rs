@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use super::cursor::{Cursor, CORRUPT_EVENT, Decoded};
+use super::cursor::{CORRUPT_EVENT, Cursor, Decoded};
 
 /// A date and a time of day. The month and the day may be zero.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

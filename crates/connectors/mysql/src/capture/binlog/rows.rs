@@ -4,7 +4,7 @@
 
 use std::borrow::Cow;
 
-use super::cursor::{Cursor, CORRUPT_EVENT, Decoded, has_bit};
+use super::cursor::{CORRUPT_EVENT, Cursor, Decoded, has_bit};
 use super::json::Json;
 use super::numbers::{self, Moment, micros};
 use super::table_map::{MapColumn, StorageType, TableMap};

@@ -1,6 +1,6 @@
 //! The table map event: column types, and with `binlog_row_metadata=FULL` column names.
 
-use super::cursor::{Cursor, CORRUPT_EVENT, Decoded, has_bit};
+use super::cursor::{CORRUPT_EVENT, Cursor, Decoded, has_bit};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::capture) enum StorageType {

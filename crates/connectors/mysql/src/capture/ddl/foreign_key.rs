@@ -3,7 +3,7 @@
 use ottla_connector_capture::TableId;
 
 use super::tokens::{Parsed, Tokens};
-use crate::capture::definition::{ForeignKey, FkAction};
+use crate::capture::definition::{FkAction, ForeignKey};
 
 /// Parses the clause after FOREIGN KEY. `name` is the CONSTRAINT name, or empty.
 pub(super) fn foreign_key(tokens: &mut Tokens<'_>, mut name: String) -> Parsed<ForeignKey> {

@@ -335,7 +335,8 @@ impl Parser<'_> {
         });
         // Find the other affected tables even if an earlier clause cannot be parsed.
         let (mut new_name, mut partner) = (None, None);
-        let trades = [("WITH TABLE", PartitionMove::Exchanged), ("TO TABLE", PartitionMove::Made), ("CONVERT TABLE", PartitionMove::Absorbed)];
+        let trades =
+            [("WITH TABLE", PartitionMove::Exchanged), ("TO TABLE", PartitionMove::Made), ("CONVERT TABLE", PartitionMove::Absorbed)];
         while self.tokens.peek().is_some() {
             if self.tokens.eat_symbol('.') {
                 self.tokens.skip();

@@ -15,7 +15,7 @@ use ottla_connect_api::{ConnectError, Result};
 
 use crate::capture::gtid::GtidSet;
 use crate::capture::offset::file_number;
-use crate::capture::server::{ServerInfo, Server};
+use crate::capture::server::{Server, ServerInfo};
 
 /// After this timeout, the read fails and is retried.
 const TIMEOUT: Duration = Duration::from_secs(10);

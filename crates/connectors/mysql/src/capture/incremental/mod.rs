@@ -113,7 +113,8 @@ impl Log for Stream<'_> {
     fn convert(&mut self, id: &TableId, present: Arc<TableDefinition>, columns: &[usize], rows: Vec<Vec<Raw>>) -> Result<ConvertedRows> {
         // Prefer the history, as the stream does: it keeps details such as BOOLEAN.
         let known = self.catalog.table(id).ok().filter(|known| {
-            known.columns.len() == present.columns.len() && known.columns.iter().zip(&present.columns).all(|(one, other)| columns_match(one, other))
+            known.columns.len() == present.columns.len()
+                && known.columns.iter().zip(&present.columns).all(|(one, other)| columns_match(one, other))
         });
         let layout = Layout::new(id, known.as_ref().unwrap_or(&present), self.output.forms, &mut self.output.events)?;
         let mut converted = Vec::with_capacity(rows.len());

@@ -6,7 +6,7 @@ use mysql_async::prelude::Queryable;
 use mysql_async::{Row, Value as Raw};
 use ottla_connect_api::{ConnectError, Result, async_trait};
 use ottla_connector_capture::TableId;
-use ottla_connector_capture::incremental::{Definition, Key, ChunkRows, CapturedTable, Reader, Scan, SortColumn};
+use ottla_connector_capture::incremental::{CapturedTable, ChunkRows, Definition, Key, Reader, Scan, SortColumn};
 
 use super::commits::{self, Visibility};
 use crate::capture::config::Settings;
@@ -14,7 +14,7 @@ use crate::capture::definition::{ColumnDefinition, Kind, TableDefinition, same_n
 use crate::capture::gtid::GtidSet;
 use crate::capture::offset::Offset;
 use crate::capture::schemas::parse_show_create;
-use crate::capture::server::{ServerInfo, Server, quoted};
+use crate::capture::server::{Server, ServerInfo, quoted};
 use crate::connection::{quote, with_timeout};
 
 /// The suffix of the server's error for a NOWAIT query that hit a lock.
@@ -82,13 +82,19 @@ fn key_of(values: &[Raw]) -> Key {
 
 /// Validates the key value, because it comes from an offset that users can edit.
 fn literal(column: &ColumnDefinition, text: &str) -> Result<String> {
-    let (form, has_only) = (KeyEncoding::from_column(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
+    let (form, has_only) =
+        (KeyEncoding::from_column(column)?, |others: &str| text.chars().all(|it| it.is_ascii_hexdigit() || others.contains(it)));
     match (form, &column.charset) {
-        (KeyEncoding::Number | KeyEncoding::Ordinal | KeyEncoding::Double, _) if text.parse::<f64>().is_ok() && has_only("-.") => Ok(text.to_owned()),
+        (KeyEncoding::Number | KeyEncoding::Ordinal | KeyEncoding::Double, _) if text.parse::<f64>().is_ok() && has_only("-.") => {
+            Ok(text.to_owned())
+        }
         (KeyEncoding::Text, _) if has_only("-.: ") => Ok(format!("'{text}'")),
         (KeyEncoding::Bytes, Some(charset)) if has_only("") => Ok(format!("_{charset} x'{text}'")),
         (KeyEncoding::Bytes, None) if has_only("") => Ok(format!("x'{text}'")),
-        _ => Err(ConnectError::failed(format!("the offset has no valid value of {} to resume from: request the snapshot again", column.name))),
+        _ => Err(ConnectError::failed(format!(
+            "the offset has no valid value of {} to resume from: request the snapshot again",
+            column.name
+        ))),
     }
 }
 
@@ -247,9 +253,7 @@ impl Reader for ChunkReader {
 
     async fn scan(&mut self, scan: &Scan<'_>) -> Result<ChunkRows<Vec<Raw>>> {
         let mut piece = self.fetch(self.select(scan)?).await.map_err(|error| match error.to_string().ends_with(NOWAIT_ERROR_SUFFIX) {
-            true => {
-                ConnectError::retriable("the next rows are locked, and without gtid_mode=ON a pending commit cannot be ruled out")
-            }
+            true => ConnectError::retriable("the next rows are locked, and without gtid_mode=ON a pending commit cannot be ruled out"),
             false => error,
         })?;
         piece.key = piece.rows.last().map(|row| key_of(&row[row.len() - scan.order.len()..])).unwrap_or_default();

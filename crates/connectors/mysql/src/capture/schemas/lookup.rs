@@ -14,7 +14,7 @@ use ottla_wire::internal::Collect;
 use super::{Schemas, parse_show_create, replay};
 use crate::capture::cascades::Cascades;
 use crate::capture::catalog::{Catalog, NOOP_CREATE_REASON};
-use crate::capture::ddl::{CreateTableBody, CreateOutcome, Sql, Statement};
+use crate::capture::ddl::{CreateOutcome, CreateTableBody, Sql, Statement};
 use crate::capture::definition::{ColumnDefinition, Kind, TableDefinition, same_encoding, same_name};
 use crate::capture::dump::{DdlChanges, StartPosition};
 use crate::capture::offset::Offset;
@@ -248,7 +248,9 @@ impl Schemas {
             return Some(ReplaceReason::OtherNames);
         }
         let misread = pairs().filter(|(one, other)| decodes_differently(one, other, self.facts.is_mariadb));
-        Some(misread.map(|(_, column)| Some(column.name.clone())).collect::<Vec<_>>()).filter(|it| !it.is_empty()).map(ReplaceReason::Misread)
+        Some(misread.map(|(_, column)| Some(column.name.clone())).collect::<Vec<_>>())
+            .filter(|it| !it.is_empty())
+            .map(ReplaceReason::Misread)
     }
 }
 

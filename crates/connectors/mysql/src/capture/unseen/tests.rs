@@ -110,7 +110,12 @@ fn a_cascade_reaches_captured_tables_through_others() {
     let found = |event_type: u8, flags: u8, rows: &[u8]| {
         let event = [&[0, 0, 0, 0, 0, 0, flags, 0, 2][..], rows].concat();
         let triggered_by = cascades.triggered_by(&top, &map, event_type, &event);
-        format_discrepancies(&triggered_by.iter().flat_map(|it| cascades.discrepancies(it, |_| true, &events(&settings).unwrap()).unwrap()).collect::<Vec<_>>())
+        format_discrepancies(
+            &triggered_by
+                .iter()
+                .flat_map(|it| cascades.discrepancies(it, |_| true, &events(&settings).unwrap()).unwrap())
+                .collect::<Vec<_>>(),
+        )
     };
     let (insert, update, delete) = (23, 24, 25);
     assert_eq!(found(delete, 0, &[]), "cascaded-values nulled.middle, cascaded-rows gone, cascaded-rows gone");

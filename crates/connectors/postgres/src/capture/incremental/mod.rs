@@ -21,7 +21,7 @@ use super::pgoutput::{Cell, Tuple};
 use super::position::Lsn;
 use super::reader::Reader;
 use super::session::Session;
-use super::tables::{TableVersion, Provenance};
+use super::tables::{Provenance, TableVersion};
 
 /// How long an idle stream waits before it looks for requests.
 const IDLE_WAIT: Duration = Duration::from_millis(250);
@@ -88,7 +88,13 @@ impl Log for Stream<'_> {
         &mut self.changes.events
     }
 
-    fn convert(&mut self, id: &TableId, described: (Vec<Attribute>, Types), columns: &[usize], rows: Vec<BytesMut>) -> Result<ConvertedRows> {
+    fn convert(
+        &mut self,
+        id: &TableId,
+        described: (Vec<Attribute>, Types),
+        columns: &[usize],
+        rows: Vec<BytesMut>,
+    ) -> Result<ConvertedRows> {
         let Changes { events, forms, position, .. } = &mut *self.changes;
         let mut captured = TableVersion::new(id.clone(), described.0, described.1, forms, events)?;
         let mut tuples = Vec::with_capacity(rows.len());

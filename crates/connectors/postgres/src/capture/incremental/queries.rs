@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use ottla_connect_api::{ConnectError, Result, async_trait};
 use ottla_connector_capture::TableId;
-use ottla_connector_capture::incremental::{Definition, Key, ChunkRows, CapturedTable, Reader, Scan, SortColumn};
+use ottla_connector_capture::incremental::{CapturedTable, ChunkRows, Definition, Key, Reader, Scan, SortColumn};
 use ottla_wire::internal::SharedSort;
 use postgres_protocol::message::frontend;
 use tokio::time::{Instant, sleep};

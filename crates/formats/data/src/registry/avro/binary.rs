@@ -6,7 +6,9 @@ use ottla_schema::limits;
 
 use super::SCHEMALESS_FIELDS;
 use super::node::{Node, NodeKind};
-use crate::registry::model::{align_fields, increment_depth, from_bytes, from_integer, map_from_entries, type_mismatch, to_bytes, to_integer, to_double, union_member};
+use crate::registry::model::{
+    align_fields, from_bytes, from_integer, increment_depth, map_from_entries, to_bytes, to_double, to_integer, type_mismatch, union_member,
+};
 use crate::registry::options::Options;
 use crate::{Bytes, ConnectError, Logical, Result, Schema, Struct, Type, Value};
 
@@ -59,7 +61,9 @@ impl<'a> Reader<'a> {
                 let key = Schema::new(Type::String);
                 self.blocks(|reader| Ok((reader.read_primitive(&key)?, reader.value(values)?))).map(map_from_entries)
             }
-            NodeKind::Entries(entry) => self.blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?))).map(map_from_entries),
+            NodeKind::Entries(entry) => {
+                self.blocks(|reader| Ok((reader.value(&entry[0])?, reader.value(&entry[1])?))).map(map_from_entries)
+            }
             NodeKind::Record(fields) => {
                 self.input.spend(fields.len()).map_err(to_connect_error)?;
                 let mut values = Vec::with_capacity(fields.len());

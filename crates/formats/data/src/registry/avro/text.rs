@@ -6,17 +6,20 @@ use std::collections::HashMap;
 use serde_json::{Value as Json, json};
 
 use super::{
-    SCHEMALESS_FIELDS, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC,
+    DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, SCHEMALESS_FIELDS,
 };
 use crate::registry::model::{
-    increment_depth, to_identifier, is_oneof, is_plain_key, is_union, field_values, scrub_name, enum_symbols, to_bytes, to_integer, to_double, union_member,
+    enum_symbols, field_values, increment_depth, is_oneof, is_plain_key, is_union, scrub_name, to_bytes, to_double, to_identifier,
+    to_integer, union_member,
 };
 use crate::registry::options::Options;
 use crate::{ConnectError, JsonMap, Logical, Result, Schema, Type, Value};
 
 pub(crate) fn generate_schema(schema: Option<&Schema>, options: Options) -> Result<String> {
     let Some(schema) = schema else { return Ok(schemaless_record_schema().to_string()) };
-    Ok(SchemaWriter { options, defined: HashMap::new(), nameless: Vec::new(), namespace: String::new() }.nullable_type(schema, 0)?.to_string())
+    Ok(SchemaWriter { options, defined: HashMap::new(), nameless: Vec::new(), namespace: String::new() }
+        .nullable_type(schema, 0)?
+        .to_string())
 }
 
 fn schemaless_record_schema() -> Json {
@@ -118,7 +121,13 @@ impl SchemaWriter {
     }
 
     /// Defines a named type on first use, and refers to it by name afterwards.
-    fn named(&mut self, name: &str, kind: &str, schema: &Schema, fill: impl FnOnce(&mut SchemaWriter, &mut Json) -> Result<()>) -> Result<Json> {
+    fn named(
+        &mut self,
+        name: &str,
+        kind: &str,
+        schema: &Schema,
+        fill: impl FnOnce(&mut SchemaWriter, &mut Json) -> Result<()>,
+    ) -> Result<Json> {
         let name = name.split('.').map(|part| to_identifier(part, self.options)).collect::<Result<Vec<_>>>()?.join(".");
         let (namespace, simple) = name.rsplit_once('.').unwrap_or(("", &name));
         let rival = format!("{}.{name}", self.namespace);

@@ -9,7 +9,7 @@ use ottla_schema::avro::{Json, types_of, write_default};
 use super::binary::Reader;
 use super::node::{Node, NodeKind};
 use super::{
-    SCHEMALESS_RECORD, DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, UNION,
+    DEFAULT_NAME, DEFAULT_PRECISION, ENUM, FIELD_DEFAULT, FIELD_DOC, FIXED_SIZE, NAMESPACE, PRECISION, RECORD_DOC, SCHEMALESS_RECORD, UNION,
 };
 use crate::registry::model::{ExpansionBudget, increment_depth};
 use crate::registry::options::Options;

@@ -3,7 +3,7 @@
 use serde_json::{Value as Json, json};
 
 use super::{ENUM, NAMESPACE, NULL_SYMBOL, values};
-use crate::registry::model::{increment_depth, is_plain_key, is_union, enum_symbols};
+use crate::registry::model::{enum_symbols, increment_depth, is_plain_key, is_union};
 use crate::registry::options::Options;
 use crate::{ConnectError, JsonMap, Logical, Result, Schema, Type};
 
@@ -45,12 +45,15 @@ fn non_null_schema(schema: &Schema, index: Option<usize>, options: Options, dept
             (json!({"type": "object", "additionalProperties": nullable_schema(value, None, options, depth)?}), Some(own))
         }
         Type::Map(key, value) => {
-            let entry = json!({"key": nullable_schema(key, Some(0), options, depth)?, "value": nullable_schema(value, Some(1), options, depth)?});
+            let entry =
+                json!({"key": nullable_schema(key, Some(0), options, depth)?, "value": nullable_schema(value, Some(1), options, depth)?});
             (json!({"type": "array", "items": {"type": "object", "properties": entry}}), Some(own))
         }
         Type::Struct(fields) => {
-            let properties =
-                fields.iter().enumerate().map(|(index, it)| Ok((it.name.clone(), nullable_schema(&it.schema, Some(index), options, depth)?)));
+            let properties = fields
+                .iter()
+                .enumerate()
+                .map(|(index, it)| Ok((it.name.clone(), nullable_schema(&it.schema, Some(index), options, depth)?)));
             let mut json = json!({"type": "object", "properties": properties.collect::<Result<JsonMap>>()?});
             if options.closes_objects {
                 json["additionalProperties"] = false.into();

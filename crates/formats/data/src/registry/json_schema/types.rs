@@ -66,7 +66,8 @@ impl<'a> Reader<'a> {
 
     fn deeper(&mut self, depth: usize) -> Result<usize> {
         self.budget.spend(1)?;
-        increment_depth(depth).map_err(|_| ConnectError::data("the schema contains itself or nests too deep; recursive types are not supported"))
+        increment_depth(depth)
+            .map_err(|_| ConnectError::data("the schema contains itself or nests too deep; recursive types are not supported"))
     }
 
     fn schema(&mut self, place: Subschema<'a>, depth: usize) -> Result<Schema> {

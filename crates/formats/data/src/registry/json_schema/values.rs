@@ -12,7 +12,8 @@ use ottla_wire::internal::SharedSort;
 use serde_json::value::RawValue;
 
 use crate::registry::model::{
-    ExpansionBudget, increment_depth, from_bytes, from_integer, is_plain_key, is_union, map_from_entries, field_values, type_mismatch, to_bytes, to_integer, to_double, union_member,
+    ExpansionBudget, field_values, from_bytes, from_integer, increment_depth, is_plain_key, is_union, map_from_entries, to_bytes,
+    to_double, to_integer, type_mismatch, union_member,
 };
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, SchemaRef, Struct, Type, Value};

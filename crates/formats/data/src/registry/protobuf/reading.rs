@@ -1,7 +1,9 @@
 //! Converts the Protobuf fields that `ottla_schema` parses into Connect values.
 
 use jiff::civil::Date;
-use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, Occurrences, ScalarValue, WireValue, OccurrenceRange, Scalar, Types};
+use ottla_schema::protobuf::codec::{
+    EnumType, Kind, Member, MessageType, OccurrenceRange, Occurrences, Scalar, ScalarValue, Types, WireValue,
+};
 
 use super::EPOCH;
 use super::types::{FieldMapping, Message, Node, NodeKind, unknown_enum_prefix};

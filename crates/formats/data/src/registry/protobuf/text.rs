@@ -7,7 +7,7 @@ use std::collections::HashSet;
 use indexmap::{IndexMap, IndexSet};
 
 use super::{DATE, DECIMAL, ENUM, PRECISION, TAG, TIME, TIMESTAMP, TYPE, WRAPPERS};
-use crate::registry::model::{increment_depth, to_identifier, is_oneof, enum_symbols};
+use crate::registry::model::{enum_symbols, increment_depth, is_oneof, to_identifier};
 use crate::registry::options::Options;
 use crate::{ConnectError, Field, Logical, Result, Schema, Type};
 
@@ -112,7 +112,8 @@ impl ProtoFileBuilder {
         let members =
             fields.iter().flat_map(|field| if is_oneof(&field.schema) { field.schema.fields() } else { std::slice::from_ref(field) });
         let taken = members.filter_map(|field| field_tag(&field.schema)).collect();
-        let (mut message, mut body) = (MessageBuilder { taken, last: 0, nested: IndexMap::new(), depth: increment_depth(depth)? }, String::new());
+        let (mut message, mut body) =
+            (MessageBuilder { taken, last: 0, nested: IndexMap::new(), depth: increment_depth(depth)? }, String::new());
         for field in fields {
             if is_oneof(&field.schema) {
                 body += &format!("oneof {} {{\n", self.simple_name(&field.schema)?);

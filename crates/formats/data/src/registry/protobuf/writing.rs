@@ -1,11 +1,11 @@
 //! Encodes Connect values as Protobuf field contents. `ottla_schema` does the framing.
 
 use jiff::ToSpan;
-use ottla_schema::protobuf::codec::{EnumType, Kind, Member, MessageType, WireValue, Scalar, Types, GroupLikelihood, groups};
+use ottla_schema::protobuf::codec::{EnumType, GroupLikelihood, Kind, Member, MessageType, Scalar, Types, WireValue, groups};
 
 use super::EPOCH;
 use super::types::{FieldMapping, Message, Node, NodeKind, StructSlot, unknown_enum_prefix};
-use crate::registry::model::{WarnFn, align_fields, type_mismatch, to_bytes, to_integer, to_double};
+use crate::registry::model::{WarnFn, align_fields, to_bytes, to_double, to_integer, type_mismatch};
 use crate::registry::options::Options;
 use crate::{ConnectError, Logical, Result, Schema, Struct, Value};
 
@@ -24,7 +24,9 @@ impl Writer<'_> {
         let declared = match kind {
             Kind::Scalar(scalar) => return self.scalar(node, scalar, value, out),
             Kind::Enum(index) => {
-                return encode_enum_value(&self.types.enums[index], value).map(|raw| raw.write(out)).ok_or_else(|| type_mismatch(value, &node.schema));
+                return encode_enum_value(&self.types.enums[index], value)
+                    .map(|raw| raw.write(out))
+                    .ok_or_else(|| type_mismatch(value, &node.schema));
             }
             Kind::Message(index) => &self.types.messages[index],
         };
@@ -108,8 +110,12 @@ impl Writer<'_> {
             return Ok(number.into());
         }
         // A truly negative number is indistinguishable from an unsigned one that wrapped on read.
-        let text =
-            || format!("{} is unsigned, so a negative number is written with 2^64 added; check that it came from an unsigned field", node.field);
+        let text = || {
+            format!(
+                "{} is unsigned, so a negative number is written with 2^64 added; check that it came from an unsigned field",
+                node.field
+            )
+        };
         node.negative_written.call_once(|| (self.tell)(&text()));
         Ok(number.cast_unsigned().into())
     }
@@ -117,7 +123,12 @@ impl Writer<'_> {
 
 fn encode_enum_value(enumeration: &EnumType, value: &Value) -> Option<WireValue<'static>> {
     let name = value.as_str()?;
-    enumeration.numbers.get(name).copied().or_else(|| name.strip_prefix(&unknown_enum_prefix(enumeration))?.parse().ok()).map(WireValue::int32)
+    enumeration
+        .numbers
+        .get(name)
+        .copied()
+        .or_else(|| name.strip_prefix(&unknown_enum_prefix(enumeration))?.parse().ok())
+        .map(WireValue::int32)
 }
 
 fn write_logical(schema: &Schema, value: &Value, out: &mut Vec<u8>) -> Result<()> {

@@ -6,7 +6,7 @@ mod parse;
 pub use parse::ParsedFields;
 
 use super::field::{Field, NameStyle};
-use super::part::{NumberStyle, NumberField, Part};
+use super::part::{NumberField, NumberStyle, Part};
 use super::print::Temporal;
 use super::text::{OffsetFormat, Token, tokenize};
 

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use super::DateTimeFormatter;
-use crate::time::calendar::{Calendar, DAY_MS, epoch_day, week_start, month_length};
+use crate::time::calendar::{Calendar, DAY_MS, epoch_day, month_length, week_start};
 use crate::time::field::{DAY_NANOS, Date, Field, JULIAN_DAY_OF_EPOCH};
-use crate::time::part::{NumberStyle, NumberField, Part};
-use crate::time::text::{OffsetFormat, leading_digits, eat_ignore_case};
+use crate::time::part::{NumberField, NumberStyle, Part};
+use crate::time::text::{OffsetFormat, eat_ignore_case, leading_digits};
 use crate::time::zone::{MAX_OFFSET_SECS, ZoneId};
 
 #[derive(Clone, Default)]
@@ -49,7 +49,9 @@ impl ParsedFields {
             Part::Literal(character) => eat_ignore_case(rest, character.encode_utf8(&mut [0; 4]))?,
             Part::Number(number) => self.set(number.field, read_number(number, following, rest)?)?,
             Part::Name(field, style) => self.set(*field, field.read_name(rest, *style)?)?,
-            Part::Offset { form, zero } => self.set_offset(read_offset(rest, *form).or_else(|| eat_ignore_case(rest, zero).map(|()| 0))?)?,
+            Part::Offset { form, zero } => {
+                self.set_offset(read_offset(rest, *form).or_else(|| eat_ignore_case(rest, zero).map(|()| 0))?)?
+            }
             Part::GmtOffset(form) => {
                 eat_ignore_case(rest, "GMT")?;
                 self.set_offset(read_offset(rest, *form).unwrap_or(0))?;

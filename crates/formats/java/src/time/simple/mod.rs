@@ -36,7 +36,9 @@ impl SimpleDateFormat {
     }
 
     pub(super) fn format_in_zone(&self, ms: i64, zone: &ZoneId) -> String {
-        Temporal::from_calendar_instant(Calendar::Historical, ms, zone).print(&self.0).expect("an instant has every field, and no part is padded")
+        Temporal::from_calendar_instant(Calendar::Historical, ms, zone)
+            .print(&self.0)
+            .expect("an instant has every field, and no part is padded")
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{ISO_8601, RFC_822, SimpleDateFormat};
 use crate::string::digit_value;
-use crate::time::calendar::{GREGORIAN_START_DAY, Calendar, DAY_MS, civil, epoch_day, week_start};
+use crate::time::calendar::{Calendar, DAY_MS, GREGORIAN_START_DAY, civil, epoch_day, week_start};
 use crate::time::field::{Field, NameStyle};
 use crate::time::part::{NumberField, Part};
 use crate::time::text::{OffsetFormat, eat_ignore_case};

@@ -47,7 +47,10 @@ fn the_reason_names_the_field_inside_an_optional_record() {
 
 #[test]
 fn shared_types_and_wide_unions_compare_in_bounded_time() {
-    assert_eq!(compare(&exponential_schema(60, "{'name':'x','type':'int'}", ""), &exponential_schema(60, "", "")).len(), AVRO_INCOMPATIBILITIES);
+    assert_eq!(
+        compare(&exponential_schema(60, "{'name':'x','type':'int'}", ""), &exponential_schema(60, "", "")).len(),
+        AVRO_INCOMPATIBILITIES
+    );
     let union =
         |count| format!("[{}]", Vec::from_iter((0..count).map(|n| record(&format!("R{n}"), "{'name':'x','type':'int'}"))).join(","));
     assert_eq!(compare(&union(3_000), &union(3_001)).len(), 1);

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{exponential_schema, to_double_quotes, record, schema};
+use super::{exponential_schema, record, schema, to_double_quotes};
 use crate::avro::binary::{write_bytes, write_long};
 use crate::{Codec, CodecOptions};
 

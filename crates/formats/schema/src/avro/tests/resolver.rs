@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use super::{record, schema};
 use crate::CodecOptions;
-use crate::avro::{Resolver, ExtraFields, types_of};
+use crate::avro::{ExtraFields, Resolver, types_of};
 use crate::compatibility::Policy;
 
 fn resolver(writer: &str, reader: &str) -> Resolver {
@@ -25,7 +25,10 @@ fn fields_are_matched_by_name_or_alias_and_get_their_defaults() {
     let tags = "{'name':'tags','type':{'type':'array','items':'string'},'default':['x']}";
     let reader = record("R", &format!("{{'name':'new','aliases':['old'],'type':['null','long']}},{tags},{{'name':'a','type':'float'}}"));
     assert_eq!(resolve_bytes(&writer, &reader, &[2, 2, b'g', 6]).unwrap(), [&[2, 6, 2, 2, b'x', 0][..], &1f32.to_le_bytes()].concat());
-    assert_eq!(resolve_bytes(&record("R", ""), &reader, &[]).unwrap_err(), "R.new: the field is missing from the record and has no default");
+    assert_eq!(
+        resolve_bytes(&record("R", ""), &reader, &[]).unwrap_err(),
+        "R.new: the field is missing from the record and has no default"
+    );
     let either = record("R", "{'name':'new','aliases':['a','old'],'type':'int'}");
     assert_eq!(resolve_bytes(&writer, &either, &[2, 0, 6]).unwrap_err(), "R.new: the field's aliases match several writer fields");
 }

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::{exponential_schema, to_double_quotes, record, schema, try_parse};
+use super::{exponential_schema, record, schema, to_double_quotes, try_parse};
 use crate::limits::{AVRO_NAME_BYTES, DEPTH};
 use crate::{Dependency, SchemaError, SchemaType, Strictness};
 

@@ -7,9 +7,9 @@ use ottla_wire::internal::java::hash::sort_as_map;
 use super::Comparison;
 use crate::excerpt::excerpt;
 use crate::json::assertions;
-use crate::json::graph::{AdditionalRule, Graph, NodeId, Constraints, NodeKind};
-use crate::json::pattern::{estimate_states, make_classes_ascii, expand_posix_classes};
-use crate::json::report::{Change, Breakage, SubschemaDiff, PathStep};
+use crate::json::graph::{AdditionalRule, Constraints, Graph, NodeId, NodeKind};
+use crate::json::pattern::{estimate_states, expand_posix_classes, make_classes_ascii};
+use crate::json::report::{Breakage, Change, PathStep, SubschemaDiff};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -61,7 +61,12 @@ static PROPERTIES: ContentModel = content!("Properties", "PROPERTY", "PROPERTIES
 static ITEMS: ContentModel = content!("Items", "ITEM", "ITEMS");
 
 impl<'a> Comparison<'a> {
-    pub(super) fn compare_objects(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Constraints, new: &'a Constraints) -> Result<(), SchemaError> {
+    pub(super) fn compare_objects(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        old: &'a Constraints,
+        new: &'a Constraints,
+    ) -> Result<(), SchemaError> {
         for name in self.names(&old.properties, None)? {
             let Some(&property) = new.properties.get(name) else { continue };
             let (kind, harm) = match (old.required.contains(name), new.required.contains(name)) {
@@ -108,7 +113,12 @@ impl<'a> Comparison<'a> {
         Ok(names)
     }
 
-    pub(super) fn compare_arrays(&mut self, out: &mut SubschemaDiff<'a>, old: &'a Constraints, new: &'a Constraints) -> Result<(), SchemaError> {
+    pub(super) fn compare_arrays(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        old: &'a Constraints,
+        new: &'a Constraints,
+    ) -> Result<(), SchemaError> {
         let step = PathStep::Keyword("items");
         match (old.items, new.items) {
             (Some(old), Some(new)) => _ = self.compare_children(out, step, old, new)?,
@@ -151,7 +161,9 @@ impl<'a> Comparison<'a> {
         self.spend(MATCH_STEPS + pattern.len() + name.len())?;
         if !self.patterns.contains_key(pattern) {
             let spelled = make_classes_ascii(&expand_posix_classes(pattern));
-            self.spend(COMPILE_STEPS + estimate_states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr).min(limits::JSON_COMPARE_STEPS))?;
+            self.spend(
+                COMPILE_STEPS + estimate_states(&Expr::parse_tree(&spelled).map_err(refusal)?.expr).min(limits::JSON_COMPARE_STEPS),
+            )?;
             self.patterns.insert(pattern, RegexBuilder::new(&spelled).backtrack_limit(limits::JSON_BACKTRACKS).build().map_err(refusal)?);
         }
         self.patterns[pattern].is_match(name).map_err(refusal)
@@ -189,7 +201,8 @@ impl<'a> Comparison<'a> {
         let [empty, covered, uncovered] = content.added;
         let rule = self.additional_rule(self.old, old, step)?;
         if let AdditionalRule::Matching(rule) = rule {
-            let (kind, harm) = if self.compare_children(out, step, rule, id)? { (covered, Breakage::None) } else { (uncovered, Breakage::AddedUncovered) };
+            let (kind, harm) =
+                if self.compare_children(out, step, rule, id)? { (covered, Breakage::None) } else { (uncovered, Breakage::AddedUncovered) };
             self.record_change(out, step, kind, harm);
         }
         let node = &self.new.nodes[id];
@@ -198,7 +211,9 @@ impl<'a> Comparison<'a> {
             (AdditionalRule::Allowed, ..) if matches!(node.shape, NodeKind::Anything) => (empty, Breakage::None),
             (AdditionalRule::Allowed, None, _) => ("ITEM_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
             (AdditionalRule::Allowed, Some(false), _) => ("OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
-            (AdditionalRule::Allowed, Some(true), true) => ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
+            (AdditionalRule::Allowed, Some(true), true) => {
+                ("REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen)
+            }
             (AdditionalRule::Allowed, Some(true), false) => ("REQUIRED_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", Breakage::AddedToOpen),
             (AdditionalRule::Matching(_), None, _) => return Ok(()),
             (AdditionalRule::Forbidden, None, _) => ("ITEM_ADDED_TO_CLOSED_CONTENT_MODEL", Breakage::None),
@@ -211,7 +226,13 @@ impl<'a> Comparison<'a> {
     }
 
     /// Compares the old and new rules for additional (undeclared) properties or items.
-    fn compare_unlisted(&mut self, out: &mut SubschemaDiff<'a>, old: &Constraints, new: &Constraints, content: &ContentModel) -> Result<(), SchemaError> {
+    fn compare_unlisted(
+        &mut self,
+        out: &mut SubschemaDiff<'a>,
+        old: &Constraints,
+        new: &Constraints,
+        content: &ContentModel,
+    ) -> Result<(), SchemaError> {
         self.additional(out, content.additional, old.additional, new.additional, content.additional_kinds)?;
         let (old_rule, new_rule) = (unevaluated_rule(self.old, old), unevaluated_rule(self.new, new));
         let (step, [_, _, narrowed, extended]) = (PathStep::Keyword(content.unevaluated), content.unevaluated_kinds);

@@ -14,7 +14,7 @@ use ottla_wire::internal::SharedSort;
 use crate::compatibility::Policy;
 use crate::json::assertions;
 use crate::json::graph::{Combination, Combinator, Graph, Node, NodeId, NodeKind, Type};
-use crate::json::report::{Change, Finding, Breakage, SubschemaDiff, Report, PathStep};
+use crate::json::report::{Breakage, Change, Finding, PathStep, Report, SubschemaDiff};
 use crate::limits;
 use crate::model::SchemaError;
 
@@ -75,7 +75,10 @@ impl<'a> Comparison<'a> {
     fn spend(&mut self, steps: usize) -> Result<(), SchemaError> {
         self.steps += steps;
         if self.steps > limits::JSON_COMPARE_STEPS {
-            return Err(SchemaError::TooLarge(format!("comparing the schemas takes more than the limit of {} steps", limits::JSON_COMPARE_STEPS)));
+            return Err(SchemaError::TooLarge(format!(
+                "comparing the schemas takes more than the limit of {} steps",
+                limits::JSON_COMPARE_STEPS
+            )));
         }
         Ok(())
     }
@@ -196,7 +199,10 @@ impl<'a> Comparison<'a> {
             (old.description != new.description, "DESCRIPTION_CHANGED"),
             (old.default != new.default, "DEFAULT_CHANGED"),
         ];
-        annotations.iter().filter(|(differs, _)| *differs).for_each(|(_, kind)| self.record_change(out, PathStep::Here, kind, Breakage::None));
+        annotations
+            .iter()
+            .filter(|(differs, _)| *differs)
+            .for_each(|(_, kind)| self.record_change(out, PathStep::Here, kind, Breakage::None));
         match (&old.shape, &new.shape) {
             (NodeKind::Typed(of, old), NodeKind::Typed(_, new)) => {
                 match of {
@@ -204,7 +210,9 @@ impl<'a> Comparison<'a> {
                     Type::Array => self.compare_arrays(out, old, new)?,
                     _ => self.spend(if old.multiple_of.is_some() { 8 } else { 0 })?,
                 }
-                assertions::diff_assertions(old, new).into_iter().for_each(|(step, Change(kind, harm))| self.record_change(out, step, kind, harm));
+                assertions::diff_assertions(old, new)
+                    .into_iter()
+                    .for_each(|(step, Change(kind, harm))| self.record_change(out, step, kind, harm));
             }
             (NodeKind::Const(old), NodeKind::Const(new)) if old != new => {
                 self.record_change(out, PathStep::Keyword("const"), "ENUM_ARRAY_CHANGED", Breakage::TypeChanged);
@@ -219,7 +227,8 @@ impl<'a> Comparison<'a> {
                 self.reverse_if(true);
                 let excludes_less = self.try_match(*new, *old)?.is_some();
                 self.reverse_if(true);
-                let (kind, harm) = if excludes_less { ("NOT_TYPE_NARROWED", Breakage::None) } else { ("NOT_TYPE_EXTENDED", Breakage::More) };
+                let (kind, harm) =
+                    if excludes_less { ("NOT_TYPE_NARROWED", Breakage::None) } else { ("NOT_TYPE_EXTENDED", Breakage::More) };
                 self.record_change(out, PathStep::Keyword("not"), kind, harm);
             }
             (NodeKind::Combined(old), NodeKind::Combined(new)) => self.compare_combinations(out, old, new)?,
@@ -242,7 +251,9 @@ impl<'a> Comparison<'a> {
         let (old_count, new_count) = (old.members.len(), new.members.len());
         match (old.criterion, new.criterion) {
             _ if old_count == new_count => {}
-            (_, Combinator::All) if old_count < new_count => self.record_change(out, PathStep::Here, "PRODUCT_TYPE_EXTENDED", Breakage::More),
+            (_, Combinator::All) if old_count < new_count => {
+                self.record_change(out, PathStep::Here, "PRODUCT_TYPE_EXTENDED", Breakage::More)
+            }
             _ if old_count < new_count => self.record_change(out, PathStep::Here, "SUM_TYPE_EXTENDED", Breakage::None),
             (Combinator::All, _) => self.record_change(out, PathStep::Here, "PRODUCT_TYPE_NARROWED", Breakage::None),
             _ => self.record_change(out, PathStep::Here, "SUM_TYPE_NARROWED", Breakage::Fewer),

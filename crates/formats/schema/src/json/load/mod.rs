@@ -189,7 +189,9 @@ impl<'a> Loader<'a> {
 
     fn node(&mut self, schema: &'a Json) -> Result<Node, SchemaError> {
         let members = match schema {
-            Json::Bool(allows) => return Ok(Node { shape: if *allows { NodeKind::Anything } else { NodeKind::Nothing }, ..Node::default() }),
+            Json::Bool(allows) => {
+                return Ok(Node { shape: if *allows { NodeKind::Anything } else { NodeKind::Nothing }, ..Node::default() });
+            }
             Json::Object(members) => members,
             _ => return Err(self.expected("a schema, which is an object or a boolean,", schema)),
         };

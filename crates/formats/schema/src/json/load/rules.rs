@@ -116,7 +116,9 @@ impl<'a> Loader<'a> {
     /// Checks the syntax of a pattern without the cost of compiling it.
     fn pattern(&self, pattern: &str) -> Result<(), SchemaError> {
         match Expr::parse_tree(pattern) {
-            Ok(tree) if has_subroutine_call(&tree.expr) => Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern)))),
+            Ok(tree) if has_subroutine_call(&tree.expr) => {
+                Err(self.invalid(&format!("invalid pattern '{}': it calls a group (subroutine calls are not supported)", excerpt(pattern))))
+            }
             Ok(_) => Ok(()),
             // Tolerate syntax that Java accepts: `\Q`, lone surrogates and repeated lookaheads.
             Err(Error::ParseError(_, ParseError::InvalidEscape(_) | ParseError::InvalidCodepointValue)) => Ok(()),

@@ -11,12 +11,12 @@ use std::ops::Bound;
 
 use indexmap::IndexSet;
 
-use self::view::{ViewKind, SubschemaView, ViewBuilder};
+use self::view::{SubschemaView, ViewBuilder, ViewKind};
 use super::JsonSchema;
 use super::documents::{self, Documents};
 use super::text::Json;
 use crate::model::{Schema, SchemaError};
-use crate::tags::{Edit, Entity, TagCollector, TAGS_PROPERTY, downcast_schema, parse_tag_list, replace};
+use crate::tags::{Edit, Entity, TAGS_PROPERTY, TagCollector, downcast_schema, parse_tag_list, replace};
 
 const DEFINITIONS: [&str; 2] = ["definitions", "$defs"];
 
@@ -79,8 +79,12 @@ fn new_tags<'a>(documents: &'a Documents<'a>, edits: &[Edit<'_>]) -> TagResult<H
     let mut changed = HashMap::new();
     for (edit, target) in edits.iter().zip(targets) {
         let target = if target.is_some() { target } else { resolve_source_path(&viewer, documents.root, edit)? };
-        let target = target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched_path_error("'object.lines.array.object.id'"))?;
-        let mut tags = changed.remove(&target.address()).or_else(|| parse_tag_list(target.get(TAGS_PROPERTY))).ok_or_else(|| edit.not_a_list_error())?;
+        let target =
+            target.filter(|json| json.members().is_some()).ok_or_else(|| edit.unmatched_path_error("'object.lines.array.object.id'"))?;
+        let mut tags = changed
+            .remove(&target.address())
+            .or_else(|| parse_tag_list(target.get(TAGS_PROPERTY)))
+            .ok_or_else(|| edit.not_a_list_error())?;
         edit.apply(&mut tags);
         changed.insert(target.address(), tags);
     }

@@ -78,7 +78,9 @@ impl<'a> ViewBuilder<'a> {
     fn spend(&self, steps: usize) -> ViewResult<()> {
         self.steps.set(self.steps.get() + steps);
         if self.steps.get() > JSON_COMPARE_STEPS {
-            return Err(SchemaError::TooLarge(format!("following the paths of the tags takes more than the limit of {JSON_COMPARE_STEPS} steps")));
+            return Err(SchemaError::TooLarge(format!(
+                "following the paths of the tags takes more than the limit of {JSON_COMPARE_STEPS} steps"
+            )));
         }
         Ok(())
     }

@@ -10,11 +10,11 @@ use indexmap::{IndexMap, IndexSet};
 use ottla_wire::internal::SharedSort;
 
 use super::scalar::Scalar;
-use super::types::{EnumType, Kind, Member, MessageType, Types, GroupLikelihood, WellKnown};
+use super::types::{EnumType, GroupLikelihood, Kind, Member, MessageType, Types, WellKnown};
 use crate::limits::TOTAL_BYTES;
 use crate::model::SchemaError;
 use crate::protobuf::features::{Features, Presence};
-use crate::protobuf::names::{Definition, SymbolTable, Scope};
+use crate::protobuf::names::{Definition, Scope, SymbolTable};
 use crate::protobuf::tree::{Enum, Field, Group, Label, MAX_FIELD_NUMBER, Message, Type, Value, camel_case};
 use crate::protobuf::wire::WireValue;
 
@@ -121,7 +121,12 @@ impl<'a> Builder<'a> {
     }
 
     fn add_message(&mut self, full_name: String, is_map_entry: bool) -> usize {
-        self.types.messages.push(MessageType { well_known: WellKnown::from_name(&full_name), full_name, is_map_entry, ..MessageType::default() });
+        self.types.messages.push(MessageType {
+            well_known: WellKnown::from_name(&full_name),
+            full_name,
+            is_map_entry,
+            ..MessageType::default()
+        });
         self.types.messages.len() - 1
     }
 

@@ -11,9 +11,9 @@ use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::fault::{CodecResult, check_depth};
 use super::groups;
-use super::json::{DIALECT, Json, Members, parse_integer, normalize_quotes};
+use super::json::{DIALECT, Json, Members, normalize_quotes, parse_integer};
 use super::scalar::Scalar;
-use super::types::{ANY_BYTES_KEY, Kind, Member, MessageType, Types, GroupLikelihood, WellKnown, check_duration, check_timestamp};
+use super::types::{ANY_BYTES_KEY, GroupLikelihood, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
 use crate::excerpt::excerpt;
 use crate::fault::Fault;
 use crate::protobuf::wire::WireValue;
@@ -64,7 +64,8 @@ impl Writer<'_> {
             let member = &message.members[index];
             self.field(member, json, depth).map_err(|fault| fault.in_field(&member.name))?;
         }
-        match message.required.iter().find(|&index| present_fields.binary_search_by_key(index, |present_fields| present_fields.0).is_err()) {
+        match message.required.iter().find(|&index| present_fields.binary_search_by_key(index, |present_fields| present_fields.0).is_err())
+        {
             Some(&missing) => Err(Fault::missing(&message.members[missing].name)),
             None => Ok(()),
         }
@@ -138,7 +139,9 @@ impl Writer<'_> {
     fn value(&mut self, member: &Member, json: Json<'_>, depth: usize) -> CodecResult {
         let types = self.types;
         match member.kind {
-            Kind::Message(_) if member.was_group == GroupLikelihood::Probably => Err(Fault::new(groups::rejection_message(groups::CLI_HINT))),
+            Kind::Message(_) if member.was_group == GroupLikelihood::Probably => {
+                Err(Fault::new(groups::rejection_message(groups::CLI_HINT)))
+            }
             Kind::Message(index) => self.message(&types.messages[index], json, depth + 1),
             kind => self.scalar(kind, json),
         }
@@ -155,8 +158,12 @@ impl Writer<'_> {
         let is_named = matches!(text, "NaN" | "Infinity" | "-Infinity");
         let bytes;
         let raw = match kind {
-            Kind::Scalar(Scalar::Float) => WireValue::Four(text.parse::<f32>().ok().filter(|number| number.is_finite() || is_named)?.to_bits()),
-            Kind::Scalar(Scalar::Double) => WireValue::Eight(text.parse::<f64>().ok().filter(|number| number.is_finite() || is_named)?.to_bits()),
+            Kind::Scalar(Scalar::Float) => {
+                WireValue::Four(text.parse::<f32>().ok().filter(|number| number.is_finite() || is_named)?.to_bits())
+            }
+            Kind::Scalar(Scalar::Double) => {
+                WireValue::Eight(text.parse::<f64>().ok().filter(|number| number.is_finite() || is_named)?.to_bits())
+            }
             Kind::Scalar(Scalar::Bool) => WireValue::Varint(text.parse::<bool>().ok()?.into()),
             Kind::Scalar(Scalar::String) => WireValue::Sized(text.as_bytes()),
             Kind::Scalar(Scalar::Bytes) => {

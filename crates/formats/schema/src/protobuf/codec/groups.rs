@@ -7,9 +7,9 @@
 
 use std::collections::HashSet;
 
-use super::types::{Kind, Types, GroupLikelihood};
+use super::types::{GroupLikelihood, Kind, Types};
 use crate::excerpt::excerpt;
-use crate::protobuf::names::{SymbolTable, Scope};
+use crate::protobuf::names::{Scope, SymbolTable};
 use crate::protobuf::tree::Field;
 
 pub(super) const CLI_HINT: &str = "produce with the original .proto file, --value-schema-id or --key-schema-id, and no registry";

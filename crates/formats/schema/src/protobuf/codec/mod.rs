@@ -22,9 +22,9 @@ mod validate;
 mod writing;
 
 pub(super) use self::builder::reachable_types;
-pub use self::occurrences::{Occurrences, OccurrenceRange};
-pub use self::scalar::{ScalarValue, Scalar};
-pub use self::types::{EnumType, Kind, Member, MessageType, Types, GroupLikelihood};
+pub use self::occurrences::{OccurrenceRange, Occurrences};
+pub use self::scalar::{Scalar, ScalarValue};
+pub use self::types::{EnumType, GroupLikelihood, Kind, Member, MessageType, Types};
 pub use super::features::Presence;
 use super::names::SymbolTable;
 use super::tree::{File, Message};
@@ -66,7 +66,8 @@ impl ProtobufCodec {
         let name_of = |indexed: &MessageNode| types.messages[indexed.message].full_name.as_str();
         let first = messages.first().ok_or_else(|| SchemaError::Invalid("the schema has no message".to_owned()))?;
         let wanted = options.message.as_deref().map_or(name_of(first), |name| name.trim_start_matches('.'));
-        let with_path = |name: &str| types.by_name.get(name).and_then(|&message| Some((message, find_message_indexes(&messages, message)?)));
+        let with_path =
+            |name: &str| types.by_name.get(name).and_then(|&message| Some((message, find_message_indexes(&messages, message)?)));
         let (chosen, chosen_path) = with_path(wanted).or_else(|| with_path(&file.qualify(wanted))).ok_or_else(|| {
             let known: Vec<&str> = messages.iter().take(10).map(name_of).collect();
             let more = if messages.len() > known.len() { " and more" } else { "" };
@@ -128,8 +129,7 @@ fn build_message_tree(types: &Types, prefix: &str, messages: &[Message]) -> Resu
     let mut indexed = Vec::new();
     for Message { name, messages: nested, .. } in messages {
         let name = format!("{prefix}{name}");
-        let message =
-            *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
+        let message = *types.by_name.get(&name).ok_or_else(|| SchemaError::Invalid(format!("{name:?} is not a valid message name")))?;
         indexed.push(MessageNode { message, nested: build_message_tree(types, &format!("{name}."), nested)? });
     }
     Ok(indexed)

@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use super::fault::CodecResult;
-use super::scalar::{ScalarValue, Scalar, wire_type_error};
+use super::scalar::{Scalar, ScalarValue, wire_type_error};
 use super::types::{Member, MessageType};
 use crate::fault::Fault;
 use crate::protobuf::wire::WireValue;

@@ -77,7 +77,9 @@ impl Scalar {
             (Scalar::Uint64, WireValue::Varint(bits)) | (Scalar::Fixed64, WireValue::Eight(bits)) => ScalarValue::UnsignedLong(bits),
             (Scalar::Float, WireValue::Four(bits)) => ScalarValue::Float(f32::from_bits(bits)),
             (Scalar::Double, WireValue::Eight(bits)) => ScalarValue::Double(f64::from_bits(bits)),
-            (Scalar::String, WireValue::Sized(bytes)) => ScalarValue::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?),
+            (Scalar::String, WireValue::Sized(bytes)) => {
+                ScalarValue::Text(str::from_utf8(bytes).map_err(|_| Fault::new("the string is not UTF-8"))?)
+            }
             (Scalar::Bytes, WireValue::Sized(bytes)) => ScalarValue::Bytes(bytes),
             _ => return Err(wire_type_error(raw)),
         })

@@ -4,8 +4,8 @@ use ottla_wire::internal::java::number;
 use prost_reflect::prost_types::{Duration, Timestamp};
 
 use super::fault::{CodecResult, check_depth};
-use super::occurrences::{Occurrences, OccurrenceRange};
-use super::scalar::{ScalarValue, Scalar, wire_type_error};
+use super::occurrences::{OccurrenceRange, Occurrences};
+use super::scalar::{Scalar, ScalarValue, wire_type_error};
 use super::types::{ANY_BYTES_KEY, Kind, Member, MessageType, Types, WellKnown, check_duration, check_timestamp};
 use crate::fault::Fault;
 use crate::model::FIELD_NAME_SEPARATOR;

@@ -2,7 +2,7 @@
 //! that cannot be converted to JSON, such as an `Any` of an unknown type.
 
 use super::fault::{CodecResult, check_depth};
-use super::occurrences::{Occurrences, OccurrenceRange};
+use super::occurrences::{OccurrenceRange, Occurrences};
 use super::types::{Kind, Member, MessageType, Types};
 use crate::protobuf::wire::WireValue;
 

@@ -6,7 +6,7 @@ use ottla_wire::internal::SharedSort;
 
 use super::fields::{EncodedMessage, RawFields};
 use crate::model::SchemaError;
-use crate::protobuf::normalize::{group_by_key, distinct_items};
+use crate::protobuf::normalize::{distinct_items, group_by_key};
 use crate::protobuf::number;
 use crate::protobuf::tree::{ElementBudget, ProtoOption, Value};
 
@@ -112,7 +112,11 @@ const DECLARATION: OptionType = OptionType::Message(&[
 ]);
 
 const FEATURES: OptionType = OptionType::Message(&[
-    OptionDef("field_presence", 1, OptionType::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")])),
+    OptionDef(
+        "field_presence",
+        1,
+        OptionType::Enum(&[(0, "FIELD_PRESENCE_UNKNOWN"), (1, "EXPLICIT"), (2, "IMPLICIT"), (3, "LEGACY_REQUIRED")]),
+    ),
     OptionDef("enum_type", 2, OptionType::Enum(&[(0, "ENUM_TYPE_UNKNOWN"), (1, "OPEN"), (2, "CLOSED")])),
     OptionDef("repeated_field_encoding", 3, OptionType::Enum(&[(0, "REPEATED_FIELD_ENCODING_UNKNOWN"), (1, "PACKED"), (2, "EXPANDED")])),
     OptionDef("utf8_validation", 4, OptionType::Enum(&[(0, "UTF8_VALIDATION_UNKNOWN"), (2, "VERIFY"), (3, "NONE")])),
@@ -156,7 +160,12 @@ const TARGET: OptionType = OptionType::Enum(&[
 const RULE_FIELDS: [&str; 4] = ["name", "doc", "expr", "sql"];
 
 /// Reads the options message stored in field `number` of `owner`.
-pub(super) fn read(owner: &RawFields<'_>, number: u32, table: &[OptionDef], budget: &mut ElementBudget) -> Result<Vec<ProtoOption>, SchemaError> {
+pub(super) fn read(
+    owner: &RawFields<'_>,
+    number: u32,
+    table: &[OptionDef],
+    budget: &mut ElementBudget,
+) -> Result<Vec<ProtoOption>, SchemaError> {
     read_option_values(&owner.child(number, budget)?, table, budget)
 }
 
@@ -173,7 +182,12 @@ fn read_option_values(fields: &RawFields<'_>, table: &[OptionDef], budget: &mut 
     Ok(settings)
 }
 
-fn read_field_values(fields: &RawFields<'_>, number: u32, kind: &OptionType, budget: &mut ElementBudget) -> Result<Vec<Value>, SchemaError> {
+fn read_field_values(
+    fields: &RawFields<'_>,
+    number: u32,
+    kind: &OptionType,
+    budget: &mut ElementBudget,
+) -> Result<Vec<Value>, SchemaError> {
     let integers = fields.integers(number).into_iter();
     Ok(match kind {
         Bool => integers.map(|value| Value::Word((value != 0).to_string())).collect(),
@@ -186,7 +200,9 @@ fn read_field_values(fields: &RawFields<'_>, number: u32, kind: &OptionType, bud
         OptionType::Message(table) => {
             let mut messages = Vec::new();
             for child in fields.children(number, budget)? {
-                messages.push(Value::Map(read_option_values(&child, table, budget)?.into_iter().map(|field| (field.name, field.value)).collect()));
+                messages.push(Value::Map(
+                    read_option_values(&child, table, budget)?.into_iter().map(|field| (field.name, field.value)).collect(),
+                ));
             }
             messages
         }
@@ -214,8 +230,9 @@ fn read_meta(meta: &RawFields<'_>, budget: &mut ElementBudget) -> Result<Option<
         Value::Map(entry)
     });
     let rules = meta.children(4, budget)?;
-    let rules =
-        rules.iter().filter_map(|rule| nonempty_message((1..).zip(RULE_FIELDS).map(|(number, key)| (key, Value::Text(text(rule, number)))).collect()));
+    let rules = rules
+        .iter()
+        .filter_map(|rule| nonempty_message((1..).zip(RULE_FIELDS).map(|(number, key)| (key, Value::Text(text(rule, number)))).collect()));
     Ok(nonempty_message(vec![
         ("doc", Value::Text(text(meta, 1))),
         ("params", Value::List(params.collect())),

@@ -10,8 +10,8 @@ use super::{TYPE_GROUP, options};
 use crate::limits::DEPTH;
 use crate::model::SchemaError;
 use crate::protobuf::tree::{
-    ElementBudget, Constant, Enum, Extend, Extensions, Field, File, Label, Message, Method, Oneof, RpcMessageType, SCALARS, Service, Span, Syntax, Type,
-    camel_case,
+    Constant, ElementBudget, Enum, Extend, Extensions, Field, File, Label, Message, Method, Oneof, RpcMessageType, SCALARS, Service, Span,
+    Syntax, Type, camel_case,
 };
 
 type ReadResult<T> = Result<T, SchemaError>;
@@ -55,7 +55,12 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn read_repeated<T>(&mut self, owner: &RawFields<'_>, number: u32, read: fn(&mut Self, &RawFields<'_>) -> ReadResult<T>) -> ReadResult<Vec<T>> {
+    fn read_repeated<T>(
+        &mut self,
+        owner: &RawFields<'_>,
+        number: u32,
+        read: fn(&mut Self, &RawFields<'_>) -> ReadResult<T>,
+    ) -> ReadResult<Vec<T>> {
         owner.children(number, self.budget)?.iter().map(|child| read(self, child)).collect()
     }
 

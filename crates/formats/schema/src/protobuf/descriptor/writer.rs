@@ -8,9 +8,9 @@ use indexmap::IndexSet;
 use super::fields::EncodedMessage;
 use super::options::{self, OptionDef};
 use super::{TYPE_ENUM, TYPE_MESSAGE};
-use crate::protobuf::names::{SymbolTable, Scope};
+use crate::protobuf::names::{Scope, SymbolTable};
 use crate::protobuf::tree::{
-    Enum, Extend, Field, File, Label, Message, Service, ProtoOption, Span, Syntax, Type, Value, camel_case, scalar_number,
+    Enum, Extend, Field, File, Label, Message, ProtoOption, Service, Span, Syntax, Type, Value, camel_case, scalar_number,
 };
 
 /// Returns the serialized descriptor. Imports that are not in `known` are omitted.

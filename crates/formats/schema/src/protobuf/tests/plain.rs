@@ -65,7 +65,9 @@ fn an_any_of_an_unknown_type_keeps_its_bytes() {
     assert_eq!(decode_to_json(&*plain_json_codec(&*schema), bytes).unwrap(), json);
     assert_eq!(encode_json(&*plain_json_codec(&*schema), json).unwrap(), bytes);
     assert!(decode_to_json(&*schema.codec(&CodecOptions::default()).unwrap(), bytes).unwrap_err().contains("\"t/a.Bc\""));
-    assert!(encode_json(&*plain_json_codec(&*schema), r#"{"data":{"@type":"t/a.Bc","@value":"","n":1}}"#).unwrap_err().contains("nothing else"));
+    assert!(
+        encode_json(&*plain_json_codec(&*schema), r#"{"data":{"@type":"t/a.Bc","@value":"","n":1}}"#).unwrap_err().contains("nothing else")
+    );
 }
 
 #[test]

@@ -30,7 +30,8 @@ impl QuorumThread {
     /// Rebuilds the image in the background if the publisher thread has not sent it in time.
     pub(super) fn load_image_on_timeout(&mut self, now_ms: u64) -> Result<(), QuorumError> {
         let is_late = self.image_deadline_ms.take_if(|deadline_ms| now_ms >= *deadline_ms).is_some();
-        let (true, &ControllerState::Elected { epoch, .. }, Some(high_watermark)) = (is_late, &self.controlling, self.engine.high_watermark())
+        let (true, &ControllerState::Elected { epoch, .. }, Some(high_watermark)) =
+            (is_late, &self.controlling, self.engine.high_watermark())
         else {
             return Ok(());
         };

@@ -7,7 +7,7 @@ use ottla_log::raft::reconfiguration::{VoterChange, VoterChangeRefusal};
 use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::QuorumThread;
-use crate::quorum::messages::{Address, QuorumEpochRequest, ResponseWithLeader, LeaderResponse, PeerRequest, Reply};
+use crate::quorum::messages::{Address, LeaderResponse, PeerRequest, QuorumEpochRequest, Reply, ResponseWithLeader};
 use crate::quorum::{QuorumError, sole_node};
 
 /// The upper limit for a fetch's requested wait time.

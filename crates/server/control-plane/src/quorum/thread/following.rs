@@ -16,7 +16,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use super::QuorumThread;
 use super::search::LeaderDiscovery;
 use crate::quorum::QuorumError;
-use crate::quorum::messages::{ResponseBody, LeaderResponse, NoResponseReason, PeerResponse, SnapshotChunk};
+use crate::quorum::messages::{LeaderResponse, NoResponseReason, PeerResponse, ResponseBody, SnapshotChunk};
 use crate::quorum::snapshot_files::PartialSnapshot;
 
 /// The maximum backoff between failed fetches.
@@ -135,7 +135,9 @@ impl QuorumThread {
                 self.fetching.search.unanswered();
                 self.fetch_failed();
                 return match self.fetching.asked {
-                    Some(leader_id) if reason == NoResponseReason::Refused => self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch }),
+                    Some(leader_id) if reason == NoResponseReason::Refused => {
+                        self.handle(Event::LeaderEnded { leader_id, epoch: asked.epoch })
+                    }
                     _ => Ok(()),
                 };
             }

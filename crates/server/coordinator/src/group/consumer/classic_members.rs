@@ -14,7 +14,7 @@ use ottla_wire::protocol::messages::{
     HeartbeatRequest, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
 
-use super::heartbeat::{MemberUpdate, resolve_dynamic_member, known_static_member, resolve_static_member};
+use super::heartbeat::{MemberUpdate, known_static_member, resolve_dynamic_member, resolve_static_member};
 use super::member::without_epochs;
 use super::migration::to_classic_protocol;
 use super::{ConsumerGroup, ConsumerGroupMember};
@@ -229,7 +229,10 @@ impl GroupShard {
             shard.schedule_session(now, &request.group_id, &request.member_id, session_timeout_ms);
             if is_behind {
                 shard.schedule_classic_join(now, &request.group_id, &request.member_id, rebalance_timeout_ms);
-                return Err(GroupError::new(ErrorCode::RebalanceInProgress, "The member must rejoin to catch up with the group's rebalance."));
+                return Err(GroupError::new(
+                    ErrorCode::RebalanceInProgress,
+                    "The member must rejoin to catch up with the group's rebalance.",
+                ));
             }
             Ok(())
         };

@@ -53,7 +53,12 @@ impl GroupShard {
 
     /// Detaches the group for a heartbeat. If `create` is set, may create the group or upgrade a
     /// classic group, appending the necessary records to `records`.
-    pub(super) fn detach_or_create_group(&mut self, group_id: &str, create: bool, records: &mut Vec<GroupRecord>) -> Result<DetachedGroup, GroupError> {
+    pub(super) fn detach_or_create_group(
+        &mut self,
+        group_id: &str,
+        create: bool,
+        records: &mut Vec<GroupRecord>,
+    ) -> Result<DetachedGroup, GroupError> {
         let new = |origin| DetachedGroup { group: Box::new(ConsumerGroup::new(group_id)), origin };
         match self.groups.get(group_id) {
             Some(Group::Consumer(_)) => self.detach_group(group_id),

@@ -58,7 +58,8 @@ impl GroupShard {
         for topic in &request.topics {
             let mut response = AlterShareGroupOffsetsResponseTopic { topic_name: topic.topic_name.clone(), ..Default::default() };
             let Some(image) = self.topics.topic(&topic.topic_name) else {
-                response.partitions = topic.partitions.iter().map(|partition| unknown_partition_response(partition.partition_index)).collect();
+                response.partitions =
+                    topic.partitions.iter().map(|partition| unknown_partition_response(partition.partition_index)).collect();
                 responses.push(response);
                 continue;
             };

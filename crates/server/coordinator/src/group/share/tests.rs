@@ -72,7 +72,12 @@ impl Fixture {
         effects.records
     }
 
-    fn send_heartbeat(&mut self, member: &str, epoch: i32, topics: Option<&[&str]>) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
+    fn send_heartbeat(
+        &mut self,
+        member: &str,
+        epoch: i32,
+        topics: Option<&[&str]>,
+    ) -> (ShareGroupHeartbeatResponse, Option<StateInitialization>) {
         let client = ClientContext { client_id: "c".to_owned(), client_host: "/127.0.0.1".to_owned(), api_version: 1 };
         let request = ShareGroupHeartbeatRequest {
             group_id: "g".to_owned(),
@@ -248,12 +253,14 @@ fn offsets_can_be_altered_only_in_an_empty_group() {
     let refused = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect_err("a member");
     assert_eq!(refused.error, ErrorCode::NonEmptyGroup);
     it.send_heartbeat("a", -1, None);
-    let ((responses, initialization), effects) = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect("altered");
+    let ((responses, initialization), effects) =
+        it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 0, 5)).expect("altered");
     it.apply(effects);
     assert_eq!(responses[0].partitions[0].error_code, 0);
     assert_eq!(initialization.partitions, [(T, 0, 5)]);
     assert_eq!(initialization.state_epoch, it.group().common.group_epoch());
-    let ((responses, initialization), _) = it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5)).expect("answered");
+    let ((responses, initialization), _) =
+        it.shard.alter_share_group_offsets(it.now(), &alter_offsets_request("t", 9, 5)).expect("answered");
     assert_eq!(responses[0].partitions[0].error_code, ErrorCode::UnknownTopicOrPartition.code());
     assert!(initialization.partitions.is_empty());
 }

@@ -41,7 +41,8 @@ pub(super) fn describe_by_id(committed: &GroupShard, latest: &GroupShard, group_
     }
     if with_description {
         described.topology_description = latest.and_then(|group| group.description.stored.clone());
-        described.topology_description_status = if described.topology_description.is_some() { DESCRIPTION_AVAILABLE } else { DESCRIPTION_NOT_STORED };
+        described.topology_description_status =
+            if described.topology_description.is_some() { DESCRIPTION_AVAILABLE } else { DESCRIPTION_NOT_STORED };
     }
     described
 }

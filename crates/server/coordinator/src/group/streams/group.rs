@@ -154,7 +154,10 @@ impl StreamsGroup {
     }
 
     /// Iterates over the members, substituting `updated` by member id or instance id.
-    pub(super) fn members_after_update<'a>(&'a self, updated: Option<&'a StreamsGroupMember>) -> impl Iterator<Item = &'a StreamsGroupMember> {
+    pub(super) fn members_after_update<'a>(
+        &'a self,
+        updated: Option<&'a StreamsGroupMember>,
+    ) -> impl Iterator<Item = &'a StreamsGroupMember> {
         self.members.values().filter(move |old| updated.is_none_or(|new| !new.replaces(old))).chain(updated)
     }
 

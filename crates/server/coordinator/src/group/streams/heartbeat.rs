@@ -227,7 +227,9 @@ impl GroupShard {
             _ => {
                 let configured = internal_topics::configure(&topology, &|topic| self.partition_count(topic))?;
                 match &configured.problem {
-                    None => tracing::info!(group = group_id, epoch = topology.epoch, "all topics required by the streams topology are ready"),
+                    None => {
+                        tracing::info!(group = group_id, epoch = topology.epoch, "all topics required by the streams topology are ready")
+                    }
                     Some(problem) => tracing::info!(group = group_id, epoch = topology.epoch, problem = problem.status_detail),
                 }
                 group.configured = Some(configured.clone());
@@ -246,7 +248,13 @@ impl GroupShard {
         if bump {
             group_epoch += 1;
             records.push(records::group_metadata(group, group_epoch, metadata_hash, validated_topology_epoch, &assignment_configs));
-            tracing::info!(group = group_id, epoch = group_epoch, metadata_hash, validated_topology_epoch, "bumped the streams group epoch");
+            tracing::info!(
+                group = group_id,
+                epoch = group_epoch,
+                metadata_hash,
+                validated_topology_epoch,
+                "bumped the streams group epoch"
+            );
             group.metadata_deadline = MetadataDeadline { at_ms: now.wall_ms.saturating_add(METADATA_REFRESH_INTERVAL_MS), group_epoch };
         }
         let initial_delay = TimerKey::InitialRebalance { group_id: group_id.to_owned() };
@@ -356,7 +364,12 @@ impl GroupShard {
         self.warn_of_unused_streams_configs(group_id);
         let mut all = compute_target(group, updated, configured, assignment_configs)
             .ok_or_else(|| StreamsError::unknown("cannot assign tasks: the group has no members"))?;
-        tracing::info!(group = group_id, epoch = group_epoch, members = all.len(), "computed a new target assignment for the streams group");
+        tracing::info!(
+            group = group_id,
+            epoch = group_epoch,
+            members = all.len(),
+            "computed a new target assignment for the streams group"
+        );
         for (member_id, tasks) in &all {
             let old = match updated {
                 Some(updated) if updated.member_id == *member_id => group.target_of(updated),

@@ -12,7 +12,10 @@ use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::records::GroupRecord;
 
 /// Looks up the existing member that sent the heartbeat.
-pub(super) fn existing_member<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a StreamsGroupMember, StreamsError> {
+pub(super) fn existing_member<'a>(
+    group: &'a StreamsGroup,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<&'a StreamsGroupMember, StreamsError> {
     let member_id = &request.member_id;
     let Some(instance) = &request.instance_id else { return group.member(member_id) };
     if let Some(member) = group.members().get(member_id).filter(|member| member.instance_id == request.instance_id) {

@@ -236,7 +236,11 @@ fn repartition_counts(topology: &StreamsTopology, partitions: &dyn Fn(&str) -> O
     Ok(counts)
 }
 
-fn enforce_copartitioning(topology: &StreamsTopology, groups: &[BTreeSet<&str>], counts: &mut PartitionCounts<'_>) -> Result<(), ConfigureError> {
+fn enforce_copartitioning(
+    topology: &StreamsTopology,
+    groups: &[BTreeSet<&str>],
+    counts: &mut PartitionCounts<'_>,
+) -> Result<(), ConfigureError> {
     let sources = || topology.subtopologies.values().flat_map(|subtopology| &subtopology.repartition_source_topics);
     let named = |fixed: bool| sources().filter(move |topic| (topic.partitions != 0) == fixed).map(|topic| topic.name.as_str());
     let fixed: BTreeSet<&str> = named(true).collect_set();
@@ -488,7 +492,10 @@ mod tests {
     #[test]
     fn a_repartition_topic_takes_the_count_of_the_topic_it_is_joined_with() {
         let subtopologies = |count| {
-            vec![SubBuilder::new("0", &["big"]).sinks(&["r"]), SubBuilder::new("1", &["a"]).repartition_sources(&[("r", count)]).copartition(&[0], &[0])]
+            vec![
+                SubBuilder::new("0", &["big"]).sinks(&["r"]),
+                SubBuilder::new("1", &["a"]).repartition_sources(&[("r", count)]).copartition(&[0], &[0]),
+            ]
         };
         assert_eq!(to_create(&configured(subtopologies(0), &[("a", 2), ("big", 9)])), [("r", 2)]);
         assert_eq!(

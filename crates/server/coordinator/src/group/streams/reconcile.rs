@@ -211,7 +211,13 @@ mod tests {
         }
     }
 
-    fn step(member: &StreamsGroupMember, target_epoch: i32, target: &Tasks, owned: Option<&Tasks>, held: &TestOwners) -> StreamsGroupMember {
+    fn step(
+        member: &StreamsGroupMember,
+        target_epoch: i32,
+        target: &Tasks,
+        owned: Option<&Tasks>,
+        held: &TestOwners,
+    ) -> StreamsGroupMember {
         reconcile(member, target_epoch, target, owned, held).expect("not fenced")
     }
 
@@ -243,7 +249,8 @@ mod tests {
 
     #[test]
     fn already_revoked_tasks_need_no_extra_heartbeat() {
-        let after = step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), Some(&active(&[0])), &TestOwners::default());
+        let after =
+            step(&member(MemberState::Stable, 1, &[(0, 1), (1, 1)], &[]), 2, &active(&[0]), Some(&active(&[0])), &TestOwners::default());
         assert_eq!(shows(&after), (MemberState::Stable, 2, vec![(0, 1)], vec![]));
     }
 

@@ -11,7 +11,7 @@ use ottla_wire::internal::SharedSort;
 use ottla_wire::protocol::messages::streams_group_heartbeat_request::TaskOffset;
 
 use super::tasks::{AssignedTasks, TaskId, ids, take};
-use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, without_soft_state, group, send, set_topics};
+use super::tests::{CHANGELOG, Client, SESSION_TIMEOUT_MS, TASKS, group, send, set_topics, without_soft_state};
 use super::*;
 use crate::group::config::{Bounded, GroupCoordinatorConfig};
 use crate::group::tests::Harness;
@@ -43,7 +43,8 @@ impl Sim {
             ..GroupCoordinatorConfig::default()
         };
         let topics = BTreeMap::from([("in", TASKS)]);
-        let mut sim = Sim { seed, random, h: Harness::with_config(config), clients: Vec::new(), topics, group_epoch: 0, started: 0, checks: 0 };
+        let mut sim =
+            Sim { seed, random, h: Harness::with_config(config), clients: Vec::new(), topics, group_epoch: 0, started: 0, checks: 0 };
         sim.publish_topics();
         sim
     }
@@ -145,7 +146,6 @@ impl Sim {
         self.h.shard.streams_group("g").ok()
     }
 
-
     fn check(&mut self) {
         self.checks += 1;
         self.the_group_epoch_never_goes_back();
@@ -227,7 +227,11 @@ fn no_process_has_a_task_twice(group: &StreamsGroup, seed: u64) {
         // A demoted task has both roles until its member reports the change.
         take(&mut has.standby, &member.pending_revocation.active_sets());
         for task in ids(&has.active_sets()).chain(ids(&has.standby)) {
-            assert!(seen.insert((member.process_id.clone(), task.clone())), "seed {seed}: {task:?} is assigned twice in process {}", member.process_id);
+            assert!(
+                seen.insert((member.process_id.clone(), task.clone())),
+                "seed {seed}: {task:?} is assigned twice in process {}",
+                member.process_id
+            );
         }
     }
 }

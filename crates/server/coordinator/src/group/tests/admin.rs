@@ -62,7 +62,6 @@ fn only_groups_without_members_are_deleted() {
     assert_eq!(restarted.fetch("t", 0), -1);
 }
 
-
 #[test]
 fn a_stable_group_survives_a_restart() {
     let mut h = Harness::new();

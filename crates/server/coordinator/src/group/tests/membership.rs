@@ -152,7 +152,6 @@ fn a_rebalance_waits_for_pending_members() {
     assert_eq!(h.joined(joins).generation_id, 2);
 }
 
-
 #[test]
 fn the_first_rebalance_waits_for_the_initial_delay() {
     let mut h = Harness::new();
@@ -203,7 +202,6 @@ fn without_a_delay_the_first_member_is_alone_in_its_generation() {
     h.advance(0);
     assert_eq!(h.joined(waiter).generation_id, 1);
 }
-
 
 #[test]
 fn a_second_member_makes_the_group_rebalance() {
@@ -344,7 +342,6 @@ fn a_loaded_group_over_its_limit_rebalances_down_to_it() {
     assert_eq!(h.joined(waiters[0]).error_code, 0);
     assert_eq!(h.group().members().count(), 2);
 }
-
 
 #[test]
 fn members_wait_for_the_leaders_assignment() {
@@ -499,7 +496,6 @@ fn heartbeat_error_precedence_matches_kafka() {
     assert_eq!(h.heartbeat(&ids[0], 9), Err(ErrorCode::IllegalGeneration));
     assert_eq!(h.heartbeat(&ids[0], 1), Ok(()));
 }
-
 
 #[test]
 fn a_member_that_leaves_makes_the_others_rebalance() {

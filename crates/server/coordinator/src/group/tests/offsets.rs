@@ -189,7 +189,6 @@ fn offsets_of_a_live_group_of_another_kind_are_not_deleted() {
     assert_eq!(h.delete_offset("t"), Err(ErrorCode::NonEmptyGroup));
 }
 
-
 const WEEK_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
 #[test]

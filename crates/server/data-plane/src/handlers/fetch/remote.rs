@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 use tokio::time::{Instant, timeout_at};
 
-use super::{PartitionLookup, FetchLimits, ReadPass, look_up_partitions, fetch_params, read_partitions, to_partition_data};
+use super::{FetchLimits, PartitionLookup, ReadPass, fetch_params, look_up_partitions, read_partitions, to_partition_data};
 use crate::context::Broker;
 use crate::fetch_session::FetchContext;
 use crate::remote_reads::RequestReads;
@@ -83,7 +83,13 @@ fn add_offsets(pass: &mut ReadPass, partitions: &[PartitionLookup]) {
 /// limit in the order of the request, so neither starves the other.
 ///
 /// A failed remote read does not complete the fetch, because the consumer would retry in a loop.
-fn add_remote_records(round: &mut RequestReads, context: &FetchContext, partitions: &[PartitionLookup], limits: &FetchLimits, pass: &mut ReadPass) -> bool {
+fn add_remote_records(
+    round: &mut RequestReads,
+    context: &FetchContext,
+    partitions: &[PartitionLookup],
+    limits: &FetchLimits,
+    pass: &mut ReadPass,
+) -> bool {
     let mut is_due = pass.bytes >= limits.min_bytes.max(1);
     let (mut bytes, mut has_remote_records) = (0, false);
     for (at, (_, data)) in pass.results.iter_mut().enumerate() {

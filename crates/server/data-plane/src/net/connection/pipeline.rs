@@ -14,7 +14,7 @@ use std::time::Instant;
 use ottla_server_common::request_context::Peer;
 use ottla_wire::protocol::api_key::Api;
 
-use super::{respond, reject_connection};
+use super::{reject_connection, respond};
 use crate::context::Role;
 use crate::dispatch::{self, DispatchError, ThrottledReply};
 use crate::net::login::Session;
@@ -27,7 +27,10 @@ type RequestOutcome = Result<ThrottledReply, DispatchError>;
 pub(super) type RequestFuture<'a> = Pin<Box<dyn Future<Output = RequestOutcome> + Send + 'a>>;
 
 /// Polls a request to completion, or returns `None` once a produce request only awaits acks.
-pub(super) fn run_until_done_or_waiting<F: Future<Output = RequestOutcome> + ?Sized>(mut work: Pin<&mut F>, peer: &Peer) -> impl Future<Output = Option<RequestOutcome>> {
+pub(super) fn run_until_done_or_waiting<F: Future<Output = RequestOutcome> + ?Sized>(
+    mut work: Pin<&mut F>,
+    peer: &Peer,
+) -> impl Future<Output = Option<RequestOutcome>> {
     peer.connection.set_produce_waits(false);
     poll_fn(move |context| match work.as_mut().poll(context) {
         Poll::Ready(outcome) => Poll::Ready(Some(outcome)),

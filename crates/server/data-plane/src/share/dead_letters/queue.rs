@@ -55,7 +55,8 @@ impl<'a> Queue<'a> {
             auto_topic_creation::create_with_configs(broker, None, &[name], &configs).await;
         }
         let image = broker.image();
-        let topic = image.topics.topic(name).ok_or_else(|| format!("topic {name} does not exist; create it with {DLQ_ENABLE_CONFIG}=true"))?;
+        let topic =
+            image.topics.topic(name).ok_or_else(|| format!("topic {name} does not exist; create it with {DLQ_ENABLE_CONFIG}=true"))?;
         if !is_config_true(&image, &ConfigResource::topic(name), DLQ_ENABLE_CONFIG) {
             return Err(format!("topic {name} is not a dead letter queue; set {DLQ_ENABLE_CONFIG}=true on it"));
         }

@@ -13,8 +13,8 @@ use ottla_coordinator::share::ShareStateError;
 use ottla_coordinator::share::batches::delivery_state::ARCHIVING;
 use ottla_log::metadata::image::ConfigResource;
 use ottla_log::storage::log::Log;
-use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_server_common::tasks::boxed;
+use ottla_server_common::warning_limiter::WarningLimiter;
 use ottla_wire::internal::Backoff;
 use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -71,7 +71,9 @@ impl Writer {
                 return;
             }
             let now_ms = self.broker.clock.monotonic_ms();
-            if failures >= MAX_UNLOGGED_FAILURES && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS) {
+            if failures >= MAX_UNLOGGED_FAILURES
+                && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS)
+            {
                 tracing::error!("dead letters of share group {group_id} from {source} cannot be written, which blocks the group: {reason}");
                 told = Some((reason, now_ms));
             }
@@ -170,7 +172,13 @@ impl Writer {
 
     /// Sends dead-letter records in order. A rejected batch is bisected to find the offending
     /// record, which is then sent with headers only.
-    async fn send(&self, loaded: &Arc<LoadedShare>, group: &GroupDlqState, queue: &Queue<'_>, mut letters: &mut [DeadLetter]) -> Result<(), String> {
+    async fn send(
+        &self,
+        loaded: &Arc<LoadedShare>,
+        group: &GroupDlqState,
+        queue: &Queue<'_>,
+        mut letters: &mut [DeadLetter],
+    ) -> Result<(), String> {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let mut at_once = letters.len();
         while !letters.is_empty() && matches!(loaded.lock().state, State::Active(_)) {

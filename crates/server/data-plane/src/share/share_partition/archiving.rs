@@ -3,7 +3,7 @@
 use ottla_coordinator::share::batches::StateBatch;
 
 use super::{SharePartition, ShareSettings, archive, state_batch};
-use crate::share::in_flight::{DeadLetterCause, RecordState, RecordRange};
+use crate::share::in_flight::{DeadLetterCause, RecordRange, RecordState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct DeadRecord {

@@ -57,7 +57,14 @@ fn fetch(it: &mut SharePartition, now_ms: u64, name: &str, fetch: &Fetch, batche
     acquired.into_iter().map(|it| (it.first_offset, it.last_offset, it.delivery_count)).collect()
 }
 
-fn acknowledge(it: &mut SharePartition, now_ms: u64, name: &str, first: i64, last: i64, types: &[i8]) -> Result<Option<StateChange>, ErrorCode> {
+fn acknowledge(
+    it: &mut SharePartition,
+    now_ms: u64,
+    name: &str,
+    first: i64,
+    last: i64,
+    types: &[i8],
+) -> Result<Option<StateChange>, ErrorCode> {
     let batch = AcknowledgementBatch { first_offset: first, last_offset: last, acknowledge_types: types.to_vec() };
     it.acknowledge(now_ms, &SETTINGS, name, &[batch]).map_err(|error| error.code)
 }
@@ -320,7 +327,10 @@ fn a_pending_dead_letter_pins_the_start_offset_despite_retention() {
     assert_eq!((it.start_offset(), it.next_fetch_offset()), (1, 10));
     let dead = it.dead_records(&settings, 10);
     let causes: Vec<_> = dead.iter().map(|record| (record.offset, record.cause)).collect();
-    assert_eq!(causes, [(1, DeadLetterCause::Rejected), (2, DeadLetterCause::DeliveryCountExceeded), (3, DeadLetterCause::DeliveryCountExceeded)]);
+    assert_eq!(
+        causes,
+        [(1, DeadLetterCause::Rejected), (2, DeadLetterCause::DeliveryCountExceeded), (3, DeadLetterCause::DeliveryCountExceeded)]
+    );
     it.archive_dead(&dead);
     assert_eq!(it.start_offset(), 10);
 }

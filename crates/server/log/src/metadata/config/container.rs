@@ -92,7 +92,11 @@ impl Accounts {
             (name, Some(password)) => parse_account(user, name.unwrap_or_else(|| default.to_owned()), password).map(Some),
         };
         Ok(Accounts {
-            clients: names.into_iter().zip(secrets).map(|(name, password)| parse_account(users, name, password)).collect::<Result<_, _>>()?,
+            clients: names
+                .into_iter()
+                .zip(secrets)
+                .map(|(name, password)| parse_account(users, name, password))
+                .collect::<Result<_, _>>()?,
             inter_broker: single(inter_broker_user, inter_broker_password, "user")?,
             controller: single(controller_user, controller_password, "controller_user")?,
         })

@@ -23,7 +23,9 @@ impl Definition {
     /// Rejects a value that needs an unsupported feature.
     pub fn check_effect(&self, text: &str) -> Result<(), ConfigError> {
         let Effect::Refused { accepted, reason } = self.effect else { return Ok(()) };
-        if self.is_default(text) || split_list_items(text).all(|item| accepted.contains(&item) || self.default_items().any(|known| known == item)) {
+        if self.is_default(text)
+            || split_list_items(text).all(|item| accepted.contains(&item) || self.default_items().any(|known| known == item))
+        {
             return Ok(());
         }
         Err(ConfigError::Config(format!("{}={}: {reason}; remove the setting to go on without it", self.name, text.trim())))

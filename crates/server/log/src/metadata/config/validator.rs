@@ -85,7 +85,9 @@ impl Validator {
             Validator::NonNull => Ok(()),
             Validator::ThrottledReplicas => validate_throttled_replicas(name, value),
             Validator::QuorumVoters => value.as_list().unwrap_or_default().iter().try_for_each(|voter| validate_quorum_voter(name, voter)),
-            Validator::BootstrapServers => value.as_list().unwrap_or_default().iter().try_for_each(|server| validate_bootstrap_server(name, server)),
+            Validator::BootstrapServers => {
+                value.as_list().unwrap_or_default().iter().try_for_each(|server| validate_bootstrap_server(name, server))
+            }
             Validator::ShareOffsetReset => validate_share_offset_reset(name, value),
             Validator::SubsetOf(_)
             | Validator::NonEmptySubsetOf(_)

@@ -174,7 +174,8 @@ fn a_follower_keeps_a_responsive_leader() {
     let (mut follower, mut log) = (engine(3, &[1, 2, 3], None, EMPTY_LOG_END), MemoryLog::default());
     follower.handle(Event::LeaderAnnounced { leader_id: 1, epoch: 1 }, 0);
     assert_eq!((follower.fetch_target(), follower.next_deadline_ms()), (Some(FetchTarget::Leader(1)), Some(2000)));
-    let pre_vote = VoteAsked { epoch: 1, candidate: replica_key(2), voter: Some(replica_key(3)), log_end: log_end_of(&leader_log), pre_vote: true };
+    let pre_vote =
+        VoteAsked { epoch: 1, candidate: replica_key(2), voter: Some(replica_key(3)), log_end: log_end_of(&leader_log), pre_vote: true };
     assert!(follower.vote(pre_vote, 0).0.granted, "the leader has not answered yet");
 
     let asked = follower.fetch(1000);
@@ -266,7 +267,8 @@ fn an_observer_grants_pre_votes_after_the_fetch_timeout() {
     let asked = observer.fetch(1000);
     let (answer, _) = leader.answer_fetch(asked, &leader_log, 500).expect("read");
     observer.take_fetched(&asked, answer, &mut log, 500).expect("appended");
-    let pre_vote = VoteAsked { epoch: 1, candidate: replica_key(2), voter: Some(replica_key(4)), log_end: log_end_of(&leader_log), pre_vote: true };
+    let pre_vote =
+        VoteAsked { epoch: 1, candidate: replica_key(2), voter: Some(replica_key(4)), log_end: log_end_of(&leader_log), pre_vote: true };
     assert!(!observer.vote(pre_vote, 2499).0.granted);
     assert!(observer.vote(pre_vote, 2500).0.granted);
 }
@@ -399,7 +401,11 @@ fn one_voter_changes_at_a_time() {
 
     let (offset, commands) = engine.change_voters(remove(), now).expect("removed");
     assert_eq!((offset, engine.voters().latest().map(VoterSet::len)), (log.end_offset(), Some(2)));
-    assert_eq!(engine.change_voters(VoterChange::Remove(replica_key(2)), now), Err(VoterChangeRefusal::NotReady), "the last change is not final");
+    assert_eq!(
+        engine.change_voters(VoterChange::Remove(replica_key(2)), now),
+        Err(VoterChangeRefusal::NotReady),
+        "the last change is not final"
+    );
     commit_with_node_2(&mut engine, &mut log, commands, now);
     assert_eq!(engine.high_watermark(), Some(offset + 1));
 
@@ -436,7 +442,11 @@ fn a_kraft_upgrade_writes_the_reported_voter_set() {
     engine.handle(Event::Tick, now);
     assert!(engine.is_leader(), "the last fetch of node 2 still counts");
     assert!(engine.upgrade_kraft_version().is_err(), "once is enough");
-    assert_eq!(engine.change_voters(VoterChange::Remove(replica_key(3)), now), Err(VoterChangeRefusal::NotReady), "the upgrade is not final");
+    assert_eq!(
+        engine.change_voters(VoterChange::Remove(replica_key(3)), now),
+        Err(VoterChangeRefusal::NotReady),
+        "the upgrade is not final"
+    );
     commit_with_node_2(&mut engine, &mut log, commands, now);
     engine.change_voters(VoterChange::Remove(replica_key(3)), now).expect("removed");
 }

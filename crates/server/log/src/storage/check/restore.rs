@@ -10,12 +10,12 @@ use super::CheckedLog;
 use crate::storage::checkpoint::{
     self, CLEANER_OFFSET_CHECKPOINT, HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHECKPOINT, RECOVERY_POINT_CHECKPOINT,
 };
-use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::errors::StorageError;
 use crate::storage::inspect::LogFile;
 use crate::storage::log::tier::TierConfig;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::segment::LOG_SUFFIX;
+use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::{fs, log_dirs, partition_metadata};
 
 /// Restores the truncated records in `stray` as the tail of their log in `logs`. Quarantines the
@@ -23,7 +23,8 @@ use crate::storage::{fs, log_dirs, partition_metadata};
 #[doc(hidden)]
 pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let refusal = |reason: String| StorageError::new(stray, io::Error::other(reason));
-    let named = TruncatedRecords::partition_of(stray).ok_or_else(|| refusal("the directory contains no records truncated by a follower".to_owned()))?;
+    let named = TruncatedRecords::partition_of(stray)
+        .ok_or_else(|| refusal("the directory contains no records truncated by a follower".to_owned()))?;
     let cut = TruncatedRecords::read(stray)?;
     // The topic name in the directory name may be truncated.
     let is_its = |log: &&CheckedLog| {
@@ -46,8 +47,9 @@ pub fn restore(stray: &Path, logs: &[CheckedLog]) -> Result<i64, StorageError> {
     let local_start = log.local_log_start_offset();
     if log.earliest_start() < first_offset.min(local_start) && log.epoch_of(local_start - 1).is_some() {
         if first_offset < local_start {
-            let reason =
-                format!("offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can still print the truncated records");
+            let reason = format!(
+                "offset {first_offset} of the log is in tiered storage by now; kafka-dump-log can still print the truncated records"
+            );
             return Err(refusal(reason));
         }
         log.set_tier_config(Some(TierConfig::default()))?;

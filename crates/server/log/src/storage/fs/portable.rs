@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use ottla_wire::internal::SharedSort;
 use rustix::fs::FileType;
 
-use super::{Call, LOCK_FILE, StorageError, to_storage_error, faults, sync_dir, to_sync_error, retry_on_fd_exhaustion};
+use super::{Call, LOCK_FILE, StorageError, faults, retry_on_fd_exhaustion, sync_dir, to_storage_error, to_sync_error};
 
 /// Syncs a directory and all files and directories below it.
 ///

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::{Call, StorageError, to_storage_error, faults, retry_on_fd_exhaustion};
+use super::{Call, StorageError, faults, retry_on_fd_exhaustion, to_storage_error};
 use crate::storage::bad_blocks::BLOCK_BYTES;
 
 /// Opens a file for direct reads. Returns `None` if the file system does not support them.

@@ -36,7 +36,11 @@ impl DeletedFiles {
 impl Log {
     /// Renames the files of segments that were removed from the map, in this order, and schedules
     /// them for unlinking.
-    pub(super) fn delete_files(&self, writer: &mut WriterState, segments: impl IntoIterator<Item = Arc<Segment>>) -> Result<(), StorageError> {
+    pub(super) fn delete_files(
+        &self,
+        writer: &mut WriterState,
+        segments: impl IntoIterator<Item = Arc<Segment>>,
+    ) -> Result<(), StorageError> {
         for segment in segments {
             self.mark_deleted(writer, &segment, || fs::sync_dir(&self.dir()))?;
             self.delete_snapshot(writer, segment.base_offset())?;

@@ -176,7 +176,7 @@ impl Log {
     }
 
     /// Closes the log without syncing. The caller must sync the whole file system and then call
-    /// [`Log::is_synced`].
+    /// [`Log::mark_synced`].
     pub(in crate::storage) fn close_unsynced(&self) -> Result<(), StorageError> {
         if self.has_unsynced_id_or_epochs() {
             self.dir_health.note(self.sync_topic_id_and_epochs())?;
@@ -203,7 +203,7 @@ impl Log {
     }
 
     /// Marks a closed log as fully synced.
-    pub(in crate::storage) fn is_synced(&self) {
+    pub(in crate::storage) fn mark_synced(&self) {
         let mut offsets = self.offsets();
         offsets.recovery_point = offsets.log_end.offset;
     }

@@ -6,11 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::Log;
-use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
+use crate::storage::truncated_records::TruncatedRecords;
 
 struct SegmentTail {
     segment: Arc<Segment>,
@@ -50,7 +50,11 @@ impl Log {
             let base_offset = segment.base_offset();
             let position = if base_offset == start.segment_base_offset { start.position } else { 0 };
             let is_linked = position == 0 && base_offset > offset && base_offset != active;
-            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(SegmentTail { segment, position, is_linked })
+            (base_offset >= start.segment_base_offset && position < segment.size_bytes()).then_some(SegmentTail {
+                segment,
+                position,
+                is_linked,
+            })
         };
         let pieces: Vec<SegmentTail> = self.all_segments().into_iter().filter_map(piece).collect();
         let stray = self.dir().with_file_name(stray_dir_name(&self.topic_partition));

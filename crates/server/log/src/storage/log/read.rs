@@ -19,7 +19,7 @@ use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::damage;
 use crate::storage::errors::{ReadError, StorageError};
 use crate::storage::fs;
-use crate::storage::segment::{Boundary, BatchPosition, Segment};
+use crate::storage::segment::{BatchPosition, Boundary, Segment};
 use crate::storage::txn_index::AbortedTxn;
 
 /// Which records a reader may see.
@@ -107,7 +107,10 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_with_params(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::skips_verifying_recent_writes() }, isolation)
+        self.read_with_params(
+            ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::skips_verifying_recent_writes() },
+            isolation,
+        )
     }
 
     /// Reads complete, verified batches from `offset` for internal readers. Returns up to
@@ -193,7 +196,13 @@ impl Log {
     }
 
     /// Returns false if the records at the fetch offset are no longer local.
-    fn read_below(&self, wanted: ReadParams, max: OffsetMetadata, active_base_offset: i64, info: &mut ReadInfo) -> Result<bool, StorageError> {
+    fn read_below(
+        &self,
+        wanted: ReadParams,
+        max: OffsetMetadata,
+        active_base_offset: i64,
+        info: &mut ReadInfo,
+    ) -> Result<bool, StorageError> {
         let ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
         if candidate.is_none() {
@@ -220,7 +229,8 @@ impl Log {
                 return Ok(true);
             }
             info.first_entry_incomplete = wanted < start.size_bytes;
-            let is_trusted = trusts_fresh && base_offset == active_base_offset && segment.is_recently_written(start.position) && !segment.is_damaged();
+            let is_trusted =
+                trusts_fresh && base_offset == active_base_offset && segment.is_recently_written(start.position) && !segment.is_damaged();
             if !is_trusted && !info.first_entry_incomplete {
                 len = verified_length(&segment, start, fetch_offset, len)?;
             }

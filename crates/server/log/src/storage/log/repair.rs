@@ -224,7 +224,11 @@ impl Log {
     /// Returns the batches of `sources` that fill the damaged bytes exactly.
     fn fetch_replacement(&self, damage: &Damage, sources: &[&dyn Source]) -> Result<Vec<u8>, RepairError> {
         let offsets = &damage.offsets;
-        if damage.taints != TaintedState::Nothing || damage.len() > MAX_REPAIR_BYTES || offsets.is_empty() || offsets.start < self.log_start_offset() {
+        if damage.taints != TaintedState::Nothing
+            || damage.len() > MAX_REPAIR_BYTES
+            || offsets.is_empty()
+            || offsets.start < self.log_start_offset()
+        {
             return Err(RepairError::NeedsRebuild);
         }
         let (mut batches, mut next_offset) = (Vec::new(), offsets.start);

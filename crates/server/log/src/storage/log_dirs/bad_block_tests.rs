@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use bytes::Bytes;
 use ottla_wire::protocol::batch::Batches;
 
-use super::damage_tests::{Replica, overwrite, accept_loss_of_ranges, transactional_replica, find_unreadable_offsets};
+use super::damage_tests::{Replica, accept_loss_of_ranges, find_unreadable_offsets, overwrite, transactional_replica};
 use super::tests::tp;
 use super::*;
 use crate::internal::{RepairError, Scrub, Source};
@@ -55,7 +55,9 @@ fn offsets_in_blocks(sound: &Replica, segment: usize, blocks: &[u64]) -> BTreeSe
     let segment = sound.log().all_segments().swap_remove(segment);
     let is_hit = |offset: &i64| {
         let batch = segment.translate_offset(*offset, segment.size_bytes()).expect("read").expect("there");
-        blocks.iter().any(|block| (batch.position / BLOCK_BYTES..=(batch.position + batch.size_bytes as u64 - 1) / BLOCK_BYTES).contains(block))
+        blocks
+            .iter()
+            .any(|block| (batch.position / BLOCK_BYTES..=(batch.position + batch.size_bytes as u64 - 1) / BLOCK_BYTES).contains(block))
     };
     (segment.base_offset()..segment.end().offset).filter(is_hit).collect()
 }

@@ -163,7 +163,10 @@ fn random_histories_with_a_corrupt_old_segment() {
             }
             1 => (random.below(content.len() as u64) as usize, vec![0; 100 + random.below(400) as usize]),
             // Valid batches from a different position.
-            2 => (batch, all[random.below(BATCH_COUNT as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec()),
+            2 => (
+                batch,
+                all[random.below(BATCH_COUNT as u64 - 3) as usize * batch_bytes..][..batch_bytes * (1 + seed as usize % 3)].to_vec(),
+            ),
             // A block from a different position, starting inside a batch.
             _ => (batch + 30 + random.below(40) as usize, all[random.below(1000) as usize..][..512].to_vec()),
         };
@@ -538,13 +541,18 @@ fn a_lost_or_short_segment_is_detected_before_the_next_checkpoint() {
             let Replica { dirs, node } = replica;
             drop(dirs);
             if is_first {
-                let shorten = |batches: usize| fs::write(&path, &fs::read(&path)?[..batches * sound.content().len() / BATCH_COUNT as usize]);
+                let shorten =
+                    |batches: usize| fs::write(&path, &fs::read(&path)?[..batches * sound.content().len() / BATCH_COUNT as usize]);
                 batches_left.map_or_else(|| fs::remove_file(&path), shorten).expect("lost");
             }
             replica = Replica { dirs: Arc::new(node.start()), node };
             replica.log().update_high_watermark(BATCH_COUNT * 2);
             let lost = segments[n].base_offset() + 2 * batches_left.unwrap_or(0) as i64..segments[n + 1].base_offset();
-            assert_eq!(find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)), lost.collect(), "{n} {batches_left:?} {is_first}");
+            assert_eq!(
+                find_unreadable_offsets(&replica.log(), &sound.log(), &mut Random::new(0)),
+                lost.collect(),
+                "{n} {batches_left:?} {is_first}"
+            );
         }
     }
 }

@@ -18,11 +18,11 @@ use super::{
     moves,
 };
 use crate::storage::config::LogConfig;
-use crate::storage::truncated_records::TruncatedRecords;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::load_progress::LoadProgress;
 use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
+use crate::storage::truncated_records::TruncatedRecords;
 
 /// The interval between progress log messages.
 const PROGRESS_INTERVAL_MS: u64 = 1000;

@@ -271,7 +271,9 @@ impl LogDirs {
     /// bytes copied, 0 if nothing is left.
     pub fn copy_to_future(&self, topic_partition: &TopicPartition, max_bytes: usize) -> Result<usize, MoveError> {
         let _turn = self.moves.turn();
-        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) = self.current_and_future_logs(topic_partition)? else { return Ok(0) };
+        let Some((HostedLog { log: current, .. }, HostedLog { log: future, .. })) = self.current_and_future_logs(topic_partition)? else {
+            return Ok(0);
+        };
         let truncations = current.truncations();
         future.set_tier_config(current.tier_config())?;
         let (start, local_start, end) = (current.log_start_offset(), current.local_log_start_offset(), current.log_end_offset());

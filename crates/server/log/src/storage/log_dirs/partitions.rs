@@ -19,7 +19,7 @@ use std::time::Duration;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
-use super::{DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, SYNCFS_FILE_THRESHOLD, STRAY_DIR_SUFFIX};
+use super::{DELETE_DIR_SUFFIX, HostedLog, LogDirs, LogDirsError, STRAY_DIR_SUFFIX, SYNCFS_FILE_THRESHOLD};
 use crate::storage::config::LogConfig;
 use crate::storage::dir_names::unique_dir_name;
 use crate::storage::errors::StorageError;

@@ -77,7 +77,10 @@ impl LogDirs {
         // Require 25% headroom, so that the copy does not fill the disk.
         let (needed, available) = (log.size_bytes() + log.size_bytes() / 4, fs::space(dir)?.1);
         if needed > available {
-            return Err(repair_error(format_args!("rebuilding the log needs {needed} bytes in {}, but only {available} are free", dir.display())));
+            return Err(repair_error(format_args!(
+                "rebuilding the log needs {needed} bytes in {}, but only {available} are free",
+                dir.display()
+            )));
         }
         // The copy must not use the directory's checkpoints, which belong to the current log.
         let path = dir.join(unique_dir_name(topic_partition, DELETE_DIR_SUFFIX));

@@ -112,7 +112,11 @@ impl Scrub {
         let in_use = || log.as_ref().filter(|log| log.is_open_after_pending_write() && is_listed(log));
         if from.position == 0 {
             if !fs::exists(segment.path()) && in_use().is_some() && !fs::exists(segment.path()) {
-                damage::report_damage(segment.path(), 0, format_args!("(the file was deleted): its records are readable only while it stays open"));
+                damage::report_damage(
+                    segment.path(),
+                    0,
+                    format_args!("(the file was deleted): its records are readable only while it stays open"),
+                );
             }
             log.iter().for_each(|log| log.retry_bad_blocks_of(&segment));
         }
@@ -126,7 +130,11 @@ impl Scrub {
             // A scrub read error takes the directory offline only if a test write fails too.
             if let Some(log) = in_use() {
                 let position = if error.path == segment.path() { from.position } else { 0 };
-                damage::report_damage(&error.path, position, format_args!("or later ({}): the scrub skips the rest of this file", error.reason));
+                damage::report_damage(
+                    &error.path,
+                    position,
+                    format_args!("or later ({}): the scrub skips the rest of this file", error.reason),
+                );
                 log.test_write();
             }
             end

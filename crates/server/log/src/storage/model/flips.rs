@@ -28,7 +28,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches};
 
 use super::invariants::{check_findings, records};
-use super::{SIMULATION_RUNS, Model, assert_injected};
+use super::{Model, SIMULATION_RUNS, assert_injected};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint;
 use crate::storage::fs::faults::Fault;
@@ -196,8 +196,8 @@ impl Model {
             assert!(is_named || agrees, "{found:?}");
             return;
         }
-        let may_be_harmless =
-            flip.is_in_file_type("timeindex") && flip.byte % 12 >= 8 || flip.is_in_file_type("txnindex") && (self.is_compacted() || !log_holds_offset(&log, 0));
+        let may_be_harmless = flip.is_in_file_type("timeindex") && flip.byte % 12 >= 8
+            || flip.is_in_file_type("txnindex") && (self.is_compacted() || !log_holds_offset(&log, 0));
         assert!(is_named || may_be_harmless, "{found:?}");
         // If a transaction begins in an earlier segment, its first offset is not verified.
         let is_believed = flip.is_in_file_type("txnindex") && (10..18).contains(&(flip.byte % 34));
@@ -211,8 +211,9 @@ impl Model {
         let logs = fs::list(&self.dir()).expect("listed").into_iter().filter(|path| path.extension().is_some_and(|it| it == "log"));
         logs.filter_map(|path| {
             let content = fs::read(&path).expect("read");
-            let found =
-                LocatedBatch::parse_all(&content).into_iter().find(|batch| (batch.header.base_offset..batch.header.next_offset()).contains(&offset));
+            let found = LocatedBatch::parse_all(&content)
+                .into_iter()
+                .find(|batch| (batch.header.base_offset..batch.header.next_offset()).contains(&offset));
             found.map(|batch| batch.header.partition_leader_epoch)
         })
         .next()
@@ -269,7 +270,8 @@ fn assert_only_this_batch_is_corrupt(model: &Model, log: &Log, field: usize, cor
 
 #[test]
 fn histories_with_a_flipped_bit() {
-    let is_usual = histories::play("histories_with_a_flipped_bit", SIMULATION_RUNS / 2, |seed| Model::new(seed, seed % 4 == 0).run_bit_flip());
+    let is_usual =
+        histories::play("histories_with_a_flipped_bit", SIMULATION_RUNS / 2, |seed| Model::new(seed, seed % 4 == 0).run_bit_flip());
     if is_usual {
         assert_injected(&[Fault::FlippedBit]);
     }

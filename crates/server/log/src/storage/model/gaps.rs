@@ -37,7 +37,9 @@ fn small_segment_fixture() -> Fixture {
 fn a_power_cut_after_rolls_leaves_a_prefix() {
     let dense: Vec<i64> = (0..9).collect();
     let sparse: Vec<i64> = (0..9).map(|n| n * 7 + 3).collect();
-    for (fixture, written) in [(small_segment_fixture(), &dense), (small_segment_fixture(), &sparse), (compacted(200), &dense), (compacted(200), &sparse)] {
+    for (fixture, written) in
+        [(small_segment_fixture(), &dense), (small_segment_fixture(), &sparse), (compacted(200), &dense), (compacted(200), &sparse)]
+    {
         for seed in 0..100 {
             let disk = SimulatedDisk::new();
             let options = || LogOptions { dir: disk.dir().join("t-0"), ..fixture.options() };

@@ -6,7 +6,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, ControlRecordType, Record};
 
-use super::written::{FoundRecord, Transactions, RecordKind};
+use super::written::{FoundRecord, RecordKind, Transactions};
 use super::{ExpectedBounds, Model};
 use crate::storage::check::{Checker, Finding};
 use crate::storage::checkpoint::LEADER_EPOCH_CHECKPOINT;
@@ -239,7 +239,13 @@ type ReadCommitted = [(i64, String, Option<String>)];
 
 /// Checks offsets that were never below the log start offset. If a crash brings deleted records
 /// back, the end of their transaction may be forgotten.
-fn only_what_was_committed_is_read_committed(model: &Model, log: &Log, found: &LogContent, transactions: &Transactions, read: &ReadCommitted) {
+fn only_what_was_committed_is_read_committed(
+    model: &Model,
+    log: &Log,
+    found: &LogContent,
+    transactions: &Transactions,
+    read: &ReadCommitted,
+) {
     let (began_at, stable) = (model.began_at, log.last_stable_offset());
     let expected = found.records.iter().filter_map(|record| match &record.what {
         RecordKind::Data { key, value } if record.offset < stable && transactions.is_committed(record.offset) => {
@@ -252,7 +258,12 @@ fn only_what_was_committed_is_read_committed(model: &Model, log: &Log, found: &L
 }
 
 /// Returns the last valid record of each key in `[log start, end)`.
-fn latest_value_by_key<'a>(model: &'a Model, log: &Log, end: i64, transactions: &Transactions) -> BTreeMap<&'a str, (i64, Option<&'a str>, i64)> {
+fn latest_value_by_key<'a>(
+    model: &'a Model,
+    log: &Log,
+    end: i64,
+    transactions: &Transactions,
+) -> BTreeMap<&'a str, (i64, Option<&'a str>, i64)> {
     let counting = model.written.range(log.log_start_offset(), end).filter(|(offset, _)| transactions.is_committed(*offset));
     counting.filter_map(|(offset, record)| record.key_and_value().map(|(key, value)| (key, (offset, value, record.at_ms)))).collect()
 }

@@ -45,15 +45,15 @@ use super::cleaner::CleanError;
 use super::cleaner::tests::{DAY_MS, clean_within};
 use super::config::{CleanupPolicy, LogConfig};
 use super::errors::{AppendError, ReadError, StorageError};
-use super::fs::faults::{SimulatedDisk, Fault, injection_count};
+use super::fs::faults::{Fault, SimulatedDisk, injection_count};
 use super::log::tests::START_MS;
 use super::log::{AppendOrigin, Log, LogOptions};
 
 mod flips;
-mod regressions;
 mod gaps;
 mod invariants;
 mod operations;
+mod regressions;
 mod replica;
 mod stops;
 mod written;

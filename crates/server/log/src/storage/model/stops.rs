@@ -191,8 +191,11 @@ impl Model {
     /// Checks the invariants on the running log, without a restart.
     pub(super) fn look(&mut self) {
         let log = self.log.take().expect("open");
-        let expected =
-            ExpectedBounds { synced_end: self.expected.log_end_offset, checkpointed_start: self.expected.log_start_offset, ..self.expected };
+        let expected = ExpectedBounds {
+            synced_end: self.expected.log_end_offset,
+            checkpointed_start: self.expected.log_start_offset,
+            ..self.expected
+        };
         self.check(&log, expected);
         self.log = Some(log);
     }

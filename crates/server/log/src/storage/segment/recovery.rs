@@ -13,7 +13,7 @@ use crate::storage::fs;
 use crate::storage::inspect::{InspectError, LogEntry, LogFile};
 use crate::storage::log::AppendOrigin;
 use crate::storage::producer_state::{CompletedTxn, ProducerState};
-use crate::storage::scan::{NextHeader, BatchScanner};
+use crate::storage::scan::{BatchScanner, NextHeader};
 use crate::storage::txn_index::AbortedTxn;
 
 pub(in crate::storage) struct RecoveryResult {

@@ -6,12 +6,12 @@ use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView};
 
 use super::survey::{end_boundary, start_boundary};
 use super::walk::find_next_valid_boundary;
-use super::{Boundary, Inner, BatchPosition, Segment};
+use super::{BatchPosition, Boundary, Inner, Segment};
 use crate::storage::damage::Damage;
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
-use crate::storage::scan::{HeaderScanner, LocatedHeader, NextHeader, BatchScanner};
+use crate::storage::scan::{BatchScanner, HeaderScanner, LocatedHeader, NextHeader};
 use crate::storage::time_index::TimestampOffset;
 
 pub(in crate::storage) enum OffsetLookup {
@@ -56,7 +56,11 @@ impl Segment {
         let entry = {
             let mut inner = self.inner();
             if let Some(batch) = inner.latest.find_batch_position(offset) {
-                return Ok(if batch.position + batch.size_bytes as u64 <= end { OffsetLookup::Batch(batch) } else { OffsetLookup::Nothing });
+                return Ok(if batch.position + batch.size_bytes as u64 <= end {
+                    OffsetLookup::Batch(batch)
+                } else {
+                    OffsetLookup::Nothing
+                });
             }
             inner.offset_index.lookup(offset)?
         };
@@ -88,7 +92,9 @@ impl Segment {
             };
             let until = match next {
                 NextHeader::Batch(located) if is_surveyed || located.header.base_offset <= offset => return Ok(located.into()),
-                NextHeader::End if is_surveyed => return Ok(ahead.map_or(OffsetLookup::Nothing, |damage| OffsetLookup::Damage(damage.into()))),
+                NextHeader::End if is_surveyed => {
+                    return Ok(ahead.map_or(OffsetLookup::Nothing, |damage| OffsetLookup::Damage(damage.into())));
+                }
                 // The bytes are intact, so the segment was truncated concurrently.
                 NextHeader::Unreadable(_) if !trusts_index => return Ok(OffsetLookup::Nothing),
                 NextHeader::Batch(LocatedHeader { position, .. }) | NextHeader::Unreadable(position) => position + 1,
@@ -105,7 +111,12 @@ impl Segment {
         Ok(self.headers_at(file, entry, end)?.unwrap_or_else(|| self.headers(file, 0, end)))
     }
 
-    fn headers_at<'a>(&'a self, file: &'a File, (offset, position): (i64, u64), end: u64) -> Result<Option<HeaderScanner<'a>>, StorageError> {
+    fn headers_at<'a>(
+        &'a self,
+        file: &'a File,
+        (offset, position): (i64, u64),
+        end: u64,
+    ) -> Result<Option<HeaderScanner<'a>>, StorageError> {
         if position > 0 {
             let mut headers = self.headers(file, position, end);
             let is_right = |header: &BatchHeader| header.base_offset >= self.base_offset && header.last_offset() <= offset;
@@ -174,7 +185,9 @@ impl Segment {
     fn entry_is_valid(&self, inner: &mut Inner, entry: TimestampOffset) -> Result<Option<bool>, StorageError> {
         let (file, from) = (self.file()?, inner.offset_index.lookup(entry.offset)?);
         Ok(match self.find_batch_at_or_after(self.headers_from(&file, from, self.size_bytes())?, entry.offset)? {
-            NextHeader::Batch(LocatedHeader { header, .. }) => Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp),
+            NextHeader::Batch(LocatedHeader { header, .. }) => {
+                Some(header.base_offset <= entry.offset && header.max_timestamp == entry.timestamp)
+            }
             NextHeader::End => Some(false),
             NextHeader::Unreadable(_) => None,
         })
@@ -239,7 +252,9 @@ impl Segment {
             return Ok(offset);
         }
         let (entry, mut end) = (self.inner().offset_index.lookup(offset - 1)?, self.base_offset);
-        self.visit_readable_headers(entry, |header| end = if header.next_offset() <= offset { end.max(header.next_offset()) } else { end })?;
+        self.visit_readable_headers(entry, |header| {
+            end = if header.next_offset() <= offset { end.max(header.next_offset()) } else { end }
+        })?;
         Ok(end)
     }
 
@@ -384,7 +399,9 @@ impl Segment {
                 goes_on = batch.map_or(Ok(false), |batch| visit(batch.header(), batch.header().is_control().then_some(&batch)))?;
                 Ok::<_, StorageError>(goes_on)
             })?;
-            if let Some(damage) = self.damage_from(next.position).filter(|damage| goes_on && start_boundary(damage).position <= next.position) {
+            if let Some(damage) =
+                self.damage_from(next.position).filter(|damage| goes_on && start_boundary(damage).position <= next.position)
+            {
                 (has_passed_damage, next) = (true, end_boundary(&damage));
             }
             goes_on &= next.position > from;
@@ -418,6 +435,8 @@ impl Segment {
 
     /// Adds the start offset of each leader epoch in this segment to `epochs`.
     pub(in crate::storage) fn collect_epochs(&self, epochs: &mut LeaderEpochs) -> Result<(), StorageError> {
-        self.visit_readable_headers((self.base_offset, 0), |header| epochs.assign_if_later(header.partition_leader_epoch, header.base_offset))
+        self.visit_readable_headers((self.base_offset, 0), |header| {
+            epochs.assign_if_later(header.partition_leader_epoch, header.base_offset)
+        })
     }
 }

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use ottla_wire::internal::sync::Mutex;
 
 use super::Segment;
-use super::walk::{Boundary, BatchWalker, find_trailing_batches, find_next_valid_boundary};
+use super::walk::{BatchWalker, Boundary, find_next_valid_boundary, find_trailing_batches};
 use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
@@ -37,9 +37,9 @@ impl KnownDamage {
         self.list.lock()
     }
 
-    /// Removes the ranges that match `mark_removed` from the locked `list`.
-    pub(super) fn forget(&self, list: &mut Vec<Damage>, mark_removed: impl Fn(&Damage) -> bool) {
-        list.retain(|damage| !mark_removed(damage));
+    /// Removes the ranges that match `is_removed` from the locked `list`.
+    pub(super) fn forget(&self, list: &mut Vec<Damage>, is_removed: impl Fn(&Damage) -> bool) {
+        list.retain(|damage| !is_removed(damage));
         self.is_present.store(!list.is_empty(), Ordering::Release);
     }
 }
@@ -136,7 +136,10 @@ impl Segment {
             }
             self.rewrite_from_page_cache(position..verified.position)?;
         }
-        Ok(self.damage_from(verified.position).filter(|damage| damage.bytes.start <= verified.position).map_or(verified, |it| end_boundary(&it)))
+        Ok(self
+            .damage_from(verified.position)
+            .filter(|damage| damage.bytes.start <= verified.position)
+            .map_or(verified, |it| end_boundary(&it)))
     }
 
     fn rewrite_from_page_cache(&self, bytes: Range<u64>) -> Result<(), StorageError> {
@@ -234,7 +237,13 @@ impl Segment {
 
     /// Returns the latest boundary at or below `offset` on which the index and the batches agree, or
     /// `floor`.
-    fn confirmed_boundary(&self, window: &mut ReadWindow<'_>, floor: Boundary, offset: i64, end: Boundary) -> Result<Boundary, StorageError> {
+    fn confirmed_boundary(
+        &self,
+        window: &mut ReadWindow<'_>,
+        floor: Boundary,
+        offset: i64,
+        end: Boundary,
+    ) -> Result<Boundary, StorageError> {
         let mut below = offset;
         loop {
             let (last_offset, position) = self.inner().offset_index.lookup(below.saturating_sub(1))?;

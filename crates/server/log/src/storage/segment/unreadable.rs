@@ -40,12 +40,15 @@ impl Segment {
     pub(in crate::storage) fn retry_bad_blocks(&self) -> Result<bool, StorageError> {
         let (file, size) = (self.file()?, self.size_bytes());
         let mut readable = self.bad_blocks.all();
-        readable.retain(|bad| ReadWindow::with_read_size(&file, self.path(), size, 0).visit(bad.start..bad.end.min(size), |_, _| Ok(())).is_ok());
-        let mark_removed = |damage: &Damage| damage.taints == TaintedState::Nothing && readable.iter().any(|it| ranges_overlap(it, &damage.bytes));
+        readable.retain(|bad| {
+            ReadWindow::with_read_size(&file, self.path(), size, 0).visit(bad.start..bad.end.min(size), |_, _| Ok(())).is_ok()
+        });
+        let is_removed =
+            |damage: &Damage| damage.taints == TaintedState::Nothing && readable.iter().any(|it| ranges_overlap(it, &damage.bytes));
         let mut known = self.damage.list();
-        let gone: Vec<Damage> = known.iter().filter(|damage| mark_removed(damage)).cloned().collect();
+        let gone: Vec<Damage> = known.iter().filter(|damage| is_removed(damage)).cloned().collect();
         self.bad_blocks.forget(|bad| readable.contains(bad));
-        self.damage.forget(&mut known, mark_removed);
+        self.damage.forget(&mut known, is_removed);
         drop(known);
         for Range { start, .. } in &readable {
             tracing::warn!("{} can be read again at byte {start}", self.path().display());
@@ -90,7 +93,9 @@ impl Segment {
         inner.offset_index.file.reset()?;
         inner.time_index.reset()?;
         inner.bytes_since_last_index_entry = 0;
-        self.visit_located_headers((self.base_offset, 0), |batch| inner.index_batch(&batch.header, batch.position, self.index_interval_bytes))?;
+        self.visit_located_headers((self.base_offset, 0), |batch| {
+            inner.index_batch(&batch.header, batch.position, self.index_interval_bytes)
+        })?;
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
         inner.offset_index.file.flush()?;

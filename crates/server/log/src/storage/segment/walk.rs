@@ -52,7 +52,9 @@ impl<'w, 'f> BatchWalker<'w, 'f> {
     /// Advances by one batch, verifying its CRC if it ends at or before byte `verified_to`.
     pub(super) fn step(&mut self, verified_to: u64) -> Result<Result<BatchHeader, InvalidBatch>, StorageError> {
         match self.step_readable(verified_to) {
-            Err(error) if error.is_unreadable() => Ok(Err(InvalidBatch { at: self.at, problem: error.reason.to_string(), is_unreadable: true })),
+            Err(error) if error.is_unreadable() => {
+                Ok(Err(InvalidBatch { at: self.at, problem: error.reason.to_string(), is_unreadable: true }))
+            }
             stepped => stepped,
         }
     }

@@ -33,8 +33,9 @@ fn validate<'a>(records: &'a [u8], config: &LogConfig) -> Result<ValidatedBatche
     let streamed = validate_as(records, config, BatchInspection::Unknown);
     if let Some(view) = BatchView::parse(records).ok().filter(|view| view.header().compression() != Ok(Compression::None)) {
         let inspected = validate_as(records, config, InflaterPool::default().inspect(&view));
-        let outcome =
-            |result: &Result<ValidatedBatches<'_>, AppendError>| result.as_ref().map(|it| to_batch_bytes(&it.batches[0])).map_err(|it| format!("{it:?}"));
+        let outcome = |result: &Result<ValidatedBatches<'_>, AppendError>| {
+            result.as_ref().map(|it| to_batch_bytes(&it.batches[0])).map_err(|it| format!("{it:?}"))
+        };
         assert_eq!(outcome(&inspected), outcome(&streamed));
     }
     streamed

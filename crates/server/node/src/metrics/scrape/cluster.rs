@@ -105,7 +105,11 @@ pub(super) fn write_metadata_lag(out: &mut Exposition, node: &Node, image: &Meta
     for group in METADATA_GROUPS {
         let mut gauge = |name: &str, help: &str, value: f64| out.value(&format!("kafka_server_{group}_{name}"), help, value);
         gauge("last_applied_record_offset", "The offset of the last metadata record that the broker has applied.", applied.offset as f64);
-        gauge("last_applied_record_timestamp", "The time of the broker's last applied metadata record, in milliseconds.", applied.timestamp_ms as f64);
+        gauge(
+            "last_applied_record_timestamp",
+            "The time of the broker's last applied metadata record, in milliseconds.",
+            applied.timestamp_ms as f64,
+        );
         gauge("last_applied_record_lag_ms", lag_help, lag_ms);
         let errors = bool_to_gauge(node.controller.has_failed());
         gauge("metadata_load_error_count", "1 once metadata could not be read.", errors);
@@ -116,7 +120,11 @@ pub(super) fn write_metadata_lag(out: &mut Exposition, node: &Node, image: &Meta
 pub(super) fn write_quorum(out: &mut Exposition, quorum: &QuorumDescription, now: &CounterSnapshot, earlier: &CounterSnapshot) {
     // Check the state, not the leader id, which still points to a leader that has resigned.
     let leads = quorum.state == "leader";
-    out.value("kafka_controller_kafkacontroller_activecontrollercount", "1 on the node that is the active controller.", bool_to_gauge(leads));
+    out.value(
+        "kafka_controller_kafkacontroller_activecontrollercount",
+        "1 on the node that is the active controller.",
+        bool_to_gauge(leads),
+    );
     if quorum.high_watermark >= 0 {
         let help = "The offset of the last committed metadata record.";
         out.value("kafka_controller_kafkacontroller_lastcommittedrecordoffset", help, (quorum.high_watermark - 1) as f64);

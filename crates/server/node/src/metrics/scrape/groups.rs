@@ -123,11 +123,7 @@ fn write_topic_lag(out: &mut Exposition, readers: &GroupPositions<'_>, now_ms: i
 }
 
 pub(super) fn share_coordinator(out: &mut Exposition, broker: &Broker, per_partition: bool) {
-    out.count(
-        "kafka_server_share_coordinator_metrics_write",
-        "Writes of share group state.",
-        broker.share_coordinator.writes() as f64,
-    );
+    out.count("kafka_server_share_coordinator_metrics_write", "Writes of share group state.", broker.share_coordinator.writes() as f64);
     out.gauge(
         "kafka_server_share_coordinator_metrics_last_pruned_offset",
         "The offset up to which a partition of the share group state topic was last pruned.",

@@ -191,9 +191,13 @@ fn write_kafka_exporter_metrics(out: &mut Exposition, led: &[&Replica], leaderle
     };
     gauge("replicas", "Replicas of a partition.", |it| it.replicas.len() as f64);
     gauge("in_sync_replica", "Replicas of a partition that are in sync.", |it| it.isr.len() as f64);
-    gauge("under_replicated_partition", "1 for a partition with fewer in-sync replicas than replicas.", |it| bool_to_gauge(is_under_replicated(it)));
+    gauge("under_replicated_partition", "1 for a partition with fewer in-sync replicas than replicas.", |it| {
+        bool_to_gauge(is_under_replicated(it))
+    });
     gauge("leader", "The broker that leads a partition; -1 without a leader.", |it| f64::from(it.leader));
-    gauge("leader_is_preferred", "1 for a partition that its first replica leads.", |it| bool_to_gauge(it.leader == it.preferred_replica()));
+    gauge("leader_is_preferred", "1 for a partition that its first replica leads.", |it| {
+        bool_to_gauge(it.leader == it.preferred_replica())
+    });
 }
 
 pub(super) fn write_log_dirs(out: &mut Exposition, broker: &Broker, now: &CounterSnapshot, earlier: &CounterSnapshot) {
@@ -209,10 +213,16 @@ pub(super) fn write_log_dirs(out: &mut Exposition, broker: &Broker, now: &Counte
     out.gauge(
         "kafka_log_logmanager_logdirectorystalled",
         "1 for a log directory whose disk has held up a request for a second or more.",
-        health_by_dir.iter().map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), bool_to_gauge(health.is_stalled()))),
+        health_by_dir
+            .iter()
+            .map(|(path, health)| (Labels::one("logDirectory", &path.display().to_string()), bool_to_gauge(health.is_stalled()))),
     );
     let help = "Directories with committed records that a follower truncated because the leader lacks them; see ottla check.";
-    out.value("kafka_log_logmanager_cutcommittedrecordsdirectorycount", help, broker.replicas.log_dirs().truncated_record_dir_count() as f64);
+    out.value(
+        "kafka_log_logmanager_cutcommittedrecordsdirectorycount",
+        help,
+        broker.replicas.log_dirs().truncated_record_dir_count() as f64,
+    );
     let repairs = &broker.replicas.host().repairs;
     out.value(
         "kafka_log_logmanager_damagedlogcount",

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ottla_data_plane::context::Broker;
-use ottla_data_plane::remote_reads::{TopicFetchCounts, RemoteReads};
+use ottla_data_plane::remote_reads::{RemoteReads, TopicFetchCounts};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_service::exposition::{Exposition, Labels};
 use ottla_tiered_storage::report::PartitionReport;
@@ -77,7 +77,11 @@ fn write_sizes(out: &mut Exposition, status: &Status) {
         for it in status.partitions.iter().filter(|it| it.is_leader && it.is_ready) {
             *sums.entry(&it.topic_partition.topic).or_default() += value(it);
         }
-        out.gauge(&format!("{TOPIC_METRIC_PREFIX}{name}"), help, sums.into_iter().map(|(topic, sum)| (Labels::one("topic", topic), sum as f64)));
+        out.gauge(
+            &format!("{TOPIC_METRIC_PREFIX}{name}"),
+            help,
+            sums.into_iter().map(|(topic, sum)| (Labels::one("topic", topic), sum as f64)),
+        );
     };
     gauge("remotelogsizebytes", "Bytes in the bucket.", |it| it.remote_bytes);
     gauge("remotelogmetadatacount", "Segments in the bucket.", |it| it.remote_segments);

@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Error, bail};
 use ottla_control_plane::config::BrokerConfig;
-use ottla_log::metadata::config::container::{Account, Accounts, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV, ContainerEnv};
+use ottla_log::metadata::config::container::{Account, Accounts, ContainerEnv, INITIAL_CONTROLLERS_ENV, SKIP_FORMAT_ENV};
 use ottla_log::metadata::config::directory_names;
 use ottla_log::metadata::config::variables::CLUSTER_ID;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
@@ -36,8 +36,11 @@ pub(super) fn find_multi_node_setting(config: &BrokerConfig, variables: Containe
         return Ok(Some(format!("{INITIAL_CONTROLLERS_ENV} names {other}")));
     }
     // The first controller of a cluster begins without brokers.
-    let found =
-        if config.is_broker() { bootstrap_check::find_multi_node_setting(config).map(|(found, _)| found) } else { bootstrap_check::other_controllers(config) };
+    let found = if config.is_broker() {
+        bootstrap_check::find_multi_node_setting(config).map(|(found, _)| found)
+    } else {
+        bootstrap_check::other_controllers(config)
+    };
     Ok(found)
 }
 
@@ -84,7 +87,8 @@ pub(super) fn format_if_new(
     if config.roles_are_given() {
         storage.arg("--config").arg(file);
     } else {
-        let own = config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::DIRECTORY_CONFIGS.contains(&name.as_str()));
+        let own =
+            config.originals().iter().filter(|(name, _)| *name == "node.id" || directory_names::DIRECTORY_CONFIGS.contains(&name.as_str()));
         let own: Vec<String> = own.map(|(name, value)| format!("{name}={}\n", value.trim().replace('\\', r"\\"))).collect();
         storage.arg("--config").arg(keep(&format!("{ROLES_OF_SOLE_NODE}{}", own.concat()))?);
     }

@@ -15,7 +15,7 @@ use anyhow::{Context, anyhow};
 use clap::{Arg, Command, value_parser};
 use ottla_control_plane::config::{BrokerConfig, SINGLE_NODE_REPLICA_CONFIGS};
 use ottla_control_plane::loggers::AUTHORIZER;
-use ottla_log::metadata::config::container::{IN_CONTAINER_ENV, INITIAL_CONTROLLERS_ENV, ContainerEnv, requested_broker_count};
+use ottla_log::metadata::config::container::{ContainerEnv, IN_CONTAINER_ENV, INITIAL_CONTROLLERS_ENV, requested_broker_count};
 use ottla_wire::common::errors::one_line;
 use ottla_wire::common::loggers::checked_filter;
 use ottla_wire::common::properties;
@@ -93,8 +93,13 @@ fn launch(file: &Path) -> anyhow::Result<()> {
 
 /// Returns config defaults for clusters with fewer than three brokers, where Kafka's replication
 /// factor of 3 for internal topics would break groups and transactions.
-fn small_cluster_defaults(config: &BrokerConfig, variables: ContainerEnv<'_>, is_alone: bool) -> Result<Vec<(&'static str, usize)>, String> {
-    let initial = variables.get(INITIAL_CONTROLLERS_ENV)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
+fn small_cluster_defaults(
+    config: &BrokerConfig,
+    variables: ContainerEnv<'_>,
+    is_alone: bool,
+) -> Result<Vec<(&'static str, usize)>, String> {
+    let initial =
+        variables.get(INITIAL_CONTROLLERS_ENV)?.map_or(0, |list| list.split(',').filter(|voter| !voter.trim().is_empty()).count());
     let voters = config.quorum_voters().count().max(initial);
     // If this node has both roles, assume that the other voters are brokers too.
     let counted = if is_alone { Some(1) } else { Some(voters).filter(|&voters| voters > 1 && config.is_controller()) };

@@ -25,8 +25,11 @@ pub(super) const NEW_CLUSTER_HINT: &str = "run 'ottla serve' once with --new-clu
 
 /// Fails if the directories are unformatted and a disk appears to be missing. Changes no files.
 pub(super) fn check_node(config: &BrokerConfig) -> anyhow::Result<()> {
-    let advice =
-        if bootstrap_check::find_multi_node_setting(config).is_some() { "format it with kafka-storage if it is meant to be empty" } else { NEW_CLUSTER_HINT };
+    let advice = if bootstrap_check::find_multi_node_setting(config).is_some() {
+        "format it with kafka-storage if it is meant to be empty"
+    } else {
+        NEW_CLUSTER_HINT
+    };
     check(&directories(config), advice)
 }
 

@@ -179,7 +179,8 @@ pub(super) mod tests {
     #[test]
     fn only_the_mount_that_would_hold_the_data_counts() {
         let fstab = "a /disks ext4\nb /disks/my\\040disk/ ext4";
-        let missing = |point| machine(fstab, &[("/", point, "xfs")]).find_unmounted_ancestor(Path::new("/disks/my disk/data")).map(Path::to_owned);
+        let missing =
+            |point| machine(fstab, &[("/", point, "xfs")]).find_unmounted_ancestor(Path::new("/disks/my disk/data")).map(Path::to_owned);
         assert_eq!(missing("/disks"), Some("/disks/my disk".into()));
         assert_eq!(missing(r"/disks/my\040disk"), None);
         assert_eq!(Mounts::parse(fstab.as_bytes(), b"").find_unmounted_ancestor(Path::new("/disks")), None, "the system does not tell");

@@ -13,7 +13,7 @@ use ottla_log::storage::fs;
 use ottla_log::storage::meta_properties::META_PROPERTIES;
 use ottla_wire::common::escape::shell_word;
 
-use super::mounts::{Mounts, DiskLocation, resolve};
+use super::mounts::{DiskLocation, Mounts, resolve};
 
 const LINK_EXTENSION: &str = "link";
 
@@ -84,7 +84,8 @@ impl LocationNotes {
 
     /// Removes the notes of deleted directories, and notes of `meta`'s directory under an old path.
     fn remove_outdated(&self, meta: &Path) {
-        let links = fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK_EXTENSION));
+        let links =
+            fs::list(&self.0).unwrap_or_default().into_iter().filter(|path| path.extension().is_some_and(|end| end == LINK_EXTENSION));
         for link in links.filter(|link| is_last_link(link) == Some(true) || is_same_file(link, meta)) {
             let _ = std::fs::remove_file(link.with_extension("")).and_then(|()| std::fs::remove_file(&link));
         }

@@ -33,7 +33,12 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     let (peers, followed) = (Peer::all(broker, partition), partition.leader_to_follow());
     let source = match leads {
         true => peer_with_oldest_records(peers, own_start)?,
-        false => Some(peers.into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id)).ok_or_else(|| repair_error("the partition has no leader"))?),
+        false => Some(
+            peers
+                .into_iter()
+                .find(|it| followed.is_some_and(|(id, _)| id == it.id))
+                .ok_or_else(|| repair_error("the partition has no leader"))?,
+        ),
     };
     let Some(source) = source else { return Ok(()) };
     let local_start = || match source.offsets().map_err(RepairError::NoSource)? {

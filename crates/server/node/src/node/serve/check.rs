@@ -31,7 +31,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use tracing::warn;
 
-use super::command_line::{Options, EarlyExit};
+use super::command_line::{EarlyExit, Options};
 use super::{advice, check_properties, parse_config, stays_secure};
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::endpoints;
@@ -112,7 +112,9 @@ impl Check {
         let configs = Arc::new(DynamicConfig::new(Arc::new(startable)));
         let Some(parts) = self.step(LISTENERS, || Ok(NodeParts::new(Arc::clone(&configs), Arc::clone(&clock)))) else { return };
         let stored = if has_directories { self.step(METADATA, || check_metadata(&options, &config, &parts, is_running)) } else { None };
-        self.step(LISTENERS, || runtime.block_on(check_listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::with_advice));
+        self.step(LISTENERS, || {
+            runtime.block_on(check_listeners(&config, &parts, stored.as_ref(), is_running)).map_err(advice::with_advice)
+        });
         if let Some(stored) = &stored {
             self.step(DIRECTORIES, || check_all_dirs_listed(&config, &stored.image));
             self.step(SETTINGS, || check_broker_role_kept(&config, &stored.image));
@@ -255,7 +257,12 @@ fn check_metadata(options: &Options, config: &BrokerConfig, parts: &NodeParts, i
     Ok(stored)
 }
 
-async fn check_listeners(config: &BrokerConfig, parts: &NodeParts, stored: Option<&StoredMetadata>, is_running: bool) -> Result<(), StartError> {
+async fn check_listeners(
+    config: &BrokerConfig,
+    parts: &NodeParts,
+    stored: Option<&StoredMetadata>,
+    is_running: bool,
+) -> Result<(), StartError> {
     MetricsSources::new(config).map_err(StartError::Config)?;
     let is_of_listener = |address: &str| config.listeners.iter().any(|endpoint| address.ends_with(&format!(":{}", endpoint.port)));
     let _metrics = match endpoints::open_metrics(config).await {

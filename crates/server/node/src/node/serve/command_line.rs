@@ -16,8 +16,8 @@ use ottla_wire::common::properties::{self, PropertiesFile};
 use ottla_wire::internal::Collect;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 
-use super::services::{self, ChosenService};
 use super::remote;
+use super::services::{self, ChosenService};
 
 const DEFAULT_LISTEN: &str = "localhost:9092";
 

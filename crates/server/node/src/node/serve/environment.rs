@@ -58,6 +58,9 @@ mod tests {
 
     #[test]
     fn unrelated_variables_are_ignored() {
-        assert_eq!(warning_for(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]), None);
+        assert_eq!(
+            warning_for(&["HOME", "KAFKA_LOG", "KAFKA_HEAP_OPTS", "KAFKA_BOOTSTRAP_SERVERS", "KAFKA_CLI_COMPAT", "LISTENERS"]),
+            None
+        );
     }
 }

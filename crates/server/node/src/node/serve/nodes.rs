@@ -28,8 +28,8 @@ use tokio::process::ChildStdin;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 
 use super::command_line::{MAX_NODES, Options};
-use super::services::{RunningServices, Host, has_registry};
 use super::secure::{SecureSetup, node_security};
+use super::services::{Host, RunningServices, has_registry};
 use super::{own_registry, remote, stays_secure};
 use crate::node::missing_disk;
 use crate::service_states;
@@ -58,14 +58,8 @@ impl PlannedNode {
 
 /// A lifecycle event of a node's process.
 enum Event {
-    Ready {
-        id: u16,
-        line: String,
-    },
-    Ended {
-        id: u16,
-        status: ExitStatus,
-    },
+    Ready { id: u16, line: String },
+    Ended { id: u16, status: ExitStatus },
 }
 
 /// Runs a cluster of `count` nodes until a shutdown signal arrives or all nodes have exited.

@@ -52,7 +52,9 @@ fn replica(topic_id: Uuid, directory: Uuid, leader: i32) -> MetadataRecord {
 #[test]
 fn no_empty_log_replaces_one_on_a_disk_that_cannot_be_opened() {
     // The assigned directory is correct, not reported yet, or stale after a move.
-    for (assigned, reported) in [(SECOND_DIR_ID, None), (directory::UNASSIGNED, Some(directory::LOST)), (FIRST_DIR_ID, Some(directory::LOST))] {
+    for (assigned, reported) in
+        [(SECOND_DIR_ID, None), (directory::UNASSIGNED, Some(directory::LOST)), (FIRST_DIR_ID, Some(directory::LOST))]
+    {
         let disks = Disks::with_records();
         disks.set_broken(true);
         let it = disks.start(TOPIC, assigned);

@@ -70,7 +70,9 @@ fn any_other_replica_is_deleted_as_in_kafka() {
     assert_eq!(is_kept_after(&[removal()]), [false; 2]);
     assert_eq!(is_kept_after(&[election(2, &[2]), election(2, &[2]), removal()]), [false; 2], "clean elections");
     assert_eq!(is_kept_after(&[add_replica_record(2), removal()]), [false; 2], "the move of a single replica");
-    assert!(!is_kept_as_stray(|it| [election(-1, &[BROKER]), election(BROKER, &[BROKER]), removal()].chunks(1).for_each(|one| it.publish(one))));
+    assert!(!is_kept_as_stray(|it| [election(-1, &[BROKER]), election(BROKER, &[BROKER]), removal()]
+        .chunks(1)
+        .for_each(|one| it.publish(one))));
     assert!(!is_kept_as_stray(|it| {
         it.publish(&[unclean_election()]);
         let fetched = FetchedRecords { fetch_offset: 1, records: &[], high_watermark: 1, log_start_offset: 0 };

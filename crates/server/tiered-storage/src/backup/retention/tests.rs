@@ -90,7 +90,10 @@ fn a_longer_retention_is_restored_or_required() {
         let old = OldCluster::new(&[Some(own)], &[]);
         let (alone, configured) = (old.restore(&[1], false), old.restore(&[1], true));
         assert_eq!((added_configs(&alone), alone.retention.unmet_settings(&Properties::new())), (format!("/{stored}"), Vec::new()));
-        assert_eq!((added_configs(&configured), configured.retention.unmet_settings(&Properties::new())), (String::new(), vec![stored.to_owned()]));
+        assert_eq!(
+            (added_configs(&configured), configured.retention.unmet_settings(&Properties::new())),
+            (String::new(), vec![stored.to_owned()])
+        );
         assert_eq!(configured.retention.unmet_settings(&properties(stored)), [""; 0]);
     }
 }
@@ -105,7 +108,8 @@ fn a_static_config_must_be_set_at_startup() {
 
 #[test]
 fn a_shorter_retention_only_warns_except_for_local_retention() {
-    let restored = OldCluster::new(&[Some("log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5")], &[]).restore(&[1], false);
+    let restored =
+        OldCluster::new(&[Some("log.retention.hours=1 log.retention.bytes=9 log.local.retention.ms=5")], &[]).restore(&[1], false);
     assert_eq!(added_configs(&restored), "/log.local.retention.ms=5");
     assert!(restored.warnings[1].contains("had log.retention.ms=3600000 log.retention.bytes=9;"), "{:?}", restored.warnings);
 }
@@ -169,7 +173,10 @@ fn retention_is_unknown_if_any_broker_ran_an_older_release() {
 fn restored_retention_also_protects_deleted_topics() {
     let mut old = OldCluster::new(&[None], &[("t", "retention.ms=5 retention.bytes=5")]);
     old.backup.metadata.deleted.push(DeletedTopic { deleted_ms: 1, kept_until_ms: 90_000_001, ..Default::default() });
-    assert_eq!(added_configs(&old.restore(&[1], false)), format!("/log.retention.ms=-1 /log.retention.bytes=-1 /{DELETED_TOPIC_RETENTION}=90000000"));
+    assert_eq!(
+        added_configs(&old.restore(&[1], false)),
+        format!("/log.retention.ms=-1 /log.retention.bytes=-1 /{DELETED_TOPIC_RETENTION}=90000000")
+    );
 }
 
 #[test]

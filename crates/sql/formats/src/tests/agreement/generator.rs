@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
-use super::model::{NullEncoding, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, range_of};
+use super::model::{Datum, Dialect, Field, NullEncoding, SECONDS_PER_DAY, SYMBOLS, Type, range_of};
 use super::schemas::json_type;
 
 /// The prefix of all field names, used to check that an error names a field.

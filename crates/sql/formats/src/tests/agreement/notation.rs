@@ -4,7 +4,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
 use super::json::Json;
-use super::model::{NullEncoding, Datum, Dialect, Field, SECONDS_PER_DAY, SYMBOLS, Type, as_message, calendar_day, clock_time, decimal_bytes};
+use super::model::{
+    Datum, Dialect, Field, NullEncoding, SECONDS_PER_DAY, SYMBOLS, Type, as_message, calendar_day, clock_time, decimal_bytes,
+};
 
 #[derive(Clone, Copy)]
 pub(super) struct Notation {
@@ -91,7 +93,9 @@ impl Notation {
     fn number(self, ty: &Type, number: i128) -> Json {
         let is_readable = self.dialect == Dialect::Avro && self.is_plain;
         let readable = match ty {
-            Type::Decimal { scale, .. } if is_readable || self.dialect == Dialect::Json => return Json::Number(format_decimal(number, *scale)),
+            Type::Decimal { scale, .. } if is_readable || self.dialect == Dialect::Json => {
+                return Json::Number(format_decimal(number, *scale));
+            }
             Type::Decimal { name, .. } => return self.json(&Type::Bytes, &Datum::Bytes(decimal_bytes(number, name.is_some()))),
             Type::Date => date_text(number),
             Type::Time { digits } => Some(time_text(number, *digits)),

@@ -54,7 +54,9 @@ impl SerdesUnderTest {
         let tools = parts.add("the tools", CliCodec::new(&*schema, true)?);
         parts.add("Confluent's tools", CliCodec::new(&*schema, false)?);
         parts.writers.push(("the tools from their own output", Rc::new(ConsumerToProducer(tools))));
-        parts.readers.push(("the broker", Rc::new(BrokerValidator(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
+        parts
+            .readers
+            .push(("the broker", Rc::new(BrokerValidator(schema.codec(&CodecOptions { validate: true, ..CodecOptions::default() })?))));
         parts.add("Connect", Connect::new(case, &*schema, false)?);
         parts.add("SQL with a schema id", Sql::new(case, true)?);
         // Without a schema id, SQL would generate its own writer schema, so only test reading.

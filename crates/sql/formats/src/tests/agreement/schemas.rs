@@ -1,6 +1,6 @@
 //! Renders a generated type as an Avro, Protobuf or JSON schema.
 
-use super::model::{NullEncoding, Datum, Dialect, Field, SYMBOLS, Type};
+use super::model::{Datum, Dialect, Field, NullEncoding, SYMBOLS, Type};
 use super::notation::Notation;
 
 /// The files that a generated schema may import, and one type of each.

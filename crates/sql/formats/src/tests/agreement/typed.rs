@@ -43,7 +43,9 @@ impl Connect {
 impl Writer for Connect {
     fn write(&self, case: &Case, datum: &Datum) -> Result<Vec<u8>, Discrepancy> {
         let mut bytes = Vec::new();
-        self.plan.write(&self.value(case, datum).ok_or(Discrepancy::Unrepresentable)?, &mut bytes, &|_| ()).map_err(Discrepancy::refused)?;
+        self.plan
+            .write(&self.value(case, datum).ok_or(Discrepancy::Unrepresentable)?, &mut bytes, &|_| ())
+            .map_err(Discrepancy::refused)?;
         Ok(bytes)
     }
 }

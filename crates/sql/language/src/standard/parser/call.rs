@@ -1,7 +1,7 @@
 //! Parses function calls, including keyword forms such as `EXTRACT(… FROM …)`.
 
 use super::errors::{invalid, unsupported};
-use super::expression::{Precedence, ExprResult, boxed_expression, call_node, expression, implicit_literal, node, operand, plain_call};
+use super::expression::{ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node, operand, plain_call};
 use super::over::parse_over;
 use super::query::order_by;
 use super::words::unit;

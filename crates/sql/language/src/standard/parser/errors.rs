@@ -152,7 +152,8 @@ fn misspelling(parser: &Parser<'_>) -> Option<String> {
 
 /// Returns a keyword within one edit or transposition of the token.
 fn similar_keyword(token: &Token<'_>) -> Option<&'static str> {
-    if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED_KEYWORDS.iter().any(|keyword| token.is(keyword)) {
+    if token.kind != TokenKind::Word || !(3..=12).contains(&token.text.len()) || SUGGESTED_KEYWORDS.iter().any(|keyword| token.is(keyword))
+    {
         return None;
     }
     let word = token.text.to_ascii_uppercase();
@@ -184,9 +185,7 @@ fn misplaced_token(parser: &Parser<'_>, what: &str) -> Option<String> {
     let is_clause = parser.is_clause(0) || parser.is_any(0, &["FROM", "JOIN", "WHERE", "HAVING", "WINDOW", "QUALIFY", "LIMIT"]);
     let cause = match token.kind {
         _ if follows(&[";"]) => "Give one query at a time.",
-        TokenKind::QuotedName if token.text.starts_with('"') && follows(&["DATE", "TIME", "TIMESTAMP", "INTERVAL"]) => {
-            SINGLE_QUOTES_HINT
-        }
+        TokenKind::QuotedName if token.text.starts_with('"') && follows(&["DATE", "TIME", "TIMESTAMP", "INTERVAL"]) => SINGLE_QUOTES_HINT,
         TokenKind::String if follows(&["AS", ".", "->"]) => "Single quotes enclose a text. Write a name without quotes, or in backquotes.",
         TokenKind::Unknown if token.text.starts_with(char::is_alphabetic) => "Put names with special characters in backquotes.",
         TokenKind::Word if token.is("SELECT") && what.contains("expression") => "A subquery needs parentheses of its own.",

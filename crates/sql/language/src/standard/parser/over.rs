@@ -108,7 +108,10 @@ fn parse_frame(parser: &mut Parser<'_>, unit: FrameUnit, over: &mut Over) -> Sql
     let has_end = parser.eat("BETWEEN");
     let start = parse_bound(parser)?;
     let end = if has_end { parser.expect("AND").and_then(|()| parse_bound(parser))? } else { FrameBound::CurrentRow };
-    if matches!(start, FrameBound::UnboundedFollowing) || matches!(end, FrameBound::UnboundedPreceding) || bound_order(&start) > bound_order(&end) {
+    if matches!(start, FrameBound::UnboundedFollowing)
+        || matches!(end, FrameBound::UnboundedPreceding)
+        || bound_order(&start) > bound_order(&end)
+    {
         return Err(invalid(
             parser.since(first),
             "The frame ends before it starts. Write BETWEEN, the earlier bound, AND and the later one.",

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::call::call;
 use super::errors::{SINGLE_QUOTES_HINT, invalid, unexpected_because, unsupported};
-use super::expression::{Precedence, ExprResult, boxed_expression, call_node, expression, implicit_literal, node, operand};
+use super::expression::{ExprResult, Precedence, boxed_expression, call_node, expression, implicit_literal, node, operand};
 use super::query::subquery;
 use super::types::{cast_to, cast_type, is_at_typed_literal};
 use super::words::unit;

@@ -3,7 +3,7 @@
 use super::errors::{invalid, unsupported};
 use super::expression::expression;
 use super::query::subquery;
-use super::words::{JOIN_WORDS, DUCKDB_JOIN_WORDS};
+use super::words::{DUCKDB_JOIN_WORDS, JOIN_WORDS};
 use crate::ast::Identifier;
 use crate::error::{Span, SqlResult};
 use crate::lexer::TokenKind;

@@ -6,7 +6,7 @@ use super::errors::too_deep;
 use crate::error::{Span, SqlResult};
 use crate::lexer::{Token, TokenKind};
 use crate::name::Name;
-use crate::parser::{START_SPAN, MAX_DEPTH, MAX_NESTING, Parser, TypeRegistry};
+use crate::parser::{MAX_DEPTH, MAX_NESTING, Parser, START_SPAN, TypeRegistry};
 
 /// The operators that ksqlDB's lexer does not read as one token, longest first.
 const OPERATORS: [&str; 8] = ["!~*", "->>", "!~", "~*", "::", "==", "~", "^"];

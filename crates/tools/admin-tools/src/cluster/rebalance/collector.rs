@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_balance::throttle_markers::{self, REPLICA_LIST_CONFIGS};
-use ottla_balance::{Broker, Cause, Cluster, Directory, ProduceRateMeter, PartitionName, Partition, StoredReplica};
+use ottla_balance::{Broker, Cause, Cluster, Directory, Partition, PartitionName, ProduceRateMeter, StoredReplica};
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_client::ClientError;
 use ottla_client::admin::{Admin, ConfigResource, IsolationLevel, LogDirDescription, OffsetSpec};
@@ -148,7 +148,8 @@ impl StateCollector {
             if let Some(it) = under_way.get(key) {
                 let without = |left_out: &[i32]| it.replicas.iter().copied().filter(|id| !left_out.contains(id)).collect::<Vec<_>>();
                 (partition.replicas, partition.target) = (without(&it.adding_replicas), Some(without(&it.removing_replicas)));
-                partition.is_marked = !it.adding_replicas.is_empty() && it.adding_replicas.iter().all(|id| throttles.owns_throttle(key, *id));
+                partition.is_marked =
+                    !it.adding_replicas.is_empty() && it.adding_replicas.iter().all(|id| throttles.owns_throttle(key, *id));
             }
             partitions.push(partition);
         }
@@ -191,7 +192,8 @@ impl StateCollector {
             };
             let value =
                 |name: &str| configs.iter().find(|it| it.name == name).and_then(|it| it.value.as_deref()).unwrap_or_default().trim();
-            let unthrottled = REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
+            let unthrottled =
+                REPLICA_LIST_CONFIGS.into_iter().any(|list| throttle_markers::is_wildcard(value(list))).then_some(Cause::ThrottlesAll);
             self.rules.insert(
                 topic.name,
                 TopicRules { min_isr: value(MIN_ISR).parse().unwrap_or(0), is_tiered: value(TIERED_CONFIG) == "true", unthrottled },

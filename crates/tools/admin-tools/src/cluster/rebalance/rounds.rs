@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use indicatif::HumanBytes;
 use ottla_balance::json::move_to_json;
-use ottla_balance::{Balancer, Cause, Event, Move, RoundOutput, ActionDelays};
+use ottla_balance::{ActionDelays, Balancer, Cause, Event, Move, RoundOutput};
 use ottla_cli::brokers::RegisteredBrokers;
 use ottla_cli::exit::{Exit, one_line};
 use ottla_cli::output::{Format, printable};
@@ -23,8 +23,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::show;
 use super::collector::{StateCollector, topic_partition};
+use super::show;
 use crate::cluster::resize::RESUME_HINT;
 use crate::cluster::throttles::Throttles;
 use crate::counts::pluralize;
@@ -170,7 +170,8 @@ impl BalancerLoop {
         let RoundOutput { cancel, take_back, begin, elect, events, has_other_moves } = self.balancer.round(self.last_round_at, &cluster);
         drop(cluster);
         // A large cluster responds more slowly, so poll it less often.
-        let pause = if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_INTERVAL } else { RETRY_DELAY }.max(began.elapsed());
+        let pause =
+            if begin.is_empty() && elect.is_empty() && cancel.is_empty() { BUSY_INTERVAL } else { RETRY_DELAY }.max(began.elapsed());
         self.has_other_moves = has_other_moves;
         self.report_event(session, events)?;
         // A timed-out request may have started its move, so keep the markers for the next round.

@@ -5,8 +5,8 @@ use std::fmt::Display;
 use std::io::Write;
 
 use indicatif::HumanBytes;
-use ottla_balance::json::{problem_to_json, move_to_json};
-use ottla_balance::{Cause, Cluster, PlanProblem, LoadMetric, Move, Plan, BrokerLoad};
+use ottla_balance::json::{move_to_json, problem_to_json};
+use ottla_balance::{BrokerLoad, Cause, Cluster, LoadMetric, Move, Plan, PlanProblem};
 use ottla_cli::output::{Elide, Format, Table, TableCell, number, print_json, printable, text};
 use ottla_cli::session::Session;
 use serde_json::{Value, json};

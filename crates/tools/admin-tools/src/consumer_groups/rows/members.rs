@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerGroupCommand.printMembers`.
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, number, or_dash, pad, text, max_width};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, max_width, number, or_dash, pad, text};
 use ottla_wire::common::topic_partition::TopicPartition;
 use serde::Serialize;
 

@@ -4,7 +4,9 @@
 
 use std::cmp::Reverse;
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_dash, pad, paint, split_by_width, printable, text, max_width, wrap_words};
+use ottla_cli::output::{
+    Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, paint, printable, split_by_width, text, wrap_words,
+};
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::SharedSort;
 use serde::Serialize;
@@ -83,8 +85,9 @@ pub(crate) fn partitions(group: &GroupStatus, kafkas_order: bool) -> Vec<&(Topic
 /// Formats a group's offsets like Kafka's tool, with a newline before each row and at the end.
 pub(crate) fn offsets_plain<'a>(group: &GroupOffsets<'a>, verbose: bool) -> String {
     let group_width = max_width([group.group], 15);
-    let column =
-        |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| max_width(group.partitions.iter().map(|row| value(row).unwrap_or(MISSING)), 15);
+    let column = |value: fn(&PartitionOffsets<'a>) -> Option<&'a str>| {
+        max_width(group.partitions.iter().map(|row| value(row).unwrap_or(MISSING)), 15)
+    };
     let (topic_width, consumer_width, host_width) = (column(|row| Some(row.topic)), column(|row| row.consumer_id), column(|row| row.host));
     let line = |cells: [&str; 10]| {
         let widths = [group_width, topic_width, 10, 15, 15, 15, 15, consumer_width, host_width, 0];

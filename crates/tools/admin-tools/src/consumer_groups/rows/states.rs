@@ -2,7 +2,7 @@
 //!
 //! Source: `ConsumerGroupCommand.printStates`, `printGroupInfo`.
 
-use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, number, or_dash, pad, text, max_width};
+use ottla_cli::output::{Elide, MISSING, Table, TableCell, Tone, max_width, number, or_dash, pad, text};
 use serde::Serialize;
 
 use crate::group_tools::list::GroupListing;

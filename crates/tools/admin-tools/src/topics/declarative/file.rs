@@ -112,7 +112,11 @@ fn parse(path: &str, text: &str) -> Result<Vec<TopicSpec>, Failure> {
     for raw in file.topics {
         let topic = validate(path, raw)?;
         if let Some(first) = lines.insert(topic.name.clone(), topic.line) {
-            return Err(with_location(path, topic.line, Failure::new(format!("topic '{}' is already defined on line {first}", topic.name))));
+            return Err(with_location(
+                path,
+                topic.line,
+                Failure::new(format!("topic '{}' is already defined on line {first}", topic.name)),
+            ));
         }
         topics.push(topic);
     }

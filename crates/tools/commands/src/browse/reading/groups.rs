@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use ottla_admin_tools::group_status::{DetailLevel, GroupStatus, GroupSampler, load};
+use ottla_admin_tools::group_status::{DetailLevel, GroupSampler, GroupStatus, load};
 use ottla_admin_tools::group_tools::Kind;
 use ottla_client::admin::Admin;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::browse::job::{Context, Reporter, REFRESH_INTERVAL, NeededNames, wait_for_needed_names};
+use crate::browse::job::{Context, NeededNames, REFRESH_INTERVAL, Reporter, wait_for_needed_names};
 
 pub(in crate::browse) enum Report {
     Names(Vec<String>),

@@ -76,7 +76,15 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
         let is_last = is_full(&scan, &source, taken);
         if is_last || reported.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
             let (rows, incomplete_reason, remarks) = (std::mem::take(&mut rows), source.incomplete_reason(), source.lens.remarks());
-            reporter.report(Progress { rows, boundary_offsets: scan.boundary_offsets(), extent, left: scan.left(), is_last, incomplete_reason, remarks });
+            reporter.report(Progress {
+                rows,
+                boundary_offsets: scan.boundary_offsets(),
+                extent,
+                left: scan.left(),
+                is_last,
+                incomplete_reason,
+                remarks,
+            });
             reported = Some(Instant::now());
         }
         if is_last {
@@ -99,7 +107,9 @@ pub(in crate::browse) async fn page(context: Context, scope: Scope, origin: Orig
 }
 
 fn is_full(scan: &Scan, source: &Source, rows: usize) -> bool {
-    scan.left() == 0 || rows >= MAX_PAGE_ROWS || (rows >= ROWS_PER_SCREEN && source.scope.search.is_none() && scan.bytes_read > LARGE_PAGE_BYTES)
+    scan.left() == 0
+        || rows >= MAX_PAGE_ROWS
+        || (rows >= ROWS_PER_SCREEN && source.scope.search.is_none() && scan.bytes_read > LARGE_PAGE_BYTES)
 }
 
 async fn start_scan(source: &Source, origin: &Origin, direction: Direction) -> Result<(Scan, Extent), String> {

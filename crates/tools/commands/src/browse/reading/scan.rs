@@ -124,7 +124,8 @@ impl Scan {
 
     /// Sends one fetch for partitions without buffered rows, prioritizing those blocking the merge.
     pub(super) async fn read(&mut self, source: &mut Source) -> Result<(), String> {
-        let mut hungry: Vec<&mut PartitionScan> = self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
+        let mut hungry: Vec<&mut PartitionScan> =
+            self.lanes.iter_mut().filter(|lane| lane.rows.is_empty() && !lane.unread.is_empty()).collect();
         hungry.shared_sort_by_key(|lane| Reverse(lane.frontier));
         let (mut wanted, mut asked) = (Vec::new(), 0);
         for lane in &hungry {
@@ -219,7 +220,9 @@ impl PartitionScan {
         let covered = (self.unread.end - chunk.from) as f64;
         self.span = ((covered * (self.chunk_bytes as f64 / chunk.bytes.max(1) as f64).min(256.0)) as i64).max(1);
         match chunk.rows.back().filter(|_| chunk.has_dropped_rows) {
-            Some(oldest) => (self.unread.end, self.frontier, self.keep) = (oldest.offset, oldest.timestamp, (self.keep * 4).min(MAX_PAGE_ROWS)),
+            Some(oldest) => {
+                (self.unread.end, self.frontier, self.keep) = (oldest.offset, oldest.timestamp, (self.keep * 4).min(MAX_PAGE_ROWS))
+            }
             None => (self.unread.end, self.frontier) = (chunk.from, chunk.first_timestamp.unwrap_or(self.frontier)),
         }
         self.rows = chunk.rows;

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::MetadataRequest;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::browse::job::{Context, Reporter, REFRESH_INTERVAL, NeededNames, wait_for_needed_names};
+use crate::browse::job::{Context, NeededNames, REFRESH_INTERVAL, Reporter, wait_for_needed_names};
 
 /// How long sizes are cached. Apache Kafka iterates over all its logs to report them.
 const SIZES_TTL: Duration = Duration::from_secs(10);

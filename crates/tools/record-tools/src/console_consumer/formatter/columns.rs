@@ -58,7 +58,8 @@ impl Columns {
                         .any(|it| key.starts_with(it))
             };
             for key in properties.keys().filter(|key| !known(key)) {
-                let near = suggest::closest(key, PROPERTY_NAMES.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+                let near =
+                    suggest::closest(key, PROPERTY_NAMES.iter().copied()).map(|near| format!("; did you mean {near}?")).unwrap_or_default();
                 warn(format!("the formatter has no property '{key}'{near}"));
             }
         }

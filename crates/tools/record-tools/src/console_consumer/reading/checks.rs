@@ -86,7 +86,8 @@ impl ReadLoop<'_> {
             return Ok(());
         }
         // In a group, other members read the other partitions.
-        let missing: BTreeSet<TopicPartition> = self.unknown_ends.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
+        let missing: BTreeSet<TopicPartition> =
+            self.unknown_ends.iter().filter(|partition| assigned.contains(partition)).cloned().collect_set();
         if missing.is_empty() {
             Err(EndReason::Done)
         } else if self.began.elapsed() >= ELECTION_TIMEOUT {
@@ -102,7 +103,11 @@ impl ReadLoop<'_> {
         if let Some(timeout) = self.request.timeout {
             let left = timeout.saturating_sub(self.idle_since.elapsed());
             if left.is_zero() {
-                return Err(if self.unknown_ends.is_empty() { EndReason::Idle } else { EndReason::Failed(leaderless_error(&self.unknown_ends)) });
+                return Err(if self.unknown_ends.is_empty() {
+                    EndReason::Idle
+                } else {
+                    EndReason::Failed(leaderless_error(&self.unknown_ends))
+                });
             }
             wait = wait.min(left);
         }

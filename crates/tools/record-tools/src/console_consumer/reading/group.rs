@@ -28,7 +28,12 @@ impl ReadLoop<'_> {
 
     /// Formats the records of one partition. `rest` starts with them and contains all records that
     /// [`ReadLoop::take`] has not formatted yet.
-    async fn process_partition_records(&mut self, session: &mut Session, run: &[ConsumerRecord], rest: &[ConsumerRecord]) -> Result<(), EndReason> {
+    async fn process_partition_records(
+        &mut self,
+        session: &mut Session,
+        run: &[ConsumerRecord],
+        rest: &[ConsumerRecord],
+    ) -> Result<(), EndReason> {
         let limited = self.request.by_group || self.ends.is_some();
         let partition = limited.then(|| TopicPartition::new(&*run[0].topic, run[0].partition));
         if let Some(partition) = partition.as_ref().filter(|_| self.request.by_group) {

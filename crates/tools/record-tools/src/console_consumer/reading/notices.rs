@@ -53,7 +53,8 @@ impl ReadLoop<'_> {
             }
         });
         self.notices.out_of_range = Some(out_of_range);
-        self.notices.is_screen_empty = session.terminals.stdout && session.terminals.stderr && !matches!(self.start, StartPosition::Tail(_));
+        self.notices.is_screen_empty =
+            session.terminals.stdout && session.terminals.stderr && !matches!(self.start, StartPosition::Tail(_));
         if self.notices.is_screen_empty && self.request.by_group {
             let committed = timeout(LOOKUP_TIMEOUT, self.consumer.committed(&Vec::from_iter(partitions.iter().cloned()))).await;
             self.notices.had_offsets = committed.ok().and_then(Result::ok).map(|offsets| !offsets.is_empty());

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::{EndReason, ReadLoop, leaderless_error, now_ms};
 use crate::console_consumer::options::StartPosition;
-use crate::console_consumer::partitions::{self, PartitionChoice, FoundPartitions, Source};
+use crate::console_consumer::partitions::{self, FoundPartitions, PartitionChoice, Source};
 use crate::console_consumer::tail::{self, OffsetBounds, TailFilter};
 
 /// The poll interval while waiting for a topic in Kafka compatibility mode.
@@ -23,7 +23,8 @@ impl ReadLoop<'_> {
     pub(super) async fn begin(&mut self, session: &mut Session) -> Result<(), EndReason> {
         let has_fixed_end = self.request.has_fixed_end();
         // Kafka's tool joins the group before the topic exists.
-        let found = if self.request.by_group && self.compat && !has_fixed_end { FoundPartitions::default() } else { self.find(session).await? };
+        let found =
+            if self.request.by_group && self.compat && !has_fixed_end { FoundPartitions::default() } else { self.find(session).await? };
         if found.has_others && matches!(self.request.partitions, PartitionChoice::OfKey(_)) && !session.quiet() {
             session.warn(format_args!(
                 "reading only {}; add --all-partitions if partitions were added, or another partitioner has placed this key",
@@ -106,7 +107,9 @@ impl ReadLoop<'_> {
                     session.warn(format_args!("no topic matches '{pattern}' yet, waiting for one"));
                     return Ok(FoundPartitions::default());
                 }
-                (Source::Topics(_), None) if !self.compat => return Err(EndReason::Failed(self.finder.missing_topic_error(self.consumer).await)),
+                (Source::Topics(_), None) if !self.compat => {
+                    return Err(EndReason::Failed(self.finder.missing_topic_error(self.consumer).await));
+                }
                 (Source::Topics(_), _) => {}
             }
             if self.request.timeout.is_some_and(|timeout| waiting_since.elapsed() >= timeout) {

@@ -11,9 +11,13 @@ use ottla_wire::internal::Collect;
 
 use crate::console_consumer::options::ConsumerArgs;
 use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
-use crate::remote_options::{to_user_error, no_segments_error};
+use crate::remote_options::{no_segments_error, to_user_error};
 
-pub(super) async fn load_partition_histories(session: &mut Session, request: &ConsumerArgs, storage: &RemoteStorage) -> anyhow::Result<Vec<History>> {
+pub(super) async fn load_partition_histories(
+    session: &mut Session,
+    request: &ConsumerArgs,
+    storage: &RemoteStorage,
+) -> anyhow::Result<Vec<History>> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),

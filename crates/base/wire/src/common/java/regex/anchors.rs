@@ -41,7 +41,8 @@ impl FastPathLimitations {
     pub(super) fn cover(self, text: &[u8]) -> bool {
         static RARE: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(RARE_TERMINATOR).ok());
         static DISPUTED: LazyLock<Option<Regex>> = LazyLock::new(|| Regex::new(r"[\w--\p{L}\p{Nd}_]").ok());
-        let has = |set: &LazyLock<Option<Regex>>| non_ascii_span(text).is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)));
+        let has =
+            |set: &LazyLock<Option<Regex>>| non_ascii_span(text).is_some_and(|part| set.as_ref().is_none_or(|set| set.is_match(part)));
         let has_empty_last_line = matches!(text, [] | [.., b'\n' | b'\r'] | [.., 0xc2, 0x85] | [.., 0xe2, 0x80, 0xa8 | 0xa9]);
         (self.empty_last_line && has_empty_last_line)
             || (self.rare_terminator && has(&RARE))

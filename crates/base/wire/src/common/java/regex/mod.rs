@@ -28,5 +28,5 @@ mod tests;
 mod translate;
 
 pub use self::error::{InvalidRegex, TooSlow};
-pub use self::matcher::{RegexMatch, Regex};
+pub use self::matcher::{Regex, RegexMatch};
 pub use self::replacement::{MissingGroup, Replacement};

@@ -1,7 +1,7 @@
 //! Replacement strings with `$1` and `${name}` references. Source: `Matcher.appendReplacement`.
 
 use super::error::TooSlow;
-use super::matcher::{RegexMatch, Regex};
+use super::matcher::{Regex, RegexMatch};
 
 #[derive(Debug)]
 pub struct Replacement(Vec<Piece>);

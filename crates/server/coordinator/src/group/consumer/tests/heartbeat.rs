@@ -134,8 +134,10 @@ fn previous_epoch_is_accepted_after_a_lost_response() {
     let mut h = harness();
     let all = to_topic_partitions(h.heartbeat_ok(join_heartbeat("a", &["foo"])).assignment.expect("an assignment"));
     h.advance(1_000);
-    let more =
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]), ..member_heartbeat("a", 2, &all) };
+    let more = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_names: Some(vec!["foo".to_owned(), "bar".to_owned()]),
+        ..member_heartbeat("a", 2, &all)
+    };
     assert_eq!(h.heartbeat_ok(more.clone()).member_epoch, 3);
     assert_eq!(h.heartbeat_ok(more).member_epoch, 3, "epoch 2 is its previous one");
     let foreign = TopicPartitions::from([(Uuid::from_u128(99), [0].into())]);
@@ -236,8 +238,10 @@ fn added_partitions_and_deleted_topics_change_the_assignment() {
 #[test]
 fn most_requested_assignor_is_used() {
     let mut h = harness();
-    let with =
-        |id: &str, assignor: &str| ConsumerGroupHeartbeatRequest { server_assignor: Some(assignor.to_owned()), ..join_heartbeat(id, &["foo"]) };
+    let with = |id: &str, assignor: &str| ConsumerGroupHeartbeatRequest {
+        server_assignor: Some(assignor.to_owned()),
+        ..join_heartbeat(id, &["foo"])
+    };
     h.heartbeat_ok(with("a", "range"));
     assert_eq!(h.shard.describe_consumer_group("g").assignor_name, "range");
     h.heartbeat_ok(with("b", "uniform"));
@@ -428,8 +432,11 @@ fn group_state_survives_coordinator_restart() {
 #[test]
 fn new_group_has_an_assignment_at_the_initial_epoch() {
     let mut h = harness();
-    let expression =
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("f.*".to_owned()), ..join_heartbeat("a", &[]) };
+    let expression = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_names: None,
+        subscribed_topic_regex: Some("f.*".to_owned()),
+        ..join_heartbeat("a", &[])
+    };
     let (response, effects) = h.shard.consumer_group_heartbeat(h.now, &h.client(), expression);
     assert_eq!((response.error_code, response.member_epoch), (0, 1));
     // No target assignment is computed until the regex is resolved.

@@ -234,8 +234,11 @@ fn group_downgrades_when_last_consumer_protocol_member_is_replaced() {
 #[test]
 fn classic_join_can_trigger_a_regex_refresh() {
     let mut h = harness();
-    let expression =
-        ConsumerGroupHeartbeatRequest { subscribed_topic_names: None, subscribed_topic_regex: Some("fo.".to_owned()), ..join_heartbeat("a", &[]) };
+    let expression = ConsumerGroupHeartbeatRequest {
+        subscribed_topic_names: None,
+        subscribed_topic_regex: Some("fo.".to_owned()),
+        ..join_heartbeat("a", &[])
+    };
     h.heartbeat_ok(expression);
     let waiter = h.send_join(classic_join("", &["bar"]));
     let id = h.take_join_response(waiter).member_id;

@@ -11,7 +11,7 @@ use ottla_wire::protocol::messages::{
     ConsumerProtocolAssignment, HeartbeatRequest, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
 };
 
-use super::invariants::{assert_epochs_ordered, every_member_has_a_session, one_owner_per_partition, derived_state_matches_members};
+use super::invariants::{assert_epochs_ordered, derived_state_matches_members, every_member_has_a_session, one_owner_per_partition};
 use super::*;
 use crate::group::modern::LEAVE_GROUP_STATIC_MEMBER_EPOCH;
 use crate::group::tests::acknowledged::Acknowledged;
@@ -709,7 +709,6 @@ impl Sim {
             _ => false,
         }
     }
-
 
     fn check(&mut self) {
         if let Ok(group) = self.h.shard.consumer_group("g") {

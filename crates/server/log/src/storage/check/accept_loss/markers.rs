@@ -70,12 +70,16 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
     let (listed, mut aborted, mut facts) = (TxnIndexList::read(dir)?, Vec::new(), Vec::new());
     for (segment, _) in segments {
         if listed.had_more_entries(segment.base_offset(), segment.aborted_count()) {
-            return Err(invalid_data_error(segment.path(), "the segment's .txnindex is lost too, so aborted transactions cannot be determined"));
+            return Err(invalid_data_error(
+                segment.path(),
+                "the segment's .txnindex is lost too, so aborted transactions cannot be determined",
+            ));
         }
         segment.collect_aborted(i64::MIN, i64::MAX, &mut aborted)?;
         segment.visit_headers(0, |header, control_batch| {
             let (offset, producer_id) = (header.base_offset, header.producer_id);
-            let fact = if header.is_control() { TxnEvidence::Ends(producer_id) } else { TxnEvidence::IsOpen(producer_id, header.producer_epoch) };
+            let fact =
+                if header.is_control() { TxnEvidence::Ends(producer_id) } else { TxnEvidence::IsOpen(producer_id, header.producer_epoch) };
             facts.extend(header.is_transactional().then_some((offset, fact)));
             // An unindexed abort means that the transaction has no records in this log.
             let is_abort = control_batch.and_then(end_txn_marker).is_some_and(|marker| !marker.commit);
@@ -86,7 +90,10 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
         })?;
     }
     for abort in aborted {
-        facts.extend([(abort.first_offset, TxnEvidence::Begins(abort.producer_id)), (abort.last_offset, TxnEvidence::Aborts(abort.producer_id))]);
+        facts.extend([
+            (abort.first_offset, TxnEvidence::Begins(abort.producer_id)),
+            (abort.last_offset, TxnEvidence::Aborts(abort.producer_id)),
+        ]);
     }
     for path in fs::list(dir)? {
         let Some(offset) = ProducerState::snapshot_offset(&path) else { continue };
@@ -94,7 +101,10 @@ fn collect_evidence(dir: &Path, segments: &[(Segment, Vec<Damage>)]) -> Result<V
         let Ok(producers) = snapshot_producers(&fs::empty_if_unreadable(|| fs::read(&path))?) else { continue };
         let mut open = BTreeSet::new();
         for (first_offset, it) in producers.iter().filter_map(|it| Some((it.current_txn_first_offset?, it))) {
-            facts.extend([(first_offset, TxnEvidence::Begins(it.producer_id)), (offset - 1, TxnEvidence::IsOpen(it.producer_id, it.producer_epoch))]);
+            facts.extend([
+                (first_offset, TxnEvidence::Begins(it.producer_id)),
+                (offset - 1, TxnEvidence::IsOpen(it.producer_id, it.producer_epoch)),
+            ]);
             open.insert(it.producer_id);
         }
         facts.push((offset, TxnEvidence::Snapshot(open)));

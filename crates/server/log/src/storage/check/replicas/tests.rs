@@ -121,7 +121,10 @@ fn a_differing_record_is_reported_with_its_position() {
 
 #[test]
 fn a_difference_above_the_high_watermark_is_a_fault_in_the_same_epoch() {
-    let (one, other) = (Node::with_batches(&[(0, "a"), (0, "b")]).with_high_watermark(2), Node::with_batches(&[(0, "a"), (0, "x")]).with_high_watermark(2));
+    let (one, other) = (
+        Node::with_batches(&[(0, "a"), (0, "b")]).with_high_watermark(2),
+        Node::with_batches(&[(0, "a"), (0, "x")]).with_high_watermark(2),
+    );
     assert_eq!(single_difference(&[&one, &other]), expected_fault("t-0 on node 2 differs from node 1 at offsets 2 to 3"));
 }
 
@@ -224,13 +227,19 @@ fn a_copy_of_a_compacted_log_is_not_reported() {
         let size = BatchViewMut::parse(&mut content[position..]).expect("a batch").header().size_bytes();
         content.drain(position..position + size);
     });
-    assert_eq!(single_difference(&[&cleaned, &whole, &lacking]), expected_fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2"));
+    assert_eq!(
+        single_difference(&[&cleaned, &whole, &lacking]),
+        expected_fault("t-0 on node 3 lacks offsets 12 to 13, unlike nodes 1 and 2")
+    );
 }
 
 #[test]
 fn records_that_compaction_left_must_be_the_same() {
     let (whole, other) = (compacted_node("value"), run_compaction(compacted_node("other")));
-    assert_eq!(single_difference(&[&whole, &other, &whole]), expected_fault("t-0 on node 2 differs from nodes 1 and 3 at offsets 12 to 13"));
+    assert_eq!(
+        single_difference(&[&whole, &other, &whole]),
+        expected_fault("t-0 on node 2 differs from nodes 1 and 3 at offsets 12 to 13")
+    );
 }
 
 #[test]

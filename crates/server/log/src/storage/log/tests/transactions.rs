@@ -127,7 +127,10 @@ fn a_late_marker_is_distinguished_from_a_retried_one() {
     let log = fixture.open();
     let guard = log.maybe_begin_verification(1, 4, 0, true).expect("begun");
     produce(&log, &txn_batch(1, 4, 0, "a"), guard).expect("appended");
-    assert!(matches!(append_end_marker(&log, &marker(1, 4, 1, true), 2), Err(AppendError::InvalidProducerEpoch(_))), "of the transaction before");
+    assert!(
+        matches!(append_end_marker(&log, &marker(1, 4, 1, true), 2), Err(AppendError::InvalidProducerEpoch(_))),
+        "of the transaction before"
+    );
     append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("marker");
     append_end_marker(&log, &marker(1, 5, 1, true), 2).expect("nobody heard of the first");
     let guard = log.maybe_begin_verification(1, 5, 0, true).expect("begun");

@@ -111,7 +111,9 @@ pub(in crate::node::serve) fn take_from_file(chosen: &mut [ChosenService], file:
         let (mut own, mut idle) = (BTreeMap::new(), Vec::new());
         for (key, value) in file.properties.extract_if(.., |key, _| key.starts_with(&prefix)) {
             match &key[prefix.len()..] {
-                short if securing::is_security_key(short) || short.starts_with("config.providers") => drop(own.insert(short.to_owned(), value)),
+                short if securing::is_security_key(short) || short.starts_with("config.providers") => {
+                    drop(own.insert(short.to_owned(), value))
+                }
                 _ => idle.push(key),
             }
         }

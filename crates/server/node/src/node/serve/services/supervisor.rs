@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use ottla_service::colocated::messages::{ServiceCommand, Report};
+use ottla_service::colocated::messages::{Report, ServiceCommand};
 use ottla_service::colocated::{ReadyInfo, ServiceContext, child};
 use ottla_service::loggers::{LogFormat, loggers};
 use ottla_wire::common::clock::SystemClock;
