@@ -1,4 +1,4 @@
-//! Every path that must keep working. `.ci/public-items` reads the pages of this crate.
+//! Re-exports every public path that must keep working. `.ci/public-items` reads its rustdoc.
 //!
 //! The API reference is unsuitable: it hides the broker's released internals, and rustdoc prints a
 //! signature differently once its item moves to another crate. Here all items are external.
@@ -6,7 +6,7 @@
 //! The supported crates `ottla-client`, `ottla-serdes` and `ottla-streams` are here as the modules
 //! `ottla::client`, `ottla::serdes` and `ottla::streams`.
 
-/// The crate `ottla`. A glob would leave out each module that it reaches for the second time.
+/// The crate `ottla`. With a glob import, rustdoc would omit modules that it reaches twice.
 pub mod ottla {
     #[doc(inline)]
     pub use ::ottla::{client, common, connect, executable, protocol, registry, serdes, streams, tools};

@@ -6,7 +6,6 @@ use test_support::programs::{ottla, output_of};
 
 use super::stored;
 
-/// Returns the sorted records of a text with one JSON record in each line.
 fn records(lines: &str) -> Vec<[String; 5]> {
     let fields = |line: &str| {
         let record: Value = serde_json::from_str(line).expect("JSON");

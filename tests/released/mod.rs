@@ -1,20 +1,20 @@
-//! What earlier releases wrote, and programs written for them, keep working.
+//! Backward compatibility tests for data and programs from earlier releases.
 //!
-//! `tests/released/` has a folder for each release. Its `program.rs` uses the library's public
-//! names of that day, and has filled the directories beside it on that release's nodes. To add a
-//! release, copy the newest program and its script `make`, and extend them by what is new since.
+//! `tests/released/` has a folder per release. Its `program.rs` uses that release's public API, and
+//! generated the sibling data directories on that release's nodes. To add a release, copy the
+//! newest program and its `make` script, and extend them to cover new features.
 //!
 //! The directory of 3fbdede was written without a script: `ottla serve --data DIRECTORY --override
 //! offsets.topic.num.partitions=4 --override transaction.state.log.num.partitions=2`, then SIGTERM.
 //!
-//! The files of b98e06e do not expire. Records, offsets and tokens are kept for a thousand years or
-//! more. `--secure` renews the node's certificate at each start, and clients use only the stored
-//! certificate of the authority, whose dates TLS does not check because it is the anchor of trust.
+//! The files of b98e06e do not expire. Records, offsets and tokens are retained for at least a
+//! thousand years. `--secure` renews the node's certificate at each start, and clients use only the
+//! stored CA certificate, whose dates TLS does not check because it is the trust anchor.
 //!
-//! The files of a6ca858b are those of the services, and `services.rs` opens them.
+//! The a6ca858b folder holds service data, which `services.rs` tests.
 //!
-//! `cargo test` runs this module as a part of `it`. The release check builds it as the package
-//! beside it, and runs it on the packaged programs.
+//! `cargo test` runs this module as part of `it`. The release check builds it as a standalone
+//! package, and runs it against the packaged binaries.
 
 mod copy_files;
 mod release_14e39628;
@@ -43,14 +43,14 @@ fn stored(path: &str) -> PathBuf {
     test_support::files::repository().join("tests/released").join(path)
 }
 
-/// Returns a copy of a stored directory, which lasts as long as the first value.
+/// Copies a stored directory. The copy is deleted when the returned `TempDir` is dropped.
 fn copy_of(path: &str) -> (TempDir, PathBuf) {
     let (temporary, directory) = data_dir();
     copy_dir(&stored(path), &directory);
     (temporary, directory)
 }
 
-/// Each stored directory is opened twice: as its release left it, and as this one leaves it.
+/// Each directory is opened twice: as the old release left it, and as the current build left it.
 const OPENINGS: usize = 2;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -83,18 +83,17 @@ fn serve_b98e06e(data: &Path, options: &[&str]) -> Broker {
     Broker::start_command(&mut command_b98e06e(data, options))
 }
 
-/// Returns the properties for a node without security.
+/// Returns client properties for an unsecured node.
 fn anybody(broker: &Broker) -> release_b98e06e::Client {
     [("bootstrap.servers".to_owned(), broker.address.to_string())].into()
 }
 
-/// Returns the properties in a user's file of `--secure`.
+/// Returns the client properties that `--secure` generated for the user `name`.
 fn user(broker: &Broker, certificates: &Path, name: &str) -> release_b98e06e::Client {
     let text = std::fs::read_to_string(certificates.join("users").join(name).join("client.properties")).expect("a readable file");
     ottla::common::properties::parse(&text).expect("properties").into_iter().chain(anybody(broker)).collect()
 }
 
-/// Runs a call that must succeed, and returns its standard output.
 async fn output_of(line: &str) -> String {
     let output = call(line).output().await;
     assert!(output.status.success(), "{line}: {output:?}");
@@ -125,7 +124,7 @@ async fn the_cluster_of_b98e06e_opens_whole() {
         let cluster = Broker::start_command(command_b98e06e(&directory, &["--nodes", "3"]).stderr(stderr));
         release_b98e06e::check(&anybody(&cluster), 3).await;
         assert_eq!(cluster.terminate(), Some(0));
-        // The node that stopped last is still named as the leader when it starts.
+        // The node that stopped last is still recorded as the leader at startup.
         let errors = std::fs::read_to_string(errors.path()).expect("text");
         assert!(!errors.contains("could not load the coordinator's partition"), "{errors}");
     }
@@ -135,7 +134,7 @@ async fn the_cluster_of_b98e06e_opens_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_secured_node_of_b98e06e_opens_whole_and_takes_the_old_files_of_its_users() {
     let (_keep, directory) = copy_of("b98e06e/secure");
-    // A start rewrites the files in the copy, but users still have the stored ones.
+    // Use the original client files, as users would. Startup rewrites the files in the copy.
     let handed_out = stored("b98e06e/secure/data-certificates");
     for _ in 0..OPENINGS {
         let broker = serve_b98e06e(&directory.join("data"), &["--secure"]);
@@ -164,7 +163,7 @@ async fn the_profiles_of_b98e06e_keep_their_logins_and_guards() {
 
     let listed = run("ottla profile list --output json").await;
     let mut profiles: Value = serde_json::from_slice(&listed.stdout).unwrap_or_else(|error| panic!("{error}: {listed:?}"));
-    // The login below shows that bob's properties are whole.
+    // The login below verifies the rest of bob's properties.
     assert_eq!(profiles[1]["properties"].take()["bootstrap.servers"], "127.0.0.1:26110");
     let file = "/srv/secure/data-certificates/users/admin/client.properties";
     let node = json!({ "bootstrap.servers": "127.0.0.1:26110" });
@@ -176,7 +175,7 @@ async fn the_profiles_of_b98e06e_keep_their_logins_and_guards() {
     ]);
     assert_eq!(profiles, expected);
 
-    // The stored addresses have no nodes, so each call names one.
+    // Nothing listens on the profiles' stored addresses, so each command overrides the address.
     let secured = serve_b98e06e(&directory.join("data"), &["--secure"]);
     let topics = run(&format!("kafka-topics --list --profile bob --bootstrap-server {}", secured.address)).await;
     assert_eq!(String::from_utf8_lossy(&topics.stdout), "orders\norders-eu\n", "{topics:?}");

@@ -2,8 +2,8 @@
 //! the ledgers of Connect, and a cluster whose balancer was moving replicas.
 //! `tests/released/14e39628/make` says what they hold.
 //!
-//! The records are from 2023, and only `log.retention.hours=-1` in the properties has kept them. The
-//! backup of that release lacks the setting.
+//! The records are from 2023, and are retained only because the properties set
+//! `log.retention.hours=-1`. That release's backup does not include this setting.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -20,7 +20,7 @@ use super::{OPENINGS, copy_of, output_of};
 #[allow(unreachable_pub, reason = "the program stays as it was written")]
 mod program;
 
-/// Repeats a call until it succeeds with output that satisfies `holds`, and returns that.
+/// Retries a command until it succeeds with output that satisfies `holds`. Returns the output.
 async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
     let mut text = None;
     wait_until_async(line, async || {
@@ -32,7 +32,6 @@ async fn await_output(line: &str, holds: impl Fn(&str) -> bool) -> String {
     text.expect("checked")
 }
 
-/// Returns the line that runs a command of `ottla` against a node.
 fn on(node: &Broker, words: &str) -> String {
     format!("ottla {words} --bootstrap-server {}", node.address)
 }
@@ -48,7 +47,6 @@ fn serve(folder: &Path, options: &str) -> Broker {
     Broker::start_command(&mut serve_command(folder, options))
 }
 
-/// Asserts that a topic has exactly the records with these numbers.
 async fn assert_has(node: &Broker, topic: &str, numbers: impl Iterator<Item = i32>) {
     let read = output_of(&on(node, &format!("consume {topic}"))).await;
     assert_eq!(Vec::from_iter(read.lines().map(|value| value.parse::<i32>().expect("a number"))), Vec::from_iter(numbers), "{topic}");
@@ -86,7 +84,8 @@ async fn the_tiered_node_of_14e39628_reads_its_bucket_and_goes_on_uploading() {
         assert_is_tiered_sample(&node).await;
         await_offset(&node, "archive", "earliest-local", 30).await;
         if opening == 0 {
-            // The node is in another directory than before, so it counts as a clone until it is confirmed.
+            // The data directory has moved, so the node is treated as a clone until it is
+            // confirmed.
             output_of(&on(&node, "topics create later")).await;
             assert!(call(&on(&node, "produce later")).input(b"0\n").output().await.status.success());
             let mut code = String::new();
@@ -126,7 +125,7 @@ async fn restore(folder: &Path, options: &str) -> (Value, Broker) {
     (serde_json::from_slice(&output.stdout).expect("JSON"), node)
 }
 
-/// Runs the command with which a restore's warning says to apply the retention in the properties.
+/// Runs the command that the restore's warning suggests for applying the configured retention.
 async fn follow_advice(node: &Broker, report: &Value) {
     let mut warnings = report["warnings"].as_array().expect("a list").iter().filter_map(Value::as_str);
     let (_, advice) = warnings.find_map(|text| text.split_once("apply it with: ")).unwrap_or_else(|| panic!("{report}"));
@@ -134,7 +133,7 @@ async fn follow_advice(node: &Broker, report: &Value) {
     await_output(&on(node, "configs --describe --broker-defaults"), |text| !text.contains(" log.")).await;
 }
 
-/// Brings the deleted topic back, and then lets it expire, which shows that retention is at work.
+/// Restores the deleted topic and lets it expire, to prove that retention is running.
 async fn restore_and_expire_deleted_topic(node: &Broker, folder: &Path) {
     output_of(&on(node, &format!("restore --from {}/store --topic deleted", folder.display()))).await;
     assert_has(node, "deleted", 0..30).await;
@@ -151,14 +150,14 @@ async fn the_backup_of_14e39628_keeps_its_records_until_retention_is_set_again()
     assert_eq!((rows, &report["stoppedCleanly"]), (json!([["archive", 5, 30, 0], ["state", 0, 5, 0]]), &json!(true)));
     await_output(&on(&node, "configs --describe --topic archive --all"), |text| text.contains(" retention.ms=-1 ")).await;
     assert_is_tiered_sample(&node).await;
-    // This node has no properties, so the default of seven days applies.
+    // This node has no properties file, so the default retention of seven days applies.
     follow_advice(&node, &report).await;
     await_offset(&node, "archive", "earliest", 30).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_backup_of_14e39628_comes_back_whole_with_the_old_properties() {
-    // The sample ran with --remote, so its own file names no store.
+    // The stored node was run with --remote, so its properties file configures no store.
     for store in ["", "remote.log.storage.system.enable=true\nremote.backup.enable=true\nrsm.config.storage.url=store\n"] {
         let (_keep, folder) = copy_of("14e39628/tiered");
         let properties = folder.join("server.properties");
@@ -171,7 +170,7 @@ async fn the_backup_of_14e39628_comes_back_whole_with_the_old_properties() {
     }
 }
 
-/// A worker of Connect. It stops when it is dropped, because its input ends.
+/// A Connect worker process. Dropping it closes its stdin, which stops it.
 struct Worker {
     child: Child,
     url: String,
@@ -191,7 +190,7 @@ impl Worker {
 
 impl Drop for Worker {
     fn drop(&mut self) {
-        // `wait` closes the input first.
+        // `wait` closes stdin first, which stops the worker.
         let _ = self.child.wait();
     }
 }
@@ -226,8 +225,8 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
     }
 }
 
-/// Returns the partitions whose moves were cancelled because broker 1 has registered only after the
-/// balancer's first round. That a restart can cancel moves is a known issue.
+/// Returns the partitions whose moves were cancelled because broker 1 registered after the
+/// balancer's first round. Cancellation of moves by a restart is a known issue.
 async fn cancelled_by_the_restart(cluster: &Broker) -> Vec<u64> {
     let status = call(&on(cluster, "cluster balancer status --output json")).output().await;
     let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
@@ -244,7 +243,7 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
     };
     let whole = size(1);
     assert!(size(2) < whole, "the copy is unfinished");
-    // The partitions 2, 5 and 7 were on their way from broker 1 to broker 2.
+    // Partitions 2, 5 and 7 were being moved from broker 1 to broker 2.
     let mut brokers = [2, 1, 2, 1, 1, 2, 1, 2];
     for opening in 0..OPENINGS {
         let cluster = serve(&folder, "--nodes 2 --data cluster --override log.retention.hours=-1");

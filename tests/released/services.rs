@@ -1,7 +1,7 @@
-//! The services open what a6ca858b has stored, and its commands and routes answer as they did.
+//! Tests that the services load release a6ca858b's data, and that commands and routes still match.
 //!
-//! `tests/released/a6ca858b/script.txt` says at its top how it is read. The file of Streams in
-//! `services/state` has counts that its changelog no longer has, so they show that it was opened.
+//! The format of `tests/released/a6ca858b/script.txt` is described in its header. The Streams file
+//! in `services/state` has counts that its changelog lacks, so seeing them proves it was loaded.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -18,11 +18,11 @@ use super::{OPENINGS, copy_of, stored};
 
 const SERVICES: [&str; 3] = ["schema-registry", "connect", "sql"];
 
-/// A node with its services. They stop when it is dropped, because their input ends.
+/// A node with its services. Dropping it closes their stdin, which stops them.
 struct Node<'a> {
     child: Child,
     folder: &'a Path,
-    /// What follows `ready on`, by the name before it.
+    /// Service URLs by name, parsed from the `NAME ready on URL` lines.
     urls: BTreeMap<String, String>,
 }
 
@@ -43,11 +43,11 @@ impl Node<'_> {
     }
 
     fn stop(mut self) {
-        // `wait` closes the input first.
+        // `wait` closes stdin first, which stops the node.
         assert_eq!(self.child.wait().expect("it ends").code(), Some(0));
     }
 
-    /// Runs a line of the shell, and compares its output.
+    /// Runs a shell command and compares its output with `expected`.
     fn run(&self, line: &str, expected: &str) -> Result<(), String> {
         let mut shell = Command::new("sh");
         shell.args(["-c", line]).current_dir(self.folder).env_clear().env("HOME", self.folder);
@@ -64,7 +64,7 @@ impl Node<'_> {
         let [service, method, path, body] = std::array::from_fn(|_| parts.next().unwrap_or_default());
         let address = self.urls[service].trim_start_matches("http://");
         let mut stream = TcpStream::connect(address).expect("a connection");
-        // With HTTP/1.0 the response comes without chunks, and ends with the connection.
+        // Use HTTP/1.0, so that the response is not chunked and ends when the connection closes.
         let headers = format!("Host: {address}\r\nAccept: application/json\r\nContent-Type: application/json");
         write!(stream, "{method} {path} HTTP/1.0\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).expect("sent");
         let mut response = String::new();

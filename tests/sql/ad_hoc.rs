@@ -1,14 +1,14 @@
-//! Ad-hoc queries: what they read of their topics, and that the guessed columns change no answer.
+//! Tests which records ad-hoc queries read, and that schema inference does not affect results.
 
 use ottla_client::{ClientConfig, ClientKind, Producer, ProducerRecord, RecordHeader};
 
 use crate::shell::TestEnv;
 
-/// More records than schema inference samples.
+/// More records than the sample used for schema inference.
 const RECORD_COUNT: usize = 21_000;
 const MIDDLE: usize = 15_000;
 
-/// Creates a topic of usual records, with some others in its middle.
+/// Creates a topic filled with the `usual` value, with the `middle` values halfway through.
 fn create_topic_with_outliers(place: &TestEnv, topic: &str, usual: &str, middle: &[&str]) {
     let mut records = vec![usual; RECORD_COUNT];
     records[MIDDLE..][..middle.len()].copy_from_slice(middle);
@@ -41,7 +41,7 @@ fn records_outside_the_sample_decide_the_types_too() {
     let ran = place.ask("SELECT MAX(t) t FROM t");
     assert!(ran.out == "{\"T\":\"soon\"}\n" && ran.err.contains("TRY_CAST(T AS TIMESTAMP)"), "{ran:?}");
 
-    // The first rows are due long before the middle is read.
+    // The first rows are emitted long before the outliers in the middle are read.
     let rows = place.rows("SELECT n FROM t");
     assert_eq!((rows.len(), &*rows[0]), (RECORD_COUNT, "{N:1.0}"));
     let ran = place.ask("SELECT n FROM t LIMIT 20000");
@@ -58,7 +58,7 @@ fn a_field_that_a_query_does_not_name_does_not_matter() {
     let ran = place.ask("SELECT n, o.x FROM t LIMIT 20000");
     assert_eq!((ran.code, &*ran.err), (Some(0), ""));
 
-    // The latest schema has the integer, which cannot take the older record's fraction.
+    // The latest schema uses an integer, which cannot hold the older record's fractional value.
     place.ok("ottla schemas config grown-value --level NONE --allow-new");
     for (sql_type, value) in [("double", "1.5"), ("int", "1")] {
         let fields = format!(r#"{{"name": "id", "type": "int"}}, {{"name": "x", "type": "{sql_type}"}}"#);
@@ -126,7 +126,7 @@ fn bounds_prune_reads_without_losing_out_of_order_records() {
 fn records_that_are_deleted_ahead_of_a_query_are_not_lost_in_silence() {
     let place = TestEnv::start_with(&[]);
     place.topic("t", 1, &vec!["x".repeat(1_000); RECORD_COUNT]);
-    // The query waits for its pipe, far from the end of the topic, until the records are gone.
+    // The query blocks on its output pipe mid-topic until the remaining records are deleted.
     let ran = place.run(
         r#"echo '{"version": 1, "partitions": [{"topic": "t", "partition": 0, "offset": 20900}]}' >offsets.json
         ottla sql --output json 'SELECT * FROM t LIMIT 30000' | {

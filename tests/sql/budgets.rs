@@ -1,4 +1,4 @@
-//! Tests that a query which exceeds a limit fails with its name, and the server keeps running.
+//! Tests that a query over a limit fails with an error naming it, and the server keeps running.
 
 use std::io::Write;
 #[cfg(target_os = "linux")]
@@ -46,7 +46,7 @@ fn every_operator_enforces_the_row_size_limit() {
     const LIMIT: &str = "ksql.query.row.max.bytes";
     let broker = Broker::start();
     let server = server_with_a_row(&broker, &["ksql.query.row.max.bytes=100000", "ksql.query.retry.backoff.initial.ms=60000"]);
-    // Each has 32,000 bytes.
+    // Each expression produces a 32,000-byte value.
     let (series, text) = ("GENERATE_SERIES(n, 2000)", "LPAD('', 32000 + n + #, 'x')");
     let nested = format!("ARRAY_LENGTH(ARRAY[{}])", list(4, series));
     for columns in [
@@ -130,11 +130,11 @@ fn a_row_that_is_too_large_for_its_topic_does_not_repeat_its_neighbours() {
 #[test]
 fn a_row_that_the_broker_refuses_does_not_hide_those_behind_it() {
     let broker = Broker::start();
-    // Only the broker can judge the size of a compressed row.
+    // With compression, only the broker can detect that a row is too large.
     let server = broker.server(&["ksql.query.retry.backoff.max.ms=1", "compression.type=lz4", "processing.guarantee=at_least_once"]);
     server.run("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);");
     broker.tool("topics --create --topic wide --partitions 4 --config max.message.bytes=2000", "");
-    // The first row is committed at once, so the second is the first of each retry.
+    // The first row commits immediately, so every retry starts with the oversized second row.
     let rows: String = (0..20).map(|at| format!("k{at}|{}\n", json!({"n": if at == 1 { 900_000 } else { 1 }}))).collect();
     broker.tool("console-producer --topic s --reader-property parse.key=true --reader-property key.separator=|", &rows);
     let id = create(&server, "CREATE STREAM wide WITH (KAFKA_TOPIC='wide', PARTITIONS=4) AS SELECT k, LPAD('', n, 'x') x FROM s;");
@@ -167,7 +167,7 @@ fn large_rows_that_wait_for_their_readers_share_a_limit() {
     assert_eq!(many.map(|rows| rows.as_array().map(Vec::len)), Ok(Some(6)), "a query waits for its own rows to go");
 }
 
-/// Each of its columns makes four million calls.
+/// Builds a query in which each column makes four million function calls.
 fn expensive_query(from: &str) -> String {
     format!(
         "SELECT {} FROM {from};",
@@ -216,7 +216,6 @@ fn queries_respect_the_open_file_limit() {
     server.await_rows("SELECT n FROM t WHERE k = 'a';", &json!([[1]]));
 }
 
-/// Returns the number of non-empty files below a folder.
 #[cfg(target_os = "linux")]
 fn count_nonempty_files(folder: &Path) -> usize {
     let count = |path: &Path| {
@@ -233,7 +232,7 @@ fn a_query_that_runs_out_of_memory_twice_is_quarantined_until_resumed() {
     let lax = ["ksql.query.row.max.bytes=2000000000", "ksql.query.row.timeout.ms=3600000"];
     let mut server = server_with_a_row(&broker, &lax);
     server.run("CREATE STREAM rare (n INT) WITH (KAFKA_TOPIC='rare', VALUE_FORMAT='JSON', PARTITIONS=1);");
-    // It takes a gigabyte, and then computes for a long time.
+    // This query allocates a gigabyte and then runs for a long time.
     let memory = list(25, "GENERATE_SERIES(n, 1000000) m#");
     let id = create(&server, &expensive_query("rare").replace("SELECT ", &format!("CREATE STREAM greedy AS SELECT {memory}, ")));
     server.run("INSERT INTO rare VALUES (1);");

@@ -1,4 +1,4 @@
-//! What the tests share: a broker, servers, and a client of HTTP/1.1 that reads a body as it comes.
+//! Shared test fixtures: a broker, SQL servers and a streaming HTTP/1.1 client.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -28,12 +28,11 @@ pub(crate) struct Broker {
 }
 
 impl Broker {
-    /// Starts a broker whose groups may have short sessions.
+    /// Starts a broker that allows short group session timeouts.
     pub(crate) fn start() -> Broker {
         Broker::start_with(&[])
     }
 
-    /// `settings` are `KEY=VALUE`.
     pub(crate) fn start_with(settings: &[&str]) -> Broker {
         let short_sessions = ["group.streams.min.session.timeout.ms=100", "group.streams.min.heartbeat.interval.ms=10"];
         let broker = test_support::broker::Broker::with_properties(settings.iter().chain(&short_sessions));
@@ -46,7 +45,6 @@ impl Broker {
         output_of(command.args(["--bootstrap-server", &self.address]).stdin(programs::input(input.as_bytes())))
     }
 
-    /// The command of a server. `properties` are `KEY=VALUE`.
     pub(crate) fn server_command(&self, properties: &[&str]) -> Command {
         let mut command = ottla(&["sql", "server", "--bootstrap-server", &self.address, "--listeners", "http://127.0.0.1:0"]);
         let state = format!("ksql.streams.state.dir={}", self.dir.path().join("state").display());
@@ -60,7 +58,6 @@ impl Broker {
         Server::start(&mut self.server_command(properties))
     }
 
-    /// The error of a server that must not start.
     pub(crate) fn server_startup_error(&self, properties: &[&str]) -> String {
         let mut process =
             Process::spawn(self.server_command(properties).arg("--until-stdin-ends").stdin(Stdio::piped()).stderr(Stdio::piped()));
@@ -78,7 +75,7 @@ pub(crate) struct Server {
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) stream: BufReader<TcpStream>,
-    /// The bytes that remain of the body, or of its chunk.
+    /// The number of unread bytes in the body or current chunk.
     left: usize,
     is_chunked: bool,
 }
@@ -105,7 +102,7 @@ impl Reply {
         serde_json::from_str(&self.text()).unwrap()
     }
 
-    /// Each line as JSON, when it comes.
+    /// Parses each line of the body as JSON as it arrives.
     pub(crate) fn lines(self) -> impl Iterator<Item = Value> {
         BufReader::new(self).lines().map(|line| serde_json::from_str(&line.unwrap()).unwrap())
     }
@@ -143,7 +140,7 @@ impl Server {
         if reply.status == 200 { Ok(reply.json()) } else { Err(reply.json()) }
     }
 
-    /// The entity of the last statement that has one.
+    /// Runs the statements and returns the last entity in the response.
     pub(crate) fn run(&self, statements: &str) -> Value {
         let entities = self.try_run(statements).unwrap_or_else(|error| panic!("{error}"));
         entities.as_array().unwrap().last().cloned().unwrap_or_default()
@@ -157,7 +154,7 @@ impl Server {
         self.send("POST /query-stream", &[], &json!({ "sql": sql }).to_string())
     }
 
-    /// The rows of a query that ends, sorted, or its error.
+    /// Runs a finite query, and returns its sorted rows or its error.
     pub(crate) fn rows(&self, sql: &str) -> Result<Value, Value> {
         let mut lines: Vec<_> = self.query(sql).lines().collect();
         if let Some(error) = lines.iter().find(|line| line["error_code"].is_number()) {
@@ -172,7 +169,7 @@ impl Server {
         eventually(format!("{sql} to give {expected}"), || self.rows(sql).ok().filter(|rows| rows == expected));
     }
 
-    /// One field of each item of the list that a SHOW statement gives.
+    /// Runs a SHOW statement, and returns `field` from each listed item.
     pub(crate) fn listed(&self, what: &str, field: &str) -> Value {
         self.run(&format!("SHOW {what};"))[what.rsplit(' ').next().unwrap()]
             .as_array()

@@ -1,4 +1,4 @@
-//! Whether a persistent query runs exactly once.
+//! Tests of exactly-once processing in persistent queries.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The server and the shell of ottla's SQL, on real processes.
+//! End-to-end tests of the SQL server and shell.
 
 mod ad_hoc;
 mod budgets;

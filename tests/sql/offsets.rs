@@ -16,7 +16,7 @@ const COPY: &str = "CREATE STREAM copy AS SELECT * FROM s;";
 const COUNTS: &str = "CREATE STREAM s (k STRING KEY, v STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);\
                       CREATE TABLE counts AS SELECT k, COUNT(*) FROM s GROUP BY k;";
 
-/// Gives the source one more partition, and writes a record to it at once.
+/// Adds a partition to the source topic, and immediately writes a record to it.
 fn add_partition(broker: &Broker, partition: usize, value: &str) {
     broker.tool(&format!("topics --alter --topic s --partitions {}", partition + 1), "");
     broker.tool(&format!("produce s --partition {partition}"), &format!("{value}\n"));
@@ -27,7 +27,7 @@ fn stop(mut server: Server) {
     eventually("the end of the server", || server.process.try_wait().unwrap());
 }
 
-/// Starts a server that [`stop`] lets leave its groups.
+/// Starts a server that leaves its consumer groups when [`stop`] is called.
 fn start(broker: &Broker) -> Server {
     Server::start(broker.server_command(&LATEST).arg("--until-stdin-ends").stdin(Stdio::piped()))
 }

@@ -10,7 +10,7 @@ use crate::fixture::{Broker, Server};
 const READINGS: &str = "CREATE STREAM readings (room STRING, taken BIGINT) \
                         WITH (KAFKA_TOPIC='readings', VALUE_FORMAT='JSON', PARTITIONS=1, TIMESTAMP='taken');";
 
-/// Writes three readings, of which the second is a day ahead.
+/// Writes three readings. The second has a timestamp one day ahead.
 fn send_readings(broker: &Broker) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
     let readings = [("hall", now), ("attic", now + 86_400_000), ("hall", now)];

@@ -1,4 +1,4 @@
-//! Pull queries whose plans the server keeps, and the windows that `DESCRIBE` shows.
+//! Tests of pull query plan caching, and of the windows shown by `DESCRIBE`.
 
 use serde_json::{Value, json};
 use test_support::wait::eventually;
@@ -37,7 +37,7 @@ fn a_query_that_differs_only_in_its_key_is_answered_as_if_it_were_the_first() {
     };
     for condition in conditions {
         for key in strings.iter().chain(&numbers) {
-            // No plan is shared with a statement that ends in a comment.
+            // A trailing comment bypasses the plan cache.
             let planned = ask(format!("SELECT * FROM {condition}{key} /**/;"));
             assert_eq!(ask(format!("SELECT * FROM {condition}{key};")), planned, "{condition}{key}");
         }
@@ -54,7 +54,7 @@ fn a_description_says_which_row_would_close_the_next_window() {
         let window = format!("WINDOW {window} 10 MILLISECONDS, GRACE PERIOD 5 MILLISECONDS)");
         server.run(&format!("CREATE TABLE {table} AS SELECT k, COUNT(*) n FROM s {window} WHERE n > 0 GROUP BY k EMIT FINAL;"));
     }
-    // The windows come from the store, and `status` from what the task publishes a moment later.
+    // The windows are read from the store, but the task publishes `status` slightly later.
     let expect = |table: &str, open: u32, closing: u32, time: u32, status: &str| {
         let [closing, time] = [closing, time].map(|ms| format!("1970-01-01T00:00:00.{ms:03}"));
         let line = format!("open-windows: {open}, next-close: when partition 0 gets a row of {closing} or later (its newest is of {time})");

@@ -1,4 +1,4 @@
-//! The routes with their media types and protocols, and the clients that they refuse.
+//! Tests of the SQL server's routes, media types and protocols, and of rejected clients.
 
 use std::io::{Read, Write};
 
@@ -71,7 +71,7 @@ fn readers_that_do_not_read_hold_up_no_other_query_and_lose_no_row() {
     assert_eq!(slow.remove(0).text().lines().count(), 1 + ROWS);
 }
 
-/// Returns the payload of the next DATA frame of HTTP/2 on stream 1 that has one.
+/// Returns the payload of the next non-empty HTTP/2 DATA frame on stream 1.
 fn read_data_frame(stream: &mut impl Read) -> Value {
     loop {
         let mut head = [0; 9];
@@ -112,7 +112,7 @@ fn http_2_and_websockets_carry_rows_as_they_come() {
     };
     assert!(message().1.starts_with("[{\"name\":\"N\""));
 
-    // POST, http, the path and the host, and then a body that does not end.
+    // HPACK for POST, http, the path and the host. The request body is left open.
     let headers = frame(1, 4, b"\x83\x86\x04\x0f/inserts-stream\x01\x09localhost");
     let mut direct = server.connect();
     direct.write_all(&[PREFACE, &headers, &frame(0, 0, b"{\"target\":\"clicks\"}\n{\"name\":\"a\",\"n\":7}\n")].concat()).unwrap();

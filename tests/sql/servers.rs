@@ -1,4 +1,4 @@
-//! Several servers of one service.
+//! Tests of a SQL service with several servers.
 
 use std::io::{BufRead, BufReader};
 
@@ -148,6 +148,7 @@ fn a_scan_streams_more_rows_than_a_server_would_buffer() {
         BufReader::new(reply).lines().skip(1).map(|line| line.unwrap().len() - r#"[""]"#.len())
     };
     assert_eq!(sizes(25_000).collect::<Vec<_>>(), [25_000; ROWS]);
-    // The other server has about 100 MB of these. They come first, and before it has sent them all.
+    // The other server has about 100 MB of rows. They must arrive first, before it has sent them
+    // all.
     assert_eq!(sizes(1_500_000).take(2).collect::<Vec<_>>(), [1_500_000; 2]);
 }

@@ -42,7 +42,7 @@ impl TestEnv {
         TestEnv { brokers, registry: url("schema-registry"), server: url("sql"), node, home }
     }
 
-    /// Returns a line of `sh` in which the programs find this broker, and nothing of the user's.
+    /// Builds an `sh` command that uses this broker and is isolated from the user's environment.
     fn command(&self, line: &str) -> Command {
         let programs = std::path::Path::new(env!("CARGO_BIN_EXE_ottla")).parent().unwrap().display();
         let mut command = Command::new("sh");
@@ -98,7 +98,7 @@ fn the_commands_of_the_first_page_print_what_it_shows() {
         let Some(commands) = block.strip_prefix("sh\n") else { continue };
         let commands = commands.replace("ottla sql ", "ottla sql --output table ");
         match blocks.get(index + 1).and_then(|next| next.strip_prefix("text\n")) {
-            // A persistent query needs a moment.
+            // Poll, because a persistent query takes a moment to produce results.
             Some(shown) if commands.contains("http") => {
                 wait_until(std::fmt::from_fn(|f| write!(f, "{shown}, not {:?}", place.run(&commands))), || {
                     place.run(&commands).out == shown
@@ -416,7 +416,7 @@ fn beside_a_secure_broker_the_server_admits_only_the_administrator_and_reaches_i
     assert!(printed.ends_with("{\"N\":7}\n") && !printed.contains(password), "{printed}");
 }
 
-/// These need `setsid`, which macOS lacks.
+/// These tests need `setsid`, which macOS lacks.
 #[cfg(target_os = "linux")]
 mod on_a_terminal {
     use std::fs::File;

@@ -1,4 +1,4 @@
-//! Statements on one server: what they change, what a restart keeps, and what is cleaned up.
+//! Tests of statements on one server: their effects, persistence across restarts, and cleanup.
 
 use serde_json::json;
 use test_support::process::Process;

@@ -1,4 +1,4 @@
-//! A topology without a group, as a push query runs it.
+//! Tests running a topology without a consumer group, as push queries do.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +88,7 @@ async fn a_stream_does_not_overtake_a_table_that_is_repartitioned_in_memory() {
     kafka.create("other", 3, &[]).await;
     let words = Vec::from_iter((0..3000).map(|number| format!("w{number}")));
     kafka.say(&words.join(" ")).await;
-    // Each record of the stream must be newer than all rows.
+    // Wait, so that every stream record is newer than all table rows.
     tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     kafka.send_words_to("other", &words[2990..].join(" ")).await;
     let (sender, mut results) = mpsc::unbounded_channel();

@@ -1,4 +1,4 @@
-//! Without transactions a failure may repeat records, but it must lose none.
+//! Tests that without transactions, a failure may duplicate records but never loses any.
 
 use ottla::client::ProducerRecord;
 use ottla::streams::prelude::*;
@@ -48,7 +48,7 @@ async fn a_window_that_was_open_at_the_last_commit_keeps_its_records() {
     let earlier = kafka.committed().await;
     kafka.send_words_at(&app, &[("a", 3), ("b", 100)]).await;
     app.stop().await.expect("stopped");
-    // As if the process had been killed before the last step of its commit.
+    // Rewind the offsets to simulate a crash just before the last step of a commit.
     kafka.admin.alter_group_offsets("app", &earlier).await.into_values().for_each(|set| set.expect("set"));
     at_least_once(&kafka, final_counts).clean_up().expect("deleted");
 
@@ -64,7 +64,7 @@ async fn a_standby_keeps_a_window_until_its_end_is_committed() {
     let first = start_and_wait(instance()).await;
     kafka.send_words_at(&first, &[("a", 1), ("a", 2)]).await;
     let second = start_and_wait(instance()).await;
-    // What the first process has logged before a commit that it never finishes.
+    // Simulate changelog records that the first process wrote for a commit it never finished.
     let key = [&b"b"[..], &100_i64.to_be_bytes(), &[0; 4]].concat();
     let row = ProducerRecord { topic: "app-counts-changelog", key: Some(&key), value: Some(&[0; 8]), ..Default::default() };
     kafka.send([row]).await;

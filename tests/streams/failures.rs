@@ -1,4 +1,4 @@
-//! Commits, closures and logins that go wrong.
+//! Tests of failures in commits, user closures and authentication.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
@@ -106,7 +106,7 @@ async fn a_task_that_cannot_fetch_is_not_idle() {
     };
     let app = start_and_wait(kafka.streams(final_counts).property("fetch.max.wait.ms", 20)).await;
     kafka.send_words_at(&app, &[("a", 1)]).await;
-    // The wait outlasts the idle time. The second record comes while the task cannot see it.
+    // Wait longer than the idle time. The second record arrives while the task cannot fetch it.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     kafka.send([ProducerRecord { topic: "words", key: Some(b"a"), value: Some(b"a"), timestamp: Some(2), ..Default::default() }]).await;
     *loses.lock().expect("a lock") = Fault::Nothing;
@@ -173,7 +173,7 @@ async fn a_transaction_that_times_out_under_a_slow_closure_is_repeated() {
     let _app = start_and_wait(streams).await;
     kafka.say("a").await;
     kafka.counts(1).await;
-    // The results of such a long word do not wait for the commit, so they open the transaction.
+    // Results this large are sent before the commit, so they open the transaction early.
     let long = "x".repeat(300_000);
     kafka.say(&long).await;
     wait_until_async("the open transaction", async || kafka.offset("counts", 0, OffsetSpec::Latest).await > 2).await;
@@ -200,7 +200,7 @@ async fn a_closure_that_is_always_slower_than_the_timeout_makes_progress() {
 async fn a_result_that_is_too_large_fails_or_goes_to_the_handler() {
     let kafka = Fixture::new(1).await;
     kafka.create("small", 1, &[("max.message.bytes", "1000")]).await;
-    // Too large for the topic, and too large for the producer.
+    // One size exceeds the topic's limit, and another exceeds the producer's.
     kafka.say("1 5000 2000000 2").await;
     let streams = || kafka.streams(|app| app.stream(WORDS).map(|size| "x".repeat(size.parse().unwrap_or(0))).to(Topic::new("small")));
     assert_contains(&run_until_error(streams()).await, "cannot write the result of");
@@ -209,7 +209,7 @@ async fn a_result_that_is_too_large_fails_or_goes_to_the_handler() {
     app.stop().await.expect("stopped");
     assert_eq!(app.counters().unwritten, 2);
 
-    // A row that the changelog cannot take is never skipped.
+    // A row that the changelog topic rejects must never be skipped.
     let kept = Streams::new("kept", |app| {
         drop(app.stream(WORDS).group_by(|_| 0).fold("rows", String::new(), |row, _| *row += &"x".repeat(600_000)))
     });

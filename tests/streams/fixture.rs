@@ -1,4 +1,4 @@
-//! A broker with clients, and the word count that most tests run.
+//! Shared test fixtures: a broker, clients and the word count topology.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use test_support::wait::wait_until_async;
 
 pub(crate) const WORDS: Topic<(), String> = Topic::new("words");
-/// The same topic with its keys.
+/// The `words` topic, typed with string keys.
 pub(crate) const TEXTS: Topic<String, String> = Topic::new("words");
 pub(crate) const COUNTS: Topic<String, i64> = Topic::new("counts");
 pub(crate) const CHANGELOG: &str = "app-counts-changelog";
@@ -87,7 +87,6 @@ impl Fixture {
         wait_until_async("the config", async || self.config(topic, name).await == value).await;
     }
 
-    /// Returns the offsets of the group `app`.
     pub(crate) async fn committed(&self) -> BTreeMap<TopicPartition, OffsetAndMetadata> {
         let offsets = self.admin.list_group_offsets("app", None, true).await.expect("listed").into_iter();
         offsets.map(|(partition, offset)| (partition, offset.expect("read").expect("committed"))).collect()
@@ -98,7 +97,7 @@ impl Fixture {
         listed.filter(|topic| !topic.is_internal).map(|topic| topic.name).collect()
     }
 
-    /// Returns the application `app`, with a result for every record.
+    /// Builds the application `app`, configured to emit a result for every input record.
     pub(crate) fn streams(&self, topology: impl FnOnce(&Topology)) -> Streams {
         Streams::new("app", topology)
             .bootstrap(self.broker.address())
@@ -107,7 +106,7 @@ impl Fixture {
             .property("commit.interval.ms", 10)
     }
 
-    /// Returns the file of a task of the first process.
+    /// Returns the path of a task's state file in the first instance.
     pub(crate) fn file(&self, task: &str) -> PathBuf {
         self.state.path().join(format!("app/ottla-1/{task}.redb"))
     }
@@ -122,7 +121,6 @@ impl Fixture {
         }
     }
 
-    /// Writes each word to a topic, as key and as value.
     pub(crate) async fn send_words_to(&self, topic: &str, words: &str) {
         let bytes = words.split_whitespace().map(|word| Some(word.as_bytes()));
         self.send(bytes.map(|bytes| ProducerRecord { topic, key: bytes, value: bytes, ..Default::default() })).await;
@@ -147,8 +145,8 @@ impl Fixture {
         self.admin.list_offsets(&specs, IsolationLevel::ReadUncommitted).await.into_values().flatten().next().expect("listed").offset
     }
 
-    /// Returns the committed records of a topic, as soon as there are `count` and it has no more.
-    /// A transaction becomes visible only a moment after its commit, so `count` must include its records.
+    /// Waits for `count` committed records and reads to the end of the topic. A transaction becomes
+    /// visible shortly after its commit, so `count` must include its records.
     pub(crate) async fn read(&self, topic: &str, count: usize) -> Vec<ConsumerRecord> {
         let config = ClientConfig::builder(ClientKind::Consumer).property("bootstrap.servers", self.broker.address());
         let config = config.property("isolation.level", "read_committed").property("auto.offset.reset", "earliest");
@@ -168,7 +166,7 @@ impl Fixture {
         self.read(topic, count).await.iter().map(|record| text(&record.value)).collect()
     }
 
-    /// Returns the results in `counts` as `a1 a2 b1`, by word and then in their order.
+    /// Returns the results in `counts`, formatted as `a1 a2 b1`: grouped by word, in output order.
     pub(crate) async fn counts(&self, count: usize) -> String {
         let mut records = self.read("counts", count).await;
         records.sort_by_key(|record| record.key.clone());
@@ -182,14 +180,12 @@ fn text(bytes: &Option<ottla::client::Bytes>) -> String {
     String::from_utf8_lossy(bytes.as_deref().unwrap_or_default()).into_owned()
 }
 
-/// Starts an application, and waits until its tasks are at work.
 pub(crate) async fn start_and_wait(streams: Streams) -> RunningStreams {
     let app = streams.start().await.expect("started");
     tokio::time::timeout(Duration::from_secs(60), app.running()).await.expect("tasks in time").expect("running");
     app
 }
 
-/// Returns the error with which an application does not start, or ends.
 pub(crate) async fn run_until_error(streams: Streams) -> String {
     match streams.start().await {
         Ok(app) => wait_for_error(&app).await,

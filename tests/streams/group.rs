@@ -1,4 +1,4 @@
-//! Several instances in one group, and changes of its topology.
+//! Tests of several instances in one streams group, and of topology changes.
 
 use ottla::client::admin::ListGroupsFilter;
 use ottla::client::{ClientConfig, ClientKind, Producer, ProducerRecord};

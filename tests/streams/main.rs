@@ -1,4 +1,4 @@
-//! Streams applications against a broker in the same process.
+//! Tests of Streams applications against an in-process broker.
 
 mod alone;
 mod at_least_once;

@@ -1,4 +1,4 @@
-//! Where an application begins in a partition for which its group has no offset.
+//! Tests an application's start position in partitions without a committed offset.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ async fn await_offsets(kafka: &Fixture, count: usize) {
     wait_until_async("the first offsets", async || kafka.committed().await.len() == count).await;
 }
 
-/// This is also what the brokers do when all offsets have expired.
+/// Deletes the group, which is also what brokers do once all its offsets have expired.
 async fn delete_group(kafka: &Fixture) {
     wait_until_async("the deletion", async || kafka.admin.delete_groups(&["app".to_owned()]).await.values().all(Result::is_ok)).await;
 }
@@ -189,7 +189,7 @@ async fn latest_still_holds_for_a_partition_whose_task_starts_after_the_others()
     let app = start_and_wait(streams_from_latest(&kafka, copy)).await;
     await_offsets(&kafka, 2).await;
     app.stop().await.expect("stopped");
-    // This is what the second process of a first start finds.
+    // Recreate the offsets that a second instance sees during the application's first start.
     let mut offsets = kafka.committed().await;
     offsets.remove(&TopicPartition::new("words", 1));
     delete_group(&kafka).await;
@@ -207,7 +207,7 @@ async fn latest_skips_nothing_of_a_topic_that_is_created_while_the_application_r
     kafka.create("in-1", 1, &[]).await;
     kafka.send_words_to("in-1", "old").await;
     let streams = streams_from_latest(&kafka, |app| app.stream(Topic::<(), String>::pattern("in-.*")).to(Topic::new("out")));
-    // The application looks so seldom that the record is there before it.
+    // Refresh metadata rarely, so that the record is written before its partition is discovered.
     let _app = start_and_wait(streams.property("metadata.max.age.ms", 2000)).await;
     kafka.create("in-2", 1, &[]).await;
     kafka.send_words_to("in-2", "new").await;

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 
 use crate::fixture::FAST_REBALANCE;
 
-/// How late the response to a commit of offsets is.
+/// The delay added to OffsetCommit responses.
 const DELAY: Duration = Duration::from_millis(1100);
 
 const FETCH: i16 = 1;
@@ -21,9 +21,9 @@ const OFFSET_COMMIT: i16 = 8;
 const INIT_PRODUCER_ID: i16 = 22;
 const END_TXN: i16 = 26;
 const STREAMS_GROUP_HEARTBEAT: i16 = 88;
-/// The size, the correlation id and the empty tags before a response.
+/// The size of a response's length prefix, correlation id and empty tagged fields.
 const HEADER_BYTES: usize = 9;
-/// Only a heartbeat that joins has this client tag.
+/// The client tag that identifies a joining heartbeat.
 const JOIN_TAG: &[u8] = b"ottla.join";
 
 /// The fault to inject. EndTxn faults last until a new producer starts.
@@ -38,18 +38,17 @@ pub(crate) enum Fault {
     Assignment,
     /// Follows `Assignment`: like Kafka's coordinator, does not resend the dropped assignment.
     Repetitions,
-    /// Responses have the epoch of new endpoints, but not the endpoints.
+    /// Strips the endpoints from heartbeat responses, but keeps the new endpoint epoch.
     Endpoints,
     Heartbeats,
     /// Delays each OffsetCommit response, and counts them.
     Time(usize),
 }
 
-/// Starts a broker that announces the address of a proxy.
 pub(crate) fn broker_behind_proxy(loses: Arc<Mutex<Fault>>) -> TemporaryBroker {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let announced = format!("PLAINTEXT://{}", listener.local_addr().expect("an address"));
-    // The broker's own address would be the announced one, so it cannot listen on port 0.
+    // Port 0 would not work, because the broker only reports its advertised (proxy) address.
     let target = free_address();
     let listeners = format!("PLAINTEXT://{target}");
     listener.set_nonblocking(true).expect("a listener");

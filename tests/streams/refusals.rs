@@ -17,7 +17,7 @@ fn now_ms() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_millis() as i64
 }
 
-/// Writes words with their timestamps. The word `keyless` has no key, and each other is its own.
+/// Writes words with timestamps. Each word is its own key, except `keyless`, which has none.
 async fn send_timestamped(kafka: &Fixture, words: &[(&str, i64)]) {
     let records = words.iter().map(|(word, time)| {
         let value = Some(word.as_bytes());
@@ -26,7 +26,6 @@ async fn send_timestamped(kafka: &Fixture, words: &[(&str, i64)]) {
     kafka.send(records).await;
 }
 
-/// Starts a broker whose topic `words` accepts any timestamp.
 async fn fixture_with_any_timestamp() -> Fixture {
     let kafka = Fixture::new(1).await;
     kafka.configure("words", MAX_AHEAD, &i64::MAX.to_string()).await;
@@ -50,7 +49,7 @@ async fn internal_topics_accept_any_timestamp() {
     let _app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(3).await, "a1 a2 b1");
 
-    // The limit may come back, as it does with a topic that is created again.
+    // The limit can be reimposed later, for example if the topic is recreated.
     let kafka = fixture_with_any_timestamp().await;
     let app = start_and_wait(kafka.streams(|app| drop(app.stream(TEXTS).group_by_key().count("counts")))).await;
     kafka.say("a").await;

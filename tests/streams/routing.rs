@@ -18,7 +18,7 @@ async fn a_pattern_follows_topics_that_come_and_go_and_counts_each_record_once()
     kafka.send_words_to("in-1", "a b").await;
     assert_eq!(kafka.counts(2).await, "a1 b1");
 
-    // This process learns of a change later than the first, which has to wait for it.
+    // The second instance discovers changes later, so the first instance must wait for it.
     let second = start_and_wait(streams(2000)).await;
     kafka.create("in-wider", 5, &[]).await;
     kafka.send_words_to("in-wider", "a b c").await;
@@ -37,7 +37,7 @@ async fn without_a_group_a_pattern_takes_new_topics_as_it_runs() {
     let kafka = Fixture::new(1).await;
     kafka.create("in-1", 1, &[]).await;
     kafka.send_words_to("in-1", "a").await;
-    // A member looks for new partitions as often as it purges.
+    // The purge interval also controls how often the application checks for new partitions.
     let streams = kafka.streams(count_matching).without_group().property("repartition.purge.interval.ms", 50);
     let app = start_and_wait(streams.property("metadata.max.age.ms", 200)).await;
     assert_eq!(kafka.counts(1).await, "a1");

@@ -1,4 +1,4 @@
-//! What an application tells its operators, above all while it makes no progress.
+//! Tests the status that an application reports to operators, especially when it is stalled.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,4 @@
-//! Local state: when it is used again, and when it must not be.
+//! Tests when local state is reused, and when it must be discarded.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,7 +19,7 @@ fn disk_backed_word_count(kafka: &Fixture) -> Streams {
     kafka.streams(count_by_key).property("statestore.memory.max.bytes", 1).property("topic.cleanup.policy", "compact,delete")
 }
 
-/// Runs an application for some words, and returns all results so far.
+/// Runs the application on `words`, and returns all results so far.
 async fn run_with_words(kafka: &Fixture, streams: Streams, words: &str, results: usize) -> String {
     let app = start_and_wait(streams).await;
     kafka.say(words).await;
@@ -34,7 +34,7 @@ async fn with_a_state_file_only_the_changelog_tail_is_restored() {
     run_with_words(&kafka, disk_backed_word_count(&kafka), "a b", 2).await;
     let (old_file, marker) = (fs::read(kafka.file("0_0")).expect("a file"), kafka.offset(CHANGELOG, 0, OffsetSpec::Latest).await - 1);
     run_with_words(&kafka, disk_backed_word_count(&kafka), "b", 3).await;
-    // As after a crash, the file lacks the last commit. Only the file has `a`.
+    // Simulate a crash: the state file lacks the last commit. `a` exists only in the file.
     fs::write(kafka.file("0_0"), old_file).expect("written");
     kafka.admin.delete_records(&BTreeMap::from([(TopicPartition::new(CHANGELOG, 0), marker)])).await;
     assert_eq!(run_with_words(&kafka, disk_backed_word_count(&kafka), "a b", 5).await, "a1 a2 b1 b2 b3");
@@ -74,7 +74,7 @@ async fn a_file_from_before_a_reset_or_from_another_cluster_is_not_used() {
     assert!(done.status.success(), "{done:?}");
     assert_eq!(run_with_words(&kafka, disk_backed_word_count(&kafka), "b", 3).await, "a1 a1 b1");
 
-    // This changelog is longer than the file's checkpoint, so only its id tells them apart.
+    // This changelog extends past the file's checkpoint, so only its topic id reveals the mismatch.
     let other = Fixture::new(1).await;
     run_with_words(&other, disk_backed_word_count(&other), "c c c", 3).await;
     fs::write(other.file("0_0"), old_file).expect("written");
@@ -193,7 +193,8 @@ async fn final_results_do_not_come_again_after_a_tool_has_set_the_offsets() {
         let offsets = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
         kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));
 
-        // A paused application renews its offsets, and must not claim to know their times.
+        // A paused application recommits its offsets, and must not attach times that it does not
+        // know.
         let paused = streams().property("repartition.purge.interval.ms", 50).start().await.expect("started");
         paused.pause();
         paused.running().await.expect("running");
@@ -211,7 +212,7 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
     let (data, state) = (tempfile::tempdir().expect("a directory"), tempfile::tempdir().expect("a directory"));
     let [logs, copy, backup] = ["logs", "copy", "backup"].map(|name| data.path().join(name));
     let properties = [&FAST_REBALANCE[..], &[("log.dirs", logs.to_str().expect("text"))]].concat();
-    // Each start of the broker begins a leader epoch.
+    // Each broker restart starts a new leader epoch.
     let broker = || TemporaryBroker::start_with(&properties).expect("a broker");
     let known_after = async |kafka: Fixture, words: &str| {
         kafka.say(words).await;
@@ -236,7 +237,7 @@ async fn a_file_is_not_used_with_a_log_that_was_cut_and_has_grown_again() {
     assert_eq!(known_after(Fixture::without_topics(broker()).await, "b c").await, "abc");
     fs::remove_dir_all(logs.join("words-0")).and_then(|()| fs::rename(&copy, logs.join("words-0"))).expect("replaced");
     assert_eq!(known_after(Fixture::without_topics(broker()).await, "x y z").await, "axyz");
-    // A whole broker from a backup has never had the epoch that the file names.
+    // A broker restored from a backup has never seen the leader epoch stored in the state file.
     fs::remove_dir_all(&logs).and_then(|()| fs::rename(&backup, &logs)).expect("replaced");
     assert_eq!(known_after(Fixture::without_topics(broker()).await, "b c b c").await, "abc");
 }

@@ -48,7 +48,7 @@ async fn a_missing_input_stops_the_application_with_its_name_in_the_error() {
 #[tokio::test]
 async fn a_recreated_input_is_read_from_its_start() {
     let kafka = Fixture::new(1).await;
-    // The application waits for a missing topic for two heartbeats.
+    // The application waits two heartbeat intervals for a missing topic.
     let _app = start_and_wait(kafka.streams(count_by_key).property("group.streams.heartbeat.interval.ms", 5000)).await;
     kafka.say("a a").await;
     kafka.counts(2).await;
@@ -66,7 +66,7 @@ async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
     gate.store(true, Ordering::SeqCst);
     let app = start_and_wait(kafka.streams(copy).property("group.streams.heartbeat.interval.ms", 5000)).await;
     kafka.send_words_at(&app, &[("old", 1)]).await;
-    // The group lists its first offset only once the marker of the transaction has reached it.
+    // The committed offset becomes visible only after the transaction marker is written.
     wait_until_async("the offset", async || !kafka.committed().await.is_empty()).await;
     let offsets = kafka.committed().await;
     [&gate, &entered].into_iter().for_each(|flag| flag.store(false, Ordering::SeqCst));
@@ -76,7 +76,7 @@ async fn a_late_commit_skips_no_record_of_a_recreated_topic() {
     wait_until_async("the end of the offsets", async || kafka.committed().await.is_empty()).await;
     kafka.create("words", 1, &[]).await;
     kafka.say("a b c").await;
-    // As if the application's own commit had been slow.
+    // Simulate a slow commit by the application itself.
     let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", kafka.broker.address());
     let late = Producer::connect(&config.property("transactional.id", "late").build().expect("valid")).await.expect("connected");
     late.init_transactions().await.expect("started");
@@ -96,7 +96,7 @@ async fn a_store_whose_changelog_is_deleted_starts_empty_here_as_it_would_elsewh
     kafka.say("a").await;
     kafka.counts(1).await;
     let count = || app.store::<String, i64>("counts").and_then(|rows| rows.get(&"a".into()));
-    // The store is also empty until the commit has reached it.
+    // Wait for the row first, because the store is also empty before the commit is applied.
     wait_until_async("the row", async || count() == Ok(Some(1))).await;
     kafka.delete(CHANGELOG).await;
     wait_until_async("an empty store", async || count() == Ok(None)).await;
@@ -122,7 +122,7 @@ async fn latest_skips_nothing_of_a_partition_that_is_added_while_the_application
     let kafka = Fixture::new(1).await;
     kafka.create("out", 1, &[]).await;
     kafka.say("old").await;
-    // The closure holds the thread, so that the record is written before its task is opened.
+    // Block the processing thread, so that the record is written before its task is opened.
     let (copy, entered, gate) = gated_copy();
     let _app = start_and_wait(kafka.streams(copy).property("auto.offset.reset", "latest")).await;
     kafka.say("first").await;
@@ -137,7 +137,7 @@ async fn latest_skips_nothing_of_a_partition_that_is_added_while_the_application
 async fn an_offset_out_of_range_is_reset_only_as_the_properties_allow() {
     let kafka = Fixture::new(1).await;
     kafka.say("old").await;
-    // The place where `latest` started is committed before any record comes.
+    // The start position chosen by `latest` is committed before any record arrives.
     let app = start_and_wait(kafka.streams(count_by_key).property("auto.offset.reset", "latest")).await;
     let committed =
         async || kafka.admin.list_group_offsets("app", None, true).await.expect("listed").into_values().flatten().flatten().next();
@@ -160,7 +160,7 @@ async fn an_input_whose_log_was_truncated_goes_on_where_it_was_cut() {
         let app = start_and_wait(streams()).await;
         kafka.send_words_at(&app, &[("a", 1), ("a", 2)]).await;
         app.stop().await.expect("stopped");
-        // As if three more records of that leader had been processed, and then lost.
+        // Simulate three more records from that leader being processed and then lost to truncation.
         let mut offsets = kafka.committed().await;
         offsets.values_mut().for_each(|committed| committed.offset += 3);
         kafka.admin.alter_group_offsets("app", &offsets).await.into_values().for_each(|set| set.expect("set"));

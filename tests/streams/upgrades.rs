@@ -1,4 +1,4 @@
-//! A new version of an application meets the internal topics of the old one.
+//! Tests a new application version against the previous version's internal topics.
 
 use std::time::Duration;
 
@@ -14,7 +14,6 @@ use crate::group::count_by_key;
 
 const REPARTITION: &str = "app-counts-repartition";
 
-/// Returns the error of an application that must fail to start.
 async fn startup_error(streams: Streams) -> String {
     streams.start().await.expect("started").running().await.expect_err("a refusal").to_string()
 }
@@ -61,7 +60,7 @@ async fn startup_fails_if_the_changelog_cannot_retain_the_store_history() {
 #[tokio::test]
 async fn a_changelog_that_deletes_what_its_store_needs_gets_a_warning() {
     let kafka = Fixture::new(1).await;
-    // As a consumer that came first would have made it.
+    // Create the changelog with default configs, as if a consumer had auto-created it.
     kafka.create(CHANGELOG, 1, &[]).await;
     let streams = kafka.streams(|app| {
         let words = app.stream(TEXTS).group_by_key();
@@ -90,7 +89,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
     let app = start_and_wait(kafka.streams(word_count)).await;
     assert_eq!(kafka.counts(1).await, "a1");
     app.stop().await.expect("stopped");
-    // An aborted record and a marker are lag, but nothing to process.
+    // An aborted record and its marker count as lag, but need no processing.
     let config = ClientConfig::builder(ClientKind::Producer).property("bootstrap.servers", kafka.broker.address());
     let zombie = Producer::connect(&config.property("transactional.id", "zombie").build().expect("valid")).await.expect("connected");
     zombie.init_transactions().await.expect("started");
@@ -107,7 +106,7 @@ async fn a_repartition_topic_is_given_up_only_without_unprocessed_records() {
 #[tokio::test]
 async fn records_that_a_group_without_a_topology_has_left_are_given_up_by_deleting_their_topic() {
     let kafka = Fixture::new(1).await;
-    // This is what Java's classic group leaves.
+    // Simulate the state left by a Java application that used the classic group protocol.
     kafka.create(REPARTITION, 1, &[]).await;
     kafka.send_words_to(REPARTITION, "a b").await;
     let offsets = [(TopicPartition::new(REPARTITION, 0), 1.into())].into();
@@ -149,7 +148,7 @@ async fn the_handler_skips_exactly_the_results_that_the_topic_refuses_now() {
         wait_until_async("the commit", async || app.error().is_some() || app.counters().processed == processed).await;
         assert_eq!(app.error(), None);
     };
-    // A batch has 70 bytes besides such a value.
+    // The batch overhead for a value of this size is 70 bytes.
     say("930 931", 2).await;
     kafka.configure("small", "max.message.bytes", "2000").await;
     say("1500", 3).await;
@@ -171,7 +170,7 @@ async fn records_with_an_in_flight_commit_do_not_count_as_unprocessed() {
 
     let app = kafka.streams(count_by_key).start().await.expect("started");
     wait_until_async("the assignment", async || app.state() != StreamsState::Rebalancing).await;
-    // An application that does not wait for the transaction fails meanwhile.
+    // If the application did not wait for the transaction, it would fail during this time.
     drop(tokio::time::timeout(Duration::from_millis(500), app.ended()).await);
     former.commit_transaction().await.expect("committed");
     app.running().await.expect("running");

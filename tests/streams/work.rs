@@ -45,7 +45,7 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
         kafka.create(topic, 1, &[]).await;
     }
     let numbers: Vec<String> = (0..3000).map(|number| number.to_string()).collect();
-    // Long stretches of one topic, so that the other's responses wait meanwhile.
+    // Use long runs from one topic, so that the other topic's fetch responses stay buffered.
     let topic = |number: usize| if (number / 700).is_multiple_of(2) { "words" } else { "other" };
     for (time, chunk) in numbers.chunks(100).enumerate().map(|(at, chunk)| (at * 100, chunk)) {
         let record = |(time, text): (usize, &'_ String)| (topic(time), time as i64, text.clone());
@@ -60,7 +60,7 @@ async fn backlogs_of_several_topics_are_taken_in_the_order_of_their_timestamps()
             .await;
     }
     let merged = |app: &Topology| app.stream(WORDS).merge(&app.stream(Topic::new("other"))).merge(&app.stream(Topic::new("empty"))).to(OUT);
-    // Each fetch has one batch, and a broker would hold back a fetch of the empty topic for minutes.
+    // Each fetch returns one batch, and a fetch of the empty topic would block for minutes.
     let streams = kafka.streams(merged).property("max.partition.fetch.bytes", 1).property("fetch.max.wait.ms", 600_000);
     let _app = start_and_wait(streams).await;
     assert_eq!(kafka.texts("out", numbers.len()).await, numbers);
@@ -78,13 +78,13 @@ async fn a_record_does_not_overtake_a_row_that_was_written_while_the_task_was_no
         found.to(Topic::new("out"));
     };
     let app = start_and_wait(kafka.streams(joined)).await;
-    // The task takes more records at once after this.
+    // Warm up the task, so that it processes records in larger batches.
     kafka.say(&"x ".repeat(100)).await;
     kafka.read("out", 100).await;
     app.pause();
     for (topic, word) in [("known", "a"), ("known", "b"), ("words", "b")] {
         kafka.send_words_to(topic, word).await;
-        // The first row's response waits, so the reader fetches only the stream.
+        // The table's first response is still buffered, so the reader fetches only the stream.
         tokio::time::sleep(Duration::from_millis(150)).await;
     }
     app.resume();
@@ -160,7 +160,7 @@ async fn applications_in_a_pool_read_one_topic_independently() {
     }
     kafka.say("a").await;
     kafka.read("out", 4).await;
-    // The end of one closes nothing that the others use.
+    // Stopping one application must not close resources that the others use.
     apps.remove(0).stop().await.expect("stopped");
     kafka.say("b").await;
     let mut copies = kafka.texts("out", 7).await;
@@ -194,7 +194,7 @@ async fn a_short_run_without_records_commits_its_offsets_again() {
     kafka.say("a").await;
     wait_until_async("the commit of both tasks", async || app.counters().processed == 2).await;
     app.stop().await.expect("stopped");
-    // Only a commit of the application gives an offset metadata.
+    // Strip the offset metadata, which only the application's own commits add.
     let bare = kafka.committed().await.into_iter().map(|(partition, committed)| (partition, committed.offset.into())).collect();
     kafka.admin.alter_group_offsets("app", &bare).await.into_values().for_each(|set| set.expect("set"));
 

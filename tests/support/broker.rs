@@ -1,4 +1,4 @@
-//! A broker in a process of its own.
+//! Runs a broker as a child process.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::programs::ottla;
 pub struct Broker {
     pub process: Process,
     pub address: SocketAddr,
-    /// The line that it printed when it was ready.
+    /// The broker's "ready" output line.
     pub ready: String,
 }
 
@@ -71,7 +71,7 @@ impl Broker {
         u64::from_str_radix(&self.status("SigIgn:"), 16).expect("a mask") & 1 != 0
     }
 
-    /// Sends SIGKILL, so that nothing in the process's own memory reaches the disk.
+    /// Kills the broker with SIGKILL, so that it cannot flush anything.
     pub fn kill(mut self) {
         self.process.end(Signal::KILL);
     }

@@ -1,4 +1,4 @@
-//! A tool's command line as a user types it, and what the tool prints.
+//! Builds CLI tool invocations and captures their output.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -44,13 +44,13 @@ impl Call {
         self
     }
 
-    /// What the program reads on standard input, instead of nothing.
+    /// Sets the program's stdin, which is empty by default.
     pub fn input(mut self, input: &[u8]) -> Call {
         self.command.stdin(programs::input(input));
         self
     }
 
-    /// Returns this call as a command whose signals are reset, in case the tests ignore them.
+    /// Builds the command with default signal handling, in case the test process ignores signals.
     pub fn with_default_signals(&self) -> Command {
         let (wanted, mut command) = (self.command.as_std(), Command::new("env"));
         command.args(default_signals()).arg(wanted.get_program()).args(wanted.get_args()).stdin(Stdio::null());
@@ -71,7 +71,7 @@ impl Call {
     pub async fn transcript(mut self) -> String {
         let output = self.output().await;
         let mut text = format!("$ {}\n{}", self.line, String::from_utf8_lossy(&output.stdout));
-        // `recognition` tests the exception at the end of an error.
+        // Omit the trailing exception line, which the `recognition` tests cover.
         for line in String::from_utf8_lossy(&output.stderr).lines().filter(|line| !line.starts_with("Caused by: ")) {
             let end = [" (org.apache.kafka.", " (java."].iter().find_map(|start| line.find(start)).unwrap_or(line.len());
             text.push_str(&format!("! {}\n", &line[..end]));

@@ -1,4 +1,4 @@
-//! A cluster of three nodes on loopback, each a broker and a controller in a process of its own.
+//! A test cluster of three combined broker and controller processes on loopback.
 //!
 //! The nodes have Kafka's default timeouts, so that a busy machine does not fence a broker or start
 //! an election. A test of a timeout sets it with [`Node::add_properties`].
@@ -47,7 +47,7 @@ impl Node {
 }
 
 pub struct Cluster {
-    /// These are dropped before `dir`, which they need.
+    /// Declared before `dir`, so that the nodes stop before it is deleted.
     pub nodes: Vec<Node>,
     pub dir: TempDir,
     /// The properties that every client needs.
@@ -67,7 +67,6 @@ impl Cluster {
         cluster.started()
     }
 
-    /// Writes the properties of three nodes, and does not format them yet.
     pub fn new_unformatted() -> Cluster {
         let dir = tempfile::tempdir().expect("a directory");
         let ports = [(); 6].map(|()| free_address().port());
@@ -91,7 +90,7 @@ impl Cluster {
         Cluster { dir, nodes, credentials: BTreeMap::new() }
     }
 
-    /// Formats and starts the nodes of a planned cluster.
+    /// Formats and starts the nodes of an unformatted cluster.
     pub fn started(mut self) -> Cluster {
         (1..=3).for_each(|id| self.format(id));
         self.start_nodes(&[1, 2, 3]);
@@ -108,7 +107,7 @@ impl Cluster {
         self.start_nodes_with(ids, Node::command);
     }
 
-    /// Like [`Cluster::start_nodes`], with other commands.
+    /// Like [`Cluster::start_nodes`], but `command` builds each node's command line.
     pub fn start_nodes_with(&mut self, ids: &[u16], command: impl Fn(&Node) -> Command) {
         std::thread::scope(|scope| {
             for node in self.nodes.iter_mut().filter(|node| ids.contains(&node.id)) {
@@ -119,7 +118,7 @@ impl Cluster {
         self.sync_metadata();
     }
 
-    /// Returns a node's process, to kill, pause or stop it. The cluster no longer waits for it.
+    /// Removes a node's process from the cluster, so that the caller can kill, pause or stop it.
     pub fn take(&mut self, id: i32) -> Broker {
         let node = self.nodes.iter_mut().find(|node| i32::from(node.id) == id).expect("a node of the cluster");
         node.process.take().expect("it runs")
@@ -145,10 +144,10 @@ impl Cluster {
         self.whole(topic).await;
     }
 
-    /// Waits until every running broker has the metadata that any of them has now.
+    /// Waits until all running brokers have caught up to the newest current metadata.
     pub fn sync_metadata(&self) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-        // The caller may be inside a runtime, where it cannot block on another one.
+        // Use a new thread, because `block_on` panics if the caller is already inside a runtime.
         std::thread::scope(|scope| drop(scope.spawn(move || runtime.block_on(self.await_same_metadata()))));
     }
 
@@ -162,7 +161,7 @@ impl Cluster {
         }
         let (client_software_name, client_software_version) = ("test".to_owned(), "1".to_owned());
         let request = ApiVersionsRequest { client_software_name, client_software_version, ..Default::default() };
-        // This epoch is the offset of the broker's metadata.
+        // The finalized features epoch equals the broker's metadata offset.
         let offset = async |broker: &Connection| broker.send(&request).await.expect("a response").finalized_features_epoch;
         let mut newest = -1;
         for broker in &brokers {
@@ -187,8 +186,8 @@ impl Cluster {
         leaders.expect("checked")
     }
 
-    /// Stops the nodes one after the other, and checks that their replicas are equal. The topics in
-    /// `idle` got no records since all replicas were in sync, so they must end at the same offsets.
+    /// Stops the nodes in turn, and checks that their replicas are equal. Topics in `idle` have had
+    /// no writes since their ISR was full, so their end offsets must match too.
     pub fn stop_and_compare(mut self, idle: &[&str]) {
         for node in &mut self.nodes {
             if let Some(process) = node.process.take() {

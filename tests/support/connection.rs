@@ -62,7 +62,7 @@ impl Connection {
         Some(response)
     }
 
-    /// One frame without its length; `None` at the end of the connection.
+    /// Reads one frame without its length prefix. Returns `None` if the connection is closed.
     pub fn read_frame(&mut self) -> Option<Bytes> {
         let mut length = [0; 4];
         match self.stream.read_exact(&mut length) {
@@ -112,7 +112,7 @@ impl Connection {
         errors
     }
 
-    /// Waits until a key has a coordinator. The broker itself waits only two seconds for its topic.
+    /// Retries until `key` has a coordinator. The broker only waits two seconds per request.
     pub fn await_coordinator(&mut self, key_type: i8, key: &str) {
         let find = FindCoordinatorRequest { key_type, coordinator_keys: vec![key.to_owned()], ..Default::default() };
         wait_until("the key has a coordinator", || {
@@ -122,14 +122,14 @@ impl Connection {
         });
     }
 
-    /// Waits until the broker has a block of producer ids. It waits only two seconds for one itself.
+    /// Retries until the broker has a producer id block. It only waits two seconds per request.
     pub fn await_producer_ids(&mut self) {
         let init = InitProducerIdRequest { transactional_id: None, producer_id: -1, producer_epoch: -1, ..Default::default() };
         let loading = ErrorCode::CoordinatorLoadInProgress.code();
         wait_until("the broker has producer ids", || self.call(&init, 4).error_code != loading);
     }
 
-    /// Produces to one partition and gives its part of the response.
+    /// Produces to one partition and returns that partition's response.
     pub fn produce(&mut self, topic: &str, partition: i32, records: Bytes, acks: i16) -> PartitionProduceResponse {
         let request = produce_request(topic, partition, records, acks);
         self.call(&request, 9).responses.remove(0).partition_responses.remove(0)

@@ -15,14 +15,13 @@ pub fn copy_dir(from: &Path, to: &Path) {
     }
 }
 
-/// A directory for one test's data, removed with it.
+/// Creates a temporary data directory, which is deleted when the `TempDir` is dropped.
 pub fn data_dir() -> (tempfile::TempDir, PathBuf) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("data");
     (dir, path)
 }
 
-/// Returns the top directory of the repository.
 pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this crate is in tests/support")
 }

@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use crate::wait::TIMEOUT;
 
-/// Sends one request without TLS. `headers` are whole lines, such as `Accept: */*`, and replace
-/// the usual ones of the same name. Returns `None` if no response arrives.
+/// Sends a plain HTTP request. `headers` are full lines, such as `Accept: */*`, and override
+/// default headers with the same name. Returns `None` if there is no response.
 pub fn http(url: &str, method: &str, path: &str, headers: &[&str], body: Option<&Value>) -> Option<(u16, Value)> {
     let address = url.split_once("://")?.1;
     let mut stream = TcpStream::connect(address).ok()?;

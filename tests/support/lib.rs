@@ -1,4 +1,4 @@
-//! Fixtures for the integration tests: brokers, clusters, tools and the ways to wait for them.
+//! Integration test fixtures: brokers, clusters, CLI tools and wait helpers.
 //!
 //! Many tests run at the same time on few cores, so any step can be slow. These rules keep them
 //! deterministic:

@@ -10,7 +10,7 @@ use rustix::net::{AddressFamily, SocketType, bind, socket, sockopt};
 pub fn free_address() -> SocketAddr {
     static TAKEN: AtomicU32 = AtomicU32::new(0);
     loop {
-        // Test programs that run at the same time start far from each other.
+        // Offset by process id, so that concurrent test binaries use different port ranges.
         let number = std::process::id() % 20 * 1000 + TAKEN.fetch_add(1, Ordering::Relaxed);
         let address = SocketAddr::from(([127, 0, 0, 1], 11_000 + u16::try_from(number % 20_000).expect("a port")));
         if is_free(address) {
@@ -19,8 +19,8 @@ pub fn free_address() -> SocketAddr {
     }
 }
 
-/// Binds without listening. A child that another test is starting holds a copy of the socket until
-/// it calls `exec`, and a listening copy would keep the port in use.
+/// Probes a port by binding without listening. A process forked by another test inherits the socket
+/// until `exec`, and a listening socket would keep the port in use.
 fn is_free(address: SocketAddr) -> bool {
     let probe = socket(AddressFamily::INET, SocketType::STREAM, None).expect("a socket");
     sockopt::set_socket_reuseaddr(&probe, true).and_then(|()| bind(&probe, &address)).is_ok()

@@ -74,7 +74,6 @@ impl Process {
         }
     }
 
-    /// Waits until the process exits by itself, and returns its exit code.
     #[track_caller]
     pub fn wait_for_exit(&mut self) -> Option<i32> {
         eventually("the process exits", || self.child.try_wait().expect("a status")).code()
@@ -110,9 +109,9 @@ impl Drop for Process {
 
 /// Returns the options with which `env` starts a program that ignores no signal.
 ///
-/// A child inherits the signals that its parent ignores: SIGHUP under `nohup`, and SIGINT and
-/// SIGQUIT behind a script's `&`. A test that sends one would wait for ever. Only such tests reset
-/// them, so that a run under `nohup` still outlives its terminal.
+/// A child inherits ignored signals: SIGHUP under `nohup`, and SIGINT and SIGQUIT in a script's
+/// background job. A test that sends one of them would hang. Only those tests reset the signals, so
+/// that a run under `nohup` still survives its terminal.
 pub fn default_signals() -> &'static [&'static str] {
     const RESET: &str = "--default-signal";
     static CAN_RESET: LazyLock<bool> =

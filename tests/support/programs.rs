@@ -1,4 +1,4 @@
-//! Finds the built programs, and runs them apart from the user's environment.
+//! Locates the built binaries, and runs them isolated from the user's environment.
 
 use std::env;
 use std::io::{Seek, Write};
@@ -16,7 +16,6 @@ pub fn directory() -> PathBuf {
     sibling.as_ref().and_then(|path| path.parent()).expect("the directory of the programs").to_owned()
 }
 
-/// Returns the path of a program, such as `ottla` or `kafka-topics`.
 pub fn path(name: &str) -> PathBuf {
     let path = directory().join(name);
     assert!(path.exists(), "{} is not built", path.display());
@@ -44,7 +43,6 @@ pub fn ottla(arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs a program to its end.
 pub fn run(name: &str, arguments: &[&str]) -> Output {
     program(name).args(arguments).output().expect("it runs")
 }
@@ -63,7 +61,6 @@ pub fn output_of(command: &mut Command) -> String {
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Returns a standard input with this content.
 pub fn input(content: &[u8]) -> Stdio {
     let mut file = tempfile::tempfile().expect("a temporary file");
     file.write_all(content).and_then(|()| file.rewind()).expect("room for the input");

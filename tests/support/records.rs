@@ -7,7 +7,6 @@ use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::fetch_response::PartitionData;
 use ottla_wire::protocol::records::Records;
 
-/// One batch of records with these values.
 pub fn batch(values: &[&str]) -> Bytes {
     batch_of(BatchBuilder::new(Compression::None), values)
 }

@@ -3,10 +3,10 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-/// The limit of every wait. It is so long that only a hang reaches it.
+/// The timeout for every wait. It is long enough that only a hang reaches it.
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pauses between attempts. They grow, so that a long wait leaves the processor to other tests.
+/// A growing delay between attempts, so that long waits leave the CPU to other tests.
 struct Backoff {
     started: Instant,
 }

@@ -1,8 +1,8 @@
-//! Ends a test program that hangs, whatever its tests wait for: a child, a line or a channel.
+//! A watchdog that aborts a hung test binary, whatever its tests are blocked on.
 //!
-//! `cargo test` has no time limit, and one thread cannot stop another. So the fixtures that start a
-//! process or a broker call [`watch`]. A test that hangs leaves the others to finish. Then no test
-//! begins any more, and the watchdog ends the program.
+//! `cargo test` has no timeout, and threads cannot be killed. Fixtures that start a process or
+//! broker therefore call [`watch`]. If a test hangs, the others finish first. Once no new test
+//! starts within the time limit, the watchdog exits the process.
 
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -26,20 +26,21 @@ pub fn watch() {
         std::thread::spawn(move || exit_after_inactivity(&receiver, Duration::from_secs(seconds)));
         sender
     });
-    // Each test runs on a thread that has its name.
+    // The test harness names each thread after its test.
     let _ = TEST_STARTS.send(std::thread::current().name().unwrap_or_default().to_owned());
 }
 
 fn exit_after_inactivity(begun: &Receiver<String>, limit: Duration) {
     let mut known = BTreeSet::new();
     let mut deadline = Instant::now() + limit;
-    // Only a test's first call counts, because a loop that never ends may start processes too.
+    // Only a test's first call resets the deadline, as an infinite loop may keep starting
+    // processes.
     while let Ok(test) = begun.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
         if known.insert(test) {
             deadline = Instant::now() + limit;
         }
     }
-    // The harness would capture `eprintln!`, and never show it.
+    // Write to stderr directly, because the harness would capture and discard `eprintln!`.
     let _ = writeln!(
         std::io::stderr(),
         "\nerror: no test has begun for {} s, so those without a result above hang; {LIMIT_VARIABLE} sets the limit",
@@ -51,7 +52,7 @@ fn exit_after_inactivity(begun: &Receiver<String>, limit: Duration) {
     std::process::exit(101);
 }
 
-/// Returns the processes that the tests have started, which no destructor will end now.
+/// Returns the tests' descendant processes, which must be killed because no destructors will run.
 fn descendants() -> Vec<Pid> {
     let table = Command::new("ps").args(["-A", "-o", "pid=", "-o", "ppid="]).output().map(|output| output.stdout).unwrap_or_default();
     let ids: Vec<i32> = String::from_utf8_lossy(&table).split_whitespace().filter_map(|id| id.parse().ok()).collect();

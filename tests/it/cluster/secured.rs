@@ -80,7 +80,7 @@ async fn a_renewed_certificate_with_another_name_is_not_used_between_nodes() {
     let mut cluster =
         start_with("SSL", |authority| authority.issue("CN=stranger", &["127.0.0.1"], Validity::days(1)).expect("issued").keystore());
     let [file, renewal, old] = ["node.pem", "renewal.pem", "old.pem"].map(|name| cluster.dir.path().join(name));
-    // Copy the file, because the restarting node needs its own version.
+    // Give the node that will restart its own copy of the old certificate.
     std::fs::copy(&file, &old).expect("copied");
     let properties = std::fs::read_to_string(&cluster.nodes[0].properties).expect("read");
     std::fs::write(&cluster.nodes[0].properties, properties.replace("node.pem", "old.pem")).expect("written");

@@ -12,7 +12,7 @@ use super::{files_below, root};
 
 const MARK: &str = "<!-- A test writes the rest of this page, and keeps edited descriptions: UPDATE_DOCS=1 cargo test --test it tidy::broker_configs -->\n";
 
-/// Headings, each with the name prefixes of its settings. The longest matching prefix wins, and the first section is the fallback.
+/// Section headings and their setting prefixes. The longest match wins, else the first section.
 const SECTIONS: [(&str, &str); 15] = [
     ("Node and topics", "topic."),
     ("Listeners and requests", "advertised. listener socket. connection max.connection max.incremental max.request queued. fetch. inter."),

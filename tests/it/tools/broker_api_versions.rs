@@ -1,4 +1,4 @@
-//! `kafka-broker-api-versions` against a broker.
+//! Tests `kafka-broker-api-versions` against a broker.
 
 use test_support::broker::Broker;
 use test_support::call::call;

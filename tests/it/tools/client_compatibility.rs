@@ -1,4 +1,4 @@
-//! `kafka-client-compatibility` against a broker.
+//! Tests `kafka-client-compatibility` against a broker.
 
 use test_support::broker::Broker;
 

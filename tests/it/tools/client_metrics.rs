@@ -1,4 +1,4 @@
-//! `kafka-client-metrics` against a broker.
+//! Tests `kafka-client-metrics` against a broker.
 
 use test_support::broker::Broker;
 use test_support::call::call;

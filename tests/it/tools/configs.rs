@@ -1,4 +1,4 @@
-//! `kafka-configs` against a broker.
+//! Tests `kafka-configs` against a broker.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! `kafka-console-consumer` against a broker.
+//! Tests `kafka-console-consumer` against a broker.
 
 use std::process::Stdio;
 

@@ -1,4 +1,4 @@
-//! `kafka-console-producer` against a broker.
+//! Tests `kafka-console-producer` against a broker.
 
 use std::process::Stdio;
 

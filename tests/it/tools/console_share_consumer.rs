@@ -1,4 +1,4 @@
-//! `kafka-console-share-consumer` against a broker.
+//! Tests `kafka-console-share-consumer` against a broker.
 
 use test_support::call::call;
 use test_support::records::batch;

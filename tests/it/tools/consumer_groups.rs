@@ -1,4 +1,4 @@
-//! `kafka-consumer-groups` against a broker.
+//! Tests `kafka-consumer-groups` against a broker.
 
 use bytes::Bytes;
 use ottla::protocol::messages::join_group_request::JoinGroupRequestProtocol;

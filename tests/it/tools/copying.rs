@@ -1,4 +1,4 @@
-//! What one console tool prints, the other reads without loss.
+//! Tests that the console producer reads the console consumer's output without loss.
 
 use test_support::broker::Broker;
 

@@ -1,4 +1,4 @@
-//! `kafka-delete-records` against a broker.
+//! Tests `kafka-delete-records` against a broker.
 
 use test_support::broker::Broker;
 use test_support::call::call;
@@ -80,7 +80,7 @@ async fn a_mistake_in_one_partition_deletes_nothing() {
          $ kafka-get-offsets --topic t --time earliest\n\
          t:0:0\n"
     );
-    // Kafka's tool does what can be done, and calls that a success.
+    // Kafka's tool reports success even if only some deletions succeed.
     let as_kafka = call(&format!("{by_file} --bootstrap-server {}", broker.address)).variable("KAFKA_CLI_COMPAT", "4.3");
     let transcript = as_kafka.transcript().await;
     assert!(transcript.contains("partition: t-0\tlow_watermark: 1\n"), "{transcript}");

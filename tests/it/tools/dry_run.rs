@@ -1,4 +1,4 @@
-//! A dry run sends no request that changes anything, and nothing is changed without a yes.
+//! Tests that dry runs send no mutating requests, and that changes require confirmation.
 
 use ottla::protocol::api_key::Api;
 use ottla::protocol::codec::Request;
@@ -29,8 +29,8 @@ use crate::client::proxy::{Proxy, ProxyMode, RecordedRequest};
 use crate::client::share_consumer::set_reset_to_earliest;
 use crate::streams;
 
-/// A broker with the topics `a.b` and `axb` and the groups `g` and `h`, each with an offset of 4 of 10 in `a.b`. It knows no request that
-/// changes anything but the creation and deletion of topics, which it only records.
+/// Starts a fake broker with topics `a.b` and `axb`, and groups `g` and `h` at offset 4 of 10 in
+/// `a.b`. Its only mutating APIs are CreateTopics and DeleteTopics, which it just records.
 async fn broker() -> FakeBroker {
     let bound = FakeBrokerBuilder::new().await;
     let port = bound.port();
@@ -190,7 +190,7 @@ async fn a_dry_run_changes_nothing() {
     ] {
         assert_eq!(run(&broker, line).await, expected, "{line}");
     }
-    // The broker would have panicked at a request of any other kind.
+    // Any other mutating request would have made the fake broker panic.
     assert!(!was_requested(&broker, DeleteTopicsRequest::API));
     assert!(broker.requests::<CreateTopicsRequest>().iter().all(|(_, request)| request.validate_only));
 }
@@ -265,7 +265,7 @@ fn is_mutation(request: &RecordedRequest) -> bool {
     request.get("validateOnly") != Some(&true.into())
 }
 
-// The proxy needs a thread of its own while the test waits for an answer.
+// The proxy needs its own thread, because the test blocks while waiting for responses.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_tools_dry_run_sends_a_change() {
     let prompt = ["group.share.assignment.interval.ms=0", "group.streams.initial.rebalance.delay.ms=0", "offsets.topic.num.partitions=4"];
@@ -282,7 +282,7 @@ async fn no_tools_dry_run_sends_a_change() {
     let epoch = streams::join(&mut connection).member_epoch;
     assert_eq!(streams::commit(&mut connection, epoch), 0);
     streams::leave(&mut connection);
-    // The records are years old, and the calls can last until the broker first applies retention.
+    // Disable retention: the records are years old, and the test may outlast the first check.
     connection.create_topic_with("t", 1, &[("retention.ms", "-1")]);
     assert_eq!(connection.produce("t", 0, batch(&["a"]), -1).error_code, 0);
     set_reset_to_earliest(&broker, "workers").await;
@@ -331,8 +331,8 @@ async fn no_tools_dry_run_sends_a_change() {
     for page in std::fs::read_dir(manual).expect("a directory").map(|page| page.expect("readable").path()) {
         let tool = page.file_stem().and_then(std::ffi::OsStr::to_str).expect("a name");
         let has_dry_run = std::fs::read_to_string(&page).expect("readable").contains("dry\\-run");
-        // These need a registry, a worker or a bucket, so tests/it/registry/schemas.rs,
-        // tests/connect/commands.rs and tests/it/tiered/restore try their dry runs.
+        // Skip tools that need a registry, worker or bucket. Their dry runs are tested in
+        // tests/it/registry/schemas.rs, tests/connect/commands.rs and tests/it/tiered/restore.
         let has_dry_run = has_dry_run && !["ottla-schemas", "ottla-connect", "ottla-restore"].contains(&tool);
         assert!(
             !has_dry_run || MUTATING_COMMANDS.iter().any(|line| line.replace(' ', "-").starts_with(&format!("{tool}-"))),

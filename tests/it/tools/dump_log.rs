@@ -8,7 +8,7 @@ fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/dump_log")
 }
 
-/// The calls of the recording: arguments, standard output, and whether it ended well.
+/// Returns the recorded invocations: arguments, stdout, and whether the tool succeeded.
 fn recorded() -> Vec<(String, String, bool)> {
     let text = std::fs::read_to_string(golden().join("sessions")).expect("a recording");
     let mut calls: Vec<(String, String, bool)> = Vec::new();
@@ -124,7 +124,7 @@ async fn a_log_that_a_broker_writes_can_be_shown() {
     let producing = call(&produce).input(lines.as_bytes()).transcript();
     let watching = async {
         loop {
-            // The file comes with the first record.
+            // The file is not created until the first record is written.
             if !Path::new(&data).exists() {
                 tokio::task::yield_now().await;
                 continue;

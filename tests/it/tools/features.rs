@@ -1,4 +1,4 @@
-//! `kafka-features` against a broker.
+//! Tests `kafka-features` against a broker.
 
 use test_support::broker::Broker;
 

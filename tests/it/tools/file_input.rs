@@ -1,4 +1,4 @@
-//! The producer sends files, delimited text, JSON documents and CSV.
+//! Tests producing from files, delimited text, JSON documents and CSV.
 
 use std::process::Stdio;
 
@@ -7,7 +7,7 @@ use tokio::io::AsyncWriteExt;
 
 use super::{assert_fails, call_at, run_ok};
 
-/// Sends the input to a new topic. Returns the messages, and then `key=value|` for each record.
+/// Produces `input` to a new topic. Returns the tool's messages, then `key=value|` per record.
 async fn produce_and_read(broker: &Broker, flags: &str, input: impl AsRef<[u8]>) -> String {
     let topic = format!("t{}", run_ok(call_at(broker, "ottla topics list")).await.split_whitespace().count());
     broker.connect().create_topic(&topic, 1);

@@ -17,10 +17,9 @@ use super::{call_at, run_ok};
 
 const README: &str = include_str!("../../../README.md");
 const TUTORIAL: &str = include_str!("../../../docs/start/tour.md");
-/// Where the pages say that the broker and its services listen, in the order of their lines.
+/// The documented default addresses of the broker and its services, in startup output order.
 const DEFAULT_ADDRESSES: [&str; 5] = ["localhost:9092", "localhost:8081", "localhost:8083", "localhost:8088", "localhost:8080"];
 
-/// Returns the lines of a page's blocks in this language.
 fn code_block_lines<'a>(page: &'a str, language: &str) -> impl Iterator<Item = &'a str> {
     page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)).flat_map(|block| block.lines().skip(1))
 }
@@ -44,7 +43,7 @@ fn examples(page: &str) -> Vec<(String, String)> {
     examples
 }
 
-/// Returns whether a page shows this output. `…` stands for any text within a line.
+/// Returns whether `output` matches the documented output. `…` is a wildcard within a line.
 fn is_shown(shown: &str, output: &str) -> bool {
     let pattern = regex::escape(shown).replace('…', ".*");
     let output: String = output.lines().flat_map(|line| [line.trim_end(), "\n"]).collect();
@@ -83,7 +82,7 @@ impl User {
         on_terminal(self.shell(&format!("exec 2> errors; set -o pipefail; trap 'echo \"exit code $?\"' ERR\n{command}")), 80, "").await
     }
 
-    /// Starts `ottla serve`, and returns it with its first lines. It ends when it is dropped.
+    /// Starts `ottla serve`, and returns the process (killed on drop) and its first output lines.
     async fn serves(&self, command: &str, lines: usize) -> (Child, String) {
         let file = |name| File::create(self.home.path().join(name)).expect("a file");
         let mut shell = self.shell(&format!("exec {command} --until-stdin-ends"));
@@ -177,7 +176,7 @@ async fn on_a_terminal_the_tour_ends_with_the_console() {
     use std::io::{Read, Write};
 
     let mut screen = super::screen::Screen::start(call("ottla quickstart"));
-    // The text scrolls, and each of these steps has its own time limit.
+    // Wait for each step separately, because the text scrolls and each needs its own timeout.
     for text in ["Created topic", "$ ottla lag", "Press Enter to end the tour."] {
         let has_text = || String::from_utf8_lossy(&screen.bytes()).contains(text);
         test_support::wait::eventually(text, || has_text().then_some(()));
@@ -231,7 +230,7 @@ async fn a_terminal_gets_a_hint_for_values_with_a_schema_and_a_pipe_does_not() {
     }
 }
 
-/// The default ports are free only in a network namespace, so this test runs itself again in one.
+/// Re-executes itself in a network namespace, where the default ports are guaranteed to be free.
 #[cfg(target_os = "linux")]
 #[tokio::test]
 #[allow(clippy::print_stderr, reason = "a test says what it skips")]
@@ -277,7 +276,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
     user.types(long).await;
     assert!(user.types("ottla sql 'SELECT * FROM longs' | cat").await.contains(&0x0104_4164.to_string()));
     assert!(user.types("ottla consume longs --format '%k'").await.contains(r"\u0001\u0004Ad"));
-    // As a value it stays bytes too, and the tool says how to decode it.
+    // The same bytes are also left undecoded in a value, with a hint on how to decode them.
     user.types(r#"echo '{"value": {"base64": "AAAAAAEEQWQ="}}' | ottla produce users --input json"#).await;
     assert!(user.types("ottla consume users 2>&1").await.contains("seems to have a schema"));
     // These bytes are both a windowed long key and the schema-encoded name "Ada Lovela".
@@ -286,7 +285,7 @@ async fn the_commands_find_the_broker_and_its_services_on_their_default_ports() 
     assert!(user.types("ottla sql 'SELECT * FROM windows' 2>&1").await.contains("give the URL of the registry"));
     stop(server).await;
 
-    // In the registry of another cluster, the same id is another schema.
+    // Another cluster's registry maps the same id to a different schema.
     let (other, user) = (User::new(), User::new());
     let _other = other.serves("ottla serve --listen localhost:0 --with schema-registry=8081", 2).await;
     let _own = user.serves("ottla serve", 1).await;

@@ -1,4 +1,4 @@
-//! `kafka-get-offsets` against a broker.
+//! Tests `kafka-get-offsets` against a broker.
 
 use test_support::broker::Broker;
 

@@ -1,4 +1,4 @@
-//! `kafka-groups` against a broker.
+//! Tests `kafka-groups` against a broker.
 
 use test_support::broker::Broker;
 

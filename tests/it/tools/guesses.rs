@@ -15,14 +15,14 @@ const BY_TIME: [&str; 5] = [
     "kafka-streams-application-reset --application-id g --input-topics t|--to-datetime",
 ];
 
-/// Every other call that takes a time.
+/// All other commands that accept a time.
 const WITH_TIME: [&str; 3] = [
     "kafka-console-consumer --topic t --exit-at-end|--from",
     "kafka-console-consumer --topic t --exit-at-end|--to",
     "kafka-console-producer --topic t|--timestamp",
 ];
 
-/// Every call that takes a file of offsets for group `g`.
+/// All commands that accept an offsets file for group `g`.
 const BY_OFFSETS: [&str; 3] = [
     "kafka-consumer-groups --group g --reset-offsets --execute|--from-file",
     "kafka-streams-groups --group g --reset-offsets --execute|--from-file",

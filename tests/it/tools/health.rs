@@ -1,4 +1,4 @@
-//! `ottla health` against one broker. `cluster::health` has the cases that need several.
+//! Tests `ottla health` against one broker. See `cluster::health` for multi-broker cases.
 
 use std::net::TcpListener;
 
@@ -25,7 +25,7 @@ fn assert_has(said: &str, parts: &[&str]) {
     }
 }
 
-/// Writes a record of a transaction to topic `t`. Its time is years ago.
+/// Writes a transactional record with a years-old timestamp to topic `t`.
 fn write_long_ago(broker: &Broker, transactional_id: &str, partition: i32, builder: BatchBuilder) {
     let mut request = produce_request("t", partition, batch_of(builder.transactional(true), &["old"]), -1);
     request.transactional_id = Some(transactional_id.to_owned());

@@ -1,4 +1,4 @@
-//! `-h`, `--help` and the man page of every command.
+//! Tests `-h`, `--help` and the man page of every command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -13,7 +13,7 @@ use super::{call_at, run_ok};
 
 const PAGES: &str = include_str!("../../../crates/tools/cli/src/help/pages.txt");
 
-/// Returns every command as users type it, with its man page without the escapes of roff.
+/// Maps each command name to its man page, with roff escapes removed.
 async fn man_pages() -> BTreeMap<String, String> {
     let dir = tempfile::tempdir().expect("a directory");
     run_ok(call("ottla install-man .").within(dir.path())).await;
@@ -82,7 +82,7 @@ async fn man_pages_have_a_description_and_the_real_exit_code_for_invalid_argumen
     }
 }
 
-/// A command rejects unknown flags and missing values before it answers `--help`.
+/// `--help` can validate an example, because bad flags are rejected before help is printed.
 #[tokio::test]
 async fn man_page_examples_parse() {
     let (pages, word) = (man_pages().await, Regex::new(r#"(?:'[^']*'|"[^"]*"|\S)+"#).expect("a pattern"));

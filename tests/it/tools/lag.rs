@@ -1,4 +1,4 @@
-//! The status of groups in `ottla lag`, its checks, and what a reset says.
+//! Tests of `ottla lag`: group statuses, checks, and the output of offset resets.
 
 use ottla::client::{Admin, ClientConfig, ClientKind, TopicPartition};
 use ottla::protocol::api_key::ApiKey;
@@ -38,7 +38,6 @@ async fn status(broker: &Broker, group: &str) -> Value {
     serde_json::from_str::<Value>(&text).expect("JSON")[0].take()
 }
 
-/// Returns the exit code and standard error.
 async fn exit_code_and_stderr(broker: &Broker, words: &str) -> (i32, String) {
     let output = call_at(broker, words).output().await;
     (output.status.code().expect("an exit code"), String::from_utf8_lossy(&output.stderr).into_owned())

@@ -1,4 +1,4 @@
-//! `kafka-leader-election` against a broker.
+//! Tests `kafka-leader-election` against a broker.
 
 use test_support::broker::Broker;
 use test_support::call::call;

@@ -1,4 +1,4 @@
-//! The feature levels of Kafka 4.4: how a cluster gets them, and what they change.
+//! Tests how a cluster enables Kafka 4.4's feature levels, and their effects.
 
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! `kafka-log-dirs` against a broker.
+//! Tests `kafka-log-dirs` against a broker.
 
 use regex::Regex;
 use test_support::broker::Broker;
@@ -6,7 +6,7 @@ use test_support::call::call;
 
 use super::session;
 
-/// The transcript with the broker's directory and the sizes of its disk replaced.
+/// Returns the commands' transcript, with the broker's directory and disk sizes masked.
 async fn transcript(broker: &Broker, lines: &[&str]) -> String {
     let text = session(broker, lines).await;
     let text = Regex::new("\"logDir\":\"[^\"]+\"").expect("a pattern").replace_all(&text, "\"logDir\":\"DIR\"").into_owned();

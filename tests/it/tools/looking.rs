@@ -89,7 +89,7 @@ async fn every_member_leaves_its_group_when_its_terminal_closes() {
 async fn a_tool_under_nohup_outlives_its_terminal() {
     let broker = Broker::start();
     produce(&broker, "t", "a\n").await;
-    // This does what nohup does, which on macOS fails outside a login session.
+    // Emulate nohup with `sh`, because nohup fails on macOS outside a login session.
     let mut command = Command::new("sh");
     command.args(["-c", r#"trap '' HUP; exec "$0" "$@""#]);
     command.arg(programs::path("kafka-console-consumer")).env("XDG_CONFIG_HOME", "/nonexistent");

@@ -1,4 +1,4 @@
-//! What a long-running tool says while its broker is away.
+//! Tests the messages of long-running tools while their broker is down.
 
 use std::process::Stdio;
 use std::time::Duration;

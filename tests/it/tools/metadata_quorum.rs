@@ -1,4 +1,4 @@
-//! `kafka-metadata-quorum` against a node that is broker and controller.
+//! Tests `kafka-metadata-quorum` against a combined broker and controller.
 
 use test_support::broker::Broker;
 use test_support::call::call;
@@ -9,7 +9,7 @@ use crate::broker::controller_listener::node;
 #[tokio::test]
 async fn broker_and_controller_describe_the_same_quorum() {
     let (_dir, broker, controller) = node();
-    // A flag replaces the addresses in the file, of whichever kind they are.
+    // An address flag overrides both the broker and controller addresses in the config file.
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, "bootstrap.servers=localhost:1\nbootstrap.controllers=localhost:1\n").expect("written");
     for server in [format!("--bootstrap-server {}", broker.address), format!("--bootstrap-controller {controller}")] {

@@ -1,4 +1,4 @@
-//! `kafka-metadata-shell`: the texts of Kafka's own, from its own metadata log.
+//! Tests that `kafka-metadata-shell` matches Kafka's output on a metadata log written by Kafka.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ async fn shell(words: &str) -> String {
 async fn the_metadata_tree_matches_kafkas() {
     let tree = std::fs::read_to_string(Path::new(GOLDEN).join("tree.txt")).expect("a golden tree");
     assert_eq!(shell("tree /").await, tree);
-    // The log's directory is as good as its file.
+    // `--snapshot` accepts the log directory as well as a file.
     let printed = call(&format!("kafka-metadata-shell --snapshot {GOLDEN} tree /")).transcript().await;
     assert_eq!(printed.split_once('\n').expect("a line").1, tree);
 }

@@ -1,4 +1,4 @@
-//! The tools as programs: their whole standard output, standard error and exit code.
+//! End-to-end tests of the CLI tools' stdout, stderr and exit codes.
 
 mod acls;
 mod arguments;
@@ -83,8 +83,7 @@ mod wrong_servers;
 use test_support::broker::Broker;
 use test_support::call::{Call, call};
 
-/// Runs calls one after the other against a broker, whose address is added to each, and joins their transcripts. What differs from run to
-/// run (the address, topic ids) is replaced.
+/// Runs commands against the broker and joins their transcripts, masking addresses and topic ids.
 async fn session(broker: &Broker, lines: &[&str]) -> String {
     let address = broker.address.to_string();
     let mut transcripts = String::new();
@@ -105,14 +104,12 @@ fn call_at(broker: &Broker, words: &str) -> Call {
     words.fold(call, Call::argument)
 }
 
-/// Runs a call that must succeed, and returns its standard output.
 async fn run_ok(mut call: Call) -> String {
     let output = call.output().await;
     assert!(output.status.success(), "{}: {output:?}", call.line);
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
 
-/// Runs a call that must fail with these words.
 async fn assert_fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);

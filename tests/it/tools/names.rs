@@ -16,8 +16,8 @@ use crate::client::share_consumer::set_reset_to_earliest;
 const MALICIOUS_NAME: &str = "h\x1b]0;title\x07\x1b[2J\x1b[8m\u{9b}31m\u{202e}\rover\nforged";
 const CONTROL_CODES: [&str; 7] = ["\x1b]", "\x07", "\x1b[2J", "\x1b[8m", "\u{9b}", "\u{202e}", "\rover"];
 
-/// Calls that show the hostile name, for which `NAME` stands. `BROKER` is the option with the
-/// address, and `DATA` the data directory.
+/// Commands that print the malicious name. The placeholders are `NAME`, `BROKER` (the address
+/// option) and `DATA` (the data directory).
 const NAMES: &[&str] = &[
     "kafka-acls BROKER --add --allow-principal User:NAME --operation Read --group NAME",
     "kafka-acls BROKER --list",
@@ -63,14 +63,13 @@ const RECORDS: &[&str] = &[
     "kafka-metadata-shell --snapshot DATA tree /image",
 ];
 
-/// Returns a call in which `NAME` is replaced within its word.
 fn with_name(line: &str, name: &str) -> Call {
     let mut words = line.split(' ');
     let program = call(words.next().expect("a program"));
     words.fold(program, |call, word| call.argument(&word.replace("NAME", name)))
 }
 
-/// Returns what is wrong with the way in which a terminal got the hostile name.
+/// Returns an error description if the malicious name reached the terminal improperly escaped.
 fn find_escaping_error(line: &str, shown: &str, is_one_line: bool) -> Option<String> {
     let obeyed = CONTROL_CODES.iter().chain(is_one_line.then_some(&"\nforged")).find(|code| shown.contains(**code));
     match obeyed {
@@ -90,13 +89,13 @@ async fn names_and_records_cannot_inject_terminal_escapes() {
     let data = data.path().display().to_string();
     let overrides = ["authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"];
     let broker = Broker::start_with(&["--data", &data, "--override", overrides[0], "--override", overrides[1]]);
-    // The record is years old, and the calls can last until the broker first applies retention.
+    // Disable retention: the record is years old, and the test may outlast the first check.
     broker.connect().create_topic_with("t", 1, &[("retention.ms", "-1")]);
     assert_eq!(broker.connect().produce("t", 0, batch(&[MALICIOUS_NAME]), -1).error_code, 0);
     set_reset_to_earliest(&broker, "workers").await;
     let calls = NAMES.iter().map(|line| (line, true, "")).chain(RECORDS.iter().flat_map(|line| [(line, false, ""), (line, false, "4.3")]));
     let mut wrong = Vec::new();
-    // With `KAFKA_CLI_COMPAT`, the tools have none of the options that they add to Kafka's.
+    // `KAFKA_CLI_COMPAT` disables ottla-only options, so skip the commands that use them.
     for (line, is_one_line, compat) in calls.filter(|(line, _, compat)| compat.is_empty() || !line.contains("--exit-at-end")) {
         let typed = line.replace("BROKER", &format!("--bootstrap-server {}", broker.address)).replace("DATA", &data);
         let shown = on_terminal(with_name(&typed, MALICIOUS_NAME).variable("KAFKA_CLI_COMPAT", compat).command, 400, "n\n").await;
@@ -230,7 +229,7 @@ async fn an_export_has_no_formula_and_reads_back() {
 #[test]
 fn suggested_commands_quote_names_for_the_shell() {
     for shell in super::completion::installed_shells(&["bash", "zsh", "fish"]) {
-        // Fish refuses the quotes that control characters need.
+        // Fish does not support the quoting that control characters need.
         let hostile = (shell != "fish").then_some(MALICIOUS_NAME);
         for name in
             ["a b", "$(echo x)", "`echo x`", "it's", r"\'; echo x; '", r"a\\b\", "=ls", "*", "~", "", "{a,b}"].into_iter().chain(hostile)

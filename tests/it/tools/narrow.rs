@@ -1,4 +1,4 @@
-//! Tables and help on a terminal of 80 columns, and the hints that lead to the right command.
+//! Tests tables and help on an 80-column terminal, and the hints that suggest the right command.
 
 use test_support::broker::Broker;
 use test_support::call::call;
@@ -90,7 +90,7 @@ async fn examples_can_be_pasted() {
     assert!(continued > 0);
 }
 
-/// Returns the commands in an overview, and checks that all their purposes begin in one column.
+/// Returns the commands in a help overview, and asserts that their descriptions are aligned.
 fn commands_in(overview: &str) -> Vec<&str> {
     let rows: Vec<&str> = overview.lines().filter_map(|line| line.strip_prefix("  ")).collect();
     let names: Vec<&str> = rows.iter().filter_map(|row| row.split(' ').next()).collect();

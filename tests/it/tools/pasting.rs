@@ -1,4 +1,4 @@
-//! Input that reaches the console producer's prompt in a burst.
+//! Tests pasting input at the console producer's prompt.
 
 use std::time::Duration;
 
@@ -108,7 +108,7 @@ async fn ctrl_c_ends_the_producer_and_restores_the_terminal() {
     assert_eq!(screen.ends().await, Some(130));
     assert_eq!(values(&broker), ["one"]);
 
-    // The producer reads no keys while it waits for the broker.
+    // The producer does not read keystrokes while it waits for the broker.
     let mut screen = prompt(&broker, "kafka-console-producer --topic t --sync").await;
     broker.kill();
     screen.keys("three\r").shows(&[">three"]).await;

@@ -26,7 +26,7 @@ async fn masked_session(broker: &Broker, lines: &[&str]) -> String {
     mask_numbers(&session(broker, lines).await)
 }
 
-/// Keys and values of a partition's records, and how many batches are of a transaction.
+/// Returns a partition's keys and values, and its number of transactional batches.
 fn log(broker: &Broker, topic: &str) -> (Vec<String>, usize) {
     let data = broker.connect().fetch(topic, 0, 0);
     let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Profiles: clusters with names, and what they forbid.
+//! Tests of profiles (named cluster configs) and their restrictions.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -165,7 +165,7 @@ async fn a_guard_holds_however_the_address_is_given() {
     let home = tempfile::tempdir().expect("a directory");
     let (home, prod, test) = (home.path(), Broker::start(), Broker::start());
     prod.connect().create_topic("t", 1);
-    // The profile reaches the cluster through a port that the cluster does not know.
+    // The profile connects through a forwarded port that the cluster does not advertise.
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let (front, behind) = (listener.local_addr().expect("an address"), prod.address);
     tokio::spawn(async move {

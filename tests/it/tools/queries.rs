@@ -1,4 +1,4 @@
-//! The filters of `--where` and `--select`, and records as people read them, without a broker.
+//! Offline tests of the `--where` and `--select` filters and of human-readable record output.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -136,7 +136,7 @@ fn json() -> impl Strategy<Value = String> {
     prop_oneof![4 => object(any.clone()), 1 => any]
 }
 
-/// Filters of each form that the search for fields tells apart. `L` and `R` stand for filters.
+/// Generates each filter form that field projection distinguishes. `L` and `R` are subfilters.
 fn filter() -> impl Strategy<Value = String> {
     let fields = select(vec![".a", ".b", ".a.b", ".c?", ".[\"b\"]", ".a[]?", "{a}", "{\"c\"}", "has(\"b\")", "\"a\"", "null", "{$key}"]);
     let whole = select(vec![".", "..", ".[]", "keys", "length", "@json", "not"]);
@@ -166,8 +166,8 @@ fn render(bytes: &[u8], layout: Layout) -> String {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
-    /// A filter that begins with the dot alone makes the query build the whole value. Both
-    /// read a field in any case, because a value that is not read need not be JSON.
+    /// Compares with a filter that starts with a bare `.`, which disables projection. Both filters
+    /// always read a field, because an unread value is not required to be JSON.
     #[test]
     fn field_projection_does_not_change_filter_results(filter in filter(), values in prop::collection::vec((json(), any::<prop::sample::Index>()), 8)) {
         let mut queries = [format!("(.z | empty), {filter}"), format!(". | (.z | empty), {filter}")].map(|filter| Query::compile_selection(&filter).expect("a filter"));

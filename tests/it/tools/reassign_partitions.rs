@@ -1,4 +1,4 @@
-//! `kafka-reassign-partitions` against a broker that has no other to move anything to.
+//! Tests `kafka-reassign-partitions` against a single broker.
 
 use regex::Regex;
 use test_support::broker::Broker;
@@ -6,7 +6,7 @@ use test_support::call::call;
 
 use super::session;
 
-/// The transcript of calls in a directory, with the broker's own directory replaced.
+/// Runs commands in `dir` and returns their transcript, with the broker's directory masked.
 async fn transcript(broker: &Broker, dir: &std::path::Path, lines: &[&str]) -> String {
     let lines: Vec<String> = lines.iter().map(|line| line.replace("DIR", &dir.display().to_string())).collect();
     let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
@@ -21,7 +21,7 @@ async fn a_plan_is_made_executed_and_verified() {
     let broker = Broker::start();
     session(&broker, &["kafka-topics --create --topic t"]).await;
     let dir = tempfile::tempdir().expect("a directory");
-    // As an editor on Windows saves it.
+    // Use a byte order mark and CRLF, like a Windows editor.
     let text = "\u{feff}{\"version\":1,\r\n\"topics\":[{\"topic\":\"t\"}]}\r\n";
     std::fs::write(dir.path().join("topics.json"), text).expect("room");
     let plan = "{\"partitions\":[{\"topic\":\"t\",\"partition\":0,\"replicas\":[1]}]}";
@@ -130,7 +130,7 @@ async fn a_plan_with_a_mistake_moves_nothing() {
          ! Try 'kafka-reassign-partitions --help' for the options.\n\
          exit code 1\n"
     );
-    // Kafka's tool has its errors on standard output.
+    // Kafka's tool prints its errors to stdout.
     let path = dir.path().join("broker.json");
     let line =
         format!("kafka-reassign-partitions --bootstrap-server {} --execute --reassignment-json-file {}", broker.address, path.display());

@@ -1,4 +1,4 @@
-//! A regular expression has Java's meaning wherever a user gives one.
+//! Tests that all user-supplied regular expressions follow Java's semantics.
 
 use ottla::protocol::messages::GetTelemetrySubscriptionsRequest;
 use test_support::broker::Broker;

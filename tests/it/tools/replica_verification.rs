@@ -1,4 +1,4 @@
-//! `kafka-replica-verification` against a broker.
+//! Tests `kafka-replica-verification` against a broker.
 
 use regex::Regex;
 use serde_json::{Value, json};

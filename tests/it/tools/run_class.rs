@@ -1,4 +1,4 @@
-//! `kafka-run-class`, which runs tools by the names of Kafka's classes.
+//! Tests `kafka-run-class`, which runs a tool by its Kafka class name.
 
 use test_support::broker::Broker;
 use test_support::call::call;
@@ -25,7 +25,7 @@ async fn every_tool_has_a_class() {
         assert!(!said.contains("\nexit code"), "{said}");
         helps.push_str(&said);
     }
-    // These two are scripts in Kafka.
+    // Skip the two tools that are only shell scripts in Kafka, and so have no class.
     for tool in super::waiting::tools().await.iter().filter(|tool| !["run-class", "server-stop"].contains(&tool.as_str())) {
         assert!(helps.contains(&format!("Usage: kafka-{tool} ")), "{tool}");
     }

@@ -22,14 +22,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const ESC: &str = "\x1b";
 pub(super) const UP: &str = "\x1b[A";
 pub(super) const DOWN: &str = "\x1b[B";
-/// Empties a prompt.
+/// Ctrl-U, which clears the input line.
 pub(super) const CLEAR: &str = "\x15";
 
 const END_OF_FRAME: &[u8] = b"\x1b[0m";
 
 struct ScreenState {
     parser: vt100::Parser,
-    /// All that the program has written.
+    /// The program's raw output so far.
     bytes: Vec<u8>,
     is_closed: bool,
 }
@@ -69,7 +69,7 @@ impl Screen {
         let (mut output, sender) = (terminal.try_clone().expect("another descriptor"), shown.clone());
         std::thread::spawn(move || {
             let mut bytes = [0; 16 << 10];
-            // Linux reports the end as an error.
+            // On Linux, reading a closed pseudo-terminal returns an error instead of EOF.
             while let Ok(count @ 1..) = output.read(&mut bytes) {
                 sender.send_modify(|shown| {
                     shown.parser.process(&bytes[..count]);
@@ -81,7 +81,8 @@ impl Screen {
         Screen { child, terminal, shown }
     }
 
-    /// Types keys. Wait for the effect of an Escape before the next key, or both are read as one.
+    /// Sends keystrokes. After Escape, wait for its effect, or the next key forms an escape
+    /// sequence.
     pub(crate) fn keys(&self, keys: &str) -> &Screen {
         (&self.terminal).write_all(keys.as_bytes()).expect("it takes keys");
         self
@@ -116,7 +117,7 @@ impl Screen {
         self
     }
 
-    /// Waits until the screen has all these texts. Any number of blanks counts as one.
+    /// Waits until the screen contains all these strings. Runs of spaces are collapsed.
     pub(crate) async fn shows(&self, texts: &[&str]) -> &Screen {
         self.until(&format!("{texts:?}"), |screen| texts.iter().all(|wanted| text(screen).contains(wanted))).await
     }
@@ -125,7 +126,7 @@ impl Screen {
         self.until(&format!("the end of {unwanted:?}"), |screen| !text(screen).contains(unwanted)).await
     }
 
-    /// Waits until the row in reverse video has a text.
+    /// Waits until the highlighted row contains `wanted`.
     pub(super) async fn selects(&self, wanted: &str) -> &Screen {
         let is_selected = |screen: &vt100::Screen, row: usize| row > 0 && screen.cell(row as u16, 0).is_some_and(vt100::Cell::inverse);
         let has =
@@ -137,7 +138,8 @@ impl Screen {
         self.shown.borrow().bytes.clone()
     }
 
-    /// Waits for the end, checks that the terminal is as it was before, and returns the exit code.
+    /// Waits for the program to exit, checks that it restored the terminal, and returns its exit
+    /// code.
     pub(crate) async fn ends(&mut self) -> Option<i32> {
         let status = timeout(TIMEOUT, self.child.wait()).await.expect("it ends").expect("a status");
         timeout(TIMEOUT, self.shown.subscribe().wait_for(|shown| shown.is_closed)).await.map(drop).expect("the terminal is closed");
@@ -152,7 +154,7 @@ pub(crate) fn is_normal(screen: &vt100::Screen) -> bool {
     !screen.alternate_screen() && !screen.hide_cursor() && !screen.inverse()
 }
 
-/// Returns the lines of a screen, each with one blank around each word.
+/// Returns the screen's text, with exactly one space around each word.
 pub(crate) fn text(screen: &vt100::Screen) -> String {
     screen.rows(0, screen.size().1.get()).map(|row| format!(" {} \n", row.split_whitespace().collect::<Vec<_>>().join(" "))).collect()
 }

@@ -1,4 +1,4 @@
-//! The `.sh` names are shell scripts, and behave on a terminal as Kafka's do.
+//! Tests that the `.sh` tool names are shell scripts that behave like Kafka's on a terminal.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -15,7 +15,7 @@ use tokio::process::Command;
 use super::terminal::on_terminal;
 use super::{assert_fails, call_at, produce, run_ok};
 
-/// Returns a call of any program, in `dir` and with its profiles there.
+/// Builds a command that runs in `dir` and reads its profiles from there.
 fn in_dir(dir: &Path, line: &str) -> Call {
     let mut command = Command::new("env");
     copy_variables(&programs::program("ottla"), &mut command);

@@ -16,7 +16,6 @@ fn consume(broker: &Broker, flags: &str) -> Call {
     call_at(broker, &format!("kafka-console-consumer|--quiet|{flags}"))
 }
 
-/// Returns standard output and standard error of a call that succeeds.
 async fn stdout_and_stderr(mut call: Call) -> (String, String) {
     let output = call.output().await;
     assert!(output.status.success(), "{output:?}");
@@ -140,7 +139,7 @@ async fn a_key_is_looked_for_in_its_partition() {
     let selected = format!("{ALL} --topic numbers --value-deserializer long --filter-value ^17 --select .+1");
     assert_eq!(run_ok(call_at(&broker, &selected)).await, "18\n");
     assert_fails(search("--key x --key-deserializer long"), "is not a valid value for LongDeserializer").await;
-    // `--key` was an abbreviation of `--key-deserializer` first.
+    // For backward compatibility, `--key` still works as an abbreviation of `--key-deserializer`.
     assert!(run_ok(search("--key long --skip-message-on-error --format %k;")).await == "17;");
     assert_fails(search("--key com.example.KeyDeserializer"), "unknown deserializer").await;
     assert_eq!(run_ok(search("--key eu").variable("KAFKA_CLI_COMPAT", "4.3")).await, "home\n");

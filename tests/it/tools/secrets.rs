@@ -1,10 +1,9 @@
-//! Secrets on the command line get a warning, and no warning or error repeats them.
+//! Tests that secrets on the command line cause a warning, and are never echoed in messages.
 
 use test_support::broker::Broker;
 
 use super::session;
 
-/// Returns all that a call prints.
 async fn printed(broker: &Broker, line: &str) -> String {
     session(broker, &[line]).await.split_once('\n').expect("the command line").1.to_owned()
 }

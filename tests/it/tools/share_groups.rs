@@ -1,4 +1,4 @@
-//! `kafka-share-groups` against a broker.
+//! Tests `kafka-share-groups` against a broker.
 
 use test_support::records::batch;
 

@@ -1,6 +1,6 @@
-//! The short commands: each verb, its mistakes, and that it does what Kafka's form does.
+//! Tests the short commands: each verb, its usage errors, and equivalence to Kafka's form.
 //!
-//! Every call names its broker, so no test depends on what listens at the default address.
+//! Every command gets an explicit broker address, so tests never use the default port.
 
 use std::process::Stdio;
 
@@ -27,7 +27,6 @@ async fn run_stdout(broker: &Broker, words: &str) -> String {
     run_ok(ottla(broker, words)).await
 }
 
-/// Runs a call that must fail with these words in its first line.
 async fn fails(mut call: Call, words: &str) {
     let output = call.output().await;
     let said = String::from_utf8_lossy(&output.stderr);
@@ -40,7 +39,6 @@ fn sorted(text: &str) -> Vec<&str> {
     lines
 }
 
-/// Returns the commands in the part of a help that follows `heading`.
 fn commands_after(help: &str, heading: &str) -> Vec<String> {
     let part = help.split_once(heading).expect(heading).1.replace("\\\n", "");
     part.lines().filter(|line| line.starts_with("  ")).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect()
@@ -76,7 +74,7 @@ async fn every_example_does_the_same_in_both_forms() {
         assert!(help.split_once("\nExamples").expect("examples").1.lines().all(|line| line.len() <= 80), "{help}");
         let examples = commands_after(&help, "\nExamples");
         assert!(examples.len() >= 2 && examples[0].starts_with(&name), "{help}");
-        // The others do not end by themselves.
+        // Skip the follow and watch examples, which never exit.
         for pair in examples.chunks(2).filter(|pair| !pair[0].ends_with(" -f") && !pair[0].ends_with(" --watch")) {
             on_both([&pair[0], &pair[1]]).await;
         }

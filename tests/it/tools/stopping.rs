@@ -16,7 +16,7 @@ async fn broker_with_records(records: usize) -> Broker {
     broker
 }
 
-/// Returns all that a tool prints if it gets SIGTERM after the first line with `words`.
+/// Sends SIGTERM after the tool prints a line containing `words`, and returns all its output.
 async fn run_and_terminate_at(broker: &Broker, line: &str, words: &str) -> Vec<Value> {
     let mut child = call_at(broker, &line.replace(' ', "|")).command.stdout(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
     let mut lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();

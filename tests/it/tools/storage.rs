@@ -9,7 +9,6 @@ fn golden() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/storage")
 }
 
-/// A directory with the properties of the recording.
 fn fixture_dir() -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     for file in fs::read_dir(golden().join("properties")).expect("the properties") {
@@ -19,7 +18,7 @@ fn fixture_dir() -> tempfile::TempDir {
     dir
 }
 
-/// Directory ids differ from run to run.
+/// Masks directory ids, which differ between runs.
 fn without_ids(text: &str) -> String {
     let ids = regex::Regex::new("directory\\.id=[A-Za-z0-9_-]{22}").expect("a pattern");
     ids.replace_all(text, "directory.id=ID").into_owned()
@@ -113,7 +112,7 @@ async fn a_broker_starts_on_what_was_formatted() {
     assert!(info.contains("cluster.id=sB2uZnh5TGWkQnRvM7cFWA"), "{info}");
 }
 
-/// As in the tutorials of Apache Kafka 3: the properties name the voters.
+/// Uses a static voter list in the properties, as in Apache Kafka 3's tutorials.
 #[tokio::test]
 async fn a_node_with_static_voters_serves_after_its_format() {
     let work = fixture_dir();

@@ -1,4 +1,4 @@
-//! `kafka-streams-application-reset` against a broker.
+//! Tests `kafka-streams-application-reset` against a broker.
 
 use test_support::broker::Broker;
 use test_support::records::batch;

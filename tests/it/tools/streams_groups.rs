@@ -1,4 +1,4 @@
-//! `kafka-streams-groups` against a broker with an application.
+//! Tests `kafka-streams-groups` against a broker with an application.
 
 use ottla::protocol::messages::StreamsGroupTopologyDescriptionUpdateRequest;
 use ottla::protocol::messages::streams_group_topology_description_update_request::{

@@ -9,7 +9,7 @@ use rustix::pty::OpenptFlags;
 use rustix::termios::Winsize;
 use tokio::process::Command;
 
-/// Returns the user's side of a new terminal, and the program's.
+/// Opens a pseudo-terminal, and returns the user's end and the program's end.
 pub(super) fn pseudo_terminal(columns: u16, rows: u16) -> (File, File) {
     let terminal = rustix::pty::openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY).expect("a terminal");
     rustix::pty::grantpt(&terminal).and_then(|()| rustix::pty::unlockpt(&terminal)).expect("a terminal of our own");
@@ -26,12 +26,12 @@ pub(super) async fn on_terminal(mut command: Command, columns: u16, keys: &str) 
     command.stdin(stream()).stdout(stream()).stderr(stream()).env("TERM", "xterm").kill_on_drop(true);
     let mut child = command.spawn().expect("starts");
     let described = format!("{command:?}");
-    // Reading ends when nobody has the terminal open any more.
+    // Close our handles to the program's end, or reading would never finish.
     drop((command, inside));
     terminal.write_all(keys.as_bytes()).expect("it takes keys");
     let reading = tokio::task::spawn_blocking(move || {
         let mut shown = Vec::new();
-        // Linux reports the end as an error.
+        // On Linux, reading a closed pseudo-terminal returns an error instead of EOF.
         let _ = terminal.read_to_end(&mut shown);
         shown
     });

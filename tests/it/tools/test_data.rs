@@ -1,4 +1,4 @@
-//! `ottla produce --generate`. The generator's own crate tests which values it makes.
+//! Tests `ottla produce --generate`. The generator crate tests the generated values.
 
 use std::time::Duration;
 
@@ -8,12 +8,11 @@ use test_support::call::{Call, call};
 
 use super::{assert_fails, run_ok};
 
-/// Returns a command of `ottla`, whose words have no blanks.
+/// Builds an `ottla` command from space-separated arguments.
 fn ottla(broker: &Broker, words: &str) -> Call {
     call(&format!("ottla {words} --bootstrap-server {}", broker.address))
 }
 
-/// Returns each key with its value.
 async fn records(broker: &Broker, topic_and_flags: &str) -> Vec<(String, Value)> {
     let lines = run_ok(ottla(broker, &format!(r"consume {topic_and_flags} --format %k\t%s\n"))).await;
     let pairs = lines.lines().map(|line| line.split_once('\t').expect("a key"));

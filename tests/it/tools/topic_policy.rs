@@ -1,4 +1,4 @@
-//! The `topic.policy.*` settings of a node, as the tools meet them.
+//! Tests the `topic.policy.*` broker settings through the CLI tools.
 
 use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::IncrementalAlterConfigsRequest;
@@ -12,7 +12,7 @@ use super::{assert_fails, call_at, run_ok};
 
 fn broker(rules: &[&str]) -> Broker {
     let settings: Vec<String> = rules.iter().map(|rule| format!("--override=topic.policy.{rule}")).collect();
-    // The records of `batch` are older than the default retention.
+    // Delay retention, because `batch` uses old timestamps.
     let mut options = vec!["--ephemeral", "--override=log.initial.task.delay.ms=3600000"];
     options.extend(settings.iter().map(String::as_str));
     Broker::start_with(&options)

@@ -1,4 +1,4 @@
-//! `kafka-topics` against a broker.
+//! Tests `kafka-topics` against a broker.
 
 use test_support::broker::Broker;
 use test_support::cluster::Cluster;
@@ -218,7 +218,7 @@ async fn describe_adds_statistics_on_a_terminal_as_far_as_acls_allow() {
     };
     shows(&[r"=129600000 \(1d 12h\)", r"\(64 MiB\)", r" 0 +3 +\d+ B +\w+ ago +ok", r"up to 3 records, \d+ B, last write"]).await;
     shows(&[r"Consumer groups:\n  billing: .*lag 2"]).await;
-    // The first ACL on the cluster denies its log directories to everybody else.
+    // Once the cluster has an ACL, all other users are denied DescribeLogDirs.
     run_ok(call_at(&broker, "ottla acls allow admin all cluster")).await;
     shows(&[r" 0 +3 +- +\w+ ago +ok", "up to 3 records, last write"]).await;
     (0..50).for_each(|index| broker.connect().create_topic(&format!("t{index}"), 1));

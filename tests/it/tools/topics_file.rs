@@ -1,4 +1,4 @@
-//! `ottla topics export`, `ottla topics apply` and `ottla serve --topics`.
+//! Tests `ottla topics export`, `ottla topics apply` and `ottla serve --topics`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! `kafka-transactional-message-copier` against a broker, called as Kafka's system tests call it.
+//! Tests `kafka-transactional-message-copier`, invoked as in Kafka's system tests.
 
 use serde_json::Value;
 use test_support::broker::Broker;
@@ -6,7 +6,7 @@ use test_support::call::call;
 
 use super::{assert_fails, call_at, run_ok};
 
-/// Returns how many records a run has copied, by its last line.
+/// Runs the copier, and returns the record count from its last output line.
 async fn copy(broker: &Broker, more: &str) -> Value {
     let line = format!(
         "kafka-run-class org.apache.kafka.tools.TransactionalMessageCopier --broker-list {} --transactional-id c --consumer-group g \

@@ -1,4 +1,4 @@
-//! `kafka-transactions` against a broker.
+//! Tests `kafka-transactions` against a broker.
 
 use ottla::protocol::batch::BatchBuilder;
 use ottla::protocol::compression::Compression;
@@ -11,7 +11,7 @@ use test_support::records::batch_of;
 use super::session;
 use crate::broker::transactions::Producer;
 
-/// The transcript with the numbers of producers, times and durations replaced.
+/// Returns the commands' transcript, with producer ids, times and durations masked.
 async fn transcript(broker: &Broker, lines: &[&str]) -> String {
     let text = session(broker, lines).await;
     let text = Regex::new(r"\b\d{13}\b").expect("a pattern").replace_all(&text, "TIME").into_owned();

@@ -1,10 +1,10 @@
-//! The verifiable clients: their events.
+//! Tests the events printed by the verifiable clients.
 
 use test_support::broker::Broker;
 
 use super::{call_at, run_ok, session};
 
-/// Times and rates, which differ from run to run, as `T` and `R`.
+/// Runs the commands and returns their events, with times and rates masked as `T` and `R`.
 async fn events(broker: &Broker, lines: &[&str]) -> String {
     let times = regex::Regex::new("\"timestamp\":[0-9]{13},").expect("a pattern");
     let rates = regex::Regex::new("\"avg_throughput\":[0-9.E-]+").expect("a pattern");

@@ -1,4 +1,4 @@
-//! Every tool waits for a broker that is not there yet, and `--timeout` limits the wait.
+//! Tests that every tool waits for its broker to start, and that `--timeout` limits the wait.
 
 use std::process::Stdio;
 
@@ -12,10 +12,9 @@ use super::session;
 use crate::client::fake_broker::closed_port;
 use crate::client::proxy::{Proxy, ProxyMode};
 
-/// The tools that connect to no cluster.
 const OFFLINE_TOOLS: [&str; 6] = ["dump-log", "metadata-shell", "run-class", "server-start", "server-stop", "storage"];
 
-/// A call of each of the other tools.
+/// One example command for each tool that connects to a cluster.
 const CALLS: [&str; 33] = [
     "acls --list",
     "broker-api-versions --timeout 60000",
@@ -61,7 +60,7 @@ pub(super) async fn tools() -> Vec<String> {
     tools.filter(|tool| !tool.contains("-console-")).map(str::to_owned).collect()
 }
 
-/// Starts a call, and returns when it has said that it waits.
+/// Spawns a command, and returns once it reports that it is waiting for the broker.
 async fn spawn_until_waiting(mut call: Call) -> Child {
     let mut child = call.command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("it starts");
     let mut notices = BufReader::new(child.stderr.as_mut().expect("piped")).lines();
@@ -73,7 +72,7 @@ async fn spawn_until_waiting(mut call: Call) -> Child {
     child
 }
 
-/// Returns the call with a short limit, by the flag that its tool has for that.
+/// Builds the command with a short timeout, using the tool's own timeout flag.
 fn with_short_timeout(line: &str, address: &str) -> Call {
     let flag = if line.starts_with("console-producer") { "--max-block-ms" } else { "--timeout" };
     call(&format!("kafka-{} --bootstrap-server {address} {flag} 300", line.replace(" --timeout 60000", "")))
@@ -100,7 +99,7 @@ async fn every_tool_has_a_timeout() {
 async fn every_ottla_command_finds_the_local_broker_and_takes_the_short_flags() {
     const OWN: [&str; 10] =
         ["acls", "configs get topic t", "consume t", "copy t u", "groups", "health", "lag", "produce t", "sql -e SHOW\tTOPICS", "topics"];
-    // The mapping keeps the test away from a broker that really runs on port 9092.
+    // Redirect to a closed port, so that the test cannot reach a real broker on port 9092.
     let closed = format!("127.0.0.1:{}", closed_port().await);
     for line in CALLS.iter().chain(&OWN).map(|line| line.replace(" --timeout 60000", "")) {
         let run = |servers: &str| call(&format!("ottla {line}{servers} --timeout 0.1s --connect-to localhost:9092={closed}")).transcript();
@@ -128,7 +127,7 @@ async fn every_tool_waits_behind_a_port_that_closes_connections() {
     let children = starting.join_all().await;
     proxy.turn(ProxyMode::Forward);
     for (line, mut child) in children {
-        // These run until they are stopped, and print their first line when they are connected.
+        // The verifiable clients run until stopped, and print their first line once connected.
         if line.starts_with("verifiable-") {
             child.stdout.as_mut().expect("piped").read_u8().await.unwrap_or_else(|_| panic!("{line} has printed nothing"));
             continue;

@@ -1,4 +1,4 @@
-//! A cluster that advertises the address of another cluster, as behind a wrong port mapping.
+//! Tests a cluster that advertises another cluster's address, as with a wrong port mapping.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -13,7 +13,7 @@ use test_support::records::batch;
 use super::{assert_fails, call_at, run_ok};
 use crate::client::proxy::Proxy;
 
-/// Starts a broker that advertises another address, and returns the one at which it listens.
+/// Starts a broker that advertises `address`, and also returns its real listening address.
 pub(super) fn start_advertising(address: SocketAddr) -> (Broker, SocketAddr) {
     let own = free_address();
     let advertised = format!("advertised.listeners=PLAINTEXT://{address}");
@@ -76,14 +76,14 @@ async fn a_read_only_profile_is_not_changed_through_another_profile() {
     let unchecked = "--command-property metadata.cluster.check.enable=false";
     run_ok(run(&format!("ottla profile create unchecked --bootstrap-server {dev} {unchecked}"))).await;
 
-    // At first the tools do not know the id of prod.
+    // Run twice: the first time, the tools do not know the cluster id of `prod` yet.
     for _ in 0..2 {
         assert_fails(run("ottla topics delete orders --profile dev"), "set advertised.listeners").await;
         assert_fails(run("ottla topics delete orders --profile unchecked"), "profile 'prod' is read-only").await;
         assert_eq!(run_ok(run("ottla topics --profile prod")).await, "orders\n");
     }
 
-    // A second profile for the same cluster may change it, also through a tunnel.
+    // A second profile for the same cluster may make changes, even through a tunnel.
     let tunnel = Proxy::start().await;
     tunnel.forward_to(prod.address);
     run_ok(run(&format!("ottla profile create admin --bootstrap-server {}", tunnel.address))).await;

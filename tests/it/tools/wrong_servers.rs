@@ -1,4 +1,4 @@
-//! What a tool says when there is no broker, or something else, where it looks for one.
+//! Tests the tools' errors when the bootstrap address has no server or a non-Kafka server.
 
 use test_support::call::call;
 use test_support::ports::free_address;
@@ -51,7 +51,7 @@ async fn the_timeout_of_a_call_limits_its_first_connection() {
     let said = listing(&format!("{address} --timeout 300")).await;
     let (before, after) = said.split_once(" no answer within ").expect("the cause");
     assert_eq!(before, format!("! kafka-topics: could not connect to {address}:"));
-    // The error has the time that remained at the connection attempt.
+    // The error reports the timeout that remained when the connection was attempted.
     let (ms, rest) = after.split_once(" ms").expect("a time");
     assert!(ms.parse::<u64>().expect("a number") <= 300, "{said}");
     assert_eq!(rest, "; check the address and the firewall\nexit code 1\n");

@@ -1,4 +1,4 @@
-//! Copies that are killed, stopped or cut off at chosen requests.
+//! Tests `ottla copy` when it is killed, stopped or disconnected at specific requests.
 
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -14,7 +14,7 @@ use super::gate::{Gate, HeldRequest};
 use super::{UNLIMITED_RETENTION, assert_has, commit, committed, configs, copy, json, read, trim, write};
 use crate::tools::{assert_fails, call_at, run_ok};
 
-/// Starts a copy, and returns when the gate holds one of its requests.
+/// Starts a copy, and returns once the gate proxy is holding back one of its requests.
 fn run_until_held(gate: &Gate, mut copy: Call, passing: u64) -> (Child, HeldRequest) {
     gate.hold_after(passing);
     let child = copy.command.stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true).spawn().expect("starts");
@@ -41,7 +41,7 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
         let mut late: Vec<HeldRequest> = Vec::new();
         for _ in 0..7 {
             let (mut child, held) = run_until_held(&gate, copy(), if random.one_in(2) { 0 } else { random.below(8) });
-            // The requests of killed runs land after this run has looked at the target.
+            // Deliver the killed runs' requests after this run has inspected the target.
             random.shuffle(&mut late);
             late.drain(..random.below(late.len() as u64 + 1) as usize).for_each(|request| request.deliver_without_reply());
             if random.one_in(3) {
@@ -50,7 +50,7 @@ async fn kills_and_late_requests_leave_no_duplicate_and_no_gap() {
             child.kill().await.unwrap();
             late.push(held);
         }
-        // The last run loses its connection and a response, and goes on by itself.
+        // The last run loses its connection and a response, and must recover by itself.
         let (child, held) = run_until_held(&gate, copy(), 0);
         late.iter().for_each(HeldRequest::deliver_without_reply);
         gate.hold_after(2);

@@ -1,4 +1,4 @@
-//! `ottla copy`: what arrives, what is refused, and what happens after an interruption.
+//! Tests of `ottla copy`: copied data, rejected commands and recovery from interruptions.
 
 mod files;
 mod gate;
@@ -25,7 +25,7 @@ use super::{call_at, run_ok};
 const OLD_TIMESTAMP_MS: i64 = 1_600_000_000_000;
 const UNLIMITED_RETENTION: (&str, &str) = ("retention.ms", "-1");
 
-/// A copy that keeps its journals and files in `dir`.
+/// Builds an `ottla copy` command that keeps its journals and files in `dir`.
 fn copy(dir: &Path, broker: &Broker, words: &str) -> Call {
     let line = format!("ottla copy --bootstrap-server {} {words}", broker.address);
     call(&line).variable("XDG_STATE_HOME", &dir.display().to_string()).within(dir)
@@ -46,7 +46,7 @@ fn write(connection: &mut Connection, (topic, partition): (&str, i32), numbers: 
     assert_eq!(connection.produce(topic, partition, builder.finish().unwrap(), -1).error_code, 0);
 }
 
-/// Returns what a reader with `read_uncommitted` gets from a partition.
+/// Reads a partition from offset `from` with `read_uncommitted`.
 fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> Vec<Record> {
     let (mut records, mut next) = (Vec::new(), from);
     loop {
@@ -65,7 +65,6 @@ fn read(connection: &mut Connection, topic: &str, partition: i32, from: i64) -> 
     }
 }
 
-/// Asserts that a partition has exactly these records, from offset 0.
 #[track_caller]
 fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected: &[Record]) {
     let found = read(connection, topic, partition, 0);
@@ -75,7 +74,6 @@ fn assert_has(connection: &mut Connection, topic: &str, partition: i32, expected
     assert_eq!(found.len(), expected.len(), "{topic}-{partition}");
 }
 
-/// Sets a group's offset for partition 0.
 async fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
     run_ok(call_at(
         broker,
@@ -84,7 +82,6 @@ async fn commit(broker: &Broker, group: &str, topic: &str, offset: i64) {
     .await;
 }
 
-/// Returns a group's offset for partition 0.
 async fn committed(broker: &Broker, group: &str, topic: &str) -> Option<i64> {
     let output = call_at(broker, &format!("kafka-consumer-groups|--describe|--group={group}")).output().await;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();

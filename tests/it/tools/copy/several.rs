@@ -1,4 +1,4 @@
-//! Several topics at once, and a range of time.
+//! Tests copying several topics at once, and copying a time range.
 
 use std::fs;
 
@@ -93,7 +93,7 @@ async fn a_time_range_selects_contiguous_offsets() {
     assert_fails(range("t of-topic", 3, 15), "lacks offsets 3 to 4 of partition 0").await;
     assert_fails(range("t --to-file part", 3, 15), "part begins partition 0 at offset 5").await;
     assert_usage_error(range("t new", 9, 8), "swap them").await;
-    // A time such as -2h has moved on when the command runs again.
+    // A relative time such as -2h resolves to a later instant on the next run.
     assert!(json(range("t of-topic", 17, 19)).await["warnings"][0].as_str().unwrap().contains("before --from"));
     assert_has(&mut connection, "of-topic", 0, &all[5..19]);
 
@@ -107,8 +107,7 @@ async fn a_time_range_ignores_transaction_markers() {
     let mut connection = broker.connect();
     connection.create_topic_with("t", 1, &[UNLIMITED_RETENTION]);
     let mut producer = Producer::new(&mut connection, "p", true);
-    // A transaction begins only when the one before has its marker, so the range does not depend on
-    // the last one's.
+    // Each transaction waits for the previous marker, so only the last marker can be delayed.
     for number in 0..6 {
         producer.send_built("t", 0, &|mut builder| {
             builder.append(OLD_TIMESTAMP_MS + number, None, Some(number.to_string().as_bytes()), &[]).unwrap();

@@ -1,4 +1,4 @@
-//! What arrives in a topic, and which targets are refused.
+//! Tests the records that `ottla copy` writes to a topic, and which targets it rejects.
 
 use std::time::{Duration, Instant};
 
@@ -31,8 +31,8 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
     for (at, compression) in (0..).zip([Compression::None, Compression::Lz4, Compression::Snappy, Compression::Zstd]) {
         write(&mut connection, ("t", 1), at * 100..at * 100 + 100, 1000, compression);
     }
-    // The source has 10 records, then a record and a marker for each transaction. It starts inside
-    // its first batch.
+    // The source has 10 records, then a record and a marker per transaction. Its log start offset
+    // is inside the first batch.
     let groups = [("gone", 1, 0), ("inside", 6, 2), ("at-aborted", 10, 6), ("at-marker", 13, 7), ("beyond", 17, 7)];
     for (group, offset, _) in groups {
         commit(&source, group, "t", offset).await;
@@ -50,7 +50,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
 
     assert_eq!(json(run(&format!("t {other}"))).await["copied"]["records"], 407);
     run_ok(run("t --to-file t.ottla")).await;
-    // A limit below the source's batches makes the copy split them.
+    // A size limit below the source's batch size forces the copy to split batches.
     run_ok(copy(dir.path(), &target, "--from-file t.ottla restored --config max.message.bytes=20000")).await;
     let wanted = |connection: &mut _| -> Vec<Record> {
         read(connection, "t", 0, 4).into_iter().filter(|record| record.value.as_deref() != Some(&b"aborted"[..])).collect()
@@ -65,7 +65,7 @@ async fn committed_records_arrive_with_their_configs_and_groups() {
         }
     }
 
-    // The next run copies what is new, and moves the offsets that it has set itself.
+    // The next run copies only new records, and advances the group offsets that it set earlier.
     producer.finish(true);
     while connection.fetch("t", 0, 16).last_stable_offset < 18 {}
     write(&mut connection, ("t", 0), 10..15, 10, Compression::None);
@@ -97,7 +97,7 @@ async fn compaction_gaps_are_closed_and_append_times_preserved() {
         write(&mut connection, ("t", 0), 3..4, 10, Compression::None);
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    // The file is a source that the cleaner cannot change any more.
+    // Copy to a file first, to get a source that the log cleaner cannot change.
     run_ok(copy(dir.path(), &broker, "t --to-file t.ottla")).await;
     let words = "--from-file t.ottla u --all-groups --config min.compaction.lag.ms=1d";
     assert_eq!(json(copy(dir.path(), &broker, words)).await["temporaryConfigs"], json!({"message.timestamp.type": "CreateTime"}));
@@ -160,7 +160,7 @@ async fn a_target_that_would_harm_records_is_refused() {
     assert_eq!(run_ok(call_at(&broker, "kafka-topics|--list|--exclude-internal")).await, topics);
 
     assert_fails(copy("t small --config max.message.bytes=1000"), "the record at offset 0 of partition 0 needs").await;
-    // Within a cluster a group gets offsets only on request, and these count from the older records.
+    // Within a cluster, group offsets are copied only on request, shifted past existing records.
     run_ok(copy("t used --append")).await;
     assert_eq!(committed(&broker, "g", "used").await, None);
     run_ok(copy("t used --all-groups")).await;
