@@ -15,14 +15,13 @@ use ottla_service::http_server::{self, Api, Limits, Listener, Options};
 use ottla_service::routes::{NoRoute, READS, Rules};
 use tokio::sync::oneshot;
 
-use crate::assets;
 use crate::clients::Clients;
 use crate::dispatch::{Dispatcher, MAX_BODY_BYTES, error_response};
 use crate::problem::{Cause, Problem, Result};
-use crate::routes;
 use crate::sessions::{self, Sessions};
 use crate::settings::{Credentials, Login, Settings};
 use crate::work::ThreadSpawner;
+use crate::{assets, routes};
 
 struct Console {
     dispatcher: Dispatcher,

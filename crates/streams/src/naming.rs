@@ -1,8 +1,7 @@
 //! Topics known only at run time: pattern subscriptions and dynamically routed outputs.
 
-use ottla_wire::common::escape;
 use ottla_wire::common::pattern::Pattern;
-use ottla_wire::common::topic_name;
+use ottla_wire::common::{escape, topic_name};
 
 use crate::description::{Description, Naming, TopicDescription};
 use crate::error::StreamsError;

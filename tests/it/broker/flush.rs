@@ -1,7 +1,6 @@
 //! Tests of `flush.messages`: acknowledgements, and the order of requests that share an fsync.
 
-use std::time::Duration;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use ottla::protocol::messages::ProduceResponse;
 use test_support::broker::Broker;

@@ -1,8 +1,7 @@
 //! Tests of startup failures: a one-line error, Kafka's exit code, and no changed files.
 
 use std::collections::BTreeMap;
-use std::path::Path;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use ottla::metadata::format::{Formatting, NewDirectory};
 use ottla::metadata::record::{MetadataRecord, VersionedRecord};

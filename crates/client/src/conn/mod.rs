@@ -24,12 +24,11 @@ mod tls;
 mod writer;
 
 use std::collections::HashMap;
-use std::fmt;
-use std::io;
 use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
+use std::{fmt, io};
 
 use bytes::{Bytes, BytesMut};
 use ottla_wire::internal::sync::Mutex;

@@ -21,10 +21,9 @@ use tokio::time::Instant;
 
 use super::acknowledgements::Acknowledgements;
 use super::acquired::AcquiredRecordIter;
-use super::requests;
 use super::session::{FINAL_EPOCH, Session};
 use super::state::{Assignment, PendingAcks};
-use super::{ClosePhase, ShareConsumerError, Shared, TopicIdPartition};
+use super::{ClosePhase, ShareConsumerError, Shared, TopicIdPartition, requests};
 use crate::admin::IsolationLevel;
 use crate::cluster::Topics;
 use crate::consumer::fetched::{CompletedFetch, ReadOptions};

@@ -1,4 +1,5 @@
-//! Runs test cases as `ottla sql test` does, with a much shorter build: `cases [--filter REGEX] [--program OTTLA] PATH…`.
+//! Runs test cases as `ottla sql test` does, with a much shorter build: `cases [--filter REGEX]
+//! [--program OTTLA] PATH…`.
 
 use std::io::Write;
 use std::process::ExitCode;

@@ -5,8 +5,7 @@ use ottla_sql_formats::{FormatSpec, InferredColumns, Part, SchemaRegistry, Wrapp
 use ottla_sql_language::ast::{Constraint, CreateSource, Identifier, SourceKind, Statement, TableElement};
 use ottla_sql_language::{Column, Namespace, SqlError, SqlResult};
 
-use crate::command::{Command, VERSION};
-use crate::command::{InferredSchema, InferredSchemas};
+use crate::command::{Command, InferredSchema, InferredSchemas, VERSION};
 use crate::feature_flags;
 use crate::persistent::PersistentQuery;
 use crate::plan::{ExternalEffects, Plan, SchemaRegistration};

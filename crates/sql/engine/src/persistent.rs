@@ -11,10 +11,9 @@ use crate::explain::Explanation;
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::{EXACTLY_ONCE, GUARANTEE, PERSISTENT_PREFIX, SERVICE_ID, Settings, THROW_ON_TIMESTAMP};
 use crate::property_map::Properties;
-use crate::run::Builder;
 use crate::run::data::{Key, Values};
-use crate::run::records;
 use crate::run::state_limit::StateLimit;
+use crate::run::{Builder, records};
 use crate::source::{QueryTopic, Source};
 use crate::step::{Channel, JoinStrategy, Op, Sink, Step};
 

@@ -1,4 +1,5 @@
-//! Bugs of Kafka Streams 4.3. `java_compatible_driver` reproduces them, and the oracle checks that against Java.
+//! Bugs of Kafka Streams 4.3. `java_compatible_driver` reproduces them, and the oracle checks that
+//! against Java.
 
 use super::*;
 

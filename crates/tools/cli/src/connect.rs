@@ -17,9 +17,8 @@ use super::args::{FORMER_COMMAND_CONFIG, Options};
 use super::client_properties::{BOOTSTRAP_PROPERTIES, read_file};
 use super::connect_error::has_no_address;
 use super::exit::{Exit, Failure, Usage, is_broken_pipe};
-use super::java_exception;
-use super::profile;
 use super::session::{Session, runtime};
+use super::{java_exception, profile};
 
 pub use super::client_properties::read_properties;
 pub use super::connect_error::{ADMIN_CREATION_ERROR, ConnectError, advice, is_unresolvable, to_kafka_error, unwrap_client_error};
@@ -177,8 +176,8 @@ pub fn admin_builder(
     Ok(builder)
 }
 
-/// Connects an admin client as [`connect_with_retry`] does. With `KAFKA_CLI_COMPAT`, an unreachable cluster is
-/// reported as the timeout of `call`, the first admin call of Kafka's tool.
+/// Connects an admin client as [`connect_with_retry`] does. With `KAFKA_CLI_COMPAT`, an unreachable
+/// cluster is reported as the timeout of `call`, the first admin call of Kafka's tool.
 pub async fn admin(session: &Session, config: &ClientConfig, call: &str) -> Result<Admin, ClientError> {
     let connected = connect_with_retry(session, config).await;
     connected.map_err(|error| if session.compat() && is_unreachable_error(&error) { node_assignment_timeout(call) } else { error })

@@ -6,9 +6,8 @@
 //! Invariant: if the reader of a pipe closes it (`kafka-topics --list | head -1`), the tool ends
 //! with success and prints no message.
 
-use std::fmt;
-use std::io;
 use std::process::ExitCode;
+use std::{fmt, io};
 
 pub use ottla_wire::common::errors::one_line;
 

@@ -6,13 +6,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use super::credential_error::CredentialError;
-use super::gssapi;
 use super::gssapi::client::{GssapiClient, GssapiExchange};
 use super::mechanism::{GSSAPI, Mechanism};
 use super::msk_iam::{self, MskIam};
 use super::password_command::{Password, PasswordCommand};
 use super::scram::client::{ScramClient, ScramExchange};
-use super::{oauthbearer, plain};
+use super::{gssapi, oauthbearer, plain};
 use crate::command::{self, PASSWORD_COMMAND, TOKEN_COMMAND};
 use crate::jaas::{self, JaasContext, LoginModule};
 use crate::oauth::strimzi;

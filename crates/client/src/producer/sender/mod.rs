@@ -24,13 +24,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use self::in_flight::{InFlightRequests, Response, SentBatches};
-use super::Shared;
 use super::accumulator::DrainParams;
 use super::batch::{Batch, Outcome};
-use super::coordination;
 use super::result_order::FinishedBatch;
 use super::sequences::ProducerIdAndEpoch;
 use super::transactions::{Job, JobResponse};
+use super::{Shared, coordination};
 use crate::cluster::{AutoCreate, Cluster, Topics};
 use crate::conn::{Connection, RequestError};
 use crate::error::{ApiError, ClientError};

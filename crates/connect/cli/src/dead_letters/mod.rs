@@ -1,4 +1,5 @@
-//! The dead letters of a sink: `queue` reads them, `count_by_cause` lists them, and `resend` sends them again.
+//! The dead letters of a sink: `queue` reads them, `count_by_cause` lists them, and `resend` sends
+//! them again.
 //!
 //! Invariant: nothing here deletes a dead letter.
 

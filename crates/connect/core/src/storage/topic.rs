@@ -2,10 +2,9 @@
 //!
 //! Source: `KafkaTopicBasedBackingStore`, `TopicAdmin`.
 
-use ottla_client::Admin;
 use ottla_client::admin::{ConfigResource, NewTopic};
 use ottla_client::cluster::AutoCreate;
-use ottla_client::{ClientError, ErrorCode};
+use ottla_client::{Admin, ClientError, ErrorCode};
 use ottla_connect_api::{ConnectError, Properties, Result};
 use ottla_wire::common::escape::shell_word;
 use tracing::{info, warn};

@@ -2,9 +2,8 @@
 //!
 //! Differs: `allow` tries TLS first. Without `sslrootcert`, `verify-full` trusts the system's CAs.
 
-use std::fs;
-use std::io;
 use std::sync::Arc;
+use std::{fs, io};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

@@ -12,8 +12,7 @@ use ottla_java::time::calendar::DAY_MS;
 
 use super::write::add_field_context;
 use crate::validation::validate_value;
-use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value};
-use crate::{decimal, maps};
+use crate::{BigDecimal, ConnectError, Logical, Result, SchemaRef, Struct, Type, Value, decimal, maps};
 
 /// The maximum memory for filling one record's missing fields with nulls and defaults. An array of
 /// empty objects could otherwise expand hugely if the schema has many fields.

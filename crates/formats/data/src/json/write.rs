@@ -7,9 +7,8 @@ use std::sync::Arc;
 use ottla_java::json::{base64, integer, list, stream_string as string};
 use ottla_java::time::calendar::{DAY_MS, format_date, format_time, format_timestamp};
 
-use crate::decimal;
 use crate::validation::{has_type, java_class};
-use crate::{ConnectError, Data, Logical, Result, Schema, Struct, Type, Value};
+use crate::{ConnectError, Data, Logical, Result, Schema, Struct, Type, Value, decimal};
 
 /// The output size limit for writing defaults, because nested defaults can expand a record hugely.
 const MAX_BYTES_WITH_DEFAULTS: usize = 1 << 30;

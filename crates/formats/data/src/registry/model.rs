@@ -7,9 +7,8 @@ use std::fmt::Write;
 use indexmap::IndexMap;
 
 use super::options::Options;
-use crate::decimal;
 use crate::json::size_of_value;
-use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value};
+use crate::{Bytes, ConnectError, Data, Logical, Result, Schema, SchemaRef, Struct, Type, Value, decimal};
 
 pub(super) const MAX_DEPTH: usize = 64;
 /// The maximum number of types in a schema. A named type counts once per use.

@@ -7,9 +7,8 @@ use super::binary::{Input, decode_utf8};
 use super::map_order::MapOrder;
 use super::plan::CodecPlan;
 use super::scalar::Notation;
-use super::syntax;
 use super::types::{Id, Kind, Node, Record};
-use super::{text, union};
+use super::{syntax, text, union};
 use crate::fault::Fault;
 use crate::limits::{self, AVRO_DEPTH};
 

@@ -47,7 +47,6 @@ use tokio::sync::{oneshot, watch};
 use self::answering::WaitingFetch;
 use self::following::FetchState;
 use super::active::{CommittedWork, ControllerParameters, ControllerState};
-use super::cleaning;
 use super::committed_offset::CommittedOffset;
 use super::description::QuorumDescription;
 use super::event_log::QuorumEventLog;
@@ -60,7 +59,7 @@ use super::peers::{ElectionRequest, Peers};
 use super::recovery::RecoveredMetadata;
 use super::snapshot_files::SnapshotFiles;
 use super::stored_state::QUORUM_STATE;
-use super::{BrokerOptions, QuorumError};
+use super::{BrokerOptions, QuorumError, cleaning};
 
 /// The maximum number of operations that share one fsync.
 const MAX_OPERATIONS_PER_COMMIT: usize = 256;

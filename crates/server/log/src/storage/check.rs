@@ -25,10 +25,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, DecompressionLimits};
 
-use super::bad_blocks;
-use super::checkpoint;
 use super::errors::StorageError;
-use super::fs;
 use super::inspect::{InspectError, LogBatch, LogBatches, LogFile, snapshot_producers};
 use super::log::parse_topic_partition_name;
 use super::log_dirs::CLUSTER_METADATA_DIR;
@@ -37,6 +34,7 @@ use super::partition_metadata::{self, PARTITION_METADATA};
 use super::segment::{INDEX_SUFFIX, LOG_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker, segment_path};
 use super::truncated_records::TruncatedRecords;
 use super::unsynced_tail::UnsyncedTail;
+use super::{bad_blocks, checkpoint, fs};
 use indexes::{IndexChecker, TimeIndexChecker, txn_index_problem};
 pub use repair::{repair, repair_checkpoints, set_aside};
 #[doc(hidden)]

@@ -17,10 +17,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::bad_blocks::{BLOCK_BYTES, BadBlocks};
-use super::damage;
 use super::errors::StorageError;
-use super::fs;
 use super::open_files::LazyFile;
+use super::{damage, fs};
 
 /// The number of entries that stay in memory after they were written.
 const CACHED_ENTRIES: usize = 256;

@@ -11,9 +11,8 @@
 
 use std::path::{Path, PathBuf};
 
-use super::checkpoint;
 use super::errors::StorageError;
-use super::fs;
+use super::{checkpoint, fs};
 
 /// The content of `leader-epoch-checkpoint`.
 #[derive(Debug)]

@@ -29,11 +29,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::bad_blocks::block_at;
-use super::checkpoint;
 use super::damage::{self, TaintedState};
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
-use super::fs;
 use super::log::{AppendOrigin, LogOptions};
 use super::producer_state::{ProducerState, snapshot_producers};
 use super::segment::{
@@ -43,6 +41,7 @@ use super::segment::{
 use super::tier_markers::{self, MISSING_TAIL_FILE, TIERED_MARKER_FILE, TierMarkers};
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
+use super::{checkpoint, fs};
 
 pub(super) const CLEANED_SUFFIX: &str = ".cleaned";
 pub(super) const SWAP_SUFFIX: &str = ".swap";

@@ -44,14 +44,13 @@ use super::dir_health::DirHealth;
 use super::dir_health::stall::StallLevel;
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
-use super::fs;
 use super::load_progress::LoadProgress;
 use super::loader::{self, Segments};
-use super::partition_metadata;
 use super::producer_state::ProducerState;
 use super::segment::Segment;
 use super::txn_index_list::TxnIndexList;
 use super::unsynced_tail::UnsyncedTail;
+use super::{fs, partition_metadata};
 
 mod append;
 pub(crate) mod continuation;

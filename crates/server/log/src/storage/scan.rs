@@ -169,8 +169,8 @@ impl<'a> HeaderScanner<'a> {
         HeaderScanner { window: ReadWindow::new(file, path, end, HEADER_CHUNK_BYTES), position }
     }
 
-    /// As [`ReadWindow::with_bad_blocks`]. A header in a bad block is then [`NextHeader::Unreadable`] instead of
-    /// an error.
+    /// As [`ReadWindow::with_bad_blocks`]. A header in a bad block is then
+    /// [`NextHeader::Unreadable`] instead of an error.
     pub(super) fn with_bad_blocks(self, known_bad: &'a BadBlocks) -> HeaderScanner<'a> {
         HeaderScanner { window: self.window.with_bad_blocks(known_bad), ..self }
     }

@@ -30,8 +30,7 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::address::{BracketMode, split_host_port};
 use tokio::sync::watch;
 
-use crate::balancing;
-use crate::{controller_registration, death_watch};
+use crate::{balancing, controller_registration, death_watch};
 
 /// The node components that consume metadata updates. Created before the Raft client starts.
 pub(super) struct NodeParts {

@@ -1,8 +1,8 @@
 //! Restores a deleted topic into a running cluster.
 //!
 //! First each future leader builds its logs ([`PrepareLogsRequest`]). Then the controller creates the topic
-//! under its old id, with only those replicas in sync ([`CommitRestoreRequest`]). So clients never see it empty,
-//! and a restore that is interrupted has changed nothing for them.
+//! under its old id, with only those replicas in sync ([`CommitRestoreRequest`]). So clients never
+//! see it empty, and a restore that is interrupted has changed nothing for them.
 
 use std::collections::BTreeMap;
 

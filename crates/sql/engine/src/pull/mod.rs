@@ -25,8 +25,7 @@ use crate::planner::projection::{check_distinct, identity_select, resolve_select
 use crate::processing_log::{Logger, ProcessingLog};
 use crate::properties::Settings;
 use crate::run::data::{Key, Values};
-use crate::run::records;
-use crate::run::rows;
+use crate::run::{records, rows};
 use crate::source::{Source, window_bounds};
 use crate::step::{Channel, CompiledTerm, Op, Step};
 use crate::wording::{PULL_HELP, reject_at};

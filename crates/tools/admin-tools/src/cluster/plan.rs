@@ -13,12 +13,11 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::{Collect, SharedSort};
 
 use super::throttles::{self, Throttles};
-use crate::moves::Assignment;
 use crate::moves::disks::Disks;
 use crate::moves::guard::{self, Placement};
 use crate::moves::spread::{PlacementGoal, State, spread};
-use crate::moves::stalls;
 use crate::moves::summary::Summary;
+use crate::moves::{Assignment, stalls};
 
 pub(super) const CORDON_CONFIG: &str = "cordoned.log.dirs";
 

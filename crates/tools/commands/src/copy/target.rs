@@ -86,7 +86,11 @@ pub(super) async fn init_journal_meta(side: &ClusterConnection) -> anyhow::Resul
         let answer = cluster.send_to_any(&request).await;
         match answer.and_then(|answer| ApiError::check(answer.error_code, None).map(|()| answer)) {
             Ok(answer) => {
-                return Ok(JournalMeta { producer_id: answer.producer_id, producer_epoch: answer.producer_epoch, ..JournalMeta::default() });
+                return Ok(JournalMeta {
+                    producer_id: answer.producer_id,
+                    producer_epoch: answer.producer_epoch,
+                    ..JournalMeta::default()
+                });
             }
             Err(error) => attempts.pause(error).await?,
         }

@@ -15,13 +15,12 @@ use ottla_wire::common::clock::{Clock, SystemClock};
 use serde_json::json;
 
 use super::configs::{self, TIMESTAMP_TYPE};
-use super::groups;
 use super::origin::CopySource;
 use super::plan::Plan;
-use super::renumbering;
 use super::running::{self, LazySignals, Outcome};
 use super::sides::ClusterConnection;
 use super::target::{self, PlannedTopic};
+use super::{groups, renumbering};
 
 enum State {
     Missing(PlannedTopic),

@@ -6,11 +6,10 @@ use jaq_core::native::{self, Filter, Fun, bome, unary, v};
 use jaq_core::{Error, RunPtr, ValR, ValT};
 use jaq_json::Val;
 
-use super::json;
-use super::meter;
 use super::metered::Metered;
 use super::patterns::{self, RegexOutput};
 use super::value::{Value, size};
+use super::{json, meter};
 
 /// The built-ins that would read the environment, write to the log or exit the process.
 const EXCLUDED_FUNCTIONS: [&str; 7] = ["env", "halt", "halt_error", "debug", "debug_empty", "stderr", "stderr_empty"];

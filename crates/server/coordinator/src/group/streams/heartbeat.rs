@@ -15,17 +15,13 @@ use ottla_wire::protocol::messages::streams_group_heartbeat_response::Status;
 use ottla_wire::protocol::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 
 use super::assignor::{self, AssignmentMember, PlacementHints};
-use super::endpoints;
 use super::group::MetadataDeadline;
-use super::identity;
 use super::internal_topics::{self, ConfiguredTopology, StatusCode};
 use super::member::{MemberState, StreamsGroupMember, UserEndpoint};
-use super::reconcile;
-use super::records;
 use super::task_offsets::TaskOffsets;
 use super::tasks::{Tasks, to_response};
 use super::topology::{StreamsTopology, topology_value};
-use super::{StreamsError, StreamsGroup};
+use super::{StreamsError, StreamsGroup, endpoints, identity, reconcile, records};
 use crate::group::modern::{LEAVE_GROUP_MEMBER_EPOCH, LEAVE_GROUP_STATIC_MEMBER_EPOCH, METADATA_REFRESH_INTERVAL_MS};
 use crate::group::records::{GroupRecord, group_tombstones};
 use crate::group::{ClientContext, Effects, Group, GroupShard, TimerAction, TimerKey};

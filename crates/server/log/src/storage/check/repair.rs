@@ -6,14 +6,13 @@ use std::sync::Arc;
 use ottla_wire::common::clock::SystemClock;
 
 use super::CheckedLog;
-use crate::storage::checkpoint;
 use crate::storage::config::LogConfig;
 use crate::storage::dir_checkpoints::DirCheckpoints;
 use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
-use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
+use crate::storage::{checkpoint, fs};
 
 /// Runs crash recovery on the whole log, ignoring its checkpoints.
 pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {

@@ -9,9 +9,8 @@ use std::sync::atomic::Ordering;
 
 use super::{Log, WriterState};
 use crate::storage::errors::StorageError;
-use crate::storage::fs;
-use crate::storage::partition_metadata;
 use crate::storage::segment::Segment;
+use crate::storage::{fs, partition_metadata};
 
 impl Log {
     /// Makes `partition.metadata` and the leader epochs durable if they have changed. Both must be

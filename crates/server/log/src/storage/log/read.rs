@@ -16,11 +16,10 @@ use ottla_wire::protocol::batch::Batches;
 use ottla_wire::protocol::records::Records;
 
 use super::{Log, OffsetMetadata, Offsets};
-use crate::storage::damage;
 use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::fs;
 use crate::storage::segment::{BatchPosition, Boundary, Segment};
 use crate::storage::txn_index::AbortedTxn;
+use crate::storage::{damage, fs};
 
 /// Which records a reader may see.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,11 +8,9 @@ use std::sync::Arc;
 
 use super::{Log, OffsetMetadata, WriterState};
 use crate::storage::checkpoint::LOG_START_OFFSET_CHECKPOINT;
-use crate::storage::dir_checkpoints;
 use crate::storage::errors::{ReadError, StorageError};
-use crate::storage::fs;
-use crate::storage::loader;
 use crate::storage::segment::{OffsetLookup, Segment};
+use crate::storage::{dir_checkpoints, fs, loader};
 
 impl Log {
     /// For DeleteRecords: moves the log start offset to `offset`, durably, and returns it. Fails with

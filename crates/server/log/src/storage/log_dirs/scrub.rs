@@ -19,11 +19,10 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::Collect;
 
 use super::LogDirs;
-use crate::storage::damage;
-use crate::storage::fs;
 use crate::storage::log::Log;
 use crate::storage::meta_properties::META_PROPERTIES;
 use crate::storage::segment::{Boundary, Segment};
+use crate::storage::{damage, fs};
 
 const SCRUB_CHECKPOINT: &str = "scrub-checkpoint";
 

@@ -29,7 +29,8 @@ use crate::moves::stalls::MIN_ISR;
 const BROKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// The refresh interval for topic configs and offsets.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
-/// A one-shot run samples offsets for this long, or longer if writes reach `BUSY_BYTES_PER_SEC` bytes a second.
+/// A one-shot run samples offsets for this long, or longer if writes reach `BUSY_BYTES_PER_SEC`
+/// bytes a second.
 const SAMPLE_TIME: Duration = Duration::from_secs(1);
 const BUSY_BYTES_PER_SEC: u64 = 64 << 10;
 

@@ -4,9 +4,8 @@ use ottla_log::metadata::delta::MetadataDelta;
 use ottla_wire::protocol::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 
 use super::*;
-use crate::group::GroupRecord;
 use crate::group::modern::MemberState;
-use crate::group::validate_consumer_group_heartbeat;
+use crate::group::{GroupRecord, validate_consumer_group_heartbeat};
 
 fn error(response: &ConsumerGroupHeartbeatResponse) -> ErrorCode {
     ErrorCode::from_code(response.error_code)
