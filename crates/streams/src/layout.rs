@@ -173,7 +173,6 @@ pub(crate) fn leading_time(stored: &[u8]) -> Result<i64, StreamsError> {
     FieldReader(stored.get(1..).unwrap_or_default()).time()
 }
 
-/// Converts a store key to its changelog key.
 pub(crate) fn changelog_key(kind: StoreKind, stored: &[u8]) -> Result<std::borrow::Cow<'_, [u8]>, StreamsError> {
     Ok(match kind {
         StoreKind::KeyValue => stored.into(),

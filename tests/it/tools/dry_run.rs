@@ -195,7 +195,7 @@ async fn a_dry_run_changes_nothing() {
     assert!(broker.requests::<CreateTopicsRequest>().iter().all(|(_, request)| request.validate_only));
 }
 
-/// Every command that can change [`prepare`]'s cluster, without `--dry-run`.
+/// Every command that can change the test cluster, without `--dry-run`.
 const MUTATING_COMMANDS: &[&str] = &[
     "kafka-acls --add --allow-principal User:a --operation Read --topic t",
     "kafka-acls --remove --allow-principal User:a --operation Read --topic t",

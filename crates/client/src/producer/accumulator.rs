@@ -576,7 +576,6 @@ impl Accumulator {
         self.incomplete.values().chain(&self.reporting).cloned().collect()
     }
 
-    /// Returns the pending results.
     pub(super) fn unfinished(&self) -> Vec<Arc<BatchResult>> {
         self.incomplete.values().cloned().collect()
     }

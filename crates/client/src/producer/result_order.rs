@@ -27,7 +27,6 @@ impl ResultOrder {
         self.0.iter().take(count).any(|(id, _)| *id == batch)
     }
 
-    /// Replaces a split batch with its parts.
     pub(super) fn split(&mut self, whole: u64, parts: impl Iterator<Item = u64>) {
         let Some(at) = self.position(whole) else { return };
         self.0.remove(at);

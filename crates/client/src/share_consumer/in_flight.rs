@@ -92,7 +92,6 @@ impl InFlight {
         self.batches.values().all(|batch| batch.records.values().all(|delivered| delivered.is_acknowledged))
     }
 
-    /// Removes and returns the acknowledgements to send.
     pub(super) fn take_acknowledged(&mut self) -> Vec<(PartitionAndBroker, Acknowledgements)> {
         let mut taken = Vec::new();
         self.batches.retain(|origin, batch| {

@@ -83,7 +83,6 @@ pub(super) async fn send_fetch(shared: &Shared, node: i32, request: &ShareFetchR
     Ok(connection.start_at(request, version, limit, true)?.answer().await?)
 }
 
-/// Returns a request that only acknowledges.
 pub(super) fn acknowledge(shared: &Shared, share_session_epoch: i32, sent: &PartitionAcks) -> ShareAcknowledgeRequest {
     let topics = by_topic(sent.iter().map(|(it, acknowledgements)| {
         let acknowledgement_batches = acknowledgements.batches().into_iter().map(|batch| share_acknowledge_request::AcknowledgementBatch {

@@ -38,7 +38,6 @@ impl Session {
         self.epoch == INITIAL_EPOCH
     }
 
-    /// Returns the partition that a response names.
     pub(super) fn partition(&self, topic_id: Uuid, partition: i32) -> Option<&TopicIdPartition> {
         self.partitions.iter().find(|it| it.key() == (topic_id, partition))
     }

@@ -83,7 +83,6 @@ fn task_config(run: &JobContext, config: &ConnectorConfig, mut extras: Propertie
     properties
 }
 
-/// Returns the Java task class name for a connector class.
 fn task_class(connector: &str) -> String {
     let (package, name) = connector.split_at(connector.rfind('.').map_or(0, |dot| dot + 1));
     let stem = name.strip_suffix("Connector").unwrap_or(name);

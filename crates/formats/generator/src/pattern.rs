@@ -89,7 +89,6 @@ impl Pattern {
         Pattern { part: RegexNode::Literal(text.to_owned()), shortest: length, longest: length }
     }
 
-    /// Returns whether the range of match lengths overlaps `min..=max`.
     pub(crate) fn can_match_length(&self, min: usize, max: usize) -> bool {
         self.shortest <= max && self.longest >= min
     }

@@ -27,7 +27,6 @@ fn check_name(scope: &str) -> Result<()> {
     if names::is_valid(scope) { Ok(()) } else { Err(ApiError::invalid_subject(scope)) }
 }
 
-/// Updates a scope's config and returns the new config.
 pub(crate) fn update_config(store: &Store, scope: &str, changes: Fields<'_>, plan: &mut WritePlan) -> Result<Config> {
     if changes.text(REQUEST_LEVEL_KEY).map_err(ApiError::bad_request)?.is_some_and(|name| Level::from_name(&name).is_none()) {
         let levels = "none, backward, forward, full, backward_transitive, forward_transitive, and full_transitive";

@@ -516,7 +516,6 @@ impl Controller {
         }
     }
 
-    /// Returns whether the directory of `id`'s replica is online.
     pub(super) fn has_online_replica(&self, partition: &PartitionRegistration, id: i32) -> bool {
         let Some(directory) = partition.directory(id) else { return false };
         self.image.cluster.broker(id).is_some_and(|broker| broker.has_online_directory(directory))

@@ -283,7 +283,6 @@ impl Controller {
         }
     }
 
-    /// Checks that the config resource exists.
     fn validate_existence(&self, resource: &ConfigResource) -> Result<(), ApiError> {
         match resource.type_ {
             ConfigResourceType::Topic if self.image.topics.topic(&resource.name).is_none() => {

@@ -44,7 +44,6 @@ impl ChunkIndex {
         matches!(self.stored, StoredChunkSizes::Compressed { .. })
     }
 
-    /// Returns the byte range of `chunks` in the original segment.
     pub(crate) fn original_range(&self, chunks: Range<u64>) -> Range<u64> {
         (chunks.start * self.chunk_size).min(self.file_size)..(chunks.end * self.chunk_size).min(self.file_size)
     }

@@ -119,7 +119,6 @@ impl DataKey {
         Some(DataKey { key: LessSafeKey::new(UnboundKey::new(&AES_256_GCM, secret).ok()?), aad })
     }
 
-    /// Decrypts the data key of `object`.
     pub(crate) fn from_wrapped(keys: Option<&Keys>, object: &str, wrapped: &str, aad: Vec<u8>) -> Result<DataKey, RemoteError> {
         let parts = wrapped.split_once(':').and_then(|(id, rest)| Some((id, STANDARD.decode(rest).ok()?)));
         let Some((id, encrypted)) = parts else {

@@ -34,7 +34,6 @@ impl Layout {
         }
     }
 
-    /// Returns the suffix of the object that holds an index.
     pub(crate) fn suffix_of(self, index: IndexType) -> &'static str {
         match index {
             _ if self == Layout::Aiven => INDEXES_SUFFIX,

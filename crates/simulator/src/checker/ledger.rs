@@ -57,7 +57,6 @@ impl ReferenceLog {
         self.suspect_violation.get_or_insert(Violation { invariant, detail: format!("{}-{}: {detail}", self.topic, self.partition) });
     }
 
-    /// Returns whether a replica may lack this record.
     pub(super) fn may_be_missing(&self, offset: i64, replica: &Records) -> bool {
         offset < self.deletable_below || self.superseded.contains(&offset) || self.is_compactable(offset, replica)
     }
@@ -122,7 +121,6 @@ impl ReferenceLog {
         }
     }
 
-    /// Marks the records from `offset` on as lost.
     fn mark_lost_from(&mut self, offset: i64) {
         let compactable = self.records.range(..offset).map(|(&kept, _)| kept).filter(|&kept| self.is_compactable(kept, &Records::new()));
         self.superseded = compactable.chain(self.superseded.range(..offset).copied()).collect();

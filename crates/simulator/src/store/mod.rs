@@ -99,7 +99,6 @@ impl Store {
         self.bucket.objects.get(key).map(|object| object.content.clone())
     }
 
-    /// Writes the objects into a directory.
     pub(crate) fn save(&self, directory: &Path) -> std::io::Result<()> {
         self.bucket.objects.iter().try_for_each(|(key, object)| {
             let path = directory.join(key);

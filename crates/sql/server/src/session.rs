@@ -173,7 +173,6 @@ pub(crate) fn split_statements(script: &str) -> Result<Vec<StatementText<'_>>> {
     Ok(pieces)
 }
 
-/// Makes a span in the script relative to its statement.
 fn relative_span(statement: Span, Span { start, end, line, column }: Span) -> Span {
     let column = if line == statement.line { column + 1 - statement.column } else { column };
     Span { start: start - statement.start, end: end - statement.start, line: line + 1 - statement.line, column }

@@ -98,7 +98,7 @@ impl BlankValuePolicy {
 }
 
 impl Decoder {
-    /// `columns` are positions in [`Layout::for_engine`].
+    /// `columns` are positions in [`Layout::to_engine_table`].
     pub(crate) fn new(layout: &Layout, columns: &[usize], interest: &UsedFields, run: &QueryContext<'_>) -> anyhow::Result<Decoder> {
         let mut source = Source::clone(&layout.source);
         let key_count = source.schema.key().count() + if source.window.is_some() { 2 } else { 0 };

@@ -86,7 +86,6 @@ impl MemberLink {
         self.state.lock()
     }
 
-    /// Returns the group metadata for offset commits.
     pub(super) fn member(&self) -> ConsumerGroupMetadata {
         let generation_id = self.state().epoch;
         ConsumerGroupMetadata { generation_id, member_id: self.member_id.clone(), ..ConsumerGroupMetadata::new(&self.group_id) }

@@ -179,7 +179,6 @@ struct BrokerJson<'a> {
     apis: &'a [ApiSupport],
 }
 
-/// Formats a broker as Java prints a `Node`.
 fn format_node(broker: &Broker) -> String {
     let rack = broker.rack.as_deref().unwrap_or("null");
     format!("{}:{} (id: {} rack: {rack} isFenced: false)", broker.host, broker.port, broker.id)

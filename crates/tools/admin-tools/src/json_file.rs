@@ -150,7 +150,6 @@ impl<'a> Node<'a> {
         }
     }
 
-    /// Returns the items of a list of objects.
     pub(crate) fn items(&self) -> Result<Vec<Node<'a>>, Failure> {
         self.list_of("JSON array")
     }

@@ -1,5 +1,4 @@
-//! The dead letters of a sink: `queue` reads them, `count_by_cause` lists them, and `resend` sends
-//! them again.
+//! The dead letters of a sink: `queue` reads them, `causes` lists them, `resend` resends them.
 //!
 //! Invariant: nothing here deletes a dead letter.
 

@@ -177,7 +177,6 @@ pub(super) fn scope(config: &Config) -> Result<Scope, &'static str> {
     }
 }
 
-/// Returns the snapshot filter of each collection.
 pub(super) fn snapshot_filters(config: &Config) -> Result<HashMap<Namespace, Document>, String> {
     let (listed, given) = (config.list(OVERRIDES), config.with_prefix(OVERRIDE));
     if let Some(name) = given.keys().find(|name| !listed.contains(name)) {

@@ -121,7 +121,6 @@ pub(super) struct Message {
 }
 
 impl Message {
-    /// Returns every field with its oneof.
     pub(super) fn all_fields(&self) -> impl Iterator<Item = (&Field, Option<&Oneof>)> {
         let members = self.oneofs.iter().flat_map(|oneof| oneof.fields.iter().map(move |field| (field, Some(oneof))));
         self.fields.iter().map(|field| (field, None)).chain(members)

@@ -46,7 +46,6 @@ pub fn is_forwardable(key: Api) -> bool {
     FORWARDABLE.contains(&key)
 }
 
-/// Wraps a client's request in an Envelope.
 pub(crate) fn wrap_request<Q: Request>(ctx: &RequestContext, request: &Q, version: i16) -> Result<EnvelopeRequest, EncodeError> {
     wrap_frame(ctx, encode_request(ctx.correlation_id, ctx.client_id.as_deref(), request, version)?)
 }

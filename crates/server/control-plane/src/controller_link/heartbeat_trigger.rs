@@ -90,7 +90,6 @@ pub fn unreported_directories(
     replicas.filter(is_untold).collect()
 }
 
-/// Builds the AssignReplicasToDirs request for these replicas.
 pub(crate) fn directories_request((broker_id, broker_epoch): (i32, i64), replicas: &[ReplicaDirectory]) -> AssignReplicasToDirsRequest {
     let mut by_directory: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
     for &(topic, partition_index, directory) in replicas {

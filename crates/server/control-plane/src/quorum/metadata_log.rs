@@ -130,7 +130,6 @@ impl MetadataLog {
         }
     }
 
-    /// Flushes and closes the log.
     pub(super) fn close(&mut self) -> Result<(), RaftLogError> {
         self.log.flush().map_err(to_raft_log_error)?;
         self.log.close().map_err(to_raft_log_error)

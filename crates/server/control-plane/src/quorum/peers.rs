@@ -160,7 +160,6 @@ impl Peers {
         self.send(leader, raft_rpc::add_voter_request(&self.line.options));
     }
 
-    /// Asks the leader to remove a voter.
     pub(super) fn remove_voter(&self, leader: Address, voter: ReplicaKey) {
         self.send(leader, raft_rpc::remove_voter_request(&self.line.options, voter));
     }

@@ -492,7 +492,6 @@ impl ClassicGroup {
             .collect()
     }
 
-    /// Returns the group's state as a JoinGroup response.
     pub(super) fn join_response(&self, member_id: &str, members: Vec<JoinGroupResponseMember>) -> JoinGroupResponse {
         JoinGroupResponse {
             member_id: member_id.to_owned(),

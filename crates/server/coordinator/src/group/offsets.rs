@@ -497,7 +497,6 @@ fn utf16_len_exceeds(text: &str, limit: usize) -> bool {
     text.len() > limit && text.encode_utf16().count() > limit
 }
 
-/// Rebuilds a classic group from its metadata record.
 fn group_from_record(group_id: &str, value: GroupMetadataValue) -> ClassicGroup {
     let mut group = ClassicGroup::empty(group_id, (value.current_state_timestamp != -1).then_some(value.current_state_timestamp));
     group.state = if value.members.is_empty() { ClassicGroupState::Empty } else { ClassicGroupState::Stable };

@@ -126,7 +126,6 @@ fn decode_versioned<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version)
 }
 
-/// Returns a classic group's metadata record, with member assignments from `assignment`.
 pub(super) fn group_metadata_record(group: &ClassicGroup, assignment: impl Fn(&ClassicGroupMember) -> Bytes) -> GroupRecord {
     let protocol = group.protocol_name.as_deref().unwrap_or("");
     let members = group

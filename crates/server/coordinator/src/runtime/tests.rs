@@ -127,7 +127,6 @@ impl Fixture {
         Fixture { log, runtime, load }
     }
 
-    /// Returns a fixture with a loaded partition.
     async fn loaded() -> Fixture {
         let fixture = Fixture::new();
         fixture.runtime.load(0, 5);

@@ -100,7 +100,6 @@ impl Harness {
         self.shard.continue_in_epoch(self.leader_epoch);
     }
 
-    /// Returns a new shard loaded from the log.
     pub(super) fn loaded(&self) -> TransactionShard {
         let mut shard = TransactionShard::new(self.config.clone(), Arc::clone(&self.environment) as _);
         shard.begin_epoch(self.leader_epoch);

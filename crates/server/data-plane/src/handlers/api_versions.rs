@@ -9,7 +9,7 @@
 //! Since version 5, a client may send the expected cluster id and node id. On a mismatch brokers
 //! return REBOOTSTRAP_REQUIRED; controllers do not check (KIP-1242).
 //!
-//! Differs: Kafka checks the cluster and node ids only after a SASL login; ottla always does.
+//! Differs: Kafka checks these ids only after a SASL login; this broker also checks them before.
 //!
 //! Differs: Kafka advertises the telemetry APIs if a plugin is configured. This broker advertises
 //! them while a subscription exists, but always serves them, for clients that connected earlier.

@@ -132,7 +132,6 @@ impl InFlight {
         self.batches.range(..=offset).next_back().map(|(&first, &last)| (first, last))
     }
 
-    /// Returns the batches whose first offset is in `first..=last`.
     pub(crate) fn batches_between(&self, first: i64, last: i64) -> Vec<(i64, i64)> {
         if first > last {
             return Vec::new();

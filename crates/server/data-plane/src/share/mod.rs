@@ -308,7 +308,6 @@ impl SharePartitions {
         Ok(new)
     }
 
-    /// Returns the share partition if it is loaded.
     fn find(&self, group_id: &str, (topic_id, partition): TopicIdPartition) -> Option<Arc<LoadedShare>> {
         self.loaded.lock().get(&SharePartitionKey { group_id: group_id.to_owned(), topic_id, partition }).map(Arc::clone)
     }

@@ -183,7 +183,6 @@ impl SharePartition {
         i32::try_from(done.map(|(first, run)| run.last_offset - first + 1).sum::<i64>()).unwrap_or(i32::MAX)
     }
 
-    /// Builds the state write for `state_batches`.
     pub(crate) fn write_state(&self, state_batches: Vec<StateBatch>) -> WriteState {
         WriteState {
             state_epoch: self.state_epoch,

@@ -205,7 +205,6 @@ pub fn bootstrap_records() -> Vec<VersionedRecord> {
     levels.map(|level| VersionedRecord::new(record(level), 0)).collect()
 }
 
-/// Formats a date as `java.util.Date` does.
 fn format_java_date(now_ms: i64) -> String {
     let timestamp = jiff::Timestamp::from_millisecond(now_ms).unwrap_or_default();
     timestamp.strftime("%a %b %d %H:%M:%S UTC %Y").to_string()

@@ -18,7 +18,6 @@ const BLOCK_BYTES_U64: u64 = BLOCK_BYTES as u64;
 #[derive(Default)]
 pub(super) struct BadBlocks(OnceLock<Box<Mutex<Vec<Range<u64>>>>>);
 
-/// Returns the block that holds the byte at `position`.
 pub(super) fn block_at(position: u64) -> Range<u64> {
     let start = position - position % BLOCK_BYTES_U64;
     start..start + BLOCK_BYTES_U64

@@ -480,7 +480,6 @@ impl LogDirs {
         self.write_checkpoint(index, HIGH_WATERMARK_CHECKPOINT, |log| Some(log.high_watermark()))
     }
 
-    /// Writes a checkpoint with the offset that `offset` returns for each log.
     fn write_checkpoint(&self, index: usize, name: &'static str, offset: impl Fn(&Log) -> Option<i64>) -> Result<(), StorageError> {
         let dir = &self.dirs[index];
         dir.health.check()?;

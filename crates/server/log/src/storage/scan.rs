@@ -175,7 +175,6 @@ impl<'a> HeaderScanner<'a> {
         HeaderScanner { window: self.window.with_bad_blocks(known_bad), ..self }
     }
 
-    /// Returns the next header without advancing.
     pub(super) fn peek(&mut self) -> Result<NextHeader, StorageError> {
         let position = self.position;
         let found = self.next();

@@ -33,7 +33,6 @@ pub(super) struct TruncatedRecords {
 }
 
 impl TruncatedRecords {
-    /// Returns the subdirectory of `stray` that holds the segments.
     pub(super) fn segments_dir(stray: &Path) -> PathBuf {
         stray.join(RECORDS_DIR)
     }

@@ -62,7 +62,6 @@ pub(crate) async fn handle(node: &Node, ctx: &RequestContext, request: DescribeC
     }
 }
 
-/// Returns the brokers' endpoints for `listener_name`.
 fn brokers(image: &MetadataImage, listener_name: &str, include_fenced: bool) -> Vec<DescribeClusterBroker> {
     let brokers = image.cluster.brokers.values().filter(|registered| !registered.fenced || include_fenced).filter_map(|registered| {
         let endpoint = registered.listener(listener_name)?;
@@ -78,7 +77,6 @@ fn brokers(image: &MetadataImage, listener_name: &str, include_fenced: bool) -> 
     brokers.collect()
 }
 
-/// Returns the controllers' endpoints for `listener_name`.
 fn controllers(image: &MetadataImage, listener_name: &str) -> Vec<DescribeClusterBroker> {
     let reachable = image.cluster.controllers.values().filter_map(|controller| {
         let endpoint = controller.listeners.iter().find(|endpoint| endpoint.name == listener_name)?;

@@ -278,7 +278,6 @@ impl BrokerRole {
     }
 }
 
-/// Returns a function that returns the log directories in `cordoned.log.dirs`.
 fn cordoned_directories(dynamic_config: &Arc<DynamicConfig>, log_dirs: &Arc<LogDirs>) -> CordonedDirectories {
     let (dynamic_config, log_dirs) = (Arc::clone(dynamic_config), Arc::clone(log_dirs));
     Box::new(move || {

@@ -288,7 +288,6 @@ mod tests {
         Ok(R::decode(&mut reader, version).expect("a response"))
     }
 
-    /// Starts a controller-only node.
     fn controller(dir: &Path) -> Arc<Node> {
         // Broker sessions are long enough not to expire during a test.
         let dir = dir.display().to_string();

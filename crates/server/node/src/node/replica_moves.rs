@@ -3,7 +3,7 @@
 //! `ReplicaAlterLogDirsManager`, `ReplicaAlterLogDirsThread`.
 //!
 //! Invariant: appends are blocked while the log is swapped.
-//! Invariant: the new directory is reported to the controller before the swap. Otherwise a restart
+//! Invariant: the controller has accepted the new directory before the swap. Otherwise a restart
 //! without the new disk would create an empty log on the old disk.
 
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Writes the directories of restored nodes.
 //!
-//! Invariant: each directory contains [`IN_PROGRESS_MARKER`] until all its changes are durable. A
-//! node does not start on a marked directory, and a restore clears only marked directories.
+//! Invariant: each directory has [`IN_PROGRESS_MARKER`] from before its first change until all are
+//! durable. No node starts on a marked directory, and a restore clears only marked directories.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};

@@ -58,7 +58,6 @@ pub(super) struct BackupIndex {
 stored!(BackupIndex: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
 
 impl BackupIndex {
-    /// Returns an index that stores all its batches inline.
     pub(super) fn from_inline_batches(batches: &[Bytes]) -> Result<BackupIndex> {
         let mut growing = IndexBuilder::from(BackupIndex::default());
         for batch in batches {

@@ -364,7 +364,6 @@ impl RestorePlan {
     }
 }
 
-/// Returns the id of the cluster to restore.
 async fn source_cluster_id(store: &Store, request: &RestoreRequest, owner: Option<&String>) -> Result<String> {
     let Some(old) = request.of_cluster.as_ref().or(owner) else {
         return Err(backup_error(format!("no cluster owns {}; {}", store.storage.bucket(), cluster::missing_backup_advice(store).await?)));

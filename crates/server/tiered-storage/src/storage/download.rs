@@ -32,7 +32,6 @@ pub(super) struct OpenSegment {
 }
 
 impl OpenSegment {
-    /// Returns the memory that the download of a block needs.
     pub(super) fn block_memory_bytes(&self, block: u64) -> u64 {
         let index = &self.manifest.chunks;
         let stored = chunks::len(index.stored(index.chunks_in_block(block)));

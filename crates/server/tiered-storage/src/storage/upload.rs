@@ -183,7 +183,6 @@ impl Encoder {
         Ok(stored.freeze())
     }
 
-    /// Returns the manifest and the encoded indexes.
     fn finish(self) -> Result<(Manifest, [Bytes; 5]), RemoteError> {
         let Encoder { segment, data, scan, chunks, chunk_crcs, key } = self;
         let [offsets, times] = [(data.offset_index, scan.offset_index), (data.time_index, scan.time_index)]

@@ -176,7 +176,6 @@ pub(super) struct QueryRun {
 }
 
 impl QueryRun {
-    /// Sends records and returns the resulting output.
     pub(super) fn send(&mut self, records: &str) -> Vec<String> {
         pipe(&mut self.driver, records);
         self.read(&self.sink.clone())

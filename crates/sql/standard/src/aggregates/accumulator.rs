@@ -71,7 +71,6 @@ impl Aggregate {
         (self.start)()
     }
 
-    /// Creates an accumulator for a sliding window frame.
     pub(crate) fn start_sliding(&self) -> Box<dyn Accumulator> {
         match &self.start_sliding {
             Some(start) => start(),

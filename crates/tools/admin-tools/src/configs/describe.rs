@@ -182,7 +182,6 @@ pub(super) async fn describe(session: &mut Session, request: &Request, admin: &A
     Ok(exit)
 }
 
-/// Returns a value as Java prints it.
 fn java_text(value: Option<&str>) -> &str {
     value.unwrap_or("null")
 }

@@ -87,7 +87,6 @@ impl Request {
         matches!(self, Request::Flags { .. })
     }
 
-    /// Returns the offsets from the file.
     pub(super) fn offsets(&self) -> BTreeMap<TopicPartition, i64> {
         match self {
             Request::File(offsets) => offsets.clone(),

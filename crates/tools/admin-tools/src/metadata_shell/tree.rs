@@ -269,7 +269,6 @@ fn format_partition(it: &PartitionRegistration) -> String {
     )
 }
 
-/// Returns the name of an ACL enum code.
 fn code_name(names: &'static [&'static str], code: i8) -> &'static str {
     usize::try_from(code).ok().and_then(|code| names.get(code)).copied().unwrap_or("UNKNOWN")
 }

@@ -38,7 +38,6 @@ pub(super) struct Assessment {
 }
 
 impl Assessment {
-    /// Creates an assessment with no problems.
     pub(super) fn new(level: Level) -> Assessment {
         let (breaks, messages, new_imports, warnings) = Default::default();
         Assessment { verdict: CheckResult::Compatible, level, breaks, messages, new_imports, warnings }

@@ -94,7 +94,6 @@ fn string_literal(term: &JqTerm<'_>) -> Option<String> {
     parts.iter().map(text).collect()
 }
 
-/// Returns the term and all its descendants.
 pub(super) fn all_terms<'a, 's>(term: &'a JqTerm<'s>) -> Vec<&'a JqTerm<'s>> {
     let (mut all, mut done) = (vec![term], 0);
     while let Some(next) = all.get(done).copied() {

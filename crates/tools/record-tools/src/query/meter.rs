@@ -41,7 +41,6 @@ thread_local! {
     static METER: Meter = const { Meter { steps: Cell::new(0), bytes: Cell::new(0), longest_string: Cell::new(0), stack: Cell::new(0) } };
 }
 
-/// Runs `work` within the limits for a record of this size.
 pub(super) fn run_with_limits<T>(record_bytes: usize, work: impl FnOnce() -> T) -> Result<T, AbortReason> {
     let allowed = |base: usize, per_byte: usize| base.saturating_add(record_bytes.saturating_mul(per_byte));
     METER.with(|meter| {

@@ -54,7 +54,6 @@ pub(super) fn size(value: &Val) -> usize {
     deep_size(value, MAX_DEPTH)
 }
 
-/// Returns the size of a shallow copy.
 fn shallow_size(value: &Val) -> usize {
     match value {
         Val::TStr(bytes) | Val::BStr(bytes) => bytes.len(),

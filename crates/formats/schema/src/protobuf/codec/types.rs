@@ -31,7 +31,6 @@ impl Types {
         index.map(|index| &self.messages[*index]).ok_or_else(unknown)
     }
 
-    /// Returns the entry message type if the field is a map.
     pub(super) fn map_entry(&self, member: &Member) -> Option<&MessageType> {
         let Kind::Message(index) = member.kind else { return None };
         let is_entry = |entry: &&MessageType| entry.is_map_entry && entry.index_of(1).and(entry.index_of(2)).is_some();

@@ -24,7 +24,6 @@ pub struct TaskId {
     pub partition: i32,
 }
 
-/// Flattens the sets into task ids.
 pub(super) fn ids(tasks: &TaskSets) -> impl Iterator<Item = TaskId> {
     tasks
         .iter()

@@ -1,7 +1,7 @@
 //! Segment rolling. Sources: `UnifiedLog.roll`, `LocalLog.roll`.
 //!
-//! Invariant: a roll only schedules a background sync, unless it must leave an offset gap between
-//! the two segments.
+//! Invariant: a roll leaves unsynced records to a background sync, unless it must leave an offset
+//! gap between the two segments.
 //!
 //! Differs: Kafka begins a follower's segment at its first batch. Here it begins where the log ends,
 //! so that recovery can find holes; see [`crate::storage::unsynced_tail`].

@@ -12,7 +12,7 @@
 //! that was offline for longer than `delete.retention.ms`.
 //!
 //! Invariant: startup deletes an unfinished copy. A finished copy is renamed to a future log before
-//! the old log is removed, so startup can promote it after a crash.
+//! the old log is removed, so after a crash startup promotes it if the old log is gone.
 
 use std::cell::Cell;
 use std::ops::Range;

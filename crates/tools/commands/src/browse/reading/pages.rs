@@ -19,7 +19,6 @@ use crate::browse::job::{Context, Reporter};
 
 /// The interval between progress reports of a long scan, and between polls of a growing topic.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(100);
-/// The poll interval for an idle topic.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often follow mode checks for new partitions.
 const PARTITIONS_TTL: Duration = Duration::from_secs(10);

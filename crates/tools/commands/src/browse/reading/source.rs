@@ -121,7 +121,6 @@ impl Source {
         self.damage.clone().or(outage).or_else(|| Some(self.lens.notices().join("; ")).filter(|notices| !notices.is_empty()))
     }
 
-    /// Decodes a record, and returns whether it matches the search.
     pub(super) async fn matches_search(&mut self, record: &ConsumerRecord) -> bool {
         // Yield periodically, so that a job with a slow filter can be cancelled mid-response.
         tokio::task::coop::consume_budget().await;

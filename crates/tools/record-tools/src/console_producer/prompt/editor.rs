@@ -246,7 +246,6 @@ impl Editor {
         true
     }
 
-    /// Returns the index of the next older history entry.
     fn older_history_index(&self) -> usize {
         self.recalled.as_ref().map_or(0, |(index, _)| index + 1)
     }
