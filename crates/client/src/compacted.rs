@@ -142,8 +142,8 @@ impl CompactedTopic {
         })
     }
 
-    /// Fetches once, waiting up to `wait`, and passes each new batch to `apply`. Uncommitted
-    /// transactional records are included.
+    /// Fetches once, waiting up to `wait`, and passes each new batch to `apply`. Records of open
+    /// and aborted transactions are included.
     pub fn read<'a>(
         &'a self,
         position: &'a mut ReadPosition,

@@ -377,7 +377,7 @@ pub(super) fn connect_any_except<'a>(
                         Some(Ok((index, _, _, Ok(connection)))) => return Ok((connection, index)),
                         Some(Ok((index, rank, address, Err(error)))) => {
                             if ConnectError::authentication(&error).is_some() {
-                                // Skip the server's other addresses: login would fail again.
+                                // Skip its other addresses: each would count as a failed login.
                                 waiting.retain(|(other, _, _)| *other != index);
                                 failures.retain(|(other, _, _)| *other != index);
                             }

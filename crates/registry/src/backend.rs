@@ -30,7 +30,7 @@ pub(crate) enum WriteError {
     Failed(String),
 }
 
-/// The exclusive write lock. While it is held, the store reflects all earlier writes.
+/// The exclusive write lock. Once held, the store has all earlier writes and none can arrive late.
 pub(crate) trait WriteLock: Send {
     /// Appends the records in order, and completes once they are applied to the store.
     fn write(&mut self, records: Vec<Record>) -> Pending<'_, Result<(), WriteError>>;

@@ -53,8 +53,8 @@ impl WriteLock for HeldWriteLock<'_> {
 }
 
 impl Instance {
-    /// Writes after each election and every [`NOOP_INTERVAL`]. This keeps the producer's sequence
-    /// number from expiring on the broker, and preserves a highest id deleted by another registry.
+    /// Writes after each election and every [`NOOP_INTERVAL`], so that the broker keeps the
+    /// producer's sequence number, and compaction keeps a highest id that another registry deleted.
     pub(crate) async fn renew(&self) {
         let mut leader = self.leader.clone();
         loop {

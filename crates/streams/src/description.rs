@@ -68,7 +68,7 @@ impl Subtopology {
         self.inputs.first()?.partitioner.as_ref()
     }
 
-    /// Rejects inputs that share state but are not co-partitioned.
+    /// Rejects inputs that share state but have different partitioners.
     pub(crate) fn check_partitioners(&self) -> Result<(), String> {
         match self.inputs.iter().find(|input| input.partitioner.as_ref() != self.partitioner()) {
             Some(other) if !self.stores.is_empty() => Err(format!(

@@ -2,8 +2,8 @@
 
 use ottla_wire::common::uuid::Uuid;
 
-/// The server that hosts an application. With a host, an out-of-range offset always resets to the
-/// earliest record, even with `latest`.
+/// The server that hosts an application. With a host, `latest` resets an out-of-range offset to the
+/// earliest record instead of the end.
 pub trait Host: Send + Sync {
     /// Wraps all work on the task threads. Must call `work` once.
     fn run(&self, work: &mut dyn FnMut());
@@ -14,7 +14,7 @@ pub trait Host: Send + Sync {
     /// The starting offset for a partition without a committed one. It is treated as committed.
     fn first_offset(&self, topic_id: Uuid, partition: i32) -> Option<i64>;
 
-    /// Distinguishes applications with the same id, so that stale local offsets are not reused.
+    /// Distinguishes this application from an earlier one with its id, whose offset copy is stale.
     fn origin(&self) -> Option<Uuid>;
 
     /// The `cleanup.policy` that output topics need. If set, they must not be auto-created.

@@ -32,7 +32,7 @@ impl Description {
         &self.subtopologies[subtopology].inputs[input].name
     }
 
-    /// Returns the pattern that matches a topic. Internal topics never match.
+    /// Returns a topic's pattern. Kafka's and this application's internal topics never match.
     pub(crate) fn matching(&self, topic: &str) -> Result<Option<PatternInput>, StreamsError> {
         let mut found = None;
         for (input, pattern) in self.patterns() {

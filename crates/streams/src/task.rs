@@ -1,4 +1,4 @@
-//! A stream task: turns one partition's input records into outputs and store writes.
+//! A task runs one partition of a sub-topology: records and time in, records and store writes out.
 //!
 //! A task's only I/O is reading its committed `ByteStore`. Its owner drives it as follows:
 //!

@@ -202,7 +202,7 @@ impl<K, V> Store<K, V> {
         self
     }
 
-    /// Uses the table's compacted source topic as its changelog, like Java's
+    /// Uses the table's source topic, which must be compacted, as its changelog, like Java's
     /// `topology.optimization=all`. A row is kept even if a downstream error is skipped, so that
     /// the table matches what a restore would produce.
     pub fn source_as_changelog(mut self) -> Store<K, V> {

@@ -66,7 +66,7 @@ impl Job {
         self.0.slow_runs.load(Ordering::Relaxed) > 0
     }
 
-    /// Records that the job was stopped, so that its memory use is not blamed for a later crash.
+    /// Records that the job was stopped. Its memory use so far is not blamed for a later crash.
     pub fn stopped(&self) {
         self.0.faults.store(0, Ordering::Relaxed);
         self.0.clear_blame();

@@ -1,7 +1,7 @@
 //! Fair sharing of a service's limits among its clients.
 //!
 //! Invariant: no client can exhaust a limit. [`FairQuota`] reserves a part for the others, and
-//! [`FairSemaphore`] keeps one client's backlog from delaying another.
+//! [`FairSemaphore`] makes them wait only for a client's started work, not for its backlog.
 
 use std::collections::HashMap;
 use std::hash::Hash;

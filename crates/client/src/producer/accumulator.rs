@@ -300,7 +300,7 @@ impl Accumulator {
                 .reserve(queue.filled_bytes)
                 .transactional(self.transactions.is_some());
             let topic_partition = TopicPartition::new(record.topic, partition);
-            // Only new batches need to add their partition to the transaction.
+            // Only needed for a new batch: an open one is already part of the current transaction.
             if let Some(transactions) = &mut self.transactions {
                 transactions.add_partition(&topic_partition);
             }

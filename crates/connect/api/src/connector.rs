@@ -61,7 +61,7 @@ impl Context {
     }
 
     /// Returns the gauges of this connector or task, creating them with `make` on first use. They
-    /// survive failures and restarts, but not reassignment or reconfiguration.
+    /// survive failures and restarts, until it leaves the worker or its config changes.
     ///
     /// Panics if an earlier call has made gauges of another type.
     pub fn gauges<G: Gauges>(&self, make: impl FnOnce() -> G) -> Arc<G> {

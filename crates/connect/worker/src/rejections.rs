@@ -4,7 +4,7 @@
 //! batches. So the task pauses the affected partitions if it can. Otherwise polling stops, and the
 //! worker retries the records until they are accepted.
 //!
-//! Invariant: a record written ahead of an earlier, rejected record is resent to restore order.
+//! Invariant: a record that overtook a rejected one in its partition is written again after it.
 //!
 //! Differs: Java fails the task.
 

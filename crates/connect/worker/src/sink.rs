@@ -2,9 +2,9 @@
 //!
 //! Source: `WorkerSinkTask`.
 //!
-//! Differs: Java fails the task when `put` rejects a record, so a misconfiguration loses no data.
-//! To be equally safe, a task without a dead letter queue commits past a rejected record only after
-//! accepting another record from the same topic.
+//! Differs: Java fails the task when `put` rejects a record, regardless of `errors.tolerance`, so a
+//! misconfiguration loses no data. Here a task without a dead letter queue commits past a rejected
+//! record only after accepting another record from the same topic.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

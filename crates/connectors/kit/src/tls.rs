@@ -36,7 +36,7 @@ macro_rules! tls_keys {
     }};
 }
 
-/// Builds client TLS from the keys under `prefix`, if any, plus the properties in `more`.
+/// Builds client TLS from the keys under `prefix` plus unprefixed `more`. `None` if none is set.
 pub fn client_tls(config: &Config, prefix: &str, more: &[(&str, &str)]) -> ConfigResult<Option<Arc<ClientTls>>> {
     let mut properties = config.with_prefix(prefix);
     properties.retain(|key, _| key.starts_with("ssl."));

@@ -1,9 +1,9 @@
 //! Writes the records of each `put`, and resolves version conflicts.
 //!
 //! A document's version is its record's offset. Conflicts occur in a replay, but also if a key
-//! changed partition or the topic was re-created. So a conflicting write is deferred, and blocks
-//! its partition's commit. In a replay, a later record supersedes it. Otherwise it is the key's
-//! latest value, and is written with the document's current version.
+//! changed partition or the topic was re-created. These look alike at first, so the write is
+//! deferred, and blocks its partition's commit. In a replay, a later record supersedes it.
+//! Otherwise it is the key's latest value, and is written with the document's current version.
 //!
 //! The higher version may also come from a task that has taken over the partition. So a waiting
 //! operation is written only after a successful commit, which proves ownership.

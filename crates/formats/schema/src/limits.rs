@@ -62,7 +62,7 @@ pub const fn avro_converted_bytes(size: usize) -> usize {
     size.saturating_mul(256).saturating_add(8 << 20)
 }
 
-/// Returns the maximum number of fields and items to decode from an Avro record of `size` bytes.
+/// Returns the field and item limit for resolving `size` bytes of Avro or reading them for Connect.
 pub const fn max_avro_values(size: usize) -> usize {
     size.saturating_mul(4).saturating_add(1_000_000)
 }

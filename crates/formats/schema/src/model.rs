@@ -108,7 +108,7 @@ pub trait Schema: Any + fmt::Debug + Send + Sync {
     /// Returns the text that a registry stores under `normalize=true`.
     fn normalized(&self) -> Result<String, SchemaError>;
 
-    /// Returns the schema text for the `format` query parameter. Defaults to the canonical text.
+    /// Returns the text for the `format` query parameter. Unknown formats get the canonical text.
     fn formatted(&self, format: &str) -> Result<String, SchemaError>;
 
     /// Returns the canonical text pretty-printed, for display and diffs.
@@ -173,7 +173,7 @@ pub struct CodecOptions {
 #[error("{0}")]
 pub struct CodecError(pub String);
 
-/// Converts between record payloads and one-line JSON. On error, `out` may hold partial output.
+/// Converts payloads (no schema id) to and from one-line JSON. On error, `out` may be partial.
 pub trait Codec: Send + Sync {
     /// Appends the record to `out` as JSON. `message_path` holds the indexes of a Protobuf message,
     /// and is empty if the record has none.

@@ -235,7 +235,7 @@ impl UntypedCore {
         Ok(TopicEncoding { frame: permit.frame(&registered, place, &path)?, finish })
     }
 
-    /// Checks Protobuf against the latest version. Avro and JSON are checked per record.
+    /// Protobuf bytes are sent as is, so they must suit `latest`. Avro and JSON check each record.
     fn check_latest(&self, latest: &dyn ottla_schema::Schema) -> Result<()> {
         let own = &*self.schema.local.parsed;
         expect_type(latest.schema_type(), own.schema_type())?;

@@ -130,7 +130,7 @@ pub(crate) fn find_equivalent(schemas: Schemas<'_>, new: &ParsedSchema, versions
     found.map(|version| Version::clone(version))
 }
 
-/// Returns whether everything but the text matches. `new` may inline `old`'s references.
+/// Returns whether all but the text matches. If `new` has no references, it may inline `old`'s.
 fn is_comparable(new: &SchemaContent, old: &Version) -> bool {
     let pinned = |content: &SchemaContent| content.property(VERSION_PROPERTY)?.parse::<i32>().ok();
     let unpinned = |content: &SchemaContent| {

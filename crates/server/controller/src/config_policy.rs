@@ -117,8 +117,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Returns the per-broker dynamic configs of all brokers that may host replicas. This includes
-    /// an empty set for new brokers, and the configs of unregistered brokers, which may return.
+    /// Returns the per-broker dynamic configs of all brokers that may host replicas: also an empty
+    /// set for new brokers, and those of unregistered brokers that have replicas and may return.
     fn distinct_broker_configs<'a>(&'a self, accepted: &'a PendingConfigs) -> BTreeSet<&'a Configs> {
         let has_replicas = |id: i32| self.image.topics.iter().any(|topic| topic.partitions.values().any(|it| it.replicas.contains(&id)));
         let counts = |it: &&ConfigResource| broker_id(it).is_some_and(|id| self.image.cluster.broker(id).is_some() || has_replicas(id));

@@ -186,7 +186,7 @@ impl PartitionChange<'_> {
         }
     }
 
-    /// Bumps the leader epoch on an ISR shrink, as needed before 3.6 (KAFKA-15021).
+    /// Bumps the leader epoch on an ISR shrink, needed before metadata.version 3.6 (KAFKA-15021).
     fn bump_leader_epoch_for_isr_shrink(&self, record: &mut PartitionChangeRecord) {
         if !self.metadata_version.leader_epoch_bump_on_isr_shrink() || record.leader != NO_LEADER_CHANGE {
             return;

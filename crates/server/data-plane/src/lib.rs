@@ -4,8 +4,8 @@
 //! [`handlers`], `ottla_replication::partition` and `ottla_log::storage::log`. Handlers get the parts
 //! of the node from [`context`].
 //!
-//! This crate is optimized for speed, which compiles slowly. Code outside the produce and fetch
-//! paths belongs in `ottla-node` or `ottla-control-plane`.
+//! This crate is optimized for speed, which compiles slowly. Code that records do not pass through
+//! belongs in `ottla-node` or `ottla-control-plane`.
 //!
 //! # What a request costs
 //! A small produce request takes a read from the socket, a write to the file, a write to the

@@ -274,8 +274,8 @@ impl Followers {
     /// Proposes adding `replica_id` to the ISR if it is in sync, and returns whether it did.
     /// Source: `Partition.maybeExpandIsr`.
     ///
-    /// Differs: Kafka does not check that the replica is caught up. So while the high watermark is
-    /// frozen below min ISR, a slow replica flaps in and out of the ISR (KAFKA-19996).
+    /// Differs: Kafka does not check that the replica is caught up. So while an ISR below min ISR
+    /// freezes the high watermark, a slow replica keeps joining and leaving (KAFKA-19996).
     pub fn maybe_expand(&mut self, replica_id: i32, moment: &Moment<'_>) -> bool {
         let isr = &moment.registration.isr;
         if self.pending.is_some() || isr.contains(&replica_id) {

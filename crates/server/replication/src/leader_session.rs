@@ -69,7 +69,7 @@ impl LeaderSession {
 
     pub fn forget(&mut self, key: PartitionKey) {
         if self.wanted.remove(&key).is_some() {
-            // Always send the removal. The leader ignores it if the partition is not cached.
+            // The leader may have cached an earlier position. If not, it ignores the removal.
             self.unsent.remove(&key);
             self.forgotten.insert(key);
         }

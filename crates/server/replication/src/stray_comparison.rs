@@ -78,7 +78,7 @@ pub(super) fn skip_expired(
     Ok(Some(place))
 }
 
-/// Returns whether a batch is older than the topic's retention time.
+/// Returns whether time-based retention can explain that the leader has deleted this batch.
 pub(super) fn has_expired(header: &BatchHeader, config: &LogConfig, now_ms: i64) -> bool {
     config.cleanup_policy.delete
         && config.retention_ms >= 0

@@ -107,7 +107,7 @@ impl Rebuilder {
         self.remote.confirm(&leader.partition, own.map_or(local_start, |own| own.min(local_start)).max(start), end).await
     }
 
-    /// Returns the end of the remote segment with this record, if listed. It must match the leader.
+    /// Returns the end of this record's remote segment, if listed. All of it must match the leader.
     async fn end_at(&self, leader: &LeaderClient, epoch: i32, offset: i64) -> Result<Option<RemoteEndState>, String> {
         let Some(end) = self.remote.segment_end(&leader.partition, epoch, offset).await? else { return Ok(None) };
         let last_epoch = end.epochs()?.last().map_or(-1, |&(epoch, _)| epoch);

@@ -20,7 +20,7 @@ pub(super) struct Limits {
     pub(super) deletions: ResizableSemaphore,
     /// Permits for store listings, and for the checks before local segments are deleted.
     pub(super) searches: ResizableSemaphore,
-    /// Separate permits for new leaders loading segment lists, so a hung store cannot block them.
+    /// Separate permits for empty leaders loading segment lists, so a hung store cannot block them.
     pub(super) elections: ResizableSemaphore,
     disk: ResizableSemaphore,
     uploaded: Mutex<TokenBucket>,

@@ -51,7 +51,7 @@ impl Replica {
         self.woken.notify_one();
     }
 
-    /// Wakes the task if the partition changed. Appends do not, but they affect `retention.bytes`.
+    /// Wakes the task after appends, which affect `retention.bytes` but do not wake it themselves.
     pub(super) fn wake_if_changed(&self) {
         if self.partition.wake_ups() != self.seen.load(Ordering::Relaxed) {
             self.wake();

@@ -55,7 +55,7 @@ impl Plan {
         self.effects.registrations.iter().map(|registration| &*registration.topic)
     }
 
-    /// Creates the topic and registers the schemas. On failure, deletes whatever it created.
+    /// Creates the topic and registers the schemas. On failure, deletes the new topic and subjects.
     pub fn perform(&self, topics: &dyn Topics) -> SqlResult<()> {
         self.create_topic(topics)?;
         // New versions of existing subjects cannot be rolled back, so register them last, and the

@@ -1,6 +1,6 @@
 //! Limits on value size and on per-row work.
 //!
-//! Every result's size is checked. Functions that can expand their input check before allocating.
+//! Function and constructor results are size-checked; before allocating, if they can grow manyfold.
 
 use ottla_sql_language::{SqlError, SqlResult, SqlType, Value};
 

@@ -24,7 +24,7 @@ use ottla_wire::common::{config_providers, escape, properties, suggest, topic_na
 use crate::budgets::Budgets;
 
 pub const DEFAULT_PORT: u16 = 8088;
-/// The prefix of the environment variables that set properties.
+/// The prefix of the environment variables that set properties in a container.
 pub const ENV_PREFIX: &str = "KSQL_";
 /// The environment variable for JVM options in ksqlDB's scripts.
 pub const JAVA_OPTIONS: &str = "KSQL_OPTS";

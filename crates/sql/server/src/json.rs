@@ -140,7 +140,7 @@ fn parse_ordered_entries(text: &str) -> Option<Vec<(String, &RawValue)>> {
 
 /// Reads an object's members by name. A key that unambiguously matches a known name keeps its case.
 ///
-/// ksqlDB instead requires backquotes around such keys, and otherwise drops the value.
+/// Differs: ksqlDB requires backquotes around such keys, and otherwise silently drops the value.
 pub(crate) fn read_object<'a>(
     text: &'a str,
     name_of: fn(&str) -> String,

@@ -77,7 +77,7 @@ impl Ledger {
 
     /// Applies a record. An error is fatal, and completes the sentence "The command topic …".
     ///
-    /// Stray records cannot be deleted, so they are skipped. A lost entry still shows as a gap.
+    /// Skips stray records after the first entry, as they cannot be deleted. Gaps are still caught.
     pub(crate) fn take(&mut self, offset: i64, value: &[u8]) -> Result<(), String> {
         let Some(entry) = read(offset, value)? else {
             if self.counted == 0 {

@@ -1,6 +1,6 @@
 //! Schema Registry clients for the server and its callers.
 //!
-//! Invariant: under `--secure`, requests made for a caller use that caller's credentials.
+//! Invariant: credentials from `--secure` serve only the server's queries; callers use their own.
 
 use std::collections::HashMap;
 use std::sync::Arc;

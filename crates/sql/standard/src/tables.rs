@@ -56,7 +56,7 @@ pub enum Entry {
 
 /// Supplies table rows and receives results. Its errors abort the query and are passed through.
 pub trait Host {
-    /// Starts a scan, abandoning any previous one. Rescans must yield the same record sequence.
+    /// Replaces the current scan. Within its bounds, a rescan must yield the same record sequence.
     fn begin(&mut self, scan: &Scan) -> anyhow::Result<()>;
 
     /// Reads the next record's columns into `row`. Returns `None` at the end.

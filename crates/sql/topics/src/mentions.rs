@@ -1,4 +1,4 @@
-//! A conservative, token-level analysis of how a query uses its columns.
+//! Token-level analysis of column use. In doubt, a column counts as used whole and without a cast.
 
 use std::collections::BTreeSet;
 

@@ -27,8 +27,8 @@ pub fn source_words(statement: &str) -> Vec<std::ops::Range<usize>> {
     (1..words.len()).filter(names_source).map(range).collect()
 }
 
-/// Quotes topic names with dots or hyphens for ksqlDB's grammar. Dots become underscores, which is
-/// safe because Kafka treats the two as colliding.
+/// Quotes topic names with dots or hyphens for ksqlDB's grammar. Source names cannot have dots, so
+/// they become underscores, which is safe because Kafka treats the two as colliding.
 pub fn with_quoted_topics(statement: &str) -> String {
     let mut statement = statement.to_owned();
     for range in source_words(&statement).into_iter().rev() {

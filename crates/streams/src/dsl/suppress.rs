@@ -253,9 +253,9 @@ impl<K: Data, V: Data> Sorter<K, V> {
 }
 
 impl<K: Data, V: Data> Stream<K, V> {
-    /// Buffers records for `grace` of stream time, and emits them in timestamp order. Use it before
-    /// a versioned table join to wait for late table updates. Records later than `grace`, or with a
-    /// null key or value, are forwarded immediately. The store is `NAME-Buffer`.
+    /// Holds each record until stream time is `grace` past it, and emits in timestamp order. Use it
+    /// before a versioned table join to wait for late table updates. Records later than `grace`, or
+    /// with a null key or value, are forwarded immediately. The store is `NAME-Buffer`.
     #[doc(alias = "withGracePeriod")]
     pub fn in_order(&self, name: &str, grace: Duration) -> Stream<K, V> {
         let input = self.repartition_if_needed(name);

@@ -53,7 +53,7 @@ pub struct Table<K, V> {
     /// The operators that own the stores used by lookups on this table.
     pub(super) holders: Vec<usize>,
     pub(super) versioned: bool,
-    /// The upstream window's grace period, and whether its end is exclusive.
+    /// How long after its end an upstream window closes, and whether that end is exclusive.
     pub(super) grace_ms: Option<(i64, bool)>,
 }
 

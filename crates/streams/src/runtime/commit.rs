@@ -1,8 +1,8 @@
 //! Sends and commits the outputs of all tasks on one thread.
 //!
 //! A commit flushes the caches, sends the outputs, commits them with the offsets, and then applies
-//! the state writes. Every task with output commits offsets, so that the coordinator fences
-//! zombies.
+//! the state writes. Every task that wrote anything commits offsets, so that the coordinator can
+//! reject the transaction of a member that has lost the task.
 //!
 //! Without transactions, a partial commit causes reprocessing, and state that already saw the
 //! records could suppress their results. So changelogs are written after all downstream output is

@@ -7,8 +7,8 @@
 //! lost its tasks rejoins only after dropping them all. Until then it commits with its old epoch,
 //! which the coordinator rejects.
 //!
-//! Unlike Java, the member verifies its assignment after a failed heartbeat. Kafka's coordinator
-//! sends each assignment only once, so a lost response would otherwise go unnoticed.
+//! Differs: the member verifies its assignment after a failed heartbeat. Kafka's coordinator sends
+//! each assignment only once, so Java's member never learns of the tasks in a lost response.
 //!
 //! Source: `StreamsGroupHeartbeatRequestManager`, `StreamsMembershipManager`; KIP-1071.
 
@@ -164,7 +164,7 @@ pub(super) async fn run(app: Arc<Application>, link: Arc<MemberLink>, leave: imp
     heartbeats.leave().await;
 }
 
-/// Rejoins for a full assignment if the group's description suggests a missed one. Never returns.
+/// Rejoins for a full assignment unless describing the group shows none was missed. Never returns.
 async fn check_assignments(app: &Application, link: &MemberLink) {
     let ids = |tasks: &BTreeMap<String, Vec<i32>>| task_set(tasks.iter());
     loop {

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 /// A write, commit or restart loop that lasts longer than this counts as a stall.
 pub(super) const WRITE_STALL_TIME: Duration = Duration::from_secs(5);
-/// A lagging task without progress, or a thread without an assignment, stalls after this time.
+/// After this time, a lagging task without progress or an unassigned thread counts as stalled.
 pub(super) const TASK_STALL_TIME: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]

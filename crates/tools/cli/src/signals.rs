@@ -87,7 +87,7 @@ pub async fn exit_if_stuck<T>(program: String, work: impl Future<Output = anyhow
         tokio::spawn(watch(program, signals, Arc::clone(&turns)));
         std::future::pending().await
     };
-    // Poll the work first, so that it registers its signal handlers before the watchdog does.
+    // Poll the work first to register its handlers, or a signal could reach only the watchdog.
     tokio::select! {
         biased;
         result = turns.count(work) => result,

@@ -12,7 +12,7 @@ use std::sync::OnceLock;
 use memchr::memmem;
 use ottla_wire::common::escape;
 
-/// The marker around trusted escape sequences. Set only if stdout is an `EscapingWriter`.
+/// Marks trusted escape sequences. Set only if stdout is an `EscapingWriter`, which strips it.
 static TRUST_MARKER: OnceLock<String> = OnceLock::new();
 
 /// Marks escape sequences for standard output as trusted, so that they are not escaped. The text

@@ -14,7 +14,7 @@ use crate::text_file;
 
 /// Which AWS credentials to use.
 pub(crate) enum Identity {
-    /// The default chain: environment variables, then the default profile.
+    /// The default chain: environment variables, then the `AWS_PROFILE` or default profile.
     DefaultChain,
     /// The first configured source among these, and the error to return if there is none.
     Among(&'static [AwsSource], String),
@@ -36,7 +36,7 @@ pub(crate) struct Provider {
     held: RenewingCache<AwsCredentials>,
 }
 
-/// A server's credentials, from the environment or default profile. Runs no `credential_process`.
+/// A server's credentials, from the environment or active profile. Runs no `credential_process`.
 pub struct ServerCredentials(Provider);
 
 impl ServerCredentials {
@@ -51,7 +51,7 @@ impl ServerCredentials {
         ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::from_default_chain().0 })
     }
 
-    /// Returns the first of `variables` that is set, or else `key` of the default profile.
+    /// Returns the first of `variables` that is set, or else `key` of the active profile.
     pub fn setting(variables: &[&str], key: &str) -> Result<Option<String>, String> {
         Ok(Profiles::load()?.setting(None, variables, key))
     }

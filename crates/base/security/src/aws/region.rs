@@ -18,7 +18,7 @@ pub fn region_of_host(host: &str) -> Option<String> {
     host.to_ascii_lowercase().rsplit('.').find(is_region).map(str::to_owned)
 }
 
-/// Returns the configured region for the profile `chosen`, or else for the default profile.
+/// Returns the configured region. The profile is `chosen`, else `AWS_PROFILE`, else the default.
 pub(crate) fn configured_region(profiles: &Profiles, chosen: Option<&str>) -> Result<Option<String>, String> {
     let of_java = java_properties::get("aws.region").map_err(|error| error.0)?.map(|option| option.value.clone());
     of_java.or_else(|| profiles.setting(chosen, &["AWS_REGION", "AWS_DEFAULT_REGION"], "region")).map(validate_region).transpose()

@@ -212,7 +212,7 @@ fn validate_path(path: &Path) -> Result<PathBuf, CertificatesError> {
     if path.is_file() { Err(CertificatesError(format!("{} is not a directory", path.display()))) } else { Ok(path) }
 }
 
-/// Reads the state, or `None` if the directory is empty. Fails on unknown files, which may be keys.
+/// Reads the state (`None` for an empty directory). Fails if it has only other files, maybe keys.
 fn read_state(path: &Path) -> Result<Option<State>, CertificatesError> {
     let file = path.join(STATE_FILE);
     if file.exists() {

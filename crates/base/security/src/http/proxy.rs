@@ -150,7 +150,7 @@ fn is_in_domain(host: &str, domain: &str) -> bool {
     !domain.is_empty() && host.strip_suffix(&domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
 }
 
-/// Matches `host` against `http.nonProxyHosts`. As in Java, loopback matches unless it is empty.
+/// Applies `http.nonProxyHosts`. As in Java, loopback is proxied only if the list is empty.
 fn is_non_proxy_host(list: Option<&str>, host: &str) -> bool {
     let name = host.to_ascii_lowercase();
     let matches = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {

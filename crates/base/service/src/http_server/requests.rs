@@ -214,7 +214,7 @@ impl Server {
         response
     }
 
-    /// Charges a large response to the memory quota, or returns 503 if the quota is exhausted.
+    /// Charges a large response to the quota, or returns 503. Size alone never causes a 503.
     fn counted(&self, caller: &Caller, response: Response<Bytes>) -> Response<Bytes> {
         if response.body().len() < METERED_RESPONSE_MIN_BYTES {
             return response;

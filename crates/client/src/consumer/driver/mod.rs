@@ -155,7 +155,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
     driver.end_sessions().await;
     if shared.settings.polls_by_partition {
-        // A partition reader is never closed, so end the fetch that the broker has parked.
+        // A partition reader is dropped without a close, so end the fetch that the broker parked.
         shared.cluster.close();
     }
 }

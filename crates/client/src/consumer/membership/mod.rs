@@ -5,8 +5,8 @@
 //! [`Heartbeats`] decides when to send them, and this file applies an assignment.
 //!
 //! Invariants: revoking partitions requires a [`RevokePermission`] from a poll, and happens after
-//! any auto-commit and before the acknowledgement. If the coordinator evicts the member, its
-//! partitions are lost without these steps, and rejoining waits for a poll. Heartbeats never pause.
+//! any auto-commit and before the acknowledgement. An evicted member loses its partitions without
+//! these steps, and rejoins on a poll. Heartbeats continue as long as the consumer is a member.
 //!
 //! Source: `ConsumerMembershipManager`; KIP-848, KIP-345.
 

@@ -131,7 +131,7 @@ impl Queue {
         Ok(())
     }
 
-    /// Returns the next dead letters, or `None` at the end. Skips other connectors' records.
+    /// Returns the next dead letters, or `None` at the end. In a shared queue, skips other sinks'.
     pub(super) async fn next(&mut self) -> anyhow::Result<Option<Vec<ConsumerRecord>>> {
         let (began, limit) = (Instant::now(), self.admin.cluster().call_timeout());
         loop {

@@ -46,7 +46,7 @@ const PRODUCER_CONFIG: &[(&str, &str)] =
 /// A key, and its value. `None` removes the key.
 pub(crate) type KeyValue = (Vec<u8>, Option<Vec<u8>>);
 
-/// The client properties for a topic log. Required settings such as `acks=all` are added later.
+/// A log's client properties. The log adds what it needs, such as `acks=all` and `read_committed`.
 #[derive(Clone)]
 pub struct LogClients {
     pub admin: Properties,

@@ -17,7 +17,7 @@ use super::error::{HerderError, Result};
 use super::leader_client::{LeaderCall, LeaderRequest};
 use super::membership::{Leader, Membership};
 
-/// The leader's config write lock. While it is held, only target states can change.
+/// The leader's config write lock. While it is held, other workers can change only target states.
 pub(super) struct ConfigChange {
     writer: Writer,
     pub(super) configs: Arc<ConfigState>,

@@ -72,7 +72,7 @@ impl Core {
 
     fn pending_task_configs(&self, name: &str) -> Option<Arc<[Properties]>> {
         let (configs, job) = (self.configs.snapshot(), Job::connector(name));
-        // A connector's task configs are cleared before it restarts with a new config.
+        // A connector's reported task configs are cleared before it restarts with a new config.
         let is_current = self.schedule.borrow().runs(&job, configs.revision_of(&job));
         let wanted = self.reports.task_configs.borrow().get(name).cloned();
         wanted.filter(|wanted| is_current && (configs.needs_task_configs(name, wanted) || self.has_old_secrets(&configs, name)))

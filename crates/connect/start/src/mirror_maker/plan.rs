@@ -3,7 +3,7 @@
 //! Source: `MirrorMakerConfig`.
 //!
 //! Differs: Java also starts a heartbeat worker for each disabled flow, which creates four topics
-//! in a read-only source cluster. Here that is opt-in.
+//! in a cluster that is otherwise only read from. Here that is opt-in.
 
 use std::collections::BTreeSet;
 

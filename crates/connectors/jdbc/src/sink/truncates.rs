@@ -6,7 +6,7 @@
 //! A task cannot verify this, because it sees neither earlier records nor other tasks' records. So
 //! the config must rule out other sources, or the user must declare the table single-source.
 //!
-//! Differs: Debezium always truncates, losing rows from other partitions and sources.
+//! Differs: Debezium always truncates, losing other partitions' newer rows and other sources' rows.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

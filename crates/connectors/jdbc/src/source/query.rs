@@ -191,7 +191,7 @@ async fn poll_upper_bound(connection: &mut Connection, settings: &Settings, has_
 }
 
 /// Returns a WHERE suffix for SQLite columns that hold epoch seconds, which would otherwise look
-/// like 1970s milliseconds and bypass the upper bound. Larger values imply milliseconds.
+/// like 1970s milliseconds and bypass the upper bound. One larger value exempts the whole table.
 fn unless_later_seconds(time: &str, from: &str, end: Moment, settings: &Settings) -> String {
     if settings.dialect != Dialect::Sqlite {
         return String::new();

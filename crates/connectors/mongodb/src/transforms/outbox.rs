@@ -21,7 +21,7 @@ const PAYLOAD: &str = "collection.field.event.payload";
 const TIMESTAMP: &str = "collection.field.event.timestamp";
 const EXPAND: &str = "collection.expand.json.payload";
 
-/// Doubles treated as epoch milliseconds, as from `Date.now()`. Smaller values are seconds.
+/// Doubles accepted as epoch milliseconds (`Date.now()`). Smaller ones look like seconds, and fail.
 const EPOCH_MILLIS_RANGE: Range<f64> = 1e11..1e14;
 
 const KEYS: &[ConfigKey] = &[

@@ -161,7 +161,7 @@ impl Settings {
         Ok(!is_system_database(name) && (self.tracks_all_tables() || self.filter.includes_namespace(name)?))
     }
 
-    /// Returns whether the history tracks a table, which may be renamed to a captured one.
+    /// Whether the history tracks a table. An uncaptured table may be renamed to a captured one.
     pub(super) fn follows(&self, table: &TableId) -> Result<bool> {
         if self.tracks_only_captured() { self.captures(table) } else { self.tracks_database(&table.namespace) }
     }

@@ -188,8 +188,7 @@ pub(super) struct TableDefinition {
     pub(super) charset: Option<String>,
     /// MariaDB logs a sequence as if it were a table.
     pub(super) is_sequence: bool,
-    /// Whether the table is system-versioned. MariaDB then logs deletes as updates, plus history
-    /// rows.
+    /// Whether it is system-versioned: MariaDB then logs deletes as updates, and adds history rows.
     pub(super) is_versioned: bool,
 }
 

@@ -110,7 +110,7 @@ impl SourceConnector for CdcConnector {
         true
     }
 
-    /// False for lock-free MySQL snapshots and for `always` mode, which both emit duplicates.
+    /// False for lock-free MySQL snapshots (possible duplicates) and `always` (repeats every row).
     fn supports_exactly_once(&self, config: &Config) -> bool {
         let has_no_rows = matches!(config.string("snapshot.mode"), "no_data" | "schema_only");
         let is_exact = self.0 == "mariadb" || has_no_rows || config.string("snapshot.locking.mode") != "none";

@@ -50,8 +50,7 @@ impl Schemas {
         let (mut choice, mut problem) = (offset.map(Replay::new), None);
         let (mut has_snapshot, mut lists) = (false, None);
         let mut take = |bytes: &[u8]| match (Entry::parse(bytes, settings.config.string("topic.prefix")), &mut choice) {
-            // New table filters apply only once a later offset is stored, which also persists the
-            // ledger.
+            // New table filters count only once a later offset, and so the ledger, is stored.
             (Ok(Some(Entry { lists: Some(stored), place, .. })), _) => {
                 if offset.is_some_and(|offset| place.is_before(offset, lists.is_none())) {
                     lists = Some(stored);

@@ -33,7 +33,7 @@ pub(super) struct PgTable {
     pub(super) lacks_identity: bool,
     /// The `REPLICA IDENTITY` setting, such as `FULL`.
     pub(super) identity: String,
-    /// Since PostgreSQL 18: `s` (stored) or `v` (virtual) per generated identity column.
+    /// PostgreSQL 18+: `s` (stored) or `v` (virtual) per generated column in the replica identity.
     pub(super) generated_identity: String,
 }
 

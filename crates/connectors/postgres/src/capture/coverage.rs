@@ -149,7 +149,7 @@ impl PublicationView {
         self.receiver(leaf).or_else(|| self.self_and_ancestors(leaf).find(|table| table.is_captured))
     }
 
-    /// Maps each captured table to the captured root or partitions that are published in its place.
+    /// Maps captured tables published entirely via a captured root or partitions to those tables.
     pub(super) fn routed_elsewhere(&self) -> HashMap<i64, Vec<&PgTable>> {
         let (mut receivers, mut needed) = (HashMap::<i64, Vec<&PgTable>>::new(), Vec::new());
         for leaf in self.leaves() {

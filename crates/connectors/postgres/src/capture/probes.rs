@@ -70,9 +70,9 @@ pub(super) async fn had_rows_before_capture(
     has_rows_before(session, leaf, &marks).await
 }
 
-/// Returns the last rewrite's transaction id if it kept the TOAST table, as `VACUUM FULL`,
-/// `CLUSTER` and `TRUNCATE` do. `ALTER TABLE` replaces the TOAST table, so that table must have
-/// been created by a different transaction.
+/// Returns the last rewrite's transaction id if it kept the TOAST table. `VACUUM FULL`, `CLUSTER`
+/// and `TRUNCATE` give that table a new file, while `ALTER TABLE` replaces it. One transaction may
+/// do both, so the TOAST table must also have been created by a different transaction.
 pub(super) async fn vacuum_or_truncate_xid(session: &mut Session, table: &PgTable) -> Result<Option<i64>> {
     let query = format!(
         "SELECT c.xmin FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid

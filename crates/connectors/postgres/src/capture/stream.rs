@@ -34,8 +34,8 @@ pub(super) enum StreamRange {
     /// The changes committed before a snapshot's LSN.
     Before(Lsn),
     /// Like `Before`, but without offsets and only for what the snapshot does not replace: row
-    /// removals, logical messages, and changes to tables that it skips or reads with a custom
-    /// query.
+    /// removals (an interrupted snapshot may have sent those rows), logical messages, and changes
+    /// to tables that it skips or reads with a custom query.
     RemovalsBefore(Lsn),
 }
 

@@ -58,7 +58,7 @@ pub(super) fn leading_digits(text: &str) -> usize {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OffsetFormat {
     separator: &'static str,
-    /// The minimum number of components (hours, minutes, seconds) to print. `most` is the maximum.
+    /// How many of hours, minutes and seconds are always printed. Up to `most` are, if non-zero.
     least: usize,
     most: usize,
     hour_digits: usize,

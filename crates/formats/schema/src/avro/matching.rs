@@ -30,8 +30,8 @@ pub(super) fn match_quality(read: &Node, written: &Node) -> Option<MatchQuality>
     }
 }
 
-/// Returns whether two type names match for the compatibility check. Namespaces matter only in
-/// aliases. Like Java's check, but unlike [`match_quality`], ignores null-namespace aliases.
+/// Whether type names match for the compatibility check. Namespaces matter only in aliases. Like
+/// Java's check, but unlike [`match_quality`], ignores a namespaced type's null-namespace aliases.
 pub(super) fn names_match(read: &Node, written: &Node) -> bool {
     read.simple_name() == written.simple_name()
         || read.named.as_ref().zip(written.named.as_ref()).is_some_and(|(ours, theirs)| ours.has_alias(&theirs.name))

@@ -336,7 +336,7 @@ impl<'a> HazardSearch<'a, '_> {
     fn required(&mut self, schema: &Json, written: &[&'a Json], place: &Location) -> Result<(), SchemaError> {
         let present: HashSet<&str> = written.iter().flat_map(|other| required_names(other)).collect();
         self.report.spend(present.len() / 4)?;
-        // A new required property with a default is safe: Confluent's deserializer fills it in.
+        // Registries allow a new required property with a default: Confluent's reader fills it in.
         let has_default = |name: &str| schema.get("properties").and_then(|properties| properties.get(name)?.get("default")).is_some();
         for name in required_names(schema).filter(|name| !present.contains(name) && !has_default(name)) {
             let place = self.child_location(place, name)?;

@@ -29,7 +29,7 @@ const POSIX_CLASSES: [(&str, &[u8]); 12] = [
 ];
 
 /// Rewrites `\p{Alnum}` and similar classes (Unicode-wide in our engine), and `\<` and `\>` (word
-/// boundaries in our engine), to keep their Java meaning. The result is also valid ECMA 262.
+/// boundaries in our engine), to keep their Java meaning. The result means the same in ECMA 262.
 pub(super) fn expand_posix_classes(pattern: &str) -> String {
     // With the `U` flag, Java's POSIX classes cover Unicode too, so leave them unchanged.
     let classes = if pattern.contains("(?U") { &[][..] } else { &POSIX_CLASSES };

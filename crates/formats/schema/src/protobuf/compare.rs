@@ -18,7 +18,7 @@ use crate::model::Incompatibility;
 
 const MAX_INCOMPATIBILITIES: usize = 1_000;
 /// The step limit for reporting an imported message once per referencing field, which can be
-/// exponential. Beyond this limit, each pair of imported messages is compared only once.
+/// exponential. Beyond this limit, each pair of imported messages is compared only once more.
 const MAX_EXHAUSTIVE_STEPS: usize = 20_000;
 
 pub(super) struct SchemaSide<'a> {

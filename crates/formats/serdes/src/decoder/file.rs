@@ -1,7 +1,7 @@
 //! Decodes records with a local schema file as the reader schema.
 //!
-//! Invariant: records are parsed with their writer schema. Falling back to the file gives a
-//! warning.
+//! Invariant: records are parsed with their writer schema. Only if that is unavailable is the
+//! file's schema used instead, with a warning.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Once};

@@ -55,8 +55,8 @@ impl Validator {
 pub struct TopicValidator(Arc<TopicLookups>);
 
 impl TopicValidator {
-    /// Validates a batch on a Tokio runtime. The caller must check the batch's structure
-    /// separately.
+    /// Validates a batch. Must be called on a Tokio runtime. A malformed batch may pass, so the
+    /// caller must check its structure separately.
     pub fn check(&self, batch: &BatchView<'_>, attempt: &Attempt) -> Result<BatchValidity, BatchError> {
         scan::check(&self.0, batch, attempt)
     }

@@ -58,7 +58,7 @@ impl BackupConfig {
     }
 }
 
-/// Recognizes Connect's config topic by its two siblings, all named after the `group.id`.
+/// Recognizes Connect's config topic by its two siblings, all named after `group.id` by default.
 fn is_connect_config_topic(topic: &str, exists: &dyn Fn(&str) -> bool) -> bool {
     let Some((stem, "" | "s" | "-java" | "s-java")) = topic.rsplit_once("config") else { return false };
     [["offsets", "offset"], ["status", "statuses"]].iter().all(|words| words.iter().any(|word| exists(&format!("{stem}{word}"))))

@@ -27,7 +27,7 @@ pub struct BalancerConfig {
 }
 
 impl Default for BalancerConfig {
-    /// The defaults are passive: an upgrade must not move data or delete a stray's only copy.
+    /// Passive defaults: an upgrade must not move data, and a stray may have a record's last copy.
     fn default() -> BalancerConfig {
         let rules = Rules { mode: Mode::Advise, ..Rules::default() };
         BalancerConfig { rules, timers: ActionDelays::default(), bytes_per_second: 50 << 20, excluded: None, delete_strays: false }

@@ -5,8 +5,8 @@
 //! invalid has no effect and is logged, because a record in the metadata log can no longer be
 //! refused. Source: `DynamicBrokerConfig`.
 //!
-//! Differs: after one invalid change, Kafka drops all dynamic configs. A restarting node would then
-//! delete records according to its static retention.
+//! Differs: after one invalid change, Kafka drops all other changes too. A starting node would use
+//! only its static properties, and delete records according to their retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU32;

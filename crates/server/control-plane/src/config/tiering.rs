@@ -67,7 +67,7 @@ impl TieringConfig {
             client,
             storage,
         };
-        // Ignore the retry settings: unlike Kafka, ottla keeps running until the topic is ready.
+        // Kafka stops if the topic is not ready in time. ottla keeps serving and retrying.
         settings.retain(|name, _| {
             !name.starts_with("initialization.retry.") && !CLIENT_CONFIG_PREFIXES.iter().any(|client| name.starts_with(client))
         });

@@ -24,7 +24,7 @@ pub(crate) struct HeartbeatTrigger {
     /// one (same endpoints and directories, no session). Heartbeats then fail until the broker
     /// re-registers. A replacement on another machine keeps the id, even while fenced.
     pub(crate) is_replaced: bool,
-    /// The (id, epoch) of other brokers in controlled shutdown that have no partitions left.
+    /// The (id, epoch) of other brokers in controlled shutdown that have finished their handover.
     pub(crate) stopping: Vec<(i32, i64)>,
     pub(crate) cordoned: Option<Vec<Uuid>>,
 }

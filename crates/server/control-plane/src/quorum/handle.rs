@@ -103,7 +103,7 @@ impl ControllerHandle {
         handle
     }
 
-    /// Returns a handle with an overall `time_limit` and a per-connection `response_limit`.
+    /// Returns a handle that fails after `time_limit` and reconnects after `response_limit`.
     pub(crate) fn with_timeouts(&self, time_limit: Duration, response_limit: Duration) -> ControllerHandle {
         let mut handle = self.clone();
         (handle.link.time_limit, handle.link.response_limit) = (time_limit, response_limit);

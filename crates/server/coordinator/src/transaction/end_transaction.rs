@@ -11,9 +11,9 @@
 //! | CompleteAbort  | as before   | next epoch | wrong        | wrong  |
 //! | CompleteCommit | wrong       | next epoch | as before    | wrong  |
 //!
-//! Differs: the previous epoch counts as a retry only if an EndTxn caused the last epoch bump. In
-//! Kafka, a zombie producer on the new protocol can obtain the id and epoch of a successor on the
-//! old protocol.
+//! Differs: the previous epoch counts as a retry only if the current one came from ending a
+//! transaction with an epoch bump. In Kafka, a zombie producer on the new protocol can obtain the
+//! id and epoch of a successor on the old protocol.
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::error_code::ErrorCode;
 

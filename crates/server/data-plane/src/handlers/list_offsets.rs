@@ -104,7 +104,7 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
-/// Runs the pending local and remote offset searches, and stores their results in `topics`.
+/// Runs the offset searches. Each has the topic and partition index of its result in `topics`.
 async fn search_both_tiers(
     reads: &RemoteReads,
     ctx: &RequestContext,

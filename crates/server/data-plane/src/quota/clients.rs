@@ -149,7 +149,7 @@ impl ClientQuotas {
         }
     }
 
-    /// Returns the maximum amount that a client can use in one burst without being throttled.
+    /// Returns the largest burst that a client can use without necessarily being throttled.
     pub(super) fn burst(&mut self, user: &str, client_id: &str) -> Option<f64> {
         let limit = self.limit_of(&self.usage_key(user, client_id))?;
         Some(self.windows.burst(limit))

@@ -68,7 +68,7 @@ impl<'a> TieredLogReader<'a> {
         offset < self.log.log_start_offset()
     }
 
-    /// Reads up to `max_bytes` of batches starting at `offset`, but always at least one batch.
+    /// Reads up to `max_bytes`, but at least one batch, from the batch that contains `offset`.
     pub(super) async fn read(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<ReadBatches, ReadFailure> {
         let (records, span) = self.batches(offset, max_bytes, isolation).await?;
         let in_transaction = || Batches::new(&records).map_while(Result::ok).filter(|batch| batch.header().is_transactional());

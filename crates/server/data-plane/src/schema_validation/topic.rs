@@ -142,8 +142,8 @@ impl ValidatedTopic {
                 content = queue.inflate(batch, &mut |inflated| verdict = validator.check(inflated, &attempt));
                 verdict
             };
-            // Check integrity first, so corruption is not reported as a schema error. The log
-            // checks the rest.
+            // Verify the CRC before rejecting, so corruption is not reported as a schema error.
+            // The log verifies accepted batches itself.
             if !matches!(verdict, Ok(SchemaCheck::Valid | SchemaCheck::TooLong)) {
                 batch.verify_crc()?;
             }

@@ -77,8 +77,8 @@ impl Engine {
 
     /// Returns whether this replica may grant pre-votes, which it denies while its leader responds.
     ///
-    /// Differs: Kafka's observers never time out a leader that has responded once. But if the
-    /// leader died right after making an observer a voter, an election may need that vote.
+    /// Differs: Kafka's observers never time out a leader that has responded once. If it dies right
+    /// after making one a voter, an election that needs that vote would wait forever.
     fn grants_pre_votes(&self, now_ms: u64) -> bool {
         match &self.state {
             EpochState::Leader(_) => false,

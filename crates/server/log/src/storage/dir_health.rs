@@ -64,7 +64,7 @@ impl DirHealth {
         result
     }
 
-    /// Like [`DirHealth::note`], but a full disk does not take the directory offline.
+    /// Like [`DirHealth::note`], but tolerates a full disk. The operation must then change nothing.
     pub fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         match &result {
             Err(error) if error.is_full() => {

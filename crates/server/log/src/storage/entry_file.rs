@@ -115,7 +115,7 @@ impl<const SIZE: usize> EntryFile<SIZE> {
     }
 
     /// Returns entry `n`, falling back to the previous readable entry or to zeroes on a bad block.
-    /// This is safe for indexes, whose entries are only starting points for a scan.
+    /// Use it only for indexes whose entries are just starting points for a scan.
     pub(super) fn readable_entry(&mut self, mut n: usize) -> Result<[u8; SIZE], StorageError> {
         loop {
             let bad = match self.bad_blocks_at(n) {

@@ -3,8 +3,8 @@
 //! Invariant: only the time passed to [`HangWatchdog::look`] counts, so a process pause is not
 //! mistaken for a hang.
 //! Invariant: the timeout applies per call, so a merely slow disk does not trigger it.
-//! Invariant: no new call starts in a failed directory. A hung call that completes later makes at
-//! most one more change, which crash recovery also tolerates.
+//! Invariant: no new call starts in a directory that failed by hanging. A call that completes later
+//! makes at most one more change, which crash recovery also tolerates.
 //!
 //! Differs: Kafka does not notice a disk that hangs.
 

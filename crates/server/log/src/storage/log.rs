@@ -296,7 +296,7 @@ impl Log {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note(result) }
     }
 
-    /// Like [`Log::note`], but a full disk does not take the directory offline.
+    /// Like [`Log::note`], but tolerates a full disk, which must have left the log unchanged.
     fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note_unless_full(result) }
     }

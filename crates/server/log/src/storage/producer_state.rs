@@ -307,7 +307,7 @@ impl ProducerState {
         entry.batches.iter().find(same).copied()
     }
 
-    /// Returns the producer's oldest cached offset, if `batch` may duplicate an earlier batch.
+    /// Returns the producer's oldest cached offset if `batch` may be an older one of its last five.
     pub(super) fn uncached_batches_end_offset(&self, batch: &ProducerBatch) -> Option<i64> {
         let entry = self.producers.get(&batch.producer_id).filter(|entry| entry.producer_epoch == batch.producer_epoch)?;
         let oldest = entry.batches.front().filter(|_| entry.batches.len() < NUM_BATCHES_TO_RETAIN)?;

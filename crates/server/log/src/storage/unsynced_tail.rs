@@ -5,7 +5,7 @@
 //! segment begins where the one before it ends, so its name proves that end. An empty file,
 //! `<offset>.unsynced.deleted`, says from which segment on this rule holds.
 //!
-//! Kafka and older releases delete the marker, so it never applies to segments they write.
+//! The suffix makes Kafka and older releases delete the marker, so it never covers their segments.
 //!
 //! Invariant: each segment after the marked one begins where its predecessor ends.
 //! Invariant: the mark is durable before a segment that needs it is created. That takes one sync of

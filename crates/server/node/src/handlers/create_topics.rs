@@ -19,7 +19,7 @@ use ottla_wire::protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 /// The first version in which exceeding the mutation quota fails the request (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 6;
 
-/// Returns whether the request restores a deleted topic by id, which could expose any topic's data.
+/// Returns whether this is a restore by topic id, which could expose any deleted topic's data.
 pub(super) fn is_restore(topic: &CreatableTopic) -> bool {
     topic.configs.iter().any(|config| config.name == CommitRestoreRequest::CONFIG)
 }

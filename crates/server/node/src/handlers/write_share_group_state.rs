@@ -2,7 +2,7 @@
 //! Version 1 adds the delivery complete count (KIP-1226). Source:
 //! `KafkaApis.handleWriteShareGroupStateRequest`, `ShareCoordinatorService`.
 //!
-//! Sent by brokers to the share coordinator. Empty requests get an empty response.
+//! Sent by brokers. A request without a group, topics or partitions gets an empty response.
 
 use std::sync::Arc;
 

@@ -326,7 +326,7 @@ pub(super) async fn open_listeners(
     Ok(opened)
 }
 
-/// Rejects properties that require a feature which this build lacks.
+/// Rejects properties that need a feature this build lacks, if the node must not run without it.
 pub(super) fn check_config(config: &BrokerConfig) -> Result<(), StartError> {
     let is_set = |name: &str| config.originals().get(name).is_some_and(|value| !value.trim().is_empty());
     let is_true = |name: &str| config.originals().get(name).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));

@@ -38,8 +38,8 @@ impl<L: ReplicaLog> Partition<L> {
         if self.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
     }
 
-    /// Waits asynchronously while the disk may be merely slow, then fails. Without `can_retry`,
-    /// waits until the directory has failed.
+    /// Waits asynchronously while the disk may be merely slow, then fails. Without `can_retry` (the
+    /// writer would never see the error), waits until the directory has failed.
     #[doc(hidden)]
     pub async fn await_disk(&self, can_retry: bool) -> Result<(), ErrorCode> {
         let may_answer = || self.is_stalled() && self.disk().is_some_and(|disk| disk.is_online());

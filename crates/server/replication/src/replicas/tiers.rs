@@ -125,7 +125,7 @@ impl Replicas {
         }
     }
 
-    /// Applies the tiering config to a new log. It may be the replacement for a lost log.
+    /// Sets a new log's tiering config. Unless the partition is new too, it may replace a lost log.
     pub(super) fn tier_new_log(&self, log: &Log, config: Option<TierConfig>, registration: &PartitionRegistration) {
         if config.is_some() && (registration.partition_epoch, registration.leader_epoch) != (0, 0) {
             // Ignore errors, which take the log directory offline by themselves.

@@ -93,7 +93,7 @@ impl Watch {
         of_session.min(self.ended_ms.load(Ordering::Acquire))
     }
 
-    /// Ends the watch and notifies the session, if still active. Returns the waiter to wake.
+    /// If the watch is still active, ends it and notifies the session. Returns the waiter to wake.
     #[must_use]
     pub(super) fn fire(&self) -> Option<Arc<Waiter>> {
         let mut inbox = self.end().then(|| self.dirty.inbox())?;

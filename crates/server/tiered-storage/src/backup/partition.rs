@@ -41,7 +41,7 @@ pub struct RestoredPartition {
     pub log_start_offset: i64,
     /// The offset after the last restored record. Markers of open transactions may follow.
     pub end_offset: i64,
-    /// The number of offsets that the old cluster is known to have written but not uploaded.
+    /// The number of offsets that the old cluster is known to have had but the bucket lacks.
     pub lost_offsets: i64,
     /// Whether `lost_offsets` is exact rather than a lower bound.
     pub is_loss_exact: bool,

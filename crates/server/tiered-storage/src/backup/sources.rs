@@ -66,7 +66,7 @@ fn parse_placeholder(value: &[u8]) -> Option<String> {
 struct OutputTopics {
     /// For each topic and partition, the time up to which its restored data is complete.
     complete_until_ms: BTreeMap<String, Vec<i64>>,
-    /// Each connector's active topics (from the status topic), and the time of that list.
+    /// Each connector's active topics (from the status topic), and until when the list is complete.
     tracked: BTreeMap<String, (BTreeSet<String>, i64)>,
     /// Whether the restore omits a topic whose name is unknown.
     lacks_a_name: bool,
@@ -99,7 +99,7 @@ impl OutputTopics {
             Some((topics, listed_ms)) if !topics.is_empty() => (topics.iter().collect(), *listed_ms),
             _ => (self.complete_until_ms.keys().collect(), i64::MAX),
         };
-        // MirrorMaker preserves partition numbers, and only adds a prefix to topic names.
+        // MirrorMaker preserves partition numbers, and at most adds a prefix to topic names.
         let mut only = None;
         if has_only_fields(partition, &["cluster", "topic", "partition"])
             && let Some(source) = partition["topic"].as_str()

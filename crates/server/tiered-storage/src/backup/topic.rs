@@ -21,7 +21,7 @@ use super::{groups, plan, unknown};
 /// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and [`PrepareLogsResponse`].
 const RESTORE_TAG: u32 = 10_010;
 
-/// Offsets deleted within this time before a topic's deletion count as deleted with it.
+/// Group offsets deleted this shortly before the backup saw a topic's deletion count as part of it.
 const OFFSET_DELETION_WINDOW_MS: i64 = 5 * 60_000;
 
 /// The restore plan for a deleted topic, built from the bucket.

@@ -183,7 +183,7 @@ impl<'a> ReplicaView<'a> {
         let mut repaired = self.list.clone();
         events.iter().for_each(|event| repaired.apply(event));
         if !(ReplicaView { list: &repaired, ..self }).holes().is_empty() {
-            // Skip segments whose deletion has started, whose remains would hide the log start.
+            // A deletion has gone too far to undo, and its remains would hide the log start.
             events.retain(|event| self.list.state(event.segment.id) != Some(DeleteStarted));
         }
         events

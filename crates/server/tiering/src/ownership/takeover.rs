@@ -74,7 +74,7 @@ impl Tiering {
     }
 
     /// Fails if backups are ahead of this cluster, whose next backup would replace or extend them.
-    /// Coordinator topics are exempt, because any running cluster appends to them.
+    /// Another cluster's coordinator topic backups are exempt, as any running cluster extends them.
     async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
         for (topic_id, partition) in logs::backed_up_partitions(&store).await.map_err(text)? {

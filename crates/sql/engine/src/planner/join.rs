@@ -115,7 +115,7 @@ fn table_lag_warning(table: &Name) -> String {
     )
 }
 
-/// Without a server the grace period is infinite, so a row is never known to be unmatched.
+/// A live query without a server has infinite grace, so a row is never known to be unmatched.
 const OUTER_JOIN_WARNING: &str = "Without a server, this outer join shows only the rows that match, because a match may come at any time. \
                                To see the others too, leave out EMIT CHANGES, or run the query on a server.";
 

@@ -85,7 +85,7 @@ impl KeyPlanner<'_> {
             return Ok(KeyedJoin { key: JoinKey::Foreign, columns, sides, equal: Vec::new() });
         }
         // An outer join's key is set even where its missing side is NULL. ksqlDB reuses it in the
-        // next join, which would yield false matches.
+        // next join, which would yield false matches in a one-off query.
         let is_optional = self.context.purpose == QueryKind::OneOff && self.may_be_missing(info.left_source);
         if is_optional && scope.sources[..=self.joins.len()].iter().all(|aliased| aliased.source.kind == SourceKind::Table) {
             let advice = "Join on the key of a table that is present in every row, or put the outer join last.";

@@ -55,7 +55,7 @@ impl PullRows {
 /// The maximum number of expression nodes in a query that counts as `is_plain`.
 const MAX_SIMPLE_EXPR_NODES: usize = 1000;
 
-/// A planned pull query. Cheap to clone, and reusable until its persistent `query` is replaced.
+/// A planned pull query. Cheap to clone, and reusable until its `query` is replaced or terminated.
 #[derive(Clone)]
 pub struct PullQuery {
     pub schema: Arc<LogicalSchema>,
@@ -224,7 +224,7 @@ fn are_simple_exprs<'a>(terms: impl Iterator<Item = &'a CompiledTerm>) -> bool {
 }
 
 /// Returns the key of `key = literal` if the lookup alone decides the condition: in these formats,
-/// equal strings or integers have equal bytes.
+/// strings or integers are equal if and only if their bytes are.
 fn point_lookup_key(statement: &Query, access: &Access, store: &Channel) -> Option<Value> {
     let (ExprKind::Comparison { operator: ComparisonOperator::Equal, left, right }, Access::Keys(keys)) =
         (&statement.filter.as_ref()?.kind, access)

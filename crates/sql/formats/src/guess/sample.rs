@@ -182,7 +182,7 @@ pub(super) fn is_double(bytes: &[u8]) -> bool {
     bytes.len() == 8 && (matches!(bytes[0] & 0x7f, 0x3e..=0x43) || bytes == [0; 8])
 }
 
-/// Returns the bytes as a string if they look like the start of JSON.
+/// Returns the bytes as a string, unless their start shows that they are not meant as JSON.
 pub(super) fn json_text(part: Part, bytes: &[u8]) -> Option<&str> {
     let text = str::from_utf8(bytes).ok()?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text).trim_matches([' ', '\t', '\n', '\r']);

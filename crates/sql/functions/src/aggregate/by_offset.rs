@@ -1,7 +1,7 @@
 //! `EARLIEST_BY_OFFSET` and `LATEST_BY_OFFSET`.
 //!
-//! Each value has a sequence number for merging sessions. Unlike ksqlDB's, which restart at 0, they
-//! follow the clock. Also, ksqlDB's `LATEST_BY_OFFSET` keeps the oldest n values in a merge.
+//! Values have clock-based sequence numbers for merging sessions. Differs: ksqlDB's restart at 0,
+//! so new values look old, and its `LATEST_BY_OFFSET` keeps the oldest n values in a merge.
 #![expect(clippy::disallowed_methods, reason = "sorts on the record path")]
 
 use std::sync::atomic::{AtomicI64, Ordering};

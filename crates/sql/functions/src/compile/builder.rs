@@ -35,7 +35,7 @@ pub(super) struct Builder<'a> {
     /// The parameters of the enclosing lambdas, outermost first.
     pub(super) variables: Vec<(Name, SqlType)>,
     pub(super) used: BTreeSet<usize>,
-    /// Whether to skip decimal rescaling for the next node (a whole or partly read column).
+    /// Skips decimal rescaling for the next node: it is an entire SELECT item, or only partly read.
     pub(super) keeps_scales: bool,
 }
 

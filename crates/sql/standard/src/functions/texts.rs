@@ -113,7 +113,8 @@ fn split_after(text: &str, characters: i64) -> (&str, &str) {
     text.split_at(text.char_indices().nth(characters).map_or(text.len(), |(at, _)| at))
 }
 
-/// Positions before 1 consume length. With `counts_back` (ksqlDB, MySQL) they count from the end.
+/// Positions before 1 consume length. With `counts_back` (ksqlDB, MySQL), negative positions count
+/// from the end.
 fn substring(call: Call, counts_back: bool) -> SqlResult<Expr> {
     // Like in PostgreSQL, only SUBSTR treats a numeric string as a position.
     let is_pattern = |start: &Expr| start.ty.is_text() && (counts_back || parse_if_numeric(start.clone()).ty.is_text());

@@ -1,7 +1,7 @@
 //! Runs a plan. Each `Read` fills a table of a temporary database, and SQLite does the rest.
 //!
-//! SQLite must store rows to sort or group them. [`reading`] avoids that with three single-table
-//! fast paths: streaming, in-memory hash aggregation, and top-N.
+//! SQLite must store rows to sort or group them. [`reading`] has three single-table fast paths:
+//! streaming, hash aggregation while the groups fit in memory, and storing only the top N rows.
 
 mod blocks;
 mod database;

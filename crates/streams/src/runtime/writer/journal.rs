@@ -93,7 +93,7 @@ impl Journal {
         self.entries.iter_mut().filter(|entry| entry.state == SendState::Sent).for_each(|entry| entry.state = SendState::Unsent);
     }
 
-    /// Resends the records that overtook an unsent one with the same key, to keep per-key order.
+    /// Marks for resending the records that overtook an unsent one of their key, to keep key order.
     pub(super) fn mark_reordered_unsent(&mut self, range: Range<usize>) {
         let mut unsent = HashSet::new();
         for entry in &mut self.entries[range] {

@@ -4,7 +4,7 @@
 //!
 //! Invariant: every round drops a record or part of a dead-letter record, so recovery terminates.
 //!
-//! In Java, the handler also gets a rejected batch's valid records, and the transaction is lost.
+//! Differs: Java's handler also gets a rejected batch's valid records, and the transaction is lost.
 
 use std::ops::Range;
 

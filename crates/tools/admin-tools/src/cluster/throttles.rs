@@ -146,7 +146,7 @@ impl Throttles {
                 source == ConfigSource::DynamicBrokerConfig || (side == DIRECTORY && source != ConfigSource::DefaultConfig)
             };
             let value = config.filter(|config| is_set(config.source)).map(|config| config.value.clone().unwrap_or_default());
-            // The controller's balancer restores its own rate, so it may be overwritten.
+            // The controller's balancer yields to any other rate, and restores its own afterwards.
             let Some(value) = value.filter(|value| owner_marker(value) != throttle_markers::CONTROLLER_MARK) else {
                 self.foreign_rates.remove(&key);
                 self.written.remove(&key);

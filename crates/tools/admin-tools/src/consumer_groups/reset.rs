@@ -132,7 +132,7 @@ async fn compute_new_offsets(
     new_offsets(session, admin, group, &partitions, target, &committed).await
 }
 
-/// Returns the partitions selected by `--all-topics` or `--topic`, but not by `--from-file`.
+/// Returns the partitions of `--all-topics` or `--topic`, or none for `--from-file`.
 async fn partitions_to_reset(session: &Session, options: &Options, admin: &Admin, group: &str) -> anyhow::Result<BTreeSet<TopicPartition>> {
     if options.has("all-topics") {
         return Ok(fetch_committed(admin, group).await?.into_keys().collect());

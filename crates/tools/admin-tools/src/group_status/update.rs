@@ -21,7 +21,7 @@ use super::trend::Sample;
 const MAX_SAMPLE_INTERVAL_MS: i64 = 2 * MIN_TIMEOUT_MS;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Time and byte limits for each kind of lookup. Values not fetched within them stay unknown.
+/// Time and byte limits per sample for each kind of lookup. Values beyond them stay unknown.
 pub struct LookupLimits {
     pub timeout: Duration,
     pub max_bytes: usize,

@@ -25,7 +25,7 @@ const MUTATING_FLAGS: [&str; 11] = [
 const NON_MUTATING_FLAGS: [&str; 6] = ["bootstrap-controller", "bootstrap-server", "color", "command-config", "output", "timeout"];
 
 impl Options {
-    /// In a mutating command, rejects an extra positional argument after a flag's value.
+    /// In a command that deletes or moves data, rejects an extra argument after a flag's value.
     pub fn reject_split_values(&self) -> Result<(), Usage> {
         let has = |flag: &str| !self.occurrences(&[flag]).is_empty();
         if !MUTATING_FLAGS.into_iter().any(has) || has("describe") {

@@ -6,9 +6,9 @@
 //! ottla's own commands the local broker.
 //!
 //! Invariant: a profile's credentials are sent only to its own addresses and its cluster's
-//! advertised nodes, unless the command line gives both the profile and another address, or uses
-//! `--connect-to`. Invariant: a guard applies to its cluster however the address was given, with
-//! two exceptions: another profile for the same cluster is selected, or no profile is selected and
+//! advertised nodes, unless the command line gives both the profile and another address, or remaps
+//! one with `--connect-to`. Invariant: a guard applies to its cluster however the address was
+//! given, unless another profile for the same cluster is selected, or no profile is selected and
 //! the command only creates a topic.
 
 use std::collections::BTreeMap;

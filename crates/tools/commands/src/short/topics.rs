@@ -125,7 +125,7 @@ fn topic_flag() -> Vec<clap::Arg> {
     vec![ottla_cli::args::value("topic", "TOPIC", "Topic name, instead of the TOPIC argument")]
 }
 
-/// Consumes the topic names. A numeric operand is probably a misplaced partition count.
+/// Consumes the topic names. A number next to a name is probably a misplaced partition count.
 fn create(sentence: &mut ShortArgs) -> Result<(), Usage> {
     let topics = sentence.operands("TOPIC")?;
     let is_number = |topic: &str| topic.bytes().all(|byte| byte.is_ascii_digit());

@@ -59,7 +59,7 @@ impl RecordDecoder {
         }
     }
 
-    /// Skips undecodable records, as Confluent's formatters do when errors are skipped.
+    /// Lets a tool that skips errors skip the records that Confluent's formatters cannot print.
     pub(crate) fn skip_errors(&mut self) {
         if self.tolerance == ErrorPolicy::Named {
             self.tolerance = ErrorPolicy::Refused;

@@ -39,7 +39,7 @@ pub(crate) struct Progress {
 }
 
 impl Progress {
-    /// Shows progress only if stderr is a terminal and stdout is redirected or this is a search.
+    /// Visible only if stderr is a terminal, and either stdout is redirected or this is a search.
     pub(crate) fn new(session: &Session, is_search: bool) -> Progress {
         let is_visible = session.terminals.stderr && (is_search || !session.terminals.stdout) && !session.quiet() && !session.compat();
         Progress { is_search, shares_terminal: is_visible && session.terminals.stdout, ..Progress::from_input_size(is_visible, 0) }

@@ -15,7 +15,7 @@ const TOPIC_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before printing a waiting notice, long enough for a group to assign partitions.
 const NOTICE_DELAY: Duration = Duration::from_secs(1);
 
-/// Waits until all topics exist. Returns true if it had to wait, meaning all records are new.
+/// Waits for a single topic; several must already exist. True if it waited, so all records are new.
 pub(super) async fn wait_for_topic(
     session: &mut Session,
     request: &ConsumerArgs,

@@ -20,7 +20,7 @@ struct PartitionField {
     partition: Option<i32>,
 }
 
-/// Returns the partition count that a file needs. `None` for a pipe or if none is specified.
+/// Returns the partition count that a file needs, if it is a regular file and names partitions.
 pub(super) async fn partitions_needed(path: &str) -> Option<i32> {
     source::size(path).ok()??;
     let file = source::open(path).ok()?;

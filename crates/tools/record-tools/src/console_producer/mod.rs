@@ -6,7 +6,7 @@
 //! and uses the client's defaults for missing flags.
 //!
 //! Beyond Kafka's tool: files, CSV, JSON, fixed keys, headers, partitions and timestamps,
-//! tombstones, generated records, and on a terminal line editing and round-robin partitioning.
+//! tombstones, generated records, and on a terminal line editing and round-robin for keyless lines.
 //!
 //! Like Kafka's tool, it begins no transactions, so `transactional.id` fails the first record.
 //!

@@ -69,8 +69,8 @@ impl Query {
         [self.compiled.variables.contains(&"$key"), self.fields.as_ref().is_none_or(|fields| !fields.is_empty())]
     }
 
-    /// Returns whether the filter yields a truthy value. Non-JSON records and filter errors are
-    /// counted as skipped. On `Err` the caller should stop, as later records would be as slow.
+    /// Returns whether any output is neither `false` nor `null`. Non-JSON records and filter errors
+    /// count as skipped. On `Err` the caller should stop, as later records would be as slow.
     pub fn test(&mut self, record: &PrintableRecord<'_>) -> Result<bool, AbortReason> {
         let mut is_match = false;
         self.run(record, &mut |output| {

@@ -95,8 +95,9 @@ impl ChunkReader {
         Ok(!self.session().await?.query(&query).await?.is_empty())
     }
 
-    /// Returns a flushed LSN after the commits in `seen`, because only flushed WAL is streamed.
-    /// Asynchronous commits are visible earlier, and are flushed within 3 × `wal_writer_delay`.
+    /// Returns a flushed LSN after the commits in `seen`. Only flushed WAL is streamed, and WAL
+    /// after the last commit may never be flushed. Asynchronous commits are visible before their
+    /// flush, which happens within 3 × `wal_writer_delay`.
     async fn flushed(&mut self, seen: &Row) -> Result<Lsn> {
         let (end, began, limit) = (Lsn::parse(seen.text(1))?, Instant::now(), Duration::from_millis(3 * seen.number(2) as u64));
         loop {

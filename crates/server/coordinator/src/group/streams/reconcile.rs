@@ -36,7 +36,7 @@ pub fn reconcile(
     Ok(match member.state {
         MemberState::Stable if member.member_epoch == target_epoch => member.clone(),
         MemberState::Stable | MemberState::UnreleasedTasks => next(member.member_epoch),
-        // A task counts as revoked once the member's heartbeat no longer lists it.
+        // A task counts as revoked once a heartbeat includes a task list without it.
         MemberState::UnrevokedTasks if may_own_revoked_tasks(owned, &member.pending_revocation, &member.assigned) => member.clone(),
         MemberState::UnrevokedTasks => next(member.member_epoch.saturating_add(1)),
         // A newer Kafka wrote this state. Only a member without tasks can recover from it.

@@ -2,8 +2,8 @@
 //! show them (KIP-1331). Source: `StreamsGroupTopologyDescriptionManager`,
 //! `InMemoryTopologyDescriptionPlugin`.
 //!
-//! Differs: Kafka logs that its plugin has stored a description, and so never requests it again
-//! even if a restart clears the plugin. Here the description is only in memory, and every new
+//! Differs: Kafka persists the fact that its plugin has a description, and so never requests it
+//! again even if a restart clears the plugin. Here the description is only in memory, and every new
 //! coordinator requests it.
 
 use std::collections::HashSet;

@@ -49,7 +49,7 @@ struct SyncState {
     truncations: u64,
     /// The records below this offset are synced.
     end_offset: i64,
-    /// Directory entries are synced up to this base offset. `None` until the first sync.
+    /// Directory entries are synced up to this base offset. Unknown until this process has synced.
     named_to: Option<i64>,
 }
 

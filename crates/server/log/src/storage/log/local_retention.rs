@@ -59,7 +59,7 @@ impl Log {
         self.note_unless_full(self.delete_locally(&mut writer, &segments, count))
     }
 
-    /// Counts the oldest segments past local retention, up to the first non-uploaded segment.
+    /// Counts the oldest segments due for local deletion. May include the first non-uploaded one.
     fn count_expired_segments(&self, segments: &[Arc<Segment>], tier: &TierConfig) -> Result<usize, StorageError> {
         let uploaded = self.count_uploaded(segments, i64::MAX);
         let mut surplus = u64::try_from(tier.local_retention_bytes).map_or(0, |limit| self.size_bytes().saturating_sub(limit));

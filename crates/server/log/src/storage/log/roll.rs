@@ -76,7 +76,7 @@ impl Log {
         if !was_synced {
             active.flush()?;
         }
-        // No flush follows this roll, so advance the unsynced-tail marker here.
+        // The flush after this roll is a no-op, so advance the unsynced-tail marker here.
         self.unsynced_tail().advance(&dir, base_offset)
     }
 }

@@ -181,7 +181,7 @@ impl Log {
         Ok(())
     }
 
-    /// Blocks retention, moves and rebuilds while the log is tiered but has no remote storage.
+    /// On a node without remote storage, blocks retention, moves and rebuilds until tiering ends.
     #[doc(hidden)]
     pub fn freeze(&self) {
         self.tier.lock().is_frozen = true;
@@ -269,8 +269,8 @@ impl Log {
         self.tier.get().highest_remote.filter(|&(_, truncations)| truncations == self.truncations()).map(|(offset, _)| offset)
     }
 
-    /// Marks all records up to `offset` as uploaded. Returns false if the log is not tiered, or was
-    /// truncated after `of` was captured.
+    /// Marks the records from the local start up to `offset` as uploaded. Returns false if the log
+    /// is not tiered, or was truncated after `of` was captured.
     #[doc(hidden)]
     pub fn set_highest_remote_offset(&self, of: &ReplicaHistory, offset: Option<i64>) -> bool {
         let (offsets, mut tier) = (self.offsets(), self.tier.lock());

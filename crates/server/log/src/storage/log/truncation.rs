@@ -132,7 +132,7 @@ impl Log {
         Ok(true)
     }
 
-    /// Rounds `offset` down to the start of its corrupt range, which can only be removed whole.
+    /// Rounds `offset` down to the start of any corrupt range it is in, to avoid leaving a hole.
     fn damage_start_offset(&self, offset: i64) -> Result<i64, StorageError> {
         let found = self.floor_segment(offset).map(|segment| segment.find(offset, segment.size_bytes())).transpose()?;
         Ok(if let Some(OffsetLookup::Damage(damage)) = found { damage.offsets.start.min(offset) } else { offset })

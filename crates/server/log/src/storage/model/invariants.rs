@@ -197,7 +197,7 @@ fn producers_are_remembered(model: &Model, log: &Log, found: &LogContent) {
     }
     for (producer_id, sequence) in active.iter().filter(|(_, sequence)| **sequence >= 0) {
         if let Some((offset, expected)) = last.get(producer_id).filter(|(offset, _)| *offset >= start) {
-            // Compaction keeps only a producer's newest batch, as in Kafka. If that batch is
+            // Compaction always keeps a producer's newest batch, as in Kafka. If that batch is
             // truncated, recovery sees only the earlier batches that survived compaction.
             let is_in_log = found.batches.iter().any(|header| (header.base_offset..=header.last_offset()).contains(offset));
             let left = found.batches.iter().rfind(|header| header.producer_id == *producer_id && !header.is_control());

@@ -1,5 +1,5 @@
-//! Verifies the headers, checksums and offset order of a segment's batches, and finds where intact
-//! batches resume after corruption.
+//! Verifies the headers, checksums and offset order (which no checksum covers) of a segment's
+//! batches, and finds where intact batches resume after corruption.
 
 use std::ops::Range;
 
@@ -19,7 +19,7 @@ const LOOK_AHEAD_BYTES: u64 = 128 << 10;
 /// A run of batches this long is assumed not to be embedded in a record's value.
 const MIN_VALID_RUN_BYTES: u64 = 4 << 20;
 
-/// A position between two batches. Earlier batches end below `offset`, and later ones do not.
+/// A batch boundary: the previous batch ends below `offset`, and the next starts at or above it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::storage) struct Boundary {
     pub(in crate::storage) position: u64,

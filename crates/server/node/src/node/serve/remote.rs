@@ -72,7 +72,7 @@ impl RemoteStartup<'_> {
         }
     }
 
-    /// Checks the store's address, credentials and permissions, and its owner for a new cluster.
+    /// Checks access to the store, and that a new cluster does not reuse another cluster's objects.
     pub(super) fn check_store_access(&self, log_dirs: &[PathBuf], is_new_cluster: bool) -> anyhow::Result<()> {
         let settings = self.properties.iter().filter_map(|(key, value)| Some((key.strip_prefix("rsm.config.")?.to_owned(), value.clone())));
         let storage = RemoteStorage::from_config(AIVEN_CLASS, &settings.collect())?;
