@@ -7,14 +7,17 @@ pub trait TimeUnits: Sized {
     /// A duration of `self` milliseconds.
     fn millis(self) -> Duration;
 
+    /// A duration of `self` seconds.
     fn seconds(self) -> Duration {
         self.millis().saturating_mul(1000)
     }
 
+    /// A duration of `self` minutes.
     fn minutes(self) -> Duration {
         self.seconds().saturating_mul(60)
     }
 
+    /// A duration of `self` hours.
     fn hours(self) -> Duration {
         self.minutes().saturating_mul(60)
     }

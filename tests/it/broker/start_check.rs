@@ -125,7 +125,7 @@ fn a_directory_without_a_node_is_a_problem_and_is_not_created() {
     let node = Node::new(&["a"]);
     let config = node.config(&[ANY_PORT, &format!("log.dirs={}", node.path("mistyped").display())]);
     let (code, said) = check(&["--config", &config]);
-    assert!(code == Some(1) && said.contains("mistyped is not formatted, so a start would create a new, empty cluster; "), "{said}");
+    assert!(code == Some(1) && said.contains("mistyped is not formatted, so a start would found a new, empty cluster; "), "{said}");
     assert!(!node.path("mistyped").exists());
 }
 

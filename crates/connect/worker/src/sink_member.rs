@@ -283,7 +283,7 @@ impl<'a> Member<'a> {
             *offset = *ceiling;
             if self.committed.get(partition) != Some(ceiling) {
                 self.run.reporter.warn(&format!(
-                    "no value from {} has been written yet, so {partition} stays at the offset {ceiling}; if the config is the cause, \
+                    "no value from {} has been written yet, so {partition} stays at the offset {ceiling} until one is; if the config is the cause, \
                      fix it and the records are redelivered",
                     partition.topic
                 ));

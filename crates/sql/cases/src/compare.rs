@@ -47,8 +47,8 @@ pub(crate) fn check_topic(topic: &str, expected: &[&Record], actual: &[DecodedRe
         return wrong.map_or(Ok(()), |wrong| Err(format!("Topic '{topic}', {wrong}")));
     }
     let first = wrong.unwrap_or_else(|| match actual.get(expected.len()) {
-        Some(extra) => format!("first unexpected record: {}", show_actual(extra)),
-        None => format!("first missing record: {}", show_expected(expected[actual.len()])),
+        Some(extra) => format!("the first extra one is {}", show_actual(extra)),
+        None => format!("the first missing one is {}", show_expected(expected[actual.len()])),
     });
     Err(format!("Topic {topic}. Expected <{}> records but it was <{}>; {first}", expected.len(), actual.len()))
 }

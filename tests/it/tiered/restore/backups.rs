@@ -56,7 +56,7 @@ fn a_partition_that_has_lost_its_only_replica_does_not_overwrite_its_backup() {
     std::fs::remove_dir_all(tiered.data(1).join("state-0")).expect("removed");
     tiered.start_node(1);
     Clients::new(tiered.bootstrap()).write("state", 9..10, true);
-    wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("partition's log was reset"));
+    wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("its log has begun again"));
 
     let data = tiered.data(9).display().to_string();
     restore(&tiered, &format!("--data {data} --read-only"));

@@ -113,7 +113,7 @@ fn a_formatted_broker_that_leads_costs_no_record_of_the_bucket() {
     tiered.assert_has("t", 0..30);
 
     Clients::new(tiered.bootstrap()).write("state", 9..10, true);
-    wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("partition's log was reset"));
+    wait_until("health warns", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("its log has begun again"));
     lose_disks(&mut tiered, &[0, 1, 2]);
     let data = tiered.data(9).display().to_string();
     restore(&tiered, &format!("--data {data} --of-cluster {}", old["oldClusterId"].as_str().expect("an id")));

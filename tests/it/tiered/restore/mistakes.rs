@@ -108,7 +108,7 @@ fn a_node_formatted_with_the_restored_id_does_not_touch_the_backup() {
     restore(&tiered, &format!("--data {} --cluster-id {id}", tiered.data(9).display()));
     expect_success(ottla(&format!("storage format --config {} --cluster-id {id}", tiered.properties(1))));
     tiered.start_node(1);
-    wait_until("it is refused", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("but a different history"));
+    wait_until("it is refused", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("but not its past"));
     tiered.take(1).kill();
     for cluster in [id.to_string().as_str(), report["oldClusterId"].as_str().expect("an id")] {
         assert_eq!(reported_range(&restore(&tiered, &format!("--dry-run --of-cluster {cluster}")), "t"), 0..10);

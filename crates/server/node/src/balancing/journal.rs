@@ -42,7 +42,7 @@ impl Journal {
                 Event::GivenUp(_, cause) => *dropped.entry(cause).or_default() += 1,
                 Event::Stalled { name, needs } => {
                     let problem = format!(
-                        "it has made no progress for 10 minutes, while producers write {}/s to the partitions that share its \
+                        "it has gained nothing for 10 minutes, while producers write {}/s to the partitions that share its \
                          throttle; set balancer.throttle.bytes.per.second and any rate of the brokers' own well above that, or else \
                          see 'ottla health'",
                         HumanBytes(needs)

@@ -93,8 +93,7 @@ impl MetadataBackup {
         // A lower next producer id indicates a reset cluster, because the ids only increase.
         if old.producer_ids.next_producer_id > image.producer_ids.next_producer_id {
             return Err(backup_error(
-                "this cluster has the same id as the backup in the bucket, but a different history; stop it, and restore it with a \
-                 new id",
+                "this cluster has the id of the one in the bucket, but not its past; stop it, and restore it with a new id",
             ));
         }
         deleted.retain(|topic| image.topics.topic_by_id(topic.id).is_none());

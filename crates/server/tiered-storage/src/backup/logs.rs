@@ -285,8 +285,8 @@ pub async fn back_up(
     // Internal topics are exempt, because new coordinator records supersede the old ones.
     if previous.has_records_lost_by(log) && !topic_name::is_internal(&log.topic_partition().topic) {
         return Err(backup_error(format!(
-            "the partition's log was reset, and only the backup has the earlier records; save them with 'ottla restore --from URL \
-             --data DIR --read-only', then remove {}",
+            "its log has begun again, and only the backup has the earlier records; save them with 'ottla restore --from URL --data DIR \
+             --read-only', then remove {}",
             store.url(&folder)
         )));
     }

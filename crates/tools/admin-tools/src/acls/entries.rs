@@ -124,7 +124,7 @@ fn build_entries(options: &Options, operations: &[AclOperation]) -> anyhow::Resu
     let sides = [(allowed, "allow-host", AclPermissionType::Allow), ("deny-principal", "deny-host", AclPermissionType::Deny)];
     for (principals, hosts, permission_type) in sides {
         let hosts = if options.has(hosts) { options.values(hosts) } else { vec!["*"] };
-        for principal in self::parse_principals(options, principals)? {
+        for principal in parse_principals(options, principals)? {
             for (operation, host) in operations.iter().flat_map(|operation| hosts.iter().map(move |host| (*operation, host.trim()))) {
                 let (principal, host) = (principal.clone(), host.to_owned());
                 entries.insert(AccessControlEntry { principal, host, operation, permission_type });

@@ -73,7 +73,7 @@ fn parse(text: &str, groups: &[&str], path: &str) -> Result<Plan, Failure> {
         let offset = offset.parse::<i64>().ok().filter(|it| *it >= 0).ok_or_else(|| malformed(format!("'{offset}' is not an offset")))?;
         if plan.entry(group.to_owned()).or_default().insert(partition.clone(), offset).is_some_and(|earlier| earlier != offset) {
             let failure = Failure::new(format!("{path}, line {}: a second offset for {}", at + 1, excerpt(partition.to_string())));
-            return Err(failure.advise("remove the duplicate row"));
+            return Err(failure.advise("keep only the row with the intended offset"));
         }
     }
     Ok(plan)

@@ -322,11 +322,11 @@ impl ConsumeLoop<'_> {
     }
 }
 
-#[cfg(run_benchmark)]
+#[cfg(test)]
 mod tests {
     use super::*;
 
-    #[run_benchmark]
+    #[test]
     fn columns_match_kafka() {
         let count = Count { records: 300, bytes: 3 << 20 };
         let stretch = PeriodStats { count, elapsed: Duration::from_secs(2), joining: Duration::from_millis(500) };
@@ -340,7 +340,7 @@ mod tests {
         assert_eq!(joining_only.to_json("total")["fetchRecordsPerSecond"], Value::Null);
     }
 
-    #[run_benchmark]
+    #[test]
     fn rebalance_time_counts_until_a_partition_is_assigned() {
         let partition = |number| TopicPartition::new("t", number);
         let since = Instant::now().checked_sub(Duration::from_secs(5)).expect("the machine runs for longer");

@@ -179,7 +179,7 @@ fn print(session: &mut Session, request: &LatencyArgs, latencies: &Latencies) ->
     Ok(())
 }
 
-#[cfg(run_benchmark)]
+#[cfg(test)]
 mod tests {
     use super::*;
     use ottla_client::consumer::TimestampType;
@@ -198,7 +198,7 @@ mod tests {
         }
     }
 
-    #[run_benchmark]
+    #[test]
     fn received_record_must_match_the_sent_one() {
         let header = RecordHeader { key: "h".into(), value: None };
         let checked = |received: &[ConsumerRecord], headers: &[RecordHeader]| {

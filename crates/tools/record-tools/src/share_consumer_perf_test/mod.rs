@@ -288,11 +288,11 @@ impl Reader {
     }
 }
 
-#[cfg(run_benchmark)]
+#[cfg(test)]
 mod tests {
     use super::*;
 
-    #[run_benchmark]
+    #[test]
     fn rates_cover_only_the_reporting_period() {
         let stretch = PeriodStats { from: Zoned::now(), elapsed: Duration::from_secs(2), count: Count { records: 300, bytes: 3 << 20 } };
         assert_eq!(stretch.rates(), (1.5, 150.0));

@@ -70,7 +70,7 @@ impl HybridRequest<'_> {
             Ok(Err(RestError::Status(_, message) | RestError::Forward(message))) => message,
             Err(_) => format!("no answer within {} seconds", LEADER_TIMEOUT.as_secs()),
         };
-        Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, is unavailable: {reason}")))
+        Err(Unavailable(format!("The leader at {url}, which has to run Java's worker, did not report its state: {reason}")))
     }
 
     pub(super) async fn read(&self, route: ConnectorRoute) -> Result<Response<Bytes>> {

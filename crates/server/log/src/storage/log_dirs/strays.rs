@@ -38,7 +38,7 @@ impl LogDirs {
         let strays: Vec<HostedLog> = self.hosted().values().filter(|hosted| !is_expected(&hosted.log)).cloned().collect();
         for stray in strays {
             self.hosted_logs_mut().remove(stray.log.topic_partition());
-            self.rename_as_stray(&stray, "no replica of the topic is assigned to this broker");
+            self.rename_as_stray(&stray, "the partition is not assigned to this broker under this topic id");
         }
         self.pause_cleaning_of_moves();
     }

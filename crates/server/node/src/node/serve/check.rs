@@ -60,11 +60,11 @@ const SETTINGS: CheckCategory = CheckCategory {
 const DIRECTORIES: CheckCategory = CheckCategory {
     name: "directories",
     after_problem: "check node.id and log.dirs, and that the node's own disks are mounted",
-    after_warning: "repair or replace the disk first",
+    after_warning: "mend or replace the disk first",
 };
 const METADATA: CheckCategory = CheckCategory {
     name: "metadata",
-    after_problem: "keep the node on Apache Kafka until this is resolved",
+    after_problem: "leave the node on Apache Kafka while that is so",
     after_warning: "make sure that nothing relies on this, or change it with kafka-configs",
 };
 const LISTENERS: CheckCategory = CheckCategory {
@@ -183,8 +183,7 @@ fn check_directories(config: &BrokerConfig, clock: &Arc<dyn Clock>) -> anyhow::R
         // Startup would succeed, but would create a new, empty node instead of using the existing
         // data.
         bail!(
-            "{} is not formatted, so a start would create a new, empty cluster; set log.dirs to the directories that have the node's \
-             data",
+            "{} is not formatted, so a start would found a new, empty cluster; set log.dirs to the directories that have the node's data",
             config.metadata_log_dir.display()
         );
     }

@@ -239,7 +239,7 @@ impl BalancerLoop {
                 Some(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => return Err(error.clone().into()),
                 Some(error) => {
                     self.balancer.refused(self.survey.now(), &one.name);
-                    self.give_up(session, &[one], Cause::Refused, &format!("the cluster rejected it: {error}"))?;
+                    self.give_up(session, &[one], Cause::Refused, &format!("the cluster has refused it: {error}"))?;
                 }
             }
         }
