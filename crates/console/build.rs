@@ -20,7 +20,7 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=assets");
     let mut files = Vec::new();
     files_below(Path::new("assets"), &mut files)?;
-    files.sort();
+    files.sort_unstable();
     let mut list = String::from("&[\n");
     for file in files {
         let path = format!("/{}", file.display());

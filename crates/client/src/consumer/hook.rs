@@ -30,7 +30,7 @@ use super::{Consumer, ConsumerError, ConsumerRecord, RebalanceEvent};
 /// use std::collections::BTreeMap;
 /// use std::time::Duration;
 ///
-/// use crate::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
+/// use ottla_client::consumer::{Consumer, ConsumerError, OffsetAndMetadata, RebalanceHook};
 /// use ottla_client::{Producer, ProducerRecord, TopicPartition};
 ///
 /// struct Copier {

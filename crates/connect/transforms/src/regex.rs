@@ -42,7 +42,9 @@ impl Pattern {
 pub(crate) fn check_topic_bytes(bytes: usize) -> Result<()> {
     const MAX_TOPIC_BYTES: usize = 64 << 10;
     if bytes > MAX_TOPIC_BYTES {
-        return Err(ConnectError::config(format!("The new topic name would exceed {MAX_TOPIC_BYTES} bytes. Shorten the replacement.")));
+        return Err(ConnectError::config(format!(
+            "The new topic would pass the limit of {MAX_TOPIC_BYTES} bytes. Repeat less of the old one."
+        )));
     }
     Ok(())
 }

@@ -301,7 +301,7 @@ impl Registry {
                 reference.subject = qualify_reference(referrer, &reference.subject);
                 let place = || excerpt(&format!("the reference to version {} of {}", reference.version, reference.subject));
                 if path.iter().any(|(above, ..)| above.version == reference.version && above.subject == reference.subject) {
-                    return Err(SerdesError::Schema(format!("{} leads back to itself (a circular reference)", place())));
+                    return Err(SerdesError::Schema(format!("{} leads back to itself", place())));
                 }
                 if !names.insert(reference.name.clone()) {
                     continue;

@@ -23,6 +23,12 @@ pub struct QuotaUsage {
     pub decided_ms: AtomicU64,
 }
 
+impl Default for QuotaUsage {
+    fn default() -> QuotaUsage {
+        QuotaUsage::new()
+    }
+}
+
 impl QuotaUsage {
     pub fn new() -> QuotaUsage {
         QuotaUsage {

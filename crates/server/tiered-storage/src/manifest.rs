@@ -150,10 +150,7 @@ impl Manifest {
             custom_metadata: None,
             txn_index_empty: index_sizes[4] == 0,
         };
-        require(
-            (0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX,
-            "the manifest has invalid offsets",
-        )?;
+        require((0..=segment.end_offset).contains(&segment.start_offset) && segment.end_offset < i64::MAX, "its offsets are impossible")?;
         require(epochs_ascend(&segment.leader_epochs), "its leader epochs are out of order")?;
         Ok(Manifest { segment, chunks, index_sizes, encryption, additions })
     }
@@ -188,7 +185,7 @@ fn chunks_to_json(index: &ChunkIndex) -> json::Chunks {
 }
 
 fn chunks_from_json(json: json::Chunks, is_compressed: bool, is_encrypted: bool) -> Result<ChunkIndex, String> {
-    const INVALID_CHUNK_SIZES: &str = "the manifest has invalid chunk sizes";
+    const INVALID_CHUNK_SIZES: &str = "the sizes of its chunks are impossible";
     let (chunk_size, file_size) = (json.original_chunk_size, json.original_file_size);
     require(chunk_size > 0 && chunk_size.max(file_size) <= i32::MAX as u64, INVALID_CHUNK_SIZES)?;
     let overhead = if is_encrypted { encryption::CHUNK_OVERHEAD_BYTES as u64 } else { 0 };

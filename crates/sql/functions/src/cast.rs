@@ -76,7 +76,7 @@ pub(crate) fn convert(value: &Value, from: &SqlType, to: &SqlType, mode: Mode) -
             Value::Struct(fields.iter().map(field).collect::<Outcome<_>>()?)
         }
         (Value::Timestamp(ms), _, SqlType::Date) => {
-            Value::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::new("The date is out of range"))?)
+            Value::Date(ms.div_euclid(DAY_MS).try_into().map_err(|_| Failure::new("The date is too far from 1970"))?)
         }
         (Value::Timestamp(ms), _, SqlType::Time) => Value::Time(ms.rem_euclid(DAY_MS) as i32),
         (Value::Date(days), _, SqlType::Timestamp) => Value::Timestamp(i64::from(*days) * DAY_MS),

@@ -28,7 +28,7 @@ pub(crate) fn compare(left: &Value, right: &Value) -> Outcome<Ordering> {
         (Value::Decimal(left), Value::Decimal(right)) => left.cmp(right),
         (Value::String(left), Value::String(right)) => compare_text(left, right),
         (Value::Bytes(left), Value::Bytes(right)) => left.iter().map(|byte| *byte as i8).cmp(right.iter().map(|byte| *byte as i8)),
-        _ => fail!("Arrays, maps and structs cannot be ordered"),
+        _ => fail!("Arrays, maps and structs have no order"),
     })
 }
 

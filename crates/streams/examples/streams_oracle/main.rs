@@ -44,7 +44,7 @@ fn run(case: &Case) -> Result<Vec<String>, BoxError> {
             let mut lines: Vec<_> = records[from..].iter().map(|record| line(topic, record)).collect();
             // Java writes a suppression buffer's changelog in hash order, so ignore the order.
             if topic.contains("held") {
-                lines.sort();
+                lines.sort_unstable();
             }
             text.extend(lines);
         }

@@ -347,7 +347,7 @@ impl Session {
     }
 
     /// Returns a message on one line, without secrets. The first authorization error gets advice.
-    fn to_user_error(&mut self, message: String) -> Failure {
+    fn user_error(&mut self, message: String) -> Failure {
         let message = self.without_secrets(message);
         let message = self.wording.iter().fold(message, |message, (phrase, ours)| message.replace(phrase, ours));
         let advice = denied::advice(&message).filter(|_| !self.compat && !self.has_advised);
@@ -363,7 +363,7 @@ impl Session {
     /// for; a terminal gets only its name. Compatibility mode keeps Kafka's line unchanged, and
     /// adds a second one in place of the stack trace.
     fn with_exception(&mut self, message: String, error: &anyhow::Error) -> String {
-        let line = self.to_user_error(message).to_string();
+        let line = self.user_error(message).to_string();
         let stands_in = self.compat || self.program.starts_with("kafka-");
         let Some(exception) = java_exception::from_error(error).filter(|_| stands_in) else { return line };
         let exception = self.without_secrets(exception);
@@ -400,7 +400,7 @@ impl Session {
     }
 
     pub fn warn(&mut self, message: impl std::fmt::Display) {
-        let message = self.to_user_error(message.to_string());
+        let message = self.user_error(message.to_string());
         // Ignore write errors: stderr may be closed.
         let _ = writeln!(self.err, "{}: {message}", self.program);
     }

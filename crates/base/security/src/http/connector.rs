@@ -106,7 +106,7 @@ impl Connector {
         };
         Box::pin(async move {
             secured.await.map_err(|error: HttpError| match proxy {
-                Some(proxy) => error.kind.with_message(format!("failed to connect through the proxy of {}: {error}", proxy.source)),
+                Some(proxy) => error.kind.with_message(format!("through the proxy of {}: {error}", proxy.source)),
                 None => error,
             })
         })

@@ -43,7 +43,7 @@ impl Socks {
     pub(super) async fn tunnel(&self, host: &str, port: u16) -> Result<TcpStream, HttpError> {
         let failed = |error: std::io::Error| {
             let kind = if error.kind() == std::io::ErrorKind::PermissionDenied { HttpErrorKind::Proxy } else { HttpErrorKind::Unreachable };
-            kind.with_message(format!("failed to connect through the proxy {}:{}: {}", self.host, self.port, kind.of(&error)))
+            kind.with_message(format!("through the proxy {}:{}: {}", self.host, self.port, kind.of(&error)))
         };
         let mut socket = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(failed)?;
         super::socks::connect(&mut socket, self.login.as_ref(), host, port).await.map_err(failed)?;

@@ -192,7 +192,7 @@ pub fn levels_by_module_path<'a, L: Copy>(loggers: impl Iterator<Item = (&'a str
     let mut levels = Vec::new();
     for (path, level) in loggers {
         let relocated = RELOCATED.iter().filter_map(|(original, current)| match original.starts_with(&*path) {
-            true => (!current.starts_with(&*path)).then(|| (*current).to_owned()),
+            true => (path.contains("::") || !current.starts_with(&*path)).then(|| (*current).to_owned()),
             false => moved(&path, original, current),
         });
         let of_tools = ["ottla_cli", "ottla_record_tools"].into_iter().filter_map(|owner| moved(&path, "ottla_tools", owner));

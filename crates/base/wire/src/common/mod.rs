@@ -30,8 +30,8 @@ pub(crate) mod process;
 pub mod properties;
 pub mod random;
 pub mod scram;
-#[doc(hidden)]
 pub(crate) mod sort;
+#[doc(hidden)]
 pub mod suggest;
 pub(crate) mod sync;
 pub mod text;

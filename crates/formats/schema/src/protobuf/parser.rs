@@ -218,7 +218,7 @@ impl<'a> Parser<'a> {
         self.input.expect('<')?;
         let key = Type::Named(self.input.word()?.to_owned());
         if !key.is_map_key() {
-            return Err(self.input.error(&format!("a map key must be an integer, a bool or a string, not {key}")));
+            return Err(self.input.error(&format!("the key of a map is an integer, a bool or a string, and not {key}")));
         }
         self.input.expect(',')?;
         let word = self.input.word()?;

@@ -94,7 +94,7 @@ impl JsonFiles {
         if is_equivalent_url(earlier, uri) {
             return Ok(path);
         }
-        Err(format!("but {} is already mapped to {earlier}; give each file its URL as $id", path.display()))
+        Err(format!("but {} stands for {earlier} already; give each file its URL as $id", path.display()))
     }
 }
 

@@ -187,7 +187,7 @@ impl Loader {
         };
         let Some(subject) = choices.into_iter().find(|subject| self.files.get(subject).is_none_or(|other| other == path)) else {
             let other = self.files.get(name).map_or(Path::new("another file"), PathBuf::as_path);
-            return Err(format!("but that name refers to both {} and {}", other.display(), path.display()));
+            return Err(format!("but that name stands for both {} and {}", other.display(), path.display()));
         };
         self.files.insert(subject.clone(), path.to_owned());
         self.subjects.insert(path.to_owned(), subject.clone());

@@ -56,7 +56,7 @@ impl Authentication {
             if renewal.has_changed {
                 info!("listener {listener} uses its new certificates");
             }
-            warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: reload failed: {error}")));
+            warnings.extend(renewal.refusal.map(|error| format!("listener {listener} keeps its certificates: {error}")));
         });
         warnings.extend(self.save_crl_issuers(config).err().map(|error| error.0));
         warnings.extend(self.gates().iter().flat_map(|gate| advice::expiring_certificates(gate, now_ms)));

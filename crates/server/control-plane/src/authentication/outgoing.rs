@@ -79,7 +79,7 @@ impl InterNodeCredentials {
             let predecessor = current.borrow().clone().ok();
             match load_credentials(config, target, predecessor.as_ref().filter(|_| keeps_certificates)) {
                 Err(error) if predecessor.is_some() => {
-                    tracing::warn!("failed to reload the inter-node credentials, keeping the old ones: {error}")
+                    tracing::warn!("this node keeps its credentials for other nodes: {error}")
                 }
                 loaded => drop(current.send_replace(loaded)),
             }

@@ -128,6 +128,7 @@ pub(super) fn inter_broker_listener_name(
 }
 
 /// Returns `connections.max.idle.ms`. A negative value is effectively unlimited.
+#[doc(hidden)]
 pub fn connections_max_idle(config: &BrokerConfig) -> Duration {
     Duration::from_millis(u64::try_from(config.connections_max_idle_ms).unwrap_or(u64::MAX / 1_000_000))
 }

@@ -13,6 +13,7 @@ pub(super) const PASSWORD: &str = "metrics.password";
 const PER_PARTITION_ENABLE: &str = "metrics.per.partition.enable";
 
 /// The metrics endpoint's settings, other than its address.
+#[doc(hidden)]
 pub struct MetricsConfig {
     /// The node's `ssl.*` settings, overridden by `metrics.ssl.*`. `None` without TLS.
     pub tls: Option<Settings>,
@@ -52,6 +53,7 @@ impl MetricsConfig {
 }
 
 /// Returns `http` or `https`, and the rest of the value of `metrics.listener`.
+#[doc(hidden)]
 pub fn split_scheme(address: &str) -> (&'static str, &str) {
     match address.trim().split_once("://") {
         Some((scheme, rest)) if scheme.eq_ignore_ascii_case("https") => ("https", rest),

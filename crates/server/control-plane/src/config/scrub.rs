@@ -9,6 +9,7 @@ const BYTES_PER_SECOND: &str = "log.scrub.io.max.bytes.per.second";
 pub(super) const CONFIG_NAMES: [&str; 2] = [INTERVAL_MS, BYTES_PER_SECOND];
 
 #[derive(Clone, Copy)]
+#[doc(hidden)]
 pub struct ScrubConfig {
     /// The time between scrub starts. `None` if scrubs are only started manually.
     pub interval_ms: Option<u64>,

@@ -47,6 +47,7 @@ pub(super) fn check_properties(config: &BrokerConfig) -> Result<(), ConfigError>
 }
 
 /// Parses `max.connections.per.ip.overrides` into (address, limit) pairs, resolving host names.
+#[doc(hidden)]
 pub fn connection_overrides(config: &BrokerConfig) -> Vec<Result<(IpAddr, usize), ConfigError>> {
     let entry = |pair: &str| {
         let (host, limit) = parse_host_and_limit(pair)?;

@@ -12,6 +12,7 @@ use ottla_wire::internal::sync::Mutex;
 
 /// The quorum metrics since the node started.
 #[derive(Clone, Debug, Default)]
+#[doc(hidden)]
 pub struct QuorumMetrics {
     /// The candidate that this node voted for in the current epoch.
     pub vote: Option<i32>,

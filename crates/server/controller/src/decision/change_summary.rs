@@ -7,7 +7,7 @@ use std::fmt::Arguments;
 
 use ottla_log::metadata::config;
 use ottla_log::metadata::image::{ConfigResourceType, MetadataImage, NO_LEADER, PartitionRegistration};
-use ottla_log::metadata::record::{MetadataRecord, NewerKafkaRecord, VersionedRecord};
+use ottla_log::metadata::record::{LaterRecord, MetadataRecord, VersionedRecord};
 use ottla_wire::common::scram::Mechanism;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::acls::{AclOperation, AclPermissionType, PatternType, ResourceType};
@@ -204,7 +204,7 @@ impl ChangeSummary {
             }
             MetadataRecord::RemoveDelegationToken(token) => self.add(ChangeKind::RemovedToken, format_args!("{}", token.token_id)),
             MetadataRecord::NoOp(_) => {
-                if let Some(NewerKafkaRecord::UnregisterController(controller)) = record.later() {
+                if let Some(LaterRecord::UnregisterController(controller)) = record.later() {
                     self.add(ChangeKind::UnregisteredController, format_args!("{}", controller.controller_id));
                 }
             }

@@ -123,11 +123,11 @@ records! {
 records! {
     /// A record whose type was added after Kafka 4.3.
     #[non_exhaustive]
-    enum NewerKafkaRecord;
+    enum LaterRecord;
     UnregisterController UnregisterControllerRecord 29 "UNREGISTER_CONTROLLER_RECORD",
 }
 
-/// The tag under which a `NoOp` carries the value of a [`NewerKafkaRecord`]. It exists only in memory,
+/// The tag under which a `NoOp` carries the value of a [`LaterRecord`]. It exists only in memory,
 /// and Kafka's own tags end at `i32::MAX`.
 const NEWER_RECORD_TAG: u32 = u32::MAX;
 
@@ -158,7 +158,7 @@ impl MetadataRecord {
     pub fn from_value(value: Bytes) -> Result<(MetadataRecord, i16), RecordError> {
         match MetadataRecord::read_variant(value.clone()) {
             Err(RecordError::UnknownType(_)) => {
-                let (_, version) = NewerKafkaRecord::read_variant(value.clone())?;
+                let (_, version) = LaterRecord::read_variant(value.clone())?;
                 Ok((MetadataRecord::wrap_in_no_op(value), version))
             }
             read => read,
@@ -172,10 +172,10 @@ impl MetadataRecord {
     }
 
     /// Returns the wrapped record if its type was added after Kafka 4.3.
-    pub fn later(&self) -> Option<NewerKafkaRecord> {
+    pub fn later(&self) -> Option<LaterRecord> {
         let MetadataRecord::NoOp(carrier) = self else { return None };
         let [TaggedField { tag: NEWER_RECORD_TAG, data }] = carrier.unknown_tagged_fields.as_slice() else { return None };
-        NewerKafkaRecord::read_variant(data.clone()).ok().map(|(record, _)| record)
+        LaterRecord::read_variant(data.clone()).ok().map(|(record, _)| record)
     }
 
     /// Returns the record's value, with its body at `version`.
@@ -210,7 +210,7 @@ impl MetadataRecord {
 
 impl From<UnregisterControllerRecord> for MetadataRecord {
     fn from(record: UnregisterControllerRecord) -> MetadataRecord {
-        MetadataRecord::wrap_in_no_op(NewerKafkaRecord::from(record).variant_value(0).expect("version 0 holds any id and tagged fields"))
+        MetadataRecord::wrap_in_no_op(LaterRecord::from(record).variant_value(0).expect("version 0 holds any id and tagged fields"))
     }
 }
 

@@ -12,7 +12,7 @@ use ottla_wire::protocol::messages::*;
 use super::delta::MetadataDelta;
 use super::features;
 use super::image::*;
-use super::record::{MetadataRecord, NewerKafkaRecord};
+use super::record::{LaterRecord, MetadataRecord};
 
 /// A record that contradicts earlier records, or that this build does not support.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -82,7 +82,7 @@ impl MetadataDelta {
             MetadataRecord::ClearElr(record) => return self.clear_elr(record),
             MetadataRecord::ZkMigrationState(record) => self.next.features.zk_migration_state = record.zk_migration_state,
             MetadataRecord::NoOp(_) => match record.later() {
-                Some(NewerKafkaRecord::UnregisterController(record)) => {
+                Some(LaterRecord::UnregisterController(record)) => {
                     self.controllers.insert(record.controller_id);
                     self.next.cluster.controllers.remove(&record.controller_id);
                 }

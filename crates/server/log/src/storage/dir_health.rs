@@ -79,7 +79,7 @@ impl DirHealth {
     }
 
     /// Clears the disk-full flag after a successful append.
-    pub fn clear_full(&self) {
+    pub fn has_space(&self) {
         if self.full.load(Ordering::Relaxed) && self.full.swap(false, Ordering::AcqRel) {
             tracing::info!("there is space on the disk again");
         }
@@ -151,7 +151,7 @@ mod tests {
         let full = StorageError::new(dir.path(), std::io::ErrorKind::StorageFull.into());
         let _ = health.note_unless_full::<()>(Err(full));
         assert!(health.is_online());
-        health.clear_full();
+        health.has_space();
         health.fail_if_full(dir.path());
         assert!(health.is_online());
         fs::faults::fail_after(0);

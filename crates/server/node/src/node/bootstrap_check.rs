@@ -15,7 +15,7 @@ const DEFAULT_CONTROLLER_PORT: u16 = 9093;
 
 /// The error for a node that cannot run standalone because its config refers to other nodes.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum MultiNodeConfigError {
+pub enum OtherNodes {
     #[error(
         "{dir} is not formatted, and {found}. Format it first: kafka-storage format --cluster-id ID --config FILE{options}, with the same ID \
          on each node"
@@ -26,20 +26,20 @@ pub enum MultiNodeConfigError {
 }
 
 /// Checks that the config describes a single-node cluster. Formatted nodes get a looser check.
-pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), MultiNodeConfigError> {
+pub(super) fn check(config: &BrokerConfig, is_formatted: bool) -> Result<(), OtherNodes> {
     if is_formatted && config.roles_are_given() {
         return Ok(());
     }
     let Some((found, options)) = find_multi_node_setting(config) else { return Ok(()) };
     if !is_formatted {
         let dir = config.metadata_log_dir.display().to_string();
-        return Err(MultiNodeConfigError::NotFormatted { dir, found, options });
+        return Err(OtherNodes::NotFormatted { dir, found, options });
     }
     // A single entry may be this node under an old host name. Several voters or bootstrap servers
     // imply a multi-node cluster, which requires `process.roles`.
     let is_list = |name: &str| config.value(name).as_list().is_some_and(|list| list.len() > 1);
     if is_list("controller.quorum.voters") || is_list("controller.quorum.bootstrap.servers") {
-        return Err(MultiNodeConfigError::NoRoles(found));
+        return Err(OtherNodes::NoRoles(found));
     }
     Ok(())
 }

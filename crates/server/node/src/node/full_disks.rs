@@ -46,7 +46,7 @@ impl FullDirectories {
         if let Ok(Ok(short)) = timeout(QUERY_TIMEOUT, short).await {
             // Clear the full state here, because without producers no successful append would clear
             // it.
-            self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.clear_full());
+            self.short.difference(&short).filter_map(|freed| log_dirs.health(freed)).for_each(|health| health.has_space());
             self.short = short;
         }
         let (config, now_ms) = (broker.config(), broker.clock.monotonic_ms());

@@ -6,7 +6,7 @@ use ottla_control_plane::quorum::QuorumError;
 use ottla_log::metadata::format::FormatError;
 use ottla_log::storage::log_dirs::OpenError;
 
-use crate::node::bootstrap_check::MultiNodeConfigError;
+use crate::node::bootstrap_check::OtherNodes;
 
 /// An error that prevents a node from starting. Each displays as one human-readable line.
 #[derive(Debug, thiserror::Error)]
@@ -17,7 +17,7 @@ pub enum StartError {
     #[error("cannot listen on {address}: {source}")]
     Listen { address: String, source: io::Error },
     #[error(transparent)]
-    OtherNodes(#[from] MultiNodeConfigError),
+    OtherNodes(#[from] OtherNodes),
     #[error(transparent)]
     Format(#[from] FormatError),
     #[error(transparent)]

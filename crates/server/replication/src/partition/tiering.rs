@@ -31,6 +31,7 @@ pub(super) enum TierStatus {
 }
 
 /// The remote log state from which a new leader continues if its local log is empty or behind.
+#[doc(hidden)]
 pub struct RemoteLogState {
     pub log_start_offset: i64,
     /// The end of the remote log, and the markers for the transactions open there.

@@ -31,6 +31,7 @@ const MAX_EPOCH_PROBES: i32 = 1000;
 const EPOCHS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the configs of a tiered topic in an image.
+#[doc(hidden)]
 pub type TierConfigs = Box<dyn Fn(&MetadataImage, &str) -> TierConfig + Send + Sync>;
 
 #[derive(Default)]

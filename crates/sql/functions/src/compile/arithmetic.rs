@@ -78,15 +78,11 @@ fn apply_to_doubles(operator: ArithmeticOperator, left: f64, right: f64) -> f64 
 
 pub(super) fn compile_unary<'e>(expr: &'e Expr, is_negative: bool, value: Node) -> SqlResult<Node<'e>> {
     let Some(sql_type) = value.sql_type.clone().filter(SqlType::is_number) else {
-        return Err(SqlError::new(format!(
-            "Unary plus or minus requires a number, but {} is {}.",
-            value.expr,
-            type_text(value.sql_type.as_ref())
-        )));
+        return Err(SqlError::new(format!("A sign needs a number, but {} is {}.", value.expr, type_text(value.sql_type.as_ref()))));
     };
     let code = value.code;
     Ok(Node::new(expr, sql_type, move |context| match code(context)? {
-        Value::Null => Err(Failure::new("The operand of unary plus or minus is NULL")),
+        Value::Null => Err(Failure::new("The operand of a sign is NULL")),
         Value::Integer(number) if is_negative => Ok(number.wrapping_neg().into()),
         Value::BigInt(number) if is_negative => Ok(number.wrapping_neg().into()),
         Value::Double(number) if is_negative => Ok((-number).into()),

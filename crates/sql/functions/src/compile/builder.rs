@@ -139,7 +139,7 @@ impl Builder<'_> {
 
     fn variable<'e>(&self, expr: &'e Expr, name: &Name) -> SqlResult<Node<'e>> {
         let index = self.variables.iter().rposition(|(known, _)| known == name);
-        let index = index.ok_or_else(|| SqlError::new(format!("{name} is not a parameter of an enclosing lambda.")))?;
+        let index = index.ok_or_else(|| SqlError::new(format!("{name} is not a parameter of a lambda around it.")))?;
         Ok(Node::new(expr, self.variables[index].1.clone(), move |context| Ok(context.variables.get(index).cloned().unwrap_or_default())))
     }
 

@@ -106,7 +106,7 @@ impl Builder<'_> {
     }
 
     fn lambda(&mut self, declared: &ParamType, parameters: &[Name], body: &Expr, bindings: &mut Bindings) -> SqlResult<Code> {
-        let ParamType::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda is not allowed here.")) };
+        let ParamType::Lambda(inputs, result) = declared else { return Err(SqlError::new("A lambda cannot stand here.")) };
         let inputs = inputs.iter().map(|input| input.resolve(bindings)).collect::<SqlResult<Vec<_>>>()?;
         let outer = self.variables.len();
         self.variables.extend(parameters.iter().cloned().zip(inputs.iter().cloned()));

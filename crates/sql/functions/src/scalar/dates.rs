@@ -59,7 +59,7 @@ fn now() -> i64 {
 }
 
 fn date(days: i64) -> Outcome {
-    i32::try_from(days).map(Value::Date).map_err(|_| Failure::new("The date is out of range"))
+    i32::try_from(days).map(Value::Date).map_err(|_| Failure::new("The date is too far from 1970"))
 }
 
 fn add_interval(arguments: Arguments, sign: i64) -> Outcome {

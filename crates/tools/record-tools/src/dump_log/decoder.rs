@@ -69,7 +69,7 @@ impl BytesDecoder {
     }
 
     fn decode(self, bytes: &Bytes) -> Result<DecodedValue, String> {
-        let too_short = |size| format!("got {} bytes, expected {size}", bytes.len());
+        let too_short = |size| format!("{} bytes where {size} are needed", bytes.len());
         Ok(match self {
             BytesDecoder::Text => DecodedValue::Text(String::from_utf8_lossy(bytes).into_owned()),
             BytesDecoder::Integer => {

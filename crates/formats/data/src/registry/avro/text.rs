@@ -134,7 +134,7 @@ impl SchemaWriter {
         match self.defined.get(&name) {
             // An unqualified name would resolve to the same-named type in the enclosing namespace.
             Some(_) if namespace.is_empty() && self.defined.contains_key(&rival) => {
-                return Err(ConnectError::failed(format!("the Avro name {name} is ambiguous with {rival}; give it a namespace")));
+                return Err(ConnectError::failed(format!("Avro cannot refer to the schema {name} beside {rival}; give it a namespace")));
             }
             Some(known) if *known == schema.ty => return Ok(name.into()),
             Some(_) => return Err(ConnectError::failed(format!("two different schemas have the name {name}, which Avro forbids"))),

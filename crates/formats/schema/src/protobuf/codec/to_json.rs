@@ -207,7 +207,7 @@ impl<'a> Printer<'a, '_> {
             Some(ScalarValue::Bool(key)) => self.string(if key { "true" } else { "false" }),
             Some(ScalarValue::Int(key) | ScalarValue::Long(key)) => self.integer(key, true),
             Some(ScalarValue::UnsignedLong(key)) => self.integer(key, true),
-            _ => return Err(Fault::new("a map key must be an integer, a bool or a string")),
+            _ => return Err(Fault::new("the key of a map is an integer, a bool or a string")),
         }
         self.put(":");
         self.print_well_known_field(entry, &fields, 2, depth)?;

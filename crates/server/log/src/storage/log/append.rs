@@ -272,7 +272,7 @@ impl Log {
         }
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
         self.note_unless_full(written)?;
-        self.dir_health.clear_full();
+        self.dir_health.has_space();
         Ok(info)
     }
 
