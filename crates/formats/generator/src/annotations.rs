@@ -155,7 +155,7 @@ impl<'a> Annotations<'a> {
         }
         let text = StringTemplate { affixes, ..StringTemplate::new(regex, self.length()?.or(usual_length))? };
         if text.length.is_some_and(|length| !text.pattern.can_match_length(length.min, length.max)) {
-            return Err("the regex gives no text of that length".to_owned());
+            return Err("the regex matches no string of the requested length".to_owned());
         }
         Ok(Template::Text(Box::new(text)))
     }

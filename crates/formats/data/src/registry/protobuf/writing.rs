@@ -112,7 +112,7 @@ impl Writer<'_> {
         // A truly negative number is indistinguishable from an unsigned one that wrapped on read.
         let text = || {
             format!(
-                "{} is unsigned, so a negative number is written with 2^64 added; check that it came from an unsigned field",
+                "{} has no sign, so a negative number is written with 2^64 added; check that it came from an unsigned field",
                 node.field
             )
         };
