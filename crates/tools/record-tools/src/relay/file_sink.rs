@@ -66,7 +66,7 @@ impl FileSink {
                 _ => {
                     // Do not suggest `--overwrite`, which would also discard the records in `FILE`.
                     let failure = Failure::new(format!("{} is not an unfinished copy of this topic", partial_path.display()));
-                    return Err(failure.advise("move the file, or choose another name").into());
+                    return Err(failure.advise("move it away, or choose another name").into());
                 }
             }
         }
@@ -190,7 +190,7 @@ impl FileSink {
         self.append(TRAILER_FRAME, &trailer).and_then(|()| self.file()?.sync_all()).map_err(|error| self.write_error(error))?;
         if !self.replaces && fs::symlink_metadata(&self.path).is_ok() {
             let failure = Failure::new(format!("another process created {} during the copy", self.path.display()));
-            return Err(failure.advise("move the file, and run this again").into());
+            return Err(failure.advise("move it away, and run this again").into());
         }
         let named = fs::rename(&self.partial_path, &self.path).and_then(|()| frames::sync_parent_dir(&self.path));
         named.with_context(|| format!("cannot write {}", self.path.display()))
