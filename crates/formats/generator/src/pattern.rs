@@ -39,7 +39,7 @@ impl Pattern {
     pub(crate) fn new(regex: &str) -> Result<Pattern, String> {
         let unsupported = |reason: &str| format!("the regular expression '{}' is not supported: {reason}", excerpt_with_limit(regex, 80));
         if regex.len() > MAX_BYTES {
-            return Err(unsupported(&format!("the pattern is longer than {MAX_BYTES} bytes")));
+            return Err(unsupported(&format!("the pattern has more than {MAX_BYTES} bytes")));
         }
         let hir = ParserBuilder::new().nest_limit(50).build().parse(regex).map_err(|error| {
             // Only the last line has the reason. The others point at the error's position.

@@ -152,7 +152,7 @@ impl<'a> Writer<'a> {
                 return Ok(());
             }
         }
-        Err(format!("a regular expression matches no string of {min} to {max} characters; allow other lengths"))
+        Err(format!("a regular expression gives no text of {min} to {max} characters; allow other lengths"))
     }
 
     fn list(&mut self, first: &[Id], items: Id, count: usize, depth: usize) -> Result<(), String> {
