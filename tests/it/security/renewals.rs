@@ -147,7 +147,7 @@ async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
     let node = node.restart();
     replace(&node, "crl.pem", &own_list);
     force_reload(&node).await;
-    node.logged("listener SSL keeps its certificates: ssl.crl.location: the list of \"CN=other ca\" is missing");
+    node.logged("listener SSL keeps its certificates: ssl.crl.location: the revocation list of \"CN=other ca\" is missing");
     node.connect("SSL", &holder(&node, &left)).await.map(drop).expect_err("still revoked");
 
     let SecuredBroker { broker, authority, dir } = node;
@@ -172,7 +172,7 @@ async fn a_missing_crl_admits_no_revoked_user_even_after_a_restart() {
     node.logged("listener SSL uses its new certificates");
     replace(&node, "crl.pem", &own_list);
     force_reload(&node).await;
-    node.logged("the list of \"CN=middle ca\" is missing");
+    node.logged("the revocation list of \"CN=middle ca\" is missing");
 }
 
 #[tokio::test]
