@@ -24,6 +24,7 @@
 //!   there.
 
 pub mod access;
+mod cold_reads;
 pub mod context;
 pub mod coordinators;
 pub mod dispatch;

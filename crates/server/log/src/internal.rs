@@ -19,6 +19,12 @@ pub use crate::storage::log_dirs::scrub::Scrub;
 pub use crate::workers::{Task, Workers, run_unless_stalled, with_stall_protection};
 use ottla_wire::common::uuid::Uuid;
 
+/// Reads that do not wait for the disk on the calling thread.
+pub mod cold_reads {
+    pub use crate::storage::fs::page_cache::{read_cached, reload_evicted};
+    pub use crate::storage::log::cold_reads::{ColdRead, Load, defer_cold_read};
+}
+
 /// Detection and reporting of corrupt log data.
 pub mod damage {
     pub use crate::storage::damage::{

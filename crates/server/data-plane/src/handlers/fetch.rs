@@ -11,6 +11,8 @@
 //!   leader returns a preferred replica in the consumer's rack (KIP-392).
 //! - A follower reads up to the log end offset and is exempt from client quotas. The first read of
 //!   each request records its fetch offset.
+//! - A consumer waits for records that are not in the page cache, even beyond `max_wait_ms`. A
+//!   follower gets them with a later response, so that catching up does not delay `acks=all` writes.
 //! - Offsets that exist only in remote storage are handled by [`remote`].
 //! - In a session, a partition where the reader has caught up is skipped until it changes.
 //!   Partitions with errors or unsent records are read every time.
@@ -41,6 +43,7 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use ottla_wire::protocol::records::Records;
 
 use crate::access::{Access, Resource};
+use crate::cold_reads::ColdReads;
 use crate::context::Broker;
 use crate::fetch_session::{FetchContext, PartitionFetch, ReaderProperties, SessionParams, TopicKey};
 use crate::leader_endpoints;
@@ -52,6 +55,9 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 /// normally reaches all brokers within milliseconds.
 pub const LEADER_EPOCH_WAIT_MS: u32 = 50;
 
+/// A consumer that has waited for the disk this often gets the records that are ready, if any.
+const MAX_DISK_WAITS: usize = 3;
+
 pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
     bytes: usize,
@@ -62,6 +68,7 @@ pub struct ReadPass {
     /// The session partitions where the reader has caught up, as (index in the request, wake-up
     /// count before the read).
     exhausted: Vec<(usize, u64)>,
+    cold: ColdReads,
 }
 
 /// A partition of a request, or the reason why it cannot be read.
@@ -241,12 +248,16 @@ pub async fn read_or_wait(
     let mut is_hurried = false;
     loop {
         let seen = count_wake_ups(&partitions[registered..], is_follower);
-        let pass = read_partitions(broker, context, &partitions, limits, is_first);
+        let mut pass = read_partitions(broker, context, &partitions, limits, is_first);
+        if !pass.cold.is_empty() && (!is_follower || (limits.max_wait_ms == 0 && pass.bytes == 0)) {
+            pass = Box::pin(wait_for_disk(ctx, pass, || read_partitions(broker, context, &partitions, limits, false))).await;
+        }
         if is_over || pass.urgent || pass.bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
             return (pass, partitions);
         }
         is_first = pass.is_early;
         let max_wait_ms = if pass.is_early { limits.max_wait_ms.min(LEADER_EPOCH_WAIT_MS) } else { limits.max_wait_ms };
+        let cold = std::mem::take(&mut pass.cold);
         // Free the results before waiting, because thousands of requests may wait at once.
         drop(pass);
         let (waiter, begun, registrations) = waiting.get_or_insert_with(|| {
@@ -261,7 +272,14 @@ pub async fn read_or_wait(
         if count_wake_ups(&partitions[registered..], is_follower) == seen {
             let asleep = Instant::now();
             let _waiting = broker.metrics.requests.waits(ctx.api);
-            is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), waiter.woken()).await.is_err();
+            let woken = async {
+                tokio::select! {
+                    biased;
+                    () = waiter.woken() => {}
+                    () = cold.first_finished() => {}
+                }
+            };
+            is_over = tokio::time::timeout_at(*begun + Duration::from_millis(max_wait_ms.into()), woken).await.is_err();
             ctx.waited.add(asleep.elapsed());
         }
         registered = partitions.len();
@@ -270,6 +288,19 @@ pub async fn read_or_wait(
             partitions.extend(look_up_partitions(broker, broker.access(ctx), &context.wanted[registered..], limits));
         }
     }
+}
+
+/// Waits for the loads that `pass` has started, and reads again.
+async fn wait_for_disk(ctx: &RequestContext, mut pass: ReadPass, read: impl Fn() -> ReadPass) -> ReadPass {
+    let mut awaited = Vec::new();
+    while !pass.cold.is_empty() && (awaited.len() < MAX_DISK_WAITS || pass.bytes == 0) {
+        let asleep = Instant::now();
+        pass.cold.wait().await;
+        ctx.waited.add(asleep.elapsed());
+        awaited.push(pass.cold);
+        pass = read();
+    }
+    pass
 }
 
 pub fn count_wake_ups(partitions: &[PartitionLookup], is_follower: bool) -> u64 {
@@ -324,8 +355,14 @@ pub fn read_partitions(
     limits: &FetchLimits,
     is_first: bool,
 ) -> ReadPass {
-    let mut pass =
-        ReadPass { results: Vec::with_capacity(partitions.len()), bytes: 0, urgent: false, is_early: false, exhausted: Vec::new() };
+    let mut pass = ReadPass {
+        results: Vec::with_capacity(partitions.len()),
+        bytes: 0,
+        urgent: false,
+        is_early: false,
+        exhausted: Vec::new(),
+        cold: ColdReads::default(),
+    };
     for (wanted, partition) in context.wanted.iter().zip(partitions) {
         let wake_ups = count_wake_ups(std::slice::from_ref(partition), limits.follower.is_some());
         if let (Ok(partition), Some((rack, listener))) = (partition, &limits.place)
@@ -345,18 +382,23 @@ pub fn read_partitions(
             pass.results.push((wanted.topic.clone(), data));
             continue;
         }
-        let params = fetch_params(wanted, limits, pass.bytes);
-        let outcome = match (partition, limits.follower) {
-            (Err(error), _) => Err(*error),
-            (Ok(partition), None) if limits.reads_followers => partition.fetch_from_replica(&params),
-            (Ok(partition), None) => partition.fetch(&params),
-            (Ok(partition), Some((replica_id, broker_epoch))) => {
-                let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
-                partition
-                    .fetch_as_follower(&params, &follower, is_first)
-                    .map(|outcome| apply_replication_quota(broker, partition, replica_id, outcome))
-            }
-        };
+        let outcome = partition.as_ref().map_err(|error| *error).and_then(|partition| {
+            // Loads for other partitions must not leave an in-sync follower without room.
+            let is_in_sync =
+                || limits.follower.is_some_and(|(replica_id, _)| partition.check_disk().is_ok() && partition.waits_for(replica_id));
+            let reserved_bytes = if pass.cold.is_empty() || is_in_sync() { 0 } else { pass.cold.reserved_bytes };
+            let params = fetch_params(wanted, limits, pass.bytes + reserved_bytes);
+            pass.cold.read(partition, params.max_bytes, || match limits.follower {
+                None if limits.reads_followers => partition.fetch_from_replica(&params),
+                None => partition.fetch(&params),
+                Some((replica_id, broker_epoch)) => {
+                    let follower = FollowerFetch { replica_id, broker_epoch, log_start_offset: wanted.log_start_offset };
+                    partition
+                        .fetch_as_follower(&params, &follower, is_first)
+                        .map(|outcome| apply_replication_quota(broker, partition, replica_id, outcome))
+                }
+            })
+        });
         let data = match outcome {
             Ok(FetchOutcome::Data(info)) => {
                 if context.is_incremental() && is_caught_up(&info, wanted.fetch_offset, limits.isolation) {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_log::storage::log::{
-    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP,
+    EARLIEST_LOCAL_TIMESTAMP, EARLIEST_PENDING_UPLOAD_TIMESTAMP, EARLIEST_TIMESTAMP, LATEST_TIERED_TIMESTAMP, LATEST_TIMESTAMP, Log,
     MAX_TIMESTAMP, TimestampAndOffset,
 };
 use ottla_replication::leader_session::DEBUGGING_REPLICA;
@@ -35,7 +35,6 @@ use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::access::Resource;
 use crate::context::Broker;
-use crate::remote_reads::RemoteReads;
 
 const CONSUMER_REPLICA_ID: i32 = -1;
 
@@ -43,12 +42,13 @@ type OffsetResult = Result<Option<TimestampAndOffset>, ErrorCode>;
 
 enum OffsetLookup {
     Now(Option<TimestampAndOffset>),
-    /// The offset may be in remote storage, which needs an asynchronous search.
+    /// The search may have to wait for the disk or for remote storage.
     Later(OffsetSearch),
 }
 
 struct OffsetSearch {
     partition: Arc<Partition>,
+    log: Arc<Log>,
     timestamp: i64,
     last_fetchable: i64,
     /// Whether the high watermark is still below the start offset of the current leader epoch.
@@ -97,25 +97,31 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
             topics.push(response);
         }
     }
-    if let Some(reads) = broker.remote_reads.as_ref().filter(|_| !searches.is_empty()) {
-        Box::pin(search_both_tiers(reads, ctx, searches, request.timeout_ms, &mut topics)).await;
+    if !searches.is_empty() {
+        Box::pin(run_searches(broker, ctx, searches, request.timeout_ms, &mut topics)).await;
     }
     topics.extend(denied.into_iter().map(denied_topic));
     ListOffsetsResponse { topics, ..Default::default() }
 }
 
 /// Runs the offset searches. Each has the topic and partition index of its result in `topics`.
-async fn search_both_tiers(
-    reads: &RemoteReads,
+async fn run_searches(
+    broker: &Broker,
     ctx: &RequestContext,
     searches: Vec<(usize, usize, OffsetSearch)>,
     timeout_ms: i32,
     topics: &mut [ListOffsetsTopicResponse],
 ) {
-    let limit = if timeout_ms > 0 { Duration::from_millis(timeout_ms.unsigned_abs().into()) } else { reads.search_timeout() };
+    let limit = (timeout_ms > 0).then(|| Duration::from_millis(timeout_ms.unsigned_abs().into()));
     let begun = tokio::time::Instant::now();
     let run = |(topic_at, at, search): (usize, usize, OffsetSearch)| async move {
-        let found = reads.offset_for_timestamp(&search.partition, search.timestamp, begun + limit).await;
+        let (partition, timestamp) = (&search.partition, search.timestamp);
+        let found = match broker.remote_reads.as_ref().filter(|_| search.log.is_tiered()) {
+            Some(reads) => reads.offset_for_timestamp(partition, timestamp, begun + limit.unwrap_or_else(|| reads.search_timeout())).await,
+            None => {
+                search.log.look_up(move |log| log.offset_for_timestamp(timestamp)).await.map_err(|error| partition.read_error_code(&error))
+            }
+        };
         (topic_at, at, found.and_then(|found| search.visible(found)))
     };
     for (topic_at, at, found) in run_concurrently(searches, run).await {
@@ -165,16 +171,14 @@ fn look_up_offset(
         _ => log.log_end_offset(),
     };
     let is_behind = replica_id == CONSUMER_REPLICA_ID && !partition.knows_committed_offsets();
-    let search = OffsetSearch { partition, timestamp: wanted.timestamp, last_fetchable, is_behind };
-    let on_disk = || log.offset_for_timestamp(wanted.timestamp).map_err(|error| search.partition.read_error_code(&error));
+    let search = OffsetSearch { partition, log, timestamp: wanted.timestamp, last_fetchable, is_behind };
     Ok(OffsetLookup::Now(match wanted.timestamp {
         LATEST_TIMESTAMP if is_behind => return Err(ErrorCode::OffsetNotAvailable),
         LATEST_TIMESTAMP => {
             Some(TimestampAndOffset { timestamp: -1, offset: last_fetchable, leader_epoch: search.partition.leader_epoch() })
         }
-        0.. | MAX_TIMESTAMP if broker.remote_reads.is_some() && log.is_tiered() => return Ok(OffsetLookup::Later(search)),
-        0.. | MAX_TIMESTAMP => search.visible(on_disk()?)?,
-        _ => on_disk()?,
+        0.. | MAX_TIMESTAMP => return Ok(OffsetLookup::Later(search)),
+        special => search.log.offset_for_timestamp(special).map_err(|error| search.partition.read_error_code(&error))?,
     }))
 }
 

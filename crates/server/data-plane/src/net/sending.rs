@@ -4,6 +4,7 @@
 //! - Without TLS, the kernel sends a file region to the socket itself (`sendfile`), if the system
 //!   supports it.
 //! - With TLS, a response of any size passes through one small buffer.
+//! - Pages that were evicted since the fetch read them are loaded on another thread.
 
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
@@ -11,10 +12,12 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use ottla_log::internal::Call;
+use ottla_log::internal::cold_reads::{read_cached, reload_evicted};
 use ottla_security::transport::{BULK_BYTES, TlsStream};
 use ottla_wire::common::file_slice::FileSlice;
 use ottla_wire::protocol::codec::Chunk;
 use ottla_wire::protocol::frame::Frame;
+use rustix::io::Errno;
 use tokio::io::{AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -24,6 +27,7 @@ use tokio::time::timeout;
 const SMALL_REGION_BYTES: usize = 16 * 1024;
 /// The maximum bytes of file regions copied for one response.
 const COPIED_REGIONS_BYTES: usize = 128 * 1024;
+const RELOAD_BYTES: u64 = 1 << 20;
 const MAX_IO_SLICES: usize = 64;
 /// Offsets the TLS plaintext buffer from the page boundary. rustls copies it to just after a 5-byte
 /// header, and some AMD processors copy 25 times slower if the destination's page offset is
@@ -43,7 +47,7 @@ pub(super) async fn send_encrypted(stream: &mut TlsStream, frame: Frame, idle: D
             let room = &mut buffer[filled..filled + len];
             match chunk {
                 Chunk::Bytes(bytes) => room.copy_from_slice(&bytes[copied..copied + len]),
-                Chunk::File(slice) => read_into(room, slice, slice.position + copied as u64)?,
+                Chunk::File(slice) => read_into(room, slice, slice.position + copied as u64).await?,
             }
             (copied, filled, left) = (copied + len, filled + len, left - len);
             if filled == buffer.len() || left == 0 {
@@ -69,7 +73,7 @@ impl PlainSender<'_> {
                 && slice.len <= SMALL_REGION_BYTES.min(room)
             {
                 room -= slice.len;
-                *chunk = Chunk::Bytes(read_region(slice, slice.position, slice.len)?);
+                *chunk = Chunk::Bytes(read_region(slice, slice.position, slice.len).await?);
             }
         }
         let mut at = 0;
@@ -129,8 +133,22 @@ impl PlainSender<'_> {
     async fn write_file(&self, slice: &FileSlice) -> io::Result<()> {
         let mut position = slice.position;
         let mut left = slice.len;
+        // The bytes before this position are sent without another check, which guarantees progress.
+        let mut reloaded_to = 0_u64;
         while left > 0 {
-            let written = match self.write_when_ready(|stream| send_file(stream, slice, position, left)).await {
+            let send = |stream: &TcpStream| {
+                let _call = Call::begin_read(&slice.file);
+                match reloaded_to.saturating_sub(position) {
+                    0 if read_cached(&slice.file, &mut [0], position) == Err(Errno::AGAIN) => Err(io::ErrorKind::ResourceBusy.into()),
+                    0 => send_file(stream, slice, position, left),
+                    reloaded => send_file(stream, slice, position, reloaded as usize),
+                }
+            };
+            let written = match self.write_when_ready(send).await {
+                Err(error) if error.kind() == io::ErrorKind::ResourceBusy && position >= reloaded_to => {
+                    reloaded_to = Box::pin(reload(slice, position)).await;
+                    continue;
+                }
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => return self.copy_file(slice, position, left).await,
                 result => result?,
             };
@@ -147,7 +165,7 @@ impl PlainSender<'_> {
     async fn copy_file(&self, slice: &FileSlice, mut position: u64, mut left: usize) -> io::Result<()> {
         while left > 0 {
             let piece = left.min(BULK_BYTES);
-            self.write_bytes(&mut [Chunk::Bytes(read_region(slice, position, piece)?)], left > piece).await?;
+            self.write_bytes(&mut [Chunk::Bytes(read_region(slice, position, piece).await?)], left > piece).await?;
             position += piece as u64;
             left -= piece;
         }
@@ -166,13 +184,29 @@ impl PlainSender<'_> {
     }
 }
 
-fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result<Bytes> {
+/// Loads the next part of `slice` into the page cache, and returns where that part ends.
+async fn reload(slice: &FileSlice, position: u64) -> u64 {
+    let end = (position + RELOAD_BYTES).min(slice.position + slice.len as u64);
+    reload_evicted(slice.file.clone(), position..end).await;
+    end
+}
+
+async fn read_region(slice: &FileSlice, position: u64, len: usize) -> io::Result<Bytes> {
     let mut bytes = vec![0; len];
-    read_into(&mut bytes, slice, position)?;
+    read_into(&mut bytes, slice, position).await?;
     Ok(bytes.into())
 }
 
-fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<()> {
+async fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<()> {
+    let cached = {
+        let _call = Call::begin_read(&slice.file);
+        read_cached(&slice.file, bytes, position)
+    };
+    match cached {
+        Ok(()) => return Ok(()),
+        Err(Errno::AGAIN) => _ = Box::pin(reload(slice, position)).await,
+        Err(_) => {}
+    }
     let _call = Call::begin_read(&slice.file);
     slice.file.read_exact_at(bytes, position).map_err(|error| match error.kind() {
         io::ErrorKind::UnexpectedEof => short_segment_error(),
@@ -182,7 +216,7 @@ fn read_into(bytes: &mut [u8], slice: &FileSlice, position: u64) -> io::Result<(
 
 /// Propagates a read error. An I/O error makes the next fetch verify its data, to find bad blocks.
 fn handle_read_error(error: io::Error) -> io::Error {
-    if error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()) {
+    if error.raw_os_error() == Some(Errno::IO.raw_os_error()) {
         ottla_log::internal::damage::start_verifying_recent_writes();
     }
     error
@@ -209,8 +243,6 @@ fn send(stream: &TcpStream, slices: &[IoSlice<'_>], _more: bool) -> io::Result<u
 
 #[cfg(target_os = "linux")]
 fn send_file(stream: &TcpStream, slice: &FileSlice, mut position: u64, len: usize) -> io::Result<usize> {
-    use rustix::io::Errno;
-    let _call = Call::begin_read(&slice.file);
     match rustix::fs::sendfile(stream, &slice.file, Some(&mut position), len) {
         Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Err(io::ErrorKind::Unsupported.into()),
         result => result.map_err(|errno| handle_read_error(errno.into())),
@@ -233,15 +265,27 @@ mod tests {
 
     #[tokio::test]
     async fn a_region_arrives_whole_without_sendfile() {
-        let content: Vec<u8> = (0..3 * BULK_BYTES + 100).map(|at| (at % 251) as u8).collect();
+        send_evicted_region(async |sender, slice| sender.copy_file(slice, slice.position, slice.len).await).await;
+    }
+
+    #[tokio::test]
+    async fn an_evicted_region_arrives_whole() {
+        send_evicted_region(async |sender, slice| sender.write_file(slice).await).await;
+    }
+
+    async fn send_evicted_region(send: impl AsyncFn(&PlainSender<'_>, &FileSlice) -> io::Result<()>) {
+        let content: Vec<u8> = (0..3 * RELOAD_BYTES + 100).map(|at| (at % 251) as u8).collect();
         let mut file = tempfile::tempfile().expect("a file");
         file.write_all(&content).expect("written");
+        file.sync_data().expect("synced");
+        #[cfg(target_os = "linux")]
+        rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed).expect("evicted");
         let slice = FileSlice { file: file.into(), position: 7, len: content.len() - 20 };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let mut client = TcpStream::connect(listener.local_addr().expect("its address")).await.expect("connected");
         let (stream, _) = listener.accept().await.expect("accepted");
         let (sender, mut received) = (PlainSender { stream: &stream, idle: Duration::from_secs(60) }, vec![0; slice.len]);
-        let both = async { tokio::try_join!(sender.copy_file(&slice, slice.position, slice.len), client.read_exact(&mut received)) };
+        let both = async { tokio::try_join!(send(&sender, &slice), client.read_exact(&mut received)) };
         timeout(sender.idle, both).await.expect("it ends").expect("sent");
         assert!(received == content[7..][..slice.len]);
     }

@@ -97,10 +97,12 @@ impl<'a> TieredLogReader<'a> {
                 return Ok((Bytes::new(), None));
             }
             if offset >= self.log.local_log_start_offset() {
-                let records = self.log.read_verified_up_to(offset, max_bytes, isolation).map_err(|error| match error {
-                    ReadError::Storage(error) => self.disk_failed(&error),
-                    ReadError::OffsetOutOfRange { .. } => ErrorCode::ReplicaNotAvailable.into(),
-                })?;
+                let records = self.log.look_up(move |log| log.read_verified_up_to(offset, max_bytes, isolation)).await.map_err(
+                    |error| match error {
+                        ReadError::Storage(error) => self.disk_failed(&error),
+                        ReadError::OffsetOutOfRange { .. } => ErrorCode::ReplicaNotAvailable.into(),
+                    },
+                )?;
                 return Ok((records, None));
             }
             let span = self.span_at(offset)?;
@@ -229,7 +231,7 @@ impl<'a> TieredLogReader<'a> {
                     }
                 }
             }
-            let local = self.log.aborted_transactions(at, to).map_err(|error| self.disk_failed(&error))?;
+            let local = self.log.look_up(move |log| log.aborted_transactions(at, to)).await.map_err(|error| self.disk_failed(&error))?;
             if self.log.local_log_start_offset() <= at {
                 found.extend(local);
                 return Ok(found);
@@ -246,7 +248,7 @@ impl<'a> TieredLogReader<'a> {
                     return Ok(Some(found));
                 }
             }
-            let local = self.log.offset_for_timestamp(timestamp).map_err(|error| self.disk_failed(&error))?;
+            let local = self.log.look_up(move |log| log.offset_for_timestamp(timestamp)).await.map_err(|error| self.disk_failed(&error))?;
             if self.log.local_log_start_offset() <= at {
                 return Ok(local);
             }
@@ -256,7 +258,8 @@ impl<'a> TieredLogReader<'a> {
     /// Returns the first record with the largest timestamp. Differs: Kafka searches only locally.
     pub(super) async fn latest_record(&self) -> Result<Option<TimestampAndOffset>, ReadFailure> {
         // Search the disk first, so that a segment deleted locally meanwhile is not missed.
-        let mut best = self.log.offset_for_timestamp(MAX_TIMESTAMP).map_err(|error| self.disk_failed(&error))?;
+        let mut best =
+            self.log.look_up(move |log| log.offset_for_timestamp(MAX_TIMESTAMP)).await.map_err(|error| self.disk_failed(&error))?;
         let rank = |timestamp: i64, offset: i64| (timestamp, std::cmp::Reverse(offset));
         let (least, mut at, mut candidates) = (best.map_or(0, |best| best.timestamp), self.log.log_start_offset(), Vec::new());
         while let Some(span) = self.next_span(&mut at, |max_timestamp, _| max_timestamp >= least)? {

@@ -21,6 +21,7 @@ use ottla_wire::protocol::records::Records;
 use super::log_batches::{self, LocatedBatch};
 use super::share_partition::{AcquireMode, AcquireParams, AcquiredRange, LogBatch};
 use super::{LoadedShare, ShareError, SharePartitions, State, TopicIdPartition};
+use crate::cold_reads::ColdReads;
 use crate::remote_reads::RequestReads;
 
 /// The size of a remote read. Small, because records that are not acquired are read again.
@@ -93,14 +94,20 @@ impl PendingFetch<'_> {
         let _of_groups: Vec<_> = loaded().map(|it| it.waiters.register(&waiter)).collect();
         let _of_logs: Vec<_> = loaded().map(|it| it.partition.register(&waiter)).collect();
         let mut is_late = self.fetch.max_wait_ms == 0;
-        let mut round = None;
+        let (mut round, mut awaited) = (None, Vec::new());
         loop {
             let mut failed = self.failed();
             if failed.len() == self.partitions.len() {
                 return failed;
             }
-            let candidates = self.candidates(&waiter, &mut round);
+            let mut cold = ColdReads::default();
+            let candidates = self.candidates(&waiter, &mut round, &mut cold);
             let bytes: usize = candidates.iter().filter_map(|it| it.read.as_ref().ok()).map(|read| read.records.len()).sum();
+            if !cold.is_empty() && (awaited.is_empty() || bytes < self.fetch.min_bytes.max(1)) {
+                Box::pin(cold.wait()).await;
+                awaited.push(cold);
+                continue;
+            }
             // A failed remote read does not complete the fetch, because the member would retry in a
             // loop.
             let is_due = |it: &Candidate| it.read.as_ref().map_or(!it.is_remote, |read| it.is_remote && !read.records.is_empty());
@@ -131,7 +138,7 @@ impl PendingFetch<'_> {
     }
 
     /// Reads the logs of the partitions in which records may be acquired.
-    fn candidates(&self, waiter: &Arc<Waiter>, round: &mut Option<Box<RequestReads>>) -> Vec<Candidate> {
+    fn candidates(&self, waiter: &Arc<Waiter>, round: &mut Option<Box<RequestReads>>, cold: &mut ColdReads) -> Vec<Candidate> {
         let settings = self.shares.settings(&self.fetch.group_id);
         let mut offsets = Vec::new();
         for (at, (_, loaded)) in self.partitions.iter().enumerate() {
@@ -150,7 +157,7 @@ impl PendingFetch<'_> {
             let (min_one_message, isolation) = (!has_records, self.isolation);
             let params =
                 FetchParams { fetch_offset, current_leader_epoch: -1, last_fetched_epoch: -1, max_bytes, min_one_message, isolation };
-            let mut read = Self::read(loaded, &params);
+            let mut read = cold.read(&loaded.partition, max_bytes, || Self::read(loaded, &params));
             let is_remote = matches!(read, Err(ErrorCode::OffsetMovedToTieredStorage));
             if is_remote && let Some(reads) = &self.shares.remote_reads {
                 let round = round.get_or_insert_with(|| Box::new(RequestReads::new(reads, waiter, self.fetch.max_bytes)));

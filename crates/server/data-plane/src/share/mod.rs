@@ -509,7 +509,10 @@ async fn initial_offset(shares: &SharePartitions, loaded: &LoadedShare, reset: O
                         .await
                         .map_err(|code| if code == ErrorCode::RequestTimedOut { ErrorCode::OffsetNotAvailable } else { code })?
                 }
-                None => log.offset_for_timestamp(timestamp).map_err(|error| loaded.partition.read_error_code(&error))?,
+                None => log
+                    .look_up(move |log| log.offset_for_timestamp(timestamp))
+                    .await
+                    .map_err(|error| loaded.partition.read_error_code(&error))?,
             };
             let found = found.map(|found| found.offset).filter(|&offset| offset < log.high_watermark());
             found.ok_or_else(|| {

@@ -342,6 +342,7 @@ impl Cleaner<'_> {
             Batches::new(pending).map_while(Result::ok).map(|batch| StampedBatch::from_view(&batch)).collect();
         if !batches.is_empty() {
             segment.append(&batches, true)?;
+            segment.write_back()?;
         }
         let bytes = pending.len();
         drop(batches);

@@ -20,6 +20,7 @@ use ottla_wire::internal::sync::Mutex;
 use self::stall::{AtomicStall, StallLevel};
 use super::dir_checkpoints::DirCheckpoints;
 use super::errors::StorageError;
+use super::io_pool::{IoPool, ReadPool};
 
 /// The state of one log directory, shared by all its logs.
 #[derive(Debug, Default)]
@@ -35,6 +36,8 @@ pub struct DirHealth {
     /// The duration of each flush of a segment. Source: `LogFlushStats`.
     pub flushes: Histogram,
     pub(super) checkpoints: DirCheckpoints,
+    pub(super) read_pool: ReadPool,
+    pub(super) writeback_pool: IoPool<1>,
 }
 
 impl DirHealth {

@@ -24,6 +24,10 @@ use super::{damage, fs};
 /// The number of entries that stay in memory after they were written.
 const CACHED_ENTRIES: usize = 256;
 const WRITE_THRESHOLD_ENTRIES: usize = 512;
+/// A binary search ends with one read of this many entries.
+const SEARCH_READ_ENTRIES: usize = 128;
+
+pub(super) type UnsyncedFile = (Arc<File>, PathBuf);
 
 pub(super) struct EntryFile<const SIZE: usize> {
     file: LazyFile,
@@ -169,6 +173,13 @@ impl<const SIZE: usize> EntryFile<SIZE> {
         }
         let (mut low, mut high) = (0, self.cached_from);
         while low < high {
+            if high - low <= SEARCH_READ_ENTRIES && !self.has_bad_blocks() {
+                let entries = &mut [[0; SIZE]; SEARCH_READ_ENTRIES][..high - low];
+                match fs::read_at(&*self.file.open()?, self.path(), entries.as_flattened_mut(), (low * SIZE) as u64) {
+                    Err(error) if error.is_unreadable() => {}
+                    read => return read.map(|_| low + entries.partition_point(&pred)),
+                }
+            }
             let middle = low + (high - low) / 2;
             if pred(&self.readable_entry(middle)?) {
                 low = middle + 1;
@@ -245,12 +256,15 @@ impl<const SIZE: usize> EntryFile<SIZE> {
 
     /// Writes all entries and syncs the file.
     pub(super) fn flush(&mut self) -> Result<(), StorageError> {
+        self.begin_flush()?.map_or(Ok(()), |(file, path)| fs::sync(&file, &path))
+    }
+
+    /// Writes all entries, and returns the file if the caller must sync it.
+    pub(super) fn begin_flush(&mut self) -> Result<Option<UnsyncedFile>, StorageError> {
         self.write_out()?;
-        if self.is_dirty {
-            fs::sync(&*self.file.open()?, self.path())?;
-            self.is_dirty = false;
-        }
-        Ok(())
+        let unsynced = if self.is_dirty { Some((self.file.open()?, self.path().to_owned())) } else { None };
+        self.is_dirty = false;
+        Ok(unsynced)
     }
 }
 

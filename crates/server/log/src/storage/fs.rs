@@ -25,6 +25,7 @@ use super::errors::StorageError;
 
 pub(crate) mod calls;
 pub(super) mod descriptors;
+pub(crate) mod page_cache;
 #[cfg(any(test, not(target_os = "linux")))]
 mod portable;
 pub(super) mod uncached;
@@ -33,8 +34,11 @@ use calls::Call;
 use descriptors::retry_on_fd_exhaustion;
 #[doc(hidden)]
 pub use descriptors::{close_idle_files, is_reserved};
+#[cfg(target_os = "linux")]
+use ottla_sys::sync_file_range;
+use page_cache::{CacheMiss, MayWait};
 #[cfg(not(target_os = "linux"))]
-use portable::{list_with, sync_below};
+use portable::{list_with, sync_below, sync_file_range};
 
 /// The file in a log directory that its node locks with [`try_lock`].
 pub(super) const LOCK_FILE: &str = ".lock";
@@ -372,6 +376,9 @@ pub fn open_or_create(path: &Path) -> Result<File, StorageError> {
 
 /// Opens an existing file for reading and writing.
 pub fn open_for_writing(path: &Path) -> Result<File, StorageError> {
+    if page_cache::mode() == MayWait::Never {
+        return Err(page_cache::fail_with(CacheMiss::ClosedFile));
+    }
     faults::check(path)?;
     let _call = Call::begin_fast(path)?;
     retry_on_fd_exhaustion(|| OpenOptions::new().read(true).write(true).open(path)).map_err(to_storage_error(path))
@@ -390,6 +397,10 @@ pub fn read_at(file: &File, path: &Path, buffer: &mut [u8], position: u64) -> Re
     faults::check(path)?;
     faults::check_read(path, position, buffer.len())?;
     let _call = Call::begin_fast(path)?;
+    if page_cache::mode() != MayWait::Always {
+        let read = page_cache::read_cached(file, buffer, position).map(|()| buffer.len());
+        return read.map_err(|errno| page_cache::to_miss(errno, path, position..position + buffer.len() as u64));
+    }
     let mut done = 0;
     while done < buffer.len() {
         let end = done + faults::at_most(buffer.len() - done);
@@ -408,6 +419,12 @@ pub(super) fn read_vec_at(file: &File, path: &Path, len: usize, position: u64) -
     faults::check(path)?;
     faults::check_read(path, position, len)?;
     let _call = Call::begin_fast(path)?;
+    if page_cache::mode() != MayWait::Always {
+        // A read that does not wait needs a zeroed buffer, which costs more than two probes.
+        let bytes = position..position + len as u64;
+        page_cache::read_cached(file, &mut [0], position).map_err(|errno| page_cache::to_miss(errno, path, bytes.clone()))?;
+        page_cache::check_cached(file, path, bytes)?;
+    }
     let mut buffer = Vec::with_capacity(len);
     while buffer.len() < len {
         let next = position + buffer.len() as u64;
@@ -497,6 +514,18 @@ pub fn sync(file: &File, path: &Path) -> Result<(), StorageError> {
     file.sync_data().map_err(to_sync_error(path))?;
     faults::has_synced(path);
     Ok(())
+}
+
+/// Writes the dirty pages in `bytes` to the disk, without making them durable.
+pub(super) fn write_back(file: &File, path: &Path, bytes: Range<u64>) -> Result<(), StorageError> {
+    use ErrorKind::{Interrupted, InvalidInput, PermissionDenied, Unsupported};
+    check_sync_fault(path)?;
+    let _call = Call::begin_bulk(path)?;
+    match sync_file_range(file, bytes) {
+        // Some sandboxes do not offer the call.
+        Err(error) if matches!(error.kind(), Unsupported | InvalidInput | PermissionDenied | Interrupted) => Ok(()),
+        written => written.map_err(to_sync_error(path)),
+    }
 }
 
 /// Takes the lock that the JVM's `FileChannel.tryLock` takes (POSIX `fcntl`, on the whole file, for

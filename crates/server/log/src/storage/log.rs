@@ -53,6 +53,7 @@ use super::unsynced_tail::UnsyncedTail;
 use super::{fs, partition_metadata};
 
 mod append;
+pub(crate) mod cold_reads;
 pub(crate) mod continuation;
 mod deletion;
 mod duplicates;
@@ -178,6 +179,7 @@ pub struct Log {
     txn_indexes: Mutex<TxnIndexList>,
     cleaning: Cleaning,
     syncs: SyncTracker,
+    loads: cold_reads::Loads,
     tier: tier::LazyTierState,
 }
 
@@ -256,6 +258,7 @@ impl Log {
             unsynced_tail: Mutex::new(loaded.unsynced_tail),
             txn_indexes: Mutex::new(loaded.txn_indexes),
             cleaning: Cleaning::default(),
+            loads: cold_reads::Loads::default(),
             syncs: SyncTracker::new(&options.config, loaded.recovery_point),
             tier: tier::LazyTierState::from_markers(loaded.earlier_start, loaded.signs),
         };
@@ -293,7 +296,8 @@ impl Log {
 
     /// Returns `result`. An error takes the directory offline, unless the log is closed.
     fn note<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
-        if self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note(result) }
+        let is_cache_miss = result.as_ref().is_err_and(fs::page_cache::is_miss);
+        if is_cache_miss || self.closed.load(Ordering::Acquire) { result } else { self.dir_health.note(result) }
     }
 
     /// Like [`Log::note`], but tolerates a full disk, which must have left the log unchanged.

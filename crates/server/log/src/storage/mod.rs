@@ -2,7 +2,7 @@
 //! directories.
 //!
 //! [`log::Log`] is one partition (Kafka's UnifiedLog). [`log_dirs::LogDirs`] owns all log
-//! directories of a node (Kafka's LogManager). Everything here is synchronous.
+//! directories of a node (Kafka's LogManager). File access is synchronous.
 //!
 //! Invariant: every access to the file system goes through [`fs`].
 //! Invariant: a batch is opaque bytes. Only validation, compaction and lookup by timestamp read its
@@ -27,6 +27,7 @@ mod index;
 #[doc(hidden)]
 pub mod inflate;
 pub mod inspect;
+mod io_pool;
 pub(crate) mod letter_case;
 pub mod load_progress;
 mod loader;

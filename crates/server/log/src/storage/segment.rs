@@ -35,6 +35,7 @@ use ottla_wire::protocol::records::Records;
 use super::bad_blocks::BadBlocks;
 use super::config::LogConfig;
 use super::damage::TaintedState;
+use super::entry_file::UnsyncedFile;
 use super::errors::StorageError;
 use super::fs;
 use super::index::OffsetIndex;
@@ -53,12 +54,14 @@ mod search;
 mod survey;
 mod unreadable;
 mod walk;
+mod writeback;
 
 pub(super) use batch::{StampedBatch, end_txn_marker, end_txn_marker_of, producer_batch};
 use latest::LatestBatches;
 pub(super) use search::OffsetLookup;
 use survey::KnownDamage;
 pub(super) use walk::Boundary;
+use writeback::Writeback;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BatchPosition {
@@ -130,8 +133,9 @@ pub(super) struct Segment {
     padding: Padding,
     index_interval_bytes: u64,
     roll_jitter_ms: i64,
-    /// Serializes syncs of the `.log` file, and stores the error of a failed sync.
+    /// Serializes syncs and writeback, and stores the error of a failed one. Locked before `inner`.
     failed_sync: Mutex<Option<Box<StorageError>>>,
+    writeback: Writeback,
     inner: Mutex<Inner>,
     damage: KnownDamage,
     bad_blocks: BadBlocks,
@@ -172,6 +176,7 @@ impl Segment {
             index_interval_bytes: config.index_interval_bytes.max(0) as u64,
             roll_jitter_ms: roll_jitter_ms(config),
             failed_sync: Mutex::default(),
+            writeback: Writeback::starting_at(0),
             inner: Mutex::new(Inner {
                 offset_index: OffsetIndex::new_uncreated(path(INDEX_SUFFIX), base_offset, config.segment_index_bytes),
                 time_index: TimeIndex::new_uncreated(path(TIME_INDEX_SUFFIX), base_offset, config.segment_index_bytes),
@@ -240,6 +245,7 @@ impl Segment {
             index_interval_bytes: config.index_interval_bytes.max(0) as u64,
             roll_jitter_ms: roll_jitter_ms(config),
             failed_sync: Mutex::default(),
+            writeback: Writeback::starting_at(size),
             inner: Mutex::new(inner),
         })
     }
@@ -484,10 +490,11 @@ impl Segment {
             self.damage.forget(&mut damage, |damage| damage.bytes.start >= position);
             self.bad_blocks.forget(|bad| bad.start >= position);
             self.size.store(position, Ordering::Release);
+            self.writeback.continue_at(position);
             fs::set_len(&file, self.path(), position)?;
             self.padding.mark_removed();
             // Sync the log first: recovery detects extra index entries, but not missing aborts.
-            fs::sync(&file, self.path())?;
+            self.flush_records()?;
         }
         let mut inner = self.inner();
         inner.offset_index.truncate_to(offset)?;
@@ -551,6 +558,7 @@ impl Segment {
             return Ok(());
         }
         let file = self.file()?;
+        self.writeback.continue_at(self.size_bytes());
         let mut failed = self.failed_sync.lock();
         if failed.is_none() {
             *failed = fs::sync(&file, self.path()).err().map(Box::new);
@@ -561,9 +569,18 @@ impl Segment {
     /// Syncs the `.log` file first, so that it is durable even if the indexes hit a full disk.
     pub(super) fn flush(&self) -> Result<(), StorageError> {
         self.flush_records()?;
-        let mut inner = self.inner();
-        inner.offset_index.file.flush()?;
-        inner.time_index.file.flush()?;
-        inner.txn_index.file.flush()
+        self.flush_index(|inner| inner.offset_index.file.begin_flush())?;
+        self.flush_index(|inner| inner.time_index.file.begin_flush())?;
+        self.flush_index(|inner| inner.txn_index.file.begin_flush())
+    }
+
+    /// Syncs an index without holding `inner`, which request threads need.
+    fn flush_index(&self, begin: fn(&mut Inner) -> Result<Option<UnsyncedFile>, StorageError>) -> Result<(), StorageError> {
+        let mut failed = self.failed_sync.lock();
+        if failed.is_none() {
+            let unsynced = begin(&mut self.inner())?;
+            *failed = unsynced.and_then(|(file, path)| fs::sync(&file, &path).err()).map(Box::new);
+        }
+        failed.as_deref().cloned().map_or(Ok(()), Err)
     }
 }

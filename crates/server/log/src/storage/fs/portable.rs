@@ -1,4 +1,4 @@
-//! Non-Linux fallbacks for `syncfs` and `getdents`. They are also tested on Linux.
+//! Non-Linux fallbacks for `syncfs`, `sync_file_range` and `getdents`, also tested on Linux.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -39,9 +39,14 @@ fn fsync_path(path: &Path) -> Result<(), StorageError> {
     }
     let _call = Call::begin_bulk(path)?;
     let file = retry_on_fd_exhaustion(|| File::open(path)).map_err(to_storage_error(path))?;
-    rustix::io::retry_on_intr(|| rustix::fs::fsync(&file)).map_err(|error| to_sync_error(path)(error.into()))?;
+    sync_file_range(&file, 0..found.len()).map_err(to_sync_error(path))?;
     faults::has_synced(path);
     Ok(())
+}
+
+/// Hands the whole file to the drive, because other systems cannot write back a part of it.
+pub(super) fn sync_file_range(file: &File, _bytes: std::ops::Range<u64>) -> io::Result<()> {
+    Ok(rustix::io::retry_on_intr(|| rustix::fs::fsync(file))?)
 }
 
 pub(super) fn list_with(dir: &Path, wanted: impl Fn(&Path, FileType) -> bool) -> Result<Vec<PathBuf>, StorageError> {

@@ -308,6 +308,7 @@ impl Log {
             segment = self.active();
         }
         let position = segment.append(batches, !self.records_count_when_flushed)?;
+        segment.schedule_writeback(&self.dir_health);
         if segment.has_padding() {
             self.chores.mark_padded();
         }

@@ -64,7 +64,22 @@ impl Log {
             let _writer = self.lock_writer_if_open()?;
             self.active().base_offset()
         };
-        if self.recovery_point() >= active_base_offset { Ok(()) } else { self.flush_below(active_base_offset) }
+        if self.recovery_point() >= active_base_offset {
+            return Ok(());
+        }
+        self.write_back(active_base_offset)?;
+        self.flush_below(active_base_offset)
+    }
+
+    /// Waits for the writeback of the segments that begin below `end`.
+    pub(in crate::storage) fn write_back(&self, end: i64) -> Result<(), StorageError> {
+        self.note(self.segments_between(self.recovery_point().min(end), end).iter().try_for_each(|segment| segment.write_back()))
+    }
+
+    fn segments_between(&self, start: i64, end: i64) -> Vec<Arc<Segment>> {
+        let segments = self.segments();
+        let from = segments.range(..=start).next_back().map_or(i64::MIN, |(base, _)| *base);
+        segments.range(from..end).map(|(_, segment)| segment.clone()).collect()
     }
 
     /// Syncs without holding the writer lock, so that appends continue.
@@ -104,11 +119,7 @@ impl Log {
         if end <= before.recovery_point {
             return if has_new_names { fs::sync_dir(&self.dir()) } else { Ok(()) };
         }
-        let unflushed: Vec<Arc<Segment>> = {
-            let segments = self.segments();
-            let from = segments.range(..=before.recovery_point).next_back().map_or(i64::MIN, |(base, _)| *base);
-            segments.range(from..end).map(|(_, segment)| segment.clone()).collect()
-        };
+        let unflushed = self.segments_between(before.recovery_point, end);
         let mut indexes_are_complete = true;
         for segment in &unflushed {
             // The transaction index is created late, with the first aborted transaction.

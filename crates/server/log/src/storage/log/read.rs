@@ -17,6 +17,7 @@ use ottla_wire::protocol::records::Records;
 
 use super::{Log, OffsetMetadata, Offsets};
 use crate::storage::errors::{ReadError, StorageError};
+use crate::storage::fs::page_cache::{self, MayWait};
 use crate::storage::segment::{BatchPosition, Boundary, Segment};
 use crate::storage::txn_index::AbortedTxn;
 use crate::storage::{damage, fs};
@@ -73,12 +74,24 @@ pub const LATEST_TIERED_TIMESTAMP: i64 = -5;
 pub const EARLIEST_PENDING_UPLOAD_TIMESTAMP: i64 = -6;
 
 #[derive(Clone, Copy)]
-struct ReadParams {
-    fetch_offset: i64,
-    max_bytes: usize,
-    min_one_message: bool,
-    trusts_fresh: bool,
+pub(super) struct ReadParams {
+    pub(super) fetch_offset: i64,
+    pub(super) max_bytes: usize,
+    pub(super) min_one_message: bool,
+    pub(super) trusts_fresh: bool,
+    /// The number of bytes at the fetch offset that the read pool has just verified.
+    pub(super) verified_bytes: usize,
 }
+
+impl ReadParams {
+    /// Returns whether the read can return only the log's offsets.
+    pub(super) fn is_empty(&self) -> bool {
+        self.max_bytes == 0 && !self.min_one_message
+    }
+}
+
+/// Smaller reads of recent records skip the page cache check, which sending them repeats anyway.
+const MIN_PROBED_BYTES: usize = 64 << 10;
 
 /// Verifies `len` bytes from `start`. Returns the intact length, or fails if that is 0.
 fn verified_length(segment: &Segment, start: BatchPosition, fetch_offset: i64, len: usize) -> Result<usize, StorageError> {
@@ -106,10 +119,8 @@ impl Log {
         min_one_message: bool,
         isolation: FetchIsolation,
     ) -> Result<ReadInfo, ReadError> {
-        self.read_with_params(
-            ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh: damage::skips_verifying_recent_writes() },
-            isolation,
-        )
+        let trusts_fresh = damage::skips_verifying_recent_writes();
+        self.read_or_defer(ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh, verified_bytes: 0 }, isolation)
     }
 
     /// Reads complete, verified batches from `offset` for internal readers. Returns up to
@@ -121,7 +132,7 @@ impl Log {
 
     #[doc(hidden)]
     pub fn read_verified_up_to(&self, offset: i64, max_bytes: usize, isolation: FetchIsolation) -> Result<Bytes, ReadError> {
-        let wanted = ReadParams { fetch_offset: offset, max_bytes, min_one_message: true, trusts_fresh: false };
+        let wanted = ReadParams { fetch_offset: offset, max_bytes, min_one_message: true, trusts_fresh: false, verified_bytes: 0 };
         let bytes = match self.read_with_params(wanted, isolation)?.records {
             Records::Bytes(bytes) => bytes,
             Records::File(slice) => {
@@ -138,7 +149,7 @@ impl Log {
         Ok(bytes.slice(..batches.position()))
     }
 
-    fn read_with_params(&self, wanted: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+    pub(super) fn read_with_params(&self, wanted: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
         loop {
             let offsets = *self.offsets();
             let info = self.read_at(offsets, wanted, isolation)?;
@@ -185,7 +196,7 @@ impl Log {
     /// Runs a read, and retries it if the log's directory was renamed concurrently.
     pub(super) fn reading<T>(&self, mut read: impl FnMut() -> Result<T, StorageError>) -> Result<T, StorageError> {
         match read() {
-            Err(_) if self.closed.load(Ordering::Acquire) => {
+            Err(error) if self.closed.load(Ordering::Acquire) && !page_cache::is_miss(&error) => {
                 // Wait for the rename, which holds the writer lock.
                 drop(self.writer());
                 read()
@@ -202,10 +213,10 @@ impl Log {
         active_base_offset: i64,
         info: &mut ReadInfo,
     ) -> Result<bool, StorageError> {
-        let ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh } = wanted;
+        let ReadParams { fetch_offset, max_bytes, min_one_message, trusts_fresh, verified_bytes } = wanted;
         let mut candidate = self.floor_segment(fetch_offset);
-        if candidate.is_none() {
-            return Ok(false);
+        if candidate.is_none() || wanted.is_empty() {
+            return Ok(candidate.is_some());
         }
         while let Some(segment) = candidate {
             let base_offset = segment.base_offset();
@@ -228,10 +239,18 @@ impl Log {
                 return Ok(true);
             }
             info.first_entry_incomplete = wanted < start.size_bytes;
-            let is_trusted =
-                trusts_fresh && base_offset == active_base_offset && segment.is_recently_written(start.position) && !segment.is_damaged();
+            let is_fresh = trusts_fresh && base_offset == active_base_offset && segment.is_recently_written(start.position);
+            let is_trusted = (is_fresh || len <= verified_bytes) && !segment.is_damaged();
+            let is_inline = page_cache::mode() == MayWait::Never;
+            if is_inline && len >= MIN_PROBED_BYTES && !info.first_entry_incomplete {
+                let file = segment.file()?;
+                let _call = fs::calls::Call::begin_read(&file);
+                page_cache::check_cached(&file, segment.path(), start.position..start.position + len as u64)?;
+            }
             if !is_trusted && !info.first_entry_incomplete {
-                len = verified_length(&segment, start, fetch_offset, len)?;
+                // Verification reads without the segment's lock, so the pool may wait here.
+                let mode = if is_inline { MayWait::Never } else { MayWait::Always };
+                len = page_cache::with_mode(mode, || verified_length(&segment, start, fetch_offset, len))?;
             }
             info.records = segment.records(start.position, len)?;
             if let Some(aborted) = &mut info.aborted_transactions {

@@ -298,7 +298,7 @@ impl LogDirs {
         }
         if !bytes.is_empty() {
             match future.append_as_follower(&bytes) {
-                Ok(_) => {}
+                Ok(_) => future.write_back(i64::MAX)?,
                 Err(AppendError::Storage(error)) => return Err(error.into()),
                 Err(error) => return Err(MoveError::Copy(error.to_string())),
             }

@@ -118,6 +118,7 @@ impl LogRebuild<'_> {
         } else if copy.log_end_offset() < current.local_log_start_offset() {
             copy.begin_as_copy_of(current)?;
         }
+        copy.write_back(i64::MAX)?;
         let offset = copy.log_end_offset();
         if let Some(own_from) = self.own_from.get().filter(|own_from| offset < *own_from) {
             let end = current.log_end_offset();

@@ -1,0 +1,106 @@
+//! A bounded pool of threads that wait for one disk, so that request threads do not have to.
+//!
+//! Jobs start in the order of their submission. Threads start on demand and exit when idle.
+
+use std::collections::VecDeque;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, Condvar, PoisonError};
+use std::time::Duration;
+
+use ottla_wire::internal::sync::Mutex;
+
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Four readers saturate a disk. More would lengthen its queue, in which the file system's journal
+/// waits too, and appends wait for the journal.
+pub(super) type ReadPool = IoPool<4>;
+
+#[derive(Clone, Default)]
+pub(super) struct IoPool<const THREADS: usize>(Arc<(Mutex<State>, Condvar)>);
+
+#[derive(Default)]
+struct State {
+    jobs: VecDeque<Box<dyn FnOnce() + Send>>,
+    threads: usize,
+    idle_threads: usize,
+}
+
+impl<const THREADS: usize> IoPool<THREADS> {
+    pub(super) fn submit(&self, job: Box<dyn FnOnce() + Send>) {
+        let (state, has_job) = &*self.0;
+        let mut state = state.lock();
+        if state.jobs.len() >= state.idle_threads && state.threads < THREADS {
+            let pool = self.clone();
+            state.threads += usize::from(std::thread::Builder::new().name("disk-io".to_owned()).spawn(move || pool.run_jobs()).is_ok());
+        }
+        if state.threads == 0 {
+            // The process may not start a thread.
+            drop(state);
+            return job();
+        }
+        state.jobs.push_back(job);
+        drop(state);
+        has_job.notify_one();
+    }
+
+    /// Runs `job` in the pool, unless the caller stops waiting before it starts.
+    pub(super) async fn run<T: Send + 'static>(&self, job: impl FnOnce() -> T + Send + 'static) -> T {
+        let (sender, result) = tokio::sync::oneshot::channel();
+        self.submit(Box::new(move || {
+            if !sender.is_closed() {
+                let _ = sender.send(job());
+            }
+        }));
+        result.await.expect("the job does not panic")
+    }
+
+    pub(super) fn has_backlog(&self) -> bool {
+        !self.0.0.lock().jobs.is_empty()
+    }
+
+    fn run_jobs(&self) {
+        let (state, has_job) = &*self.0;
+        loop {
+            let mut state = state.lock();
+            state.idle_threads += 1;
+            state =
+                has_job.wait_timeout_while(state, IDLE_TIMEOUT, |state| state.jobs.is_empty()).unwrap_or_else(PoisonError::into_inner).0;
+            state.idle_threads -= 1;
+            let Some(job) = state.jobs.pop_front() else {
+                state.threads -= 1;
+                return;
+            };
+            drop(state);
+            let _ = catch_unwind(AssertUnwindSafe(job));
+        }
+    }
+}
+
+impl<const THREADS: usize> std::fmt::Debug for IoPool<THREADS> {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("IoPool").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+
+    use super::*;
+
+    #[test]
+    fn blocked_jobs_take_a_bounded_number_of_threads_and_all_run_later() {
+        let (pool, disk, (sender, finished)) = (ReadPool::default(), Arc::new(Mutex::new(())), mpsc::channel());
+        let hang = disk.lock();
+        for _ in 0..100 {
+            let (disk, sender) = (Arc::clone(&disk), sender.clone());
+            pool.submit(Box::new(move || {
+                drop(disk.lock());
+                sender.send(()).expect("received");
+            }));
+        }
+        assert_eq!(pool.0.0.lock().threads, 4);
+        drop((hang, sender));
+        assert_eq!(finished.iter().count(), 100);
+    }
+}

@@ -1,0 +1,239 @@
+//! Keeps reads that miss the page cache ("cold" reads) off the request threads.
+//!
+//! A fetch first reads without waiting. After a miss, the directory's read pool repeats that read,
+//! which loads and verifies the records, and the fetch reads again. The response thus never has
+//! offsets or leadership from before the wait.
+//!
+//! Invariant: the read after a load may wait, so a fetch makes progress however small the cache is.
+//! Invariant: the pool loads index pages without the segment's lock, which appends need too.
+//!
+//! Differs: Kafka waits for the disk on its request and network threads.
+
+use std::cell::Cell;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use ottla_wire::internal::sync::Mutex;
+use ottla_wire::protocol::records::Records;
+use tokio::sync::watch;
+
+use super::Log;
+use super::read::{FetchIsolation, ReadInfo, ReadParams};
+use crate::storage::errors::ReadError;
+use crate::storage::fs::page_cache::{self, CacheMiss, MayWait};
+use crate::storage::fs::{self, calls};
+
+/// After this many cache misses, a lookup in the pool waits for the disk while it holds its locks.
+const MAX_MISSES: usize = 32;
+const MAX_READ_AHEAD_BYTES: usize = 4 << 20;
+/// How long a finished load is kept for the next fetch of a follower that did not wait for it.
+const UNUSED_LOAD_TIMEOUT_MS: u64 = 1000;
+
+thread_local! {
+    static IS_DEFERRING: Cell<bool> = const { Cell::new(false) };
+    static DEFERRED: Cell<Option<ColdRead>> = const { Cell::new(None) };
+}
+
+/// A read that needs the disk. Pass it to [`Log::start_load`].
+#[derive(Clone, Copy)]
+pub struct ColdRead {
+    params: ReadParams,
+    isolation: FetchIsolation,
+}
+
+impl ColdRead {
+    fn covers(&self, other: &ColdRead) -> bool {
+        (self.params.fetch_offset, self.isolation) == (other.params.fetch_offset, other.isolation)
+            && self.params.max_bytes >= other.params.max_bytes
+            && (self.params.min_one_message || !other.params.min_one_message)
+    }
+}
+
+/// A cold read in the pool. Keep it until the read has been repeated.
+pub struct Load {
+    read: ColdRead,
+    /// The monotonic time when the load finished, and the number of bytes that it verified.
+    result: watch::Receiver<Option<(u64, usize)>>,
+    is_used: AtomicBool,
+}
+
+impl Load {
+    fn outcome(&self) -> Option<(u64, usize)> {
+        // The job ends without a result only if it panics.
+        let has_ended = self.result.has_changed().is_err();
+        self.result.borrow().or(has_ended.then_some((0, 0)))
+    }
+
+    pub async fn finished(&self) {
+        let _ = self.result.clone().wait_for(Option::is_some).await;
+    }
+}
+
+/// The running and recently finished loads of a log. Most logs never have one.
+#[derive(Default)]
+pub(super) struct Loads(OnceLock<Box<Mutex<Vec<Arc<Load>>>>>);
+
+/// Runs `fetch`, in which [`Log::read`] returns no records instead of waiting for the disk. Also
+/// returns the read to which that happened.
+#[inline]
+pub fn defer_cold_read<T>(fetch: impl FnOnce() -> T) -> (T, Option<ColdRead>) {
+    struct Reset;
+    impl Drop for Reset {
+        #[inline]
+        fn drop(&mut self) {
+            IS_DEFERRING.set(false);
+        }
+    }
+    IS_DEFERRING.set(true);
+    let _reset = Reset;
+    (fetch(), DEFERRED.take())
+}
+
+/// Runs `read` on a thread of the pool. After each cache miss it loads those bytes and starts over.
+fn read_in_pool<T, E>(read: impl Fn() -> Result<T, E>) -> Result<T, E> {
+    calls::step(|| {
+        let mut previous = None;
+        for _ in 0..MAX_MISSES {
+            let miss = match page_cache::attempt(MayWait::ToOpenFiles, &read) {
+                Ok(result) => return result,
+                Err(miss) if previous.as_ref() == Some(&miss) => break,
+                Err(miss) => previous.insert(miss),
+            };
+            let CacheMiss::Bytes(path, bytes) = miss else { break };
+            let Ok(file) = fs::open(path) else { break };
+            page_cache::load(&file, bytes.clone());
+        }
+        read()
+    })
+}
+
+impl Log {
+    /// Reads as usual, except within [`defer_cold_read`].
+    #[inline]
+    pub(super) fn read_or_defer(&self, params: ReadParams, isolation: FetchIsolation) -> Result<ReadInfo, ReadError> {
+        let (read, cold) = (|params| self.read_with_params(params, isolation), ColdRead { params, isolation });
+        if !IS_DEFERRING.get() || params.is_empty() {
+            return read(params);
+        }
+        if let Some(load) = self.loads.0.get().and_then(|loads| self.find_load(&mut loads.lock(), &cold)) {
+            if let Some((_, verified_bytes)) = load.outcome() {
+                load.is_used.store(true, Ordering::Relaxed);
+                return read(ReadParams { verified_bytes, ..params });
+            }
+        } else {
+            match page_cache::attempt(MayWait::Never, || read(params)) {
+                Ok(result) => return result,
+                // Where the system cannot tell, assume that only the active segment is cached.
+                Err(CacheMiss::Unsupported) if params.fetch_offset >= self.active().base_offset() => return read(params),
+                Err(_) => {}
+            }
+        }
+        read(ReadParams { max_bytes: 0, min_one_message: false, ..params }).inspect(|_| DEFERRED.set(Some(cold)))
+    }
+
+    fn find_load(&self, loads: &mut Vec<Arc<Load>>, read: &ColdRead) -> Option<Arc<Load>> {
+        loads.retain(|load| {
+            load.outcome().is_none_or(|(finished_ms, _)| {
+                let is_awaited = Arc::strong_count(load) > 1;
+                is_awaited || (!load.is_used.load(Ordering::Relaxed) && self.clock.monotonic_ms() < finished_ms + UNUSED_LOAD_TIMEOUT_MS)
+            })
+        });
+        loads.iter().find(|load| load.read.covers(read)).cloned()
+    }
+
+    /// Has the pool load and verify the records of `read`, unless it already does.
+    #[doc(hidden)]
+    pub fn start_load(self: Arc<Log>, mut read: ColdRead) -> Arc<Load> {
+        let mut loads = self.loads.0.get_or_init(Box::default).lock();
+        if let Some(load) = self.find_load(&mut loads, &read) {
+            return load;
+        }
+        // This partition may be the first of the next response. Bytes from the disk are verified.
+        (read.params.min_one_message, read.params.trusts_fresh) = (true, false);
+        let (sender, result) = watch::channel(None);
+        let load = Arc::new(Load { read, result, is_used: AtomicBool::new(false) });
+        loads.push(Arc::clone(&load));
+        drop(loads);
+        self.dir_health.read_pool.clone().submit(Box::new(move || {
+            // The repeated read reports any error.
+            let records = read_in_pool(|| self.read_with_params(read.params, read.isolation)).map(|info| info.records).unwrap_or_default();
+            sender.send_replace(Some((self.clock.monotonic_ms(), records.len())));
+            // Read ahead while the response is sent, unless other reads keep the disk busy.
+            if let Records::File(slice) = records
+                && !self.dir_health.read_pool.has_backlog()
+            {
+                let end = slice.position + slice.len as u64;
+                page_cache::load(&slice.file, end..end + slice.len.min(MAX_READ_AHEAD_BYTES) as u64);
+            }
+        }));
+        load
+    }
+
+    /// Runs a lookup on this thread if its data is cached, and otherwise in the pool.
+    #[doc(hidden)]
+    pub async fn look_up<T: Send + 'static, E: Send + 'static>(
+        self: &Arc<Log>,
+        lookup: impl Fn(&Log) -> Result<T, E> + Send + 'static,
+    ) -> Result<T, E> {
+        if let Ok(result) = page_cache::attempt(MayWait::Never, || lookup(self)) {
+            return result;
+        }
+        let log = Arc::clone(self);
+        self.dir_health.read_pool.run(move || read_in_pool(|| lookup(&log))).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::config::LogConfig;
+    use crate::storage::log::tests::{Fixture, START_MS, bytes_of, plain_batch, produce};
+
+    /// Returns a log of several segments, whose files are closed.
+    fn cold_log(fixture: &Fixture) -> Arc<Log> {
+        let log = fixture.open();
+        (0..20).for_each(|n| drop(produce(&log, &plain_batch(START_MS + n, &["a value"]))));
+        log.all_segments().iter().for_each(|segment| segment.release_files().expect("closed"));
+        Arc::new(log)
+    }
+
+    fn fixture() -> Fixture {
+        Fixture::new(LogConfig { segment_bytes: 300, index_interval_bytes: 0, ..LogConfig::default() })
+    }
+
+    #[tokio::test]
+    async fn a_cold_read_returns_its_records_after_one_shared_load() {
+        let fixture = fixture();
+        let log = cold_log(&fixture);
+        let read = || log.read(1, 1000, true, FetchIsolation::HighWatermark).expect("read");
+        let (info, cold) = defer_cold_read(read);
+        assert!(info.records.is_empty() && info.high_watermark == 20 && log.is_online());
+        let loads = [(); 2].map(|()| Arc::clone(&log).start_load(cold.expect("deferred")));
+        assert!(Arc::ptr_eq(&loads[0], &loads[1]));
+        loads[0].finished().await;
+        // Even another miss does not defer the read again.
+        log.all_segments()[0].release_files().expect("closed");
+        let (info, cold) = defer_cold_read(read);
+        assert!(cold.is_none() && !info.records.is_empty());
+        assert_eq!(bytes_of(&info.records), bytes_of(&read().records));
+    }
+
+    #[tokio::test]
+    async fn corruption_that_the_pool_finds_is_not_served() {
+        let fixture = fixture();
+        let log = cold_log(&fixture);
+        fs::faults::flip_bit(log.all_segments()[0].path(), 70, 0);
+        let read = || defer_cold_read(|| log.read(0, 1000, true, FetchIsolation::HighWatermark));
+        Arc::clone(&log).start_load(read().1.expect("deferred")).finished().await;
+        assert!(matches!(read().0, Err(ReadError::Storage(error)) if error.is_damage()));
+    }
+
+    #[tokio::test]
+    async fn a_cold_lookup_runs_in_the_pool() {
+        let fixture = fixture();
+        let log = cold_log(&fixture);
+        let found = log.look_up(|log| log.offset_for_timestamp(START_MS + 5).map(|found| (found, std::thread::current()))).await;
+        let (found, thread) = found.expect("read");
+        assert_eq!((found.map(|found| found.offset), thread.name()), (Some(5), Some("disk-io")));
+    }
+}
