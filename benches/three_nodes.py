@@ -1,32 +1,34 @@
 """Starts three nodes of ottla or of Apache Kafka on this machine, with the same properties."""
 
+import struct
 import subprocess
 from pathlib import Path
 
 import bench  # This puts the harness on the path.
 import harness
+from bench import Connection, Reader, string
 
 NODES = (1, 2, 3)
 CLUSTER_ID = "Mk3OEYBSD34fcwNTJENDM2"
 
 
 class Cluster:
-    """Three nodes that are each a broker and a controller."""
+    """Nodes that are each a broker and a controller."""
 
-    def __init__(self, suite: harness.Suite, kind: str) -> None:
-        self.suite, self.kind, self.topics = suite, kind, 0
-        self.ports: dict[int, int] = {node: harness.free_port() for node in NODES}
+    def __init__(self, suite: harness.Suite, kind: str, nodes: tuple[int, ...] = NODES) -> None:
+        self.suite, self.kind, self.nodes, self.topics = suite, kind, nodes, 0
+        self.ports: dict[int, int] = {node: harness.free_port() for node in nodes}
         if kind == "apache":
             suite.need_java()
             storage, serve = [harness.KAFKA, "storage"], [harness.KAFKA, "serve"]
         else:
             storage, serve = [suite.tool("kafka-storage")], [suite.tool("ottla"), "serve"]
-        files = {node: self.write_properties(node) for node in NODES}
-        for node, process in [(node, self.start(node, *storage, "format", "-t", CLUSTER_ID, "-c", files[node])) for node in NODES]:
+        files = {node: self.write_properties(node) for node in nodes}
+        for node, process in [(node, self.start(node, *storage, "format", "-t", CLUSTER_ID, "-c", files[node])) for node in nodes]:
             if process.wait() != 0:
                 raise self.failure(node, "could not be formatted")
-        self.processes = {node: self.start(node, *serve, files[node]) for node in NODES}
-        harness.wait_for(self.is_ready, f"three brokers of {kind}", 120)
+        self.processes = {node: self.start(node, *serve, files[node]) for node in nodes}
+        harness.wait_for(self.is_ready, f"the brokers of {kind}", 120)
 
     def path(self, node: int, suffix: str) -> Path:
         return Path(self.suite.work, f"{self.kind}-{node}{suffix}")
@@ -36,7 +38,7 @@ class Cluster:
         properties = {
             "process.roles": "broker,controller",
             "node.id": node,
-            "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{self.ports[voter] + 1}" for voter in NODES),
+            "controller.quorum.voters": ",".join(f"{voter}@127.0.0.1:{self.ports[voter] + 1}" for voter in self.nodes),
             "listeners": f"PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
             "controller.listener.names": "CONTROLLER",
             "inter.broker.listener.name": "PLAINTEXT",
@@ -63,10 +65,10 @@ class Cluster:
                 raise self.failure(node, "has ended")
         try:
             # Metadata of no topics begins with the throttle time and the number of brokers.
-            answers = [bench.Connection(port, 5).call(3, 4, bytes(5)) for port in self.ports.values()]
+            answers = [Connection(port, 5).call(3, 4, bytes(5)) for port in self.ports.values()]
         except OSError:
             return False
-        return all(int.from_bytes(answer[4:8], "big") == len(NODES) for answer in answers)
+        return all(int.from_bytes(answer[4:8], "big") == len(self.nodes) for answer in answers)
 
     def cpu_seconds(self) -> float:
         return float(sum(bench.cpu_seconds(process.pid) for process in self.processes.values()))
@@ -74,6 +76,31 @@ class Cluster:
     def new_topic_name(self) -> str:
         self.topics += 1
         return f"load-{self.topics}"
+
+    @property
+    def port(self) -> int:
+        return self.ports[self.nodes[0]]
+
+    def create(self, partitions: int) -> str:
+        """Creates a topic on all nodes, of which the first leads every partition."""
+        topic = self.new_topic_name()
+        replicas = struct.pack(f">i{len(self.nodes)}i", len(self.nodes), *self.nodes)
+        assignments = b"".join(struct.pack(">i", partition) + replicas for partition in range(partitions))
+        # A leader that has lost a follower must refuse the load, because it would do less work.
+        configs = struct.pack(">i", 1) + string("min.insync.replicas") + string(str(len(self.nodes)))
+        creatable = string(topic) + struct.pack(">ihi", -1, -1, partitions) + assignments + configs
+        connection = Connection(self.port)
+        response = Reader(connection.call(19, 4, struct.pack(">i", 1) + creatable + struct.pack(">ib", 60_000, 0)))
+        response.skip(8)
+        _, error, message = response.string(), response.int16(), response.string()
+        assert error == 0, f"{topic}: error {error} {message}"
+
+        def takes_a_write(partition: int) -> bool:
+            connection.produce(topic, bench.whole(200), partition=partition)
+            return bool(connection.produced(topic))
+
+        harness.wait_for(lambda: all(map(takes_a_write, range(partitions))), f"the replicas of {topic}")
+        return topic
 
     def end(self) -> None:
         # The data is not needed again, and the last nodes of a cluster wait long for a quorum before they stop.
