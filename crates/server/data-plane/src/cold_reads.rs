@@ -9,6 +9,9 @@ use ottla_replication::partition::Partition;
 /// A waiting fetch reads again after this time, to notice a stalled disk or another leader.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A client gets an empty response after this many waits, before its request times out.
+pub(crate) const MAX_DISK_WAITS: usize = 20;
+
 #[derive(Default)]
 pub(crate) struct ColdReads {
     loads: Vec<Arc<Load>>,
@@ -43,13 +46,13 @@ impl ColdReads {
         }
     }
 
-    /// Waits for all loads, or until it is time to read again. Keep `self` until after that read.
-    pub(crate) async fn wait(&self) {
+    /// Returns whether all loads finish before it is time to read again. Keep `self` for that read.
+    pub(crate) async fn wait(&self) -> bool {
         let all = async {
             for load in &self.loads {
                 load.finished().await;
             }
         };
-        let _ = tokio::time::timeout(RECHECK_INTERVAL, all).await;
+        tokio::time::timeout(RECHECK_INTERVAL, all).await.is_ok()
     }
 }

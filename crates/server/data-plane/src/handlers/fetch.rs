@@ -43,7 +43,7 @@ use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use ottla_wire::protocol::records::Records;
 
 use crate::access::{Access, Resource};
-use crate::cold_reads::ColdReads;
+use crate::cold_reads::{ColdReads, MAX_DISK_WAITS};
 use crate::context::Broker;
 use crate::fetch_session::{FetchContext, PartitionFetch, ReaderProperties, SessionParams, TopicKey};
 use crate::leader_endpoints;
@@ -56,7 +56,7 @@ pub const RACK_AWARE_SELECTOR: &str = "org.apache.kafka.common.replica.RackAware
 pub const LEADER_EPOCH_WAIT_MS: u32 = 50;
 
 /// A consumer that has waited for the disk this often gets the records that are ready, if any.
-const MAX_DISK_WAITS: usize = 3;
+const MAX_DISK_WAITS_WITH_RECORDS: usize = 3;
 
 pub struct ReadPass {
     results: Vec<(TopicKey, PartitionData)>,
@@ -250,7 +250,8 @@ pub async fn read_or_wait(
         let seen = count_wake_ups(&partitions[registered..], is_follower);
         let mut pass = read_partitions(broker, context, &partitions, limits, is_first);
         if !pass.cold.is_empty() && (!is_follower || (limits.max_wait_ms == 0 && pass.bytes == 0)) {
-            pass = Box::pin(wait_for_disk(ctx, pass, || read_partitions(broker, context, &partitions, limits, false))).await;
+            pass = Box::pin(wait_for_disk(ctx, limits, pass, || read_partitions(broker, context, &partitions, limits, false))).await;
+            is_over |= !pass.cold.is_empty();
         }
         if is_over || pass.urgent || pass.bytes >= limits.min_bytes || (is_hurried && !pass.is_early) {
             return (pass, partitions);
@@ -291,14 +292,18 @@ pub async fn read_or_wait(
 }
 
 /// Waits for the loads that `pass` has started, and reads again.
-async fn wait_for_disk(ctx: &RequestContext, mut pass: ReadPass, read: impl Fn() -> ReadPass) -> ReadPass {
+async fn wait_for_disk(ctx: &RequestContext, limits: &FetchLimits, mut pass: ReadPass, read: impl Fn() -> ReadPass) -> ReadPass {
     let mut awaited = Vec::new();
-    while !pass.cold.is_empty() && (awaited.len() < MAX_DISK_WAITS || pass.bytes == 0) {
+    // A peer would conclude from an empty response that this replica lacks the records.
+    while !pass.cold.is_empty() && (awaited.len() < MAX_DISK_WAITS || limits.is_peer) {
         let asleep = Instant::now();
-        pass.cold.wait().await;
+        let is_loaded = pass.cold.wait().await;
         ctx.waited.add(asleep.elapsed());
         awaited.push(pass.cold);
         pass = read();
+        if pass.bytes > 0 && (!is_loaded || awaited.len() >= MAX_DISK_WAITS_WITH_RECORDS) {
+            break;
+        }
     }
     pass
 }

@@ -21,7 +21,7 @@ use ottla_wire::protocol::records::Records;
 use super::log_batches::{self, LocatedBatch};
 use super::share_partition::{AcquireMode, AcquireParams, AcquiredRange, LogBatch};
 use super::{LoadedShare, ShareError, SharePartitions, State, TopicIdPartition};
-use crate::cold_reads::ColdReads;
+use crate::cold_reads::{ColdReads, MAX_DISK_WAITS};
 use crate::remote_reads::RequestReads;
 
 /// The size of a remote read. Small, because records that are not acquired are read again.
@@ -103,7 +103,7 @@ impl PendingFetch<'_> {
             let mut cold = ColdReads::default();
             let candidates = self.candidates(&waiter, &mut round, &mut cold);
             let bytes: usize = candidates.iter().filter_map(|it| it.read.as_ref().ok()).map(|read| read.records.len()).sum();
-            if !cold.is_empty() && (awaited.is_empty() || bytes < self.fetch.min_bytes.max(1)) {
+            if !cold.is_empty() && awaited.len() < if bytes < self.fetch.min_bytes.max(1) { MAX_DISK_WAITS } else { 1 } {
                 Box::pin(cold.wait()).await;
                 awaited.push(cold);
                 continue;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use ottla_wire::internal::sync::Mutex;
 use rustix::io::Errno;
 
-use super::calls::{Call, step};
+use super::calls::Call;
 use crate::storage::errors::StorageError;
 use crate::storage::io_pool::ReadPool;
 
@@ -127,5 +127,5 @@ pub async fn reload_evicted(file: Arc<File>, bytes: Range<u64>) {
         file.metadata().map_or(0, |metadata| metadata.dev())
     };
     let pool = POOLS.lock().entry(device).or_default().clone();
-    pool.run(move || step(|| load(&file, bytes))).await;
+    pool.run(move || load(&file, bytes)).await;
 }

@@ -6,6 +6,7 @@
 //!
 //! Invariant: the read after a load may wait, so a fetch makes progress however small the cache is.
 //! Invariant: the pool loads index pages without the segment's lock, which appends need too.
+//! Invariant: a slow read in the pool does not stall its directory, so cached traffic goes on.
 //!
 //! Differs: Kafka waits for the disk on its request and network threads.
 
@@ -20,8 +21,8 @@ use tokio::sync::watch;
 use super::Log;
 use super::read::{FetchIsolation, ReadInfo, ReadParams};
 use crate::storage::errors::ReadError;
+use crate::storage::fs;
 use crate::storage::fs::page_cache::{self, CacheMiss, MayWait};
-use crate::storage::fs::{self, calls};
 
 /// After this many cache misses, a lookup in the pool waits for the disk while it holds its locks.
 const MAX_MISSES: usize = 32;
@@ -91,20 +92,18 @@ pub fn defer_cold_read<T>(fetch: impl FnOnce() -> T) -> (T, Option<ColdRead>) {
 
 /// Runs `read` on a thread of the pool. After each cache miss it loads those bytes and starts over.
 fn read_in_pool<T, E>(read: impl Fn() -> Result<T, E>) -> Result<T, E> {
-    calls::step(|| {
-        let mut previous = None;
-        for _ in 0..MAX_MISSES {
-            let miss = match page_cache::attempt(MayWait::ToOpenFiles, &read) {
-                Ok(result) => return result,
-                Err(miss) if previous.as_ref() == Some(&miss) => break,
-                Err(miss) => previous.insert(miss),
-            };
-            let CacheMiss::Bytes(path, bytes) = miss else { break };
-            let Ok(file) = fs::open(path) else { break };
-            page_cache::load(&file, bytes.clone());
-        }
-        read()
-    })
+    let mut previous = None;
+    for _ in 0..MAX_MISSES {
+        let miss = match page_cache::attempt(MayWait::ToOpenFiles, &read) {
+            Ok(result) => return result,
+            Err(miss) if previous.as_ref() == Some(&miss) => break,
+            Err(miss) => previous.insert(miss),
+        };
+        let CacheMiss::Bytes(path, bytes) = miss else { break };
+        let Ok(file) = fs::open(path) else { break };
+        page_cache::load(&file, bytes.clone());
+    }
+    read()
 }
 
 impl Log {
