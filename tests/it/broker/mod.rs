@@ -3,6 +3,8 @@
 mod admin;
 mod apis;
 mod cluster;
+#[cfg(target_os = "linux")]
+mod cold_reads;
 pub(crate) mod controller_listener;
 mod damage;
 mod dynamic_listeners;
