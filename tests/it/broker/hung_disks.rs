@@ -36,11 +36,15 @@ pub(crate) fn epoch_file(partition_dir: &Path) -> PathBuf {
 }
 
 /// Unblocks the append that waits on the FIFO. Keep the returned file open until it is done.
-fn unblock_fifo(pipe: &Path) -> File {
+pub(crate) fn unblock_fifo(pipe: &Path) -> File {
     let aside = pipe.with_extension("pipe");
     std::fs::rename(pipe, &aside).expect("renamed");
     std::fs::write(pipe, "0\n1\n0 0\n").expect("written");
     File::options().read(true).custom_flags(rustix::fs::OFlags::NONBLOCK.bits().cast_signed()).open(aside).expect("opened")
+}
+
+pub(crate) fn patient_request(topic: &str, partition: i32, acks: i16) -> ProduceRequest {
+    ProduceRequest { timeout_ms: i32::MAX, ..produce_request(topic, partition, batch(&["held up"]), acks) }
 }
 
 /// A node with a single request thread and a separate disk for the metadata log.
@@ -78,7 +82,7 @@ impl Node {
     fn hang(&self, topic: &str, partition: i32) -> (Connection, PathBuf) {
         let (mut connection, pipe) = (self.broker.connect(), epoch_file(&self.path(&format!("a/{topic}-{partition}"))));
         make_pipe(&pipe);
-        connection.send(&produce_request(topic, partition, batch(&["held up"]), 1), 9);
+        connection.send(&patient_request(topic, partition, 1), 9);
         (connection, pipe)
     }
 
@@ -100,7 +104,7 @@ pub(crate) fn last_log_line(mut broker: Broker, log: &Path) -> String {
     std::fs::read_to_string(log).expect("read").lines().last().expect("a line").to_owned()
 }
 
-fn read_error_code(connection: &mut Connection) -> i16 {
+pub(crate) fn read_error_code(connection: &mut Connection) -> i16 {
     connection.receive::<ProduceRequest>(9).expect("a response").responses[0].partition_responses[0].error_code
 }
 
@@ -121,8 +125,13 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
 
     assert_eq!(client.produce("t", sound, batch(&["sound"]), -1).error_code, 0);
     assert_eq!(client.fetch("t", sound, 0).high_watermark, 1);
-    assert_eq!(client.fetch("t", hung[0], 0).error_code, ErrorCode::KafkaStorageError.code());
-    assert_eq!(client.produce("t", hung[0], batch(&["refused"]), 1).error_code, ErrorCode::KafkaStorageError.code());
+    assert_eq!(client.fetch("t", hung[0], 0).error_code, 0);
+    let (mut impatient, request) =
+        (node.broker.connect(), ProduceRequest { timeout_ms: 1, ..produce_request("t", hung[0], batch(&["late"]), 1) });
+    impatient.send(&request, 9);
+    assert_eq!(read_error_code(&mut impatient), ErrorCode::RequestTimedOut.code());
+    impatient.send(&request, 9);
+    assert!(impatient.receive::<ProduceRequest>(9).is_none(), "a later request must not overtake the retry");
     let mut unacknowledged = node.broker.connect();
     unacknowledged.send(&produce_request("t", hung[1], batch(&["waits"]), 0), 9);
     assert_eq!(client.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
@@ -133,14 +142,31 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
     assert_eq!((node.partitions_on("b", "old"), node.partitions_on("b", "new")), (vec![], vec![0, 1]));
 
     let _ends: Vec<File> = held_up.iter().map(|(_, pipe)| unblock_fifo(pipe)).collect();
-    // Requests that arrived after the hang was detected may have been rejected.
     let answers: Vec<i16> = held_up.iter_mut().map(|(connection, _)| read_error_code(connection)).collect();
-    assert!(answers.contains(&0) && answers.iter().all(|code| [0, ErrorCode::KafkaStorageError.code()].contains(code)), "{answers:?}");
+    assert_eq!(answers, [0; 4]);
     // Rejecting the acks=0 request would have closed this connection.
     assert_eq!(unacknowledged.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics.len(), 2);
     wait_until("the deletion is made up for", || node.partitions_on("a", "old").is_empty());
     wait_until("the disk takes records again", || client.produce("t", hung[0], batch(&["later"]), -1).error_code == 0);
     assert_eq!(node.broker.terminate(), Some(0));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn requests_wait_for_a_hung_disk_without_a_thread_each() {
+    let node = Node::start(&["a"], NEVER_MS, &[]);
+    node.broker.connect().create_topic("t", 1);
+    let mut clients: Vec<_> = (0..200).map(|_| node.broker.connect()).collect();
+    let (_first, pipe) = node.hang("t", 0);
+    for client in &mut clients {
+        client.send(&patient_request("t", 0, 1), 9);
+    }
+    node.await_gauge("stalled");
+    node.broker.connect().call(&MetadataRequest::default(), 12);
+    let threads = std::fs::read_dir(format!("/proc/{}/task", node.broker.process.id())).expect("listed").count();
+    assert!(threads < 100, "{threads} threads");
+    let _end = unblock_fifo(&pipe);
+    assert!(clients.iter_mut().all(|client| read_error_code(client) == 0));
 }
 
 #[test]

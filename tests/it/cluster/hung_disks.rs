@@ -1,5 +1,6 @@
 //! Tests of a hung disk in a cluster. `broker::hung_disks` explains how it is simulated.
 
+use ottla::protocol::error_code::ErrorCode;
 use ottla::protocol::messages::{MetadataRequest, ProduceRequest};
 use test_support::cluster::Cluster;
 use test_support::connection::produce_request;
@@ -8,7 +9,7 @@ use test_support::wait::wait_until;
 
 use super::placement::create;
 use super::*;
-use crate::broker::hung_disks::{epoch_file, last_log_line, make_pipe};
+use crate::broker::hung_disks::{epoch_file, last_log_line, make_pipe, patient_request, read_error_code, unblock_fifo};
 
 fn started_with(settings: impl Fn(&Path, u16) -> String) -> Cluster {
     let cluster = Cluster::new_unformatted();
@@ -57,6 +58,36 @@ fn the_leaders_of_a_hung_disk_move_and_the_other_disk_leads_and_follows() {
     wait_until("all partitions work", || is_acknowledged(&first, 1) && [0, 2, 3].iter().all(|&it| is_acknowledged(&second, it)));
     assert_eq!((&leaders_and_isrs(&first)[&1], &leaders_and_isrs(&first)[&3]), (&(1, vec![1, 2, 3]), &(2, vec![1, 2, 3])));
     assert_eq!(first.terminate(), Some(0));
+}
+
+#[test]
+fn a_stalled_leader_hands_over_only_to_working_disks_and_rejoins() {
+    let mut cluster = started_with(|dir, id| {
+        format!(
+            "log.dirs={0}/a-{id}\nmetadata.log.dir={0}/metadata-{id}\nmin.insync.replicas=1\nbroker.session.timeout.ms=60000\n",
+            dir.display()
+        )
+    });
+    create(&cluster, "t", "1:2,1:3");
+    let first = cluster.take(1);
+    let path = |name: &str| cluster.dir.path().join(name);
+    wait_until("the logs exist", || path("a-1/t-0").exists() && is_acknowledged(&first, 1));
+    let pipe = epoch_file(&path("a-1/t-0"));
+    make_pipe(&pipe);
+    make_pipe(&path("a-3/.write-test"));
+    let send = |partition| {
+        let mut connection = first.connect();
+        connection.send(&patient_request("t", partition, 1), 9);
+        connection
+    };
+    let mut blocked = send(0);
+    wait_until("broker 2 takes over", || leaders_and_isrs(&first)[&0] == (2, vec![2]));
+    assert_eq!(leaders_and_isrs(&first)[&1].0, 1);
+    assert_eq!(read_error_code(&mut send(0)), ErrorCode::NotLeaderOrFollower.code());
+    let mut waiting = send(1);
+    let _end = unblock_fifo(&pipe);
+    assert_eq!([&mut blocked, &mut waiting].map(read_error_code), [ErrorCode::NotLeaderOrFollower.code(), 0]);
+    wait_until("broker 1 rejoins", || leaders_and_isrs(&first)[&0].1 == [1, 2]);
 }
 
 fn restart_node_1_with_log(cluster: &mut Cluster) -> (Broker, PathBuf) {

@@ -130,6 +130,9 @@ pub struct ConnectionFacts {
     pub leader_wait_budget: LeaderWaitBudget,
     /// Whether the latest request is an appended Produce that awaits fsync or replication.
     produce_waits: AtomicBool,
+    /// Whether a Produce has timed out on a stalled disk before its append.
+    #[doc(hidden)]
+    pub has_skipped_append: AtomicBool,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,
 }

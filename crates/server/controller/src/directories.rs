@@ -1,6 +1,7 @@
 //! Replica-to-directory assignments (KIP-858). Source: Kafka's `ReplicationControlManager`.
 
 use ottla_log::metadata::image::BrokerRegistration;
+use ottla_log::metadata::image::directory::LOST;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -85,11 +86,13 @@ impl Controller {
         };
         let default_directory = |id: i32| self.default_directory(id);
         let change = self.partition_change_builder(topic, index, partition, &acceptable, &default_directory, self.min_isr(topic));
+        // A replica returns from LOST with its log. Otherwise its broker has registered as unclean.
+        let is_recreated = is_online && !self.has_online_replica(partition, broker.id) && partition.directory(broker.id) != Some(LOST);
         let change = PartitionChange {
             target_isr: partition.isr.iter().copied().filter(|&id| is_online || id != broker.id).collect(),
             target_directory: Some((broker.id, directory)),
             // Differs: Kafka keeps a replica in the ELR after it is recreated on a new disk.
-            unclean_shutdown: if is_online && !self.has_online_replica(partition, broker.id) { vec![broker.id] } else { Vec::new() },
+            unclean_shutdown: if is_recreated { vec![broker.id] } else { Vec::new() },
             ..change
         };
         records.extend(change.build());

@@ -11,8 +11,8 @@ use crate::context::Broker;
 /// Returns a partition's leader and leader epoch.
 pub(crate) fn leader_of(broker: &Broker, image: &MetadataImage, topic: &str, partition: i32) -> Option<(i32, i32)> {
     // A local replica learns of a new leader, and rejects requests, before the image is published.
-    let replica = broker.replicas.partition(topic, partition).map(|replica| replica.registration());
-    let registration = replica.ok().or_else(|| image.topics.partition(topic, partition).cloned())?;
+    let replica = broker.replicas.partition(topic, partition).ok().and_then(|replica| replica.latest_registration());
+    let registration = replica.or_else(|| image.topics.partition(topic, partition).cloned())?;
     Some((registration.leader, registration.leader_epoch))
 }
 

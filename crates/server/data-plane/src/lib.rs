@@ -27,6 +27,7 @@ pub mod access;
 mod cold_reads;
 pub mod context;
 pub mod coordinators;
+pub mod disk_wait;
 pub mod dispatch;
 pub mod fetch_session;
 pub mod handlers;

@@ -3,22 +3,19 @@
 //! Tasks do file I/O inline, because a thread handoff costs more than most calls. A hung disk
 //! therefore blocks the worker and every worker that waits for its locks, and Tokio does not
 //! replace them. So the runtime keeps one spare worker parked until [`Workers::alarm`]. After that,
-//! each [`Task`] hands its worker to another thread before every poll, and cannot block other
-//! tasks.
+//! the workers only drive sockets and timers, and a bounded pool of threads polls each [`Task`].
 //!
-//! A blocked worker also strands the task in its LIFO slot, which other workers cannot steal. So
-//! after an alarm, a fallback poller runs each task that does not respond to a wake-up.
-//!
-//! Invariant: the spare worker is held back only while tasks run on the workers themselves.
 //! Invariant: a task that can call a disk, or take a lock of a log or a partition, is a [`Task`] or
 //! is [`with_stall_protection`]. Otherwise it could block the spare worker too.
 
+use std::collections::VecDeque;
 use std::io;
 use std::num::NonZero;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::{Pin, pin};
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError, TryLockError, Weak};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
@@ -26,16 +23,18 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use crate::storage::dir_health::stall::is_any_stalled;
 use crate::storage::fs::calls;
 
-/// How long a woken task may go unpolled before a fallback poller takes over.
-const WAKE_UP_TIMEOUT: Duration = Duration::from_millis(50);
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Each request blocked on a disk holds a thread, which could exhaust Tokio's default of 512.
-const MAX_THREADS: usize = 1 << 16;
+/// The minimum number of threads that poll tasks during an alarm.
+const MIN_POLLERS: usize = 8;
+/// The maximum number of blocked pollers that get a replacement.
+const MAX_REPLACED_POLLERS: usize = 128;
+/// The limit of Tokio's blocking pool, which runs the pollers, fsyncs and background work.
+const MAX_THREADS: usize = 1024;
 
 static WORKERS: OnceLock<Workers> = OnceLock::new();
 static IS_IN_STALL_MODE: AtomicBool = AtomicBool::new(false);
 static IS_STOPPED: AtomicBool = AtomicBool::new(false);
-/// The number of running polls that have handed their worker to another thread.
+/// The number of running polls on threads that are not workers.
 static POLLS_WITHOUT_WORKER: AtomicUsize = AtomicUsize::new(0);
 
 /// Manages a runtime's workers and its spare worker. There is at most one per process.
@@ -43,7 +42,16 @@ pub struct Workers {
     runtime: Handle,
     state: Mutex<State>,
     released: Condvar,
-    tasks: Mutex<Vec<Weak<dyn FallbackPollable>>>,
+    tasks: Mutex<Vec<Weak<dyn Pollable>>>,
+    pool: Mutex<Pool>,
+}
+
+/// The threads that poll tasks during an alarm.
+#[derive(Default)]
+struct Pool {
+    due: VecDeque<Weak<dyn Pollable>>,
+    threads: usize,
+    blocked_threads: usize,
 }
 
 #[derive(Default)]
@@ -64,15 +72,20 @@ impl Workers {
         let chosen = chosen.map_err(|_| io::Error::other("TOKIO_WORKER_THREADS must be a number above 0"))?;
         let count = chosen.or_else(|| std::thread::available_parallelism().ok()).map_or(1, NonZero::get);
         let runtime = Builder::new_multi_thread().worker_threads(count + 1).max_blocking_threads(MAX_THREADS).enable_all().build()?;
-        let new =
-            || Workers { runtime: runtime.handle().clone(), state: Mutex::default(), released: Condvar::new(), tasks: Mutex::default() };
+        let new = || Workers {
+            runtime: runtime.handle().clone(),
+            state: Mutex::default(),
+            released: Condvar::new(),
+            tasks: Mutex::default(),
+            pool: Mutex::default(),
+        };
         WORKERS.get_or_init(new).calm();
         Ok(runtime)
     }
 
     /// Shuts the runtime down, with a timeout because a disk or DNS call may never return.
     ///
-    /// Tokio shuts down its timers with the last worker, so a poll that has handed off its worker
+    /// Tokio shuts down its timers with the last worker, so a poll on any other thread
     /// could panic on a timer. The runtime is left running if such a poll may be in progress.
     pub fn stop(runtime: Runtime, timeout: Duration) {
         const STEPS: u32 = 100;
@@ -102,10 +115,40 @@ impl Workers {
     /// Releases the spare worker, and moves polls off the workers so that no more get blocked.
     pub fn alarm(&self) {
         if self.release() {
-            for task in lock(&self.tasks).iter() {
-                self.runtime.spawn(run_fallback_poller(Weak::clone(task)));
-            }
+            // A blocked worker strands the task in its LIFO slot, which no wake-up reaches.
+            let tasks = lock(&self.tasks).clone();
+            tasks.iter().filter_map(Weak::upgrade).for_each(Pollable::schedule);
         }
+    }
+
+    /// Lets the pool grow by the number of threads that a stalled disk blocks.
+    pub fn replace_blocked(&'static self, threads: usize) {
+        lock(&self.pool).blocked_threads = threads.min(MAX_REPLACED_POLLERS);
+        self.enqueue(None);
+    }
+
+    /// Queues a poll, and starts a poller if there is work and the limit allows it.
+    fn enqueue(&'static self, task: Option<Weak<dyn Pollable>>) {
+        let mut pool = lock(&self.pool);
+        pool.due.extend(task);
+        if !pool.due.is_empty() && pool.threads < self.count().max(MIN_POLLERS) + pool.blocked_threads {
+            pool.threads += 1;
+            drop(pool);
+            self.runtime.spawn_blocking(|| self.poll_due_tasks());
+        }
+    }
+
+    fn poll_due_tasks(&self) {
+        let _counted = PollWithoutWorker::begin();
+        let mut pool = lock(&self.pool);
+        while let Some(task) = pool.due.pop_front().filter(|_| !IS_STOPPED.load(Ordering::SeqCst)) {
+            drop(pool);
+            // `block_on` applies Tokio's budget, so that a busy connection yields the thread.
+            let is_due = task.upgrade().is_some_and(|task| self.runtime.block_on(async { task.poll_in_pool() }));
+            pool = lock(&self.pool);
+            pool.due.extend(is_due.then_some(task));
+        }
+        pool.threads -= 1;
     }
 
     /// Unparks the spare worker. Returns whether it was parked.
@@ -140,7 +183,7 @@ impl Workers {
         }
     }
 
-    fn add(&self, task: Weak<dyn FallbackPollable>) {
+    fn add(&self, task: Weak<dyn Pollable>) {
         let mut tasks = lock(&self.tasks);
         if tasks.len() == tasks.capacity() {
             tasks.retain(|known| known.strong_count() > 0);
@@ -151,30 +194,35 @@ impl Workers {
     }
 }
 
-/// Runs one poll. During an alarm, it first hands the worker to another thread.
 #[inline]
-fn run_poll<T>(poll: impl FnOnce() -> T) -> T {
-    let is_alarmed = IS_IN_STALL_MODE.load(Ordering::Relaxed) && Workers::current().is_some();
-    if is_alarmed { run_poll_off_worker(poll) } else { calls::step(poll) }
+fn is_alarmed() -> bool {
+    IS_IN_STALL_MODE.load(Ordering::SeqCst) && Workers::current().is_some()
 }
 
-#[cold]
-fn run_poll_off_worker<T>(poll: impl FnOnce() -> T) -> T {
-    struct PollCountGuard;
-    impl Drop for PollCountGuard {
-        fn drop(&mut self) {
-            POLLS_WITHOUT_WORKER.fetch_sub(1, Ordering::SeqCst);
-        }
+struct PollWithoutWorker;
+
+impl PollWithoutWorker {
+    fn begin() -> PollWithoutWorker {
+        POLLS_WITHOUT_WORKER.fetch_add(1, Ordering::SeqCst);
+        PollWithoutWorker
     }
-    POLLS_WITHOUT_WORKER.fetch_add(1, Ordering::SeqCst);
-    let _counted = PollCountGuard;
-    if IS_STOPPED.load(Ordering::SeqCst) { calls::step(poll) } else { tokio::task::block_in_place(|| calls::step(poll)) }
 }
 
-/// Keeps `work` from blocking a worker during a disk stall. For short futures outside a [`Task`].
+impl Drop for PollWithoutWorker {
+    fn drop(&mut self) {
+        POLLS_WITHOUT_WORKER.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+/// Keeps `work` from blocking a worker during a disk stall. For rare futures outside a [`Task`].
 pub async fn with_stall_protection<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
-    std::future::poll_fn(|context| run_poll(|| work.as_mut().poll(context))).await
+    std::future::poll_fn(|context| {
+        let _counted = PollWithoutWorker::begin();
+        let mut poll = || calls::step(|| work.as_mut().poll(context));
+        if is_alarmed() && !IS_STOPPED.load(Ordering::SeqCst) { tokio::task::block_in_place(poll) } else { poll() }
+    })
+    .await
 }
 
 /// Awaits `work`, or returns `None` once `is_stalled` reports a stalled disk.
@@ -190,21 +238,32 @@ pub async fn run_unless_stalled<T>(is_stalled: impl Fn() -> bool, work: impl Fut
 }
 
 /// Wraps a future so that it neither starves nor blocks other tasks when a disk hangs.
-pub struct Task<T>(Arc<Shared<T>>);
+pub struct Task<T> {
+    shared: Arc<Shared<T>>,
+    has_waker: bool,
+}
 
 struct Shared<T> {
     /// Locked during each poll.
     work: Mutex<TaskState<T>>,
-    /// The number of polls by the spawned task.
-    polls: AtomicU64,
+    /// The wake-ups that the pool has not served. Above 0, the task is queued or running there.
+    wake_ups: AtomicUsize,
     /// The waker of the spawned task.
-    waker: OnceLock<Waker>,
+    waker: Mutex<Option<Waker>>,
 }
 
 enum TaskState<T> {
     Running(Pin<Box<dyn Future<Output = T> + Send>>),
-    /// A fallback poller has completed the future.
     Ended(Option<T>),
+}
+
+impl<T> TaskState<T> {
+    /// Polls the future unless it has ended, and returns whether it has ended now.
+    #[inline]
+    fn advance(&mut self, context: &mut Context<'_>) -> bool {
+        let TaskState::Running(work) = self else { return true };
+        calls::step(|| work.as_mut().poll(context)).map(|output| *self = TaskState::Ended(Some(output))).is_ready()
+    }
 }
 
 impl<T: Send + 'static> Task<T> {
@@ -213,82 +272,90 @@ impl<T: Send + 'static> Task<T> {
     }
 
     fn from_boxed(work: Pin<Box<dyn Future<Output = T> + Send>>) -> Task<T> {
-        let shared = Arc::new(Shared { work: Mutex::new(TaskState::Running(work)), polls: AtomicU64::new(0), waker: OnceLock::new() });
+        let shared =
+            Arc::new(Shared { work: Mutex::new(TaskState::Running(work)), wake_ups: AtomicUsize::new(0), waker: Mutex::default() });
         if let Some(workers) = WORKERS.get() {
             workers.add(Arc::<Shared<T>>::downgrade(&shared));
         }
-        Task(shared)
+        Task { shared, has_waker: false }
     }
 }
 
-impl<T> Future for Task<T> {
+impl<T: Send + 'static> Future for Task<T> {
     type Output = T;
 
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        let shared = &*self.0;
-        let polls = shared.polls.load(Ordering::Relaxed);
-        if polls == 0 {
-            shared.waker.get_or_init(|| context.waker().clone());
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        if !std::mem::replace(&mut self.has_waker, true) || is_alarmed() {
+            *lock(&self.shared.waker) = Some(context.waker().clone());
         }
-        shared.polls.store(polls + 1, Ordering::Release);
-        match shared.work.try_lock().as_deref_mut() {
-            Ok(TaskState::Running(work)) => run_poll(|| work.as_mut().poll(context)),
-            Ok(TaskState::Ended(output)) => output.take().map_or(Poll::Pending, Poll::Ready),
-            // The fallback poller holds the lock, and wakes this task when it stops.
-            Err(TryLockError::WouldBlock) => Poll::Pending,
-            Err(TryLockError::Poisoned(_)) => panic!("the task has panicked in its fallback poller"),
+        match self.shared.work.try_lock() {
+            Ok(mut work) => {
+                if !is_alarmed() && !work.advance(context) {
+                    return Poll::Pending;
+                }
+                if let TaskState::Ended(output) = &mut *work {
+                    return output.take().map_or(Poll::Pending, Poll::Ready);
+                }
+            }
+            Err(TryLockError::WouldBlock) => {}
+            Err(TryLockError::Poisoned(_)) => panic!("the task has panicked on another thread"),
+        }
+        Arc::clone(&self.shared).schedule();
+        Poll::Pending
+    }
+}
+
+impl<T> Drop for Task<T> {
+    /// Waits for a poll in the pool, so that an aborted task changes nothing afterwards.
+    fn drop(&mut self) {
+        match self.shared.work.try_lock() {
+            Ok(mut work) => *work = TaskState::Ended(None),
+            Err(TryLockError::WouldBlock) => tokio::task::block_in_place(|| *lock(&self.shared.work) = TaskState::Ended(None)),
+            Err(TryLockError::Poisoned(_)) => {}
         }
     }
 }
 
 /// A type-erased [`Task`].
-trait FallbackPollable: Send + Sync {
-    fn polls(&self) -> u64;
-    fn wake(&self);
-    /// Polls the future on behalf of the spawned task. Returns `Ready` once the fallback can stop.
-    fn poll_as_fallback(&self, context: &mut Context<'_>) -> Poll<()>;
+trait Pollable: Send + Sync {
+    fn wake_spawned_task(&self);
+    /// Requests a poll in the pool.
+    fn schedule(self: Arc<Self>);
+    /// Polls the future on behalf of the spawned task. Returns whether it was woken meanwhile.
+    fn poll_in_pool(self: Arc<Self>) -> bool;
 }
 
-impl<T: Send> FallbackPollable for Shared<T> {
-    fn polls(&self) -> u64 {
-        self.polls.load(Ordering::Acquire)
+impl<T: Send + 'static> Pollable for Shared<T> {
+    fn wake_spawned_task(&self) {
+        let waker = lock(&self.waker).clone();
+        waker.into_iter().for_each(Waker::wake);
     }
 
-    fn wake(&self) {
-        self.waker.get().into_iter().for_each(Waker::wake_by_ref);
-    }
-
-    fn poll_as_fallback(&self, context: &mut Context<'_>) -> Poll<()> {
-        // A held lock means that the task itself is blocked, so a fallback cannot help.
-        let Ok(mut work) = self.work.try_lock() else { return Poll::Ready(()) };
-        let TaskState::Running(running) = &mut *work else { return Poll::Ready(()) };
-        run_poll(|| running.as_mut().poll(context)).map(|output| *work = TaskState::Ended(Some(output)))
-    }
-}
-
-/// Polls a stranded task until its own worker resumes.
-async fn run_fallback_poller(task: Weak<dyn FallbackPollable>) {
-    /// Wakes the original task when its fallback poller ends or panics.
-    struct WakeOnDrop(Weak<dyn FallbackPollable>);
-
-    impl Drop for WakeOnDrop {
-        fn drop(&mut self) {
-            self.0.upgrade().inspect(|task| task.wake());
+    fn schedule(self: Arc<Self>) {
+        if let (0, Some(workers)) = (self.wake_ups.fetch_add(1, Ordering::SeqCst), WORKERS.get()) {
+            workers.enqueue(Some(Arc::<Self>::downgrade(&self)));
         }
     }
 
-    // A poll that began before the alarm may be about to block.
-    tokio::time::sleep(WAKE_UP_TIMEOUT).await;
-    let Some(polls) = task.upgrade().map(|task| task.polls()) else { return };
-    drop(WakeOnDrop(Weak::clone(&task)));
-    tokio::time::sleep(WAKE_UP_TIMEOUT).await;
-    let task = WakeOnDrop(task);
-    let is_kept_back = |task: &Arc<dyn FallbackPollable>| task.polls() == polls;
-    std::future::poll_fn(|context| {
-        let Some(task) = task.0.upgrade().filter(is_kept_back) else { return Poll::Ready(()) };
-        if task.poll_as_fallback(context).is_pending() && is_kept_back(&task) { Poll::Pending } else { Poll::Ready(()) }
-    })
-    .await;
+    fn poll_in_pool(self: Arc<Self>) -> bool {
+        let served = self.wake_ups.load(Ordering::SeqCst);
+        let waker = Waker::from(Arc::new(PoolWaker(Arc::<Self>::downgrade(&self))));
+        let is_pending = || self.work.try_lock().is_ok_and(|mut work| !work.advance(&mut Context::from_waker(&waker)));
+        // The spawned task collects the output or the panic. If it holds the lock, it polls again.
+        if !IS_IN_STALL_MODE.load(Ordering::SeqCst) || !catch_unwind(AssertUnwindSafe(is_pending)).unwrap_or(false) {
+            self.wake_spawned_task();
+        }
+        self.wake_ups.fetch_sub(served, Ordering::SeqCst) != served
+    }
+}
+
+struct PoolWaker(Weak<dyn Pollable>);
+
+impl Wake for PoolWaker {
+    fn wake(self: Arc<Self>) {
+        let Some(task) = self.0.upgrade() else { return };
+        if IS_IN_STALL_MODE.load(Ordering::SeqCst) { task.schedule() } else { task.wake_spawned_task() }
+    }
 }
 
 #[cfg(test)]
@@ -329,6 +396,7 @@ mod tests {
         workers.alarm();
         await_events(1);
         for _ in 0..=count {
+            workers.replace_blocked(blocked.len() + 1);
             blocked.push(block());
             await_events(2);
         }

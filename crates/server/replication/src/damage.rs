@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use ottla_log::internal::StallLevel;
 use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
 use ottla_log::internal::damage::{DamageStats, subscribe_to_damage};
 use ottla_log::storage::log_dirs::LogDirs;
@@ -69,7 +68,7 @@ impl Repairs {
         let online = log_dirs.directories().into_iter().enumerate().filter(|(_, dir)| dir.online);
         let scrubs_answered = online.map(|(dir, _)| answered.get(&dir).copied().unwrap_or(0)).min().unwrap_or(scrubs_requested);
         let mut damaged = Vec::new();
-        for log in log_dirs.logs().iter().filter(|log| log.has_damage() && log.dir_health().stall() == StallLevel::None) {
+        for log in log_dirs.logs().iter().filter(|log| log.has_damage() && !log.dir_health().may_block()) {
             let advice = self.cases.lock().get(log.topic_partition()).and_then(|case| case.advice.clone());
             damaged.extend(log.damage().iter().map(|damage| DamagedRange {
                 partition: log.topic_partition().to_string(),
@@ -78,7 +77,10 @@ impl Repairs {
             }));
         }
         let [repaired, scrubbed_bytes] = [&self.repaired, &self.scrubbed_bytes].map(|it| it.load(Ordering::Relaxed));
-        let stalled = log_dirs.health_by_dir().into_iter().filter(|(_, health)| health.is_stalled());
+        let stalled = log_dirs
+            .health_by_dir()
+            .into_iter()
+            .filter(|(_, health)| health.is_stalled() || (health.is_online() && health.unresponsive_ms() > 0));
         let stalled = stalled.map(|(path, _)| std::path::absolute(&path).unwrap_or(path).display().to_string()).collect();
         let discoveries = subscribe_to_damage();
         let DamageStats { count: found, latest } = &*discoveries.borrow();

@@ -465,6 +465,11 @@ impl Fetcher {
         let mut unsettled = FollowUps::default();
         for topic in response.responses {
             for data in topic.partitions {
+                if ottla_log::internal::is_any_stalled()
+                    && let Some((partition, _)) = self.copies.followed((topic.topic_id, data.partition_index))
+                {
+                    partition.await_end_of_stall().await;
+                }
                 self.copies.take((topic.topic_id, data.partition_index), &data, &mut unsettled);
                 if clock.monotonic_ms().saturating_sub(begun_ms) >= YIELD_AFTER_MS {
                     tokio::task::yield_now().await;

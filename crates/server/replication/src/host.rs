@@ -29,6 +29,9 @@ pub struct Host {
     pub counters: Counters,
     #[doc(hidden)]
     pub repairs: Repairs,
+    /// Set while this broker cannot store new metadata, and others have taken over.
+    #[doc(hidden)]
+    pub has_stale_metadata: AtomicBool,
     image: RwLock<Arc<MetadataImage>>,
     /// The incarnation id that the broker registration must have. Unset if none is required.
     incarnation_id: OnceLock<Uuid>,
@@ -52,6 +55,7 @@ impl Host {
             follower_throttle: Throttle::new(Side::Follower),
             counters: Counters::default(),
             repairs: Repairs::default(),
+            has_stale_metadata: AtomicBool::new(false),
             image: RwLock::default(),
             incarnation_id: OnceLock::new(),
             is_registered: AtomicBool::new(true),

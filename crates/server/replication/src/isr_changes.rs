@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use ottla_log::internal::stall_ended;
 use ottla_log::metadata::image::LeaderRecoveryState;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
@@ -20,6 +21,7 @@ use super::stall_bypass::{self, BypassableWork};
 
 /// The backoff after a top-level AlterPartition error.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+const CATCH_UP_AFTER_STALL: Duration = Duration::from_secs(5);
 
 /// Sends ISR changes and checks for lagging followers until cancelled. `alter_partition` must set
 /// the broker epoch and send the request to the active controller.
@@ -30,11 +32,21 @@ where
     let host = replicas.host();
     let mut check = tokio::time::interval(Duration::from_millis((host.max_lag_ms / 2).max(1)));
     check.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut is_postponed = false;
     loop {
         tokio::select! {
             biased;
             () = host.wait_for_isr_change() => {}
-            _ = check.tick() => shrink_isrs(replicas),
+            // Followers could not fetch during the stall, so they get time to catch up. Only once
+            // per check, or frequent stalls would keep a dead follower in the ISR.
+            () = stall_ended(), if !is_postponed => {
+                check.reset_after(CATCH_UP_AFTER_STALL);
+                is_postponed = true;
+            }
+            _ = check.tick() => {
+                is_postponed = false;
+                shrink_isrs(replicas);
+            }
         }
         let changes = pending_changes(replicas);
         if changes.is_empty() {

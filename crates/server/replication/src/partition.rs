@@ -106,6 +106,11 @@ pub struct Partition<L = Log> {
     may_lag: AtomicBool,
     /// Set while client appends are blocked to reserve the last disk space for uploads.
     pub(super) reserves_disk: AtomicBool,
+    /// Set if another broker leads although `state` does not say so yet.
+    is_deposed: AtomicBool,
+    /// Set while the replica must stay out of the ISR, because its disk is full or unresponsive.
+    #[doc(hidden)]
+    pub is_withdrawn: AtomicBool,
     /// The size limit for a decompressed message, or 0 for no limit.
     max_decompressed_message_bytes: AtomicU32,
     state: StateLock<State<L>>,
@@ -159,6 +164,8 @@ impl<L: ReplicaLog> Partition<L> {
             sync_state: SyncState::default(),
             may_lag: AtomicBool::new(true),
             reserves_disk: AtomicBool::new(false),
+            is_deposed: AtomicBool::new(false),
+            is_withdrawn: AtomicBool::new(false),
             max_decompressed_message_bytes: AtomicU32::new(0),
             state: StateLock::new(state, disk),
             gaps: Mutex::new(Gaps::new(gaps.unwrap_or_default())),
@@ -233,6 +240,7 @@ impl<L: ReplicaLog> Partition<L> {
         since_epoch: i32,
         append: impl FnOnce(&L, i32) -> Result<AppendInfo, AppendError>,
     ) -> Result<AppendInfo, PartitionAppendError> {
+        self.check_not_deposed().map_err(PartitionAppendError::Refused)?;
         // Hold the read lock during the append, so that the leader epoch cannot change midway.
         let state = self.state();
         let log = state.leader_log_since(self.host.broker_id, since_epoch).map_err(PartitionAppendError::Refused)?;
@@ -252,6 +260,8 @@ impl<L: ReplicaLog> Partition<L> {
             self.log_failed(error);
         }
         let appended = appended?;
+        // The write may have hung until after a hand-over.
+        self.check_not_deposed().map_err(PartitionAppendError::Refused)?;
         if has_followers {
             self.mark_for_isr_check();
             self.follower_waiters.wake_chained();
@@ -294,6 +304,7 @@ impl<L: ReplicaLog> Partition<L> {
     /// Returns whether the high watermark has reached `offset`. Fails if another broker has been
     /// leader since `since_epoch`, because the records may have been overwritten.
     pub fn is_committed(&self, offset: i64, since_epoch: i32) -> Result<bool, ErrorCode> {
+        self.check_not_deposed()?;
         let state = self.state();
         Ok(state.leader_log_since(self.host.broker_id, since_epoch)?.high_watermark() >= offset)
     }
@@ -349,6 +360,9 @@ impl<L: ReplicaLog> Partition<L> {
                 && state.log.as_ref().is_some_and(|log| log.is_tiered())
             {
                 self.host.request_upload(&self.topic_partition);
+            }
+            if registration.leader_epoch > state.registration.leader_epoch || registration.leader != self.host.broker_id {
+                self.is_deposed.store(false, Ordering::Release);
             }
             state.registration = Arc::clone(registration);
             state.take_role(&self.host, known < registration.partition_epoch)

@@ -210,7 +210,10 @@ impl Replicas {
         // If the partition does not use its online log, that log may be a stale copy of an offline
         // one.
         let is_unused = !partition.is_stalled() && partition.log().is_err() && self.log_dirs.log(partition.topic_partition()).is_some();
-        self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|_| !is_unused)
+        // A withdrawn replica stays assigned to LOST, unless it moves to another directory.
+        let withdrawn_from =
+            self.log_dirs.directory_of(partition.topic_partition()).filter(|_| partition.is_withdrawn.load(Ordering::Acquire));
+        self.log_dirs.announced_directory_of(partition.topic_partition()).filter(|&id| !is_unused && Some(id) != withdrawn_from)
     }
 
     /// Marks partitions in newly failed log directories offline, and stops fetching them. Called

@@ -269,7 +269,7 @@ impl BrokerConfig {
         Ok(config)
     }
 
-    /// Returns `log.dir.hang.timeout.ms`.
+    /// Returns `log.dir.hang.timeout.ms`, or `u64::MAX` if it is not set.
     #[doc(hidden)]
     pub fn hang_timeout_ms(&self) -> u64 {
         parse_hang_timeout(&self.originals).unwrap_or(u64::MAX)
@@ -617,7 +617,7 @@ impl BrokerConfig {
 }
 
 fn parse_hang_timeout(originals: &BTreeMap<String, String>) -> Result<u64, ConfigError> {
-    let Some(text) = originals.get(HANG_TIMEOUT) else { return Ok(30_000) };
+    let Some(text) = originals.get(HANG_TIMEOUT) else { return Ok(u64::MAX) };
     let parsed = text.trim().parse().ok().filter(|&timeout_ms| timeout_ms >= 1000);
     parsed.ok_or_else(|| ConfigError::Config(format!("{HANG_TIMEOUT}={text}: expected milliseconds, at least 1000")))
 }

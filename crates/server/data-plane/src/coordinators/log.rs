@@ -39,7 +39,7 @@ impl CoordinatorLog {
         Ok(builder)
     }
 
-    fn append_batch(
+    async fn append_batch(
         &self,
         partition: i32,
         since_epoch: i32,
@@ -48,6 +48,7 @@ impl CoordinatorLog {
     ) -> Result<i64, ErrorCode> {
         let partition = self.partition(partition)?;
         let batch = builder.finish().map_err(|error| error.error_code())?;
+        partition.await_disk().await?;
         let append = LeaderAppend { origin: AppendOrigin::Coordinator, transaction };
         let appended = partition.append_as_coordinator(&batch, append, since_epoch).map_err(|error| {
             tracing::debug!(topic = self.topic, %error, "failed to append to the coordinator's log");
@@ -68,7 +69,7 @@ pub(crate) fn marker_batch(marker: &TransactionMarker, now_ms: i64) -> Result<Ba
 impl PartitionWriter for CoordinatorLog {
     async fn append(&self, partition: i32, since_epoch: i32, records: Vec<(Bytes, Option<Bytes>)>) -> Result<i64, ErrorCode> {
         let builder = self.filled(BatchBuilder::new(self.compression), &records)?;
-        self.append_batch(partition, since_epoch, builder, AppendTransaction::default())
+        self.append_batch(partition, since_epoch, builder, AppendTransaction::default()).await
     }
 
     async fn append_in_transaction(
@@ -83,13 +84,13 @@ impl PartitionWriter for CoordinatorLog {
         let builder = BatchBuilder::new(self.compression).producer(producer_id, producer_epoch, 0).transactional(true);
         let builder = self.filled(builder, &records)?;
         let transaction = AppendTransaction { verify, guard: guard.map(VerificationGuard), ..AppendTransaction::default() };
-        self.append_batch(partition, since_epoch, builder, transaction)
+        self.append_batch(partition, since_epoch, builder, transaction).await
     }
 
     async fn append_marker(&self, partition: i32, since_epoch: i32, marker: TransactionMarker) -> Result<i64, ErrorCode> {
         let builder = marker_batch(&marker, self.clock.now_ms())?;
         let transaction = AppendTransaction { version: marker.transaction_version, ..AppendTransaction::default() };
-        self.append_batch(partition, since_epoch, builder, transaction)
+        self.append_batch(partition, since_epoch, builder, transaction).await
     }
 
     async fn wait_until_committed(&self, partition: i32, since_epoch: i32, offset: i64) -> Result<(), ErrorCode> {

@@ -20,6 +20,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 
 use super::add_partitions_to_txn::AddPartitions;
 use crate::context::Broker;
+use crate::disk_wait::DiskWait;
 
 /// The transaction features that a client supports, derived from its request version. Source:
 /// `TransactionSupportedOperation`.
@@ -102,7 +103,9 @@ async fn verify_once(
 ) -> HashMap<TopicPartition, VerificationResult> {
     let mut verified: HashMap<TopicPartition, VerificationResult> = HashMap::with_capacity(partitions.len());
     let mut unverified = BTreeSet::new();
+    let disk_wait = DiskWait::default();
     for (it, sequence) in partitions {
+        disk_wait.before(broker, &it.topic, it.partition).await;
         let ProducerIdAndEpoch { producer_id, producer_epoch } = producer;
         let begun = broker
             .replicas

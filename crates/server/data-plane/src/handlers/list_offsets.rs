@@ -35,6 +35,7 @@ use ottla_wire::protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 
 use crate::access::Resource;
 use crate::context::Broker;
+use crate::disk_wait::DiskWait;
 
 const CONSUMER_REPLICA_ID: i32 = -1;
 
@@ -67,6 +68,7 @@ impl OffsetSearch {
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut request: ListOffsetsRequest) -> ListOffsetsResponse {
     let denied = broker.access(ctx).take_denied(Describe, &mut request.topics, |topic| Resource::topic(&topic.name));
+    let disk_wait = DiskWait::new(request.timeout_ms);
     let duplicates = duplicate_partitions(&request);
     let mut topics = Vec::with_capacity(request.topics.len());
     let mut searches = Vec::new();
@@ -74,6 +76,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, mut reque
         let mut response = ListOffsetsTopicResponse { name: topic.name.clone(), ..Default::default() };
         let mut told = HashSet::new();
         for partition in &topic.partitions {
+            if request.replica_id == CONSUMER_REPLICA_ID {
+                disk_wait.before(broker, &topic.name, partition.partition_index).await;
+            }
             let duplicate = duplicates.contains(&(topic.name.as_str(), partition.partition_index));
             if duplicate && !told.insert(partition.partition_index) {
                 continue;

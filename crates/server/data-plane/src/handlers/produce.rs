@@ -17,6 +17,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -45,6 +46,7 @@ use ottla_wire::protocol::records::Records;
 use crate::access::{Access, Resource};
 use crate::context::Broker;
 use crate::coordinators::transaction_verification::{self, TransactionSupport, VerificationResult};
+use crate::disk_wait::DiskWait;
 use crate::leader_endpoints;
 use crate::reply::OptionalResponse;
 use crate::schema_validation::topic::{ProducedBatch, RETRIABLE_ERROR, Rejection};
@@ -119,6 +121,10 @@ struct PendingAck {
 }
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: ProduceRequest) -> OptionalResponse<ProduceResponse> {
+    if ctx.connection.has_skipped_append.load(Ordering::Relaxed) {
+        // These records would overtake the ones that the client is about to send again.
+        return OptionalResponse::Close("an earlier produce request has timed out on an unresponsive disk".to_owned());
+    }
     let image = broker.image();
     let acks = request.acks;
     let transaction = match Transaction::verify_request(broker, ctx, &image, &request).await {
@@ -133,7 +139,9 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
             return reject_all(request, error);
         }
     };
-    let shared = ProduceContext { broker, ctx, image: &image, acks, transaction };
+    // No client would retry with `acks=0`.
+    let disk_wait = DiskWait::new(if acks == 0 { i32::MAX } else { request.timeout_ms });
+    let shared = ProduceContext { broker, ctx, image: &image, acks, transaction, disk_wait };
     let mut pending = Vec::new();
     let mut responses: Vec<TopicProduceResponse> = Vec::with_capacity(request.topic_data.len());
     for topic in request.topic_data.into_iter().filter(|topic| !topic.partition_data.is_empty()) {
@@ -286,6 +294,15 @@ struct ProduceContext<'a> {
     image: &'a MetadataImage,
     acks: i16,
     transaction: Transaction,
+    disk_wait: DiskWait,
+}
+
+impl ProduceContext<'_> {
+    async fn await_disk(&self, partition: &Partition) -> Result<(), ErrorCode> {
+        let waited = self.disk_wait.wait(partition).await;
+        self.ctx.connection.has_skipped_append.fetch_or(waited == Err(ErrorCode::RequestTimedOut), Ordering::Relaxed);
+        waited
+    }
 }
 
 async fn append_topic(
@@ -385,7 +402,7 @@ async fn append_partition(
         return Err(ErrorCode::InvalidRequiredAcks.into());
     }
     if partition.is_stalled() {
-        Box::pin(partition.await_disk(acks != 0)).await?;
+        Box::pin(shared.await_disk(&partition)).await?;
     }
     let transaction = shared.transaction.of_partition(topic, data.index)?;
     let mut known = None;
@@ -397,6 +414,8 @@ async fn append_partition(
     }
     let append = LeaderAppend { origin: AppendOrigin::Client, transaction };
     let append = |content| {
+        // The stall may have begun while the batch waited for its turn.
+        partition.check_disk()?;
         let info = partition
             .append_inspected(batch.bytes(), content, append, acks)
             .map_err(|error| ProduceError::from_append_error(&partition, error))?;
@@ -404,6 +423,10 @@ async fn append_partition(
         Ok::<_, ProduceError>((info, is_done))
     };
     let mut appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
+    while appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::KafkaStorageError) && partition.is_stalled() {
+        Box::pin(shared.await_disk(&partition)).await?;
+        appended = broker.append_queue.run_inspected(&partition, &batch, known.as_ref(), &append).await;
+    }
     if appended.as_ref().is_err_and(|refusal| refusal.code == ErrorCode::NotLeaderOrFollower)
         && partition.await_leadership(&ctx.connection.leader_wait_budget).await
     {
@@ -496,7 +519,9 @@ async fn wait_for_partitions(responses: &mut [TopicProduceResponse], mut pending
     loop {
         pending.retain(|pending| {
             let PendingAck { partition, last_offset, leader_epoch, .. } = pending;
-            let outcome = if acks == -1 {
+            let outcome = if let Err(code) = partition.check_not_deposed() {
+                Err(code)
+            } else if acks == -1 {
                 partition.is_replicated(*last_offset, *leader_epoch)
             } else {
                 partition.is_settled(*last_offset, *leader_epoch)

@@ -9,6 +9,7 @@ mod pipeline;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use ottla_control_plane::authentication::ListenerSecurity;
@@ -113,6 +114,11 @@ async fn serve_requests(role: &Role, socket: &mut Socket, peer: &Peer, mut sessi
         let arrived = Instant::now();
         peer.connection.used(arrived);
         let api_key = api_key(&frame);
+        if let (Some(Api::Metadata | Api::FindCoordinator), Role::Broker(broker)) = (api_key, role)
+            && broker.replicas.host().has_stale_metadata.load(Ordering::Relaxed)
+        {
+            return debug!(%address, "closing a connection, so that the client asks a broker with current metadata");
+        }
         let (socket, session) = (&mut *socket, session.as_deref_mut());
         // Boxed, so that an idle connection does not hold this large future.
         let answered = Box::pin(async move {

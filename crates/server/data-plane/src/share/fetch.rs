@@ -170,7 +170,8 @@ impl PendingFetch<'_> {
     }
 
     fn read(loaded: &LoadedShare, params: &FetchParams) -> Result<ReadInfo, ErrorCode> {
-        match loaded.partition.fetch(params)? {
+        let outcome = if loaded.partition.is_stalled() { loaded.partition.fetch_while_stalled() } else { loaded.partition.fetch(params) };
+        match outcome? {
             FetchOutcome::Data(mut info) => {
                 if info.first_entry_incomplete {
                     info.records = Records::default();

@@ -6,18 +6,20 @@
 //! Differs: a full disk does not take the directory offline if the failed write can be left out.
 //! Appends are refused with KAFKA_STORAGE_ERROR, which clients retry, reads are served, and appends
 //! succeed again once there is space. Kafka takes the directory offline, and exits if it was the
-//! last one. Here that happens only while other brokers can take over.
+//! last one.
 
+pub(crate) mod space;
 pub(crate) mod stall;
 
 use std::path::{Path, PathBuf};
-use std::sync::MutexGuard;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, MutexGuard};
 
 use ottla_wire::common::histogram::Histogram;
 use ottla_wire::internal::sync::Mutex;
 
-use self::stall::{AtomicStall, StallLevel};
+use self::space::SpaceBudget;
+use self::stall::AtomicStall;
 use super::dir_checkpoints::DirCheckpoints;
 use super::errors::StorageError;
 use super::io_pool::{IoPool, ReadPool};
@@ -28,7 +30,11 @@ pub struct DirHealth {
     offline: AtomicBool,
     /// The last write failed because the disk was full.
     full: AtomicBool,
+    pub(super) space: SpaceBudget,
     stall: AtomicStall,
+    unresponsive_ms: AtomicU64,
+    /// Held during a test write.
+    pub(super) write_test: Arc<tokio::sync::Mutex<()>>,
     given_up: AtomicBool,
     error: Mutex<Option<StorageError>>,
     /// The directories that hold committed records truncated by followers.
@@ -71,6 +77,7 @@ impl DirHealth {
     pub fn note_unless_full<T>(&self, result: Result<T, StorageError>) -> Result<T, StorageError> {
         match &result {
             Err(error) if error.is_full() => {
+                self.space.reset();
                 if !self.full.swap(true, Ordering::AcqRel) {
                     tracing::error!(%error, "the disk is full: refusing writes until there is space");
                 }
@@ -88,7 +95,8 @@ impl DirHealth {
         }
     }
 
-    pub(super) fn is_full(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_full(&self) -> bool {
         self.full.load(Ordering::Relaxed) && self.is_online()
     }
 
@@ -99,21 +107,28 @@ impl DirHealth {
         }
     }
 
+    /// Returns whether the directory is stalled, or has failed while it was.
     #[doc(hidden)]
     #[inline]
-    pub fn stall(&self) -> StallLevel {
+    pub fn may_block(&self) -> bool {
         self.stall.get()
     }
 
     /// Returns whether the disk is blocking work but may still recover.
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
-        self.stall() != StallLevel::None && self.is_online()
+        self.may_block() && self.is_online()
     }
 
-    /// Sets the stall level and returns the previous level.
-    pub(super) fn set_stall(&self, stall: StallLevel) -> StallLevel {
-        self.stall.replace(stall)
+    /// Returns for how long file calls have taken several seconds each, or 0 if none does now.
+    #[doc(hidden)]
+    pub fn unresponsive_ms(&self) -> u64 {
+        self.unresponsive_ms.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_stall(&self, is_stalled: bool, unresponsive_ms: u64) {
+        self.unresponsive_ms.store(unresponsive_ms, Ordering::Relaxed);
+        self.stall.set(is_stalled);
     }
 
     /// Returns whether the directory was taken offline because a file call hung.

@@ -1,4 +1,4 @@
-//! Detects hung file calls, and fails their log directories after a timeout.
+//! Detects hung file calls, marks their log directories as stalled, and enforces an optional timeout.
 //!
 //! Invariant: only the time passed to [`HangWatchdog::look`] counts, so a process pause is not
 //! mistaken for a hang.
@@ -13,16 +13,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::dir_health::DirHealth;
-use super::dir_health::stall::StallLevel;
 use super::errors::StorageError;
 use super::fs::{self, calls};
 
 /// The duration after which a file call or latency-critical step counts as overdue.
 const OVERDUE_CALL_MS: u64 = 200;
-/// A directory becomes [`StallLevel::Short`] after blocking critical work for this long.
-const SHORT_STALL_MS: u64 = 1000;
-/// A directory becomes [`StallLevel::Long`] after blocking critical work for this long.
-const LONG_STALL_MS: u64 = 3000;
+/// A directory is stalled after blocking critical work for this long.
+const STALL_MS: u64 = 1000;
+/// A directory that blocks this many threads is stalled at once, so that it blocks no more.
+const STALL_THREADS: usize = 8;
+/// A call that takes this long is more than a saturated disk explains.
+const UNRESPONSIVE_MS: u64 = 3000;
+/// A sync or a removal that blocks no request may take this many times as long.
+const BULK_FACTOR: u64 = 4;
 
 /// How long one call may take before its directory fails.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +45,9 @@ pub struct HangReport {
     pub is_held_up: bool,
     /// The number of latency-critical steps that are currently in a sync or a removal.
     pub steps_in_bulk_calls: usize,
-    /// A directory has just become [`StallLevel::Long`].
+    /// The number of overdue steps, if a directory is stalled.
+    pub blocked_threads: usize,
+    /// A directory has just become unresponsive.
     pub has_new_stall: bool,
     /// A directory has just been taken offline.
     pub has_given_up: bool,
@@ -58,6 +63,9 @@ struct WatchedDir {
     path: PathBuf,
     real_path: PathBuf,
     health: Arc<DirHealth>,
+    /// The time spent in the current series of very slow calls, and the time since its last.
+    slow_ms: u64,
+    quiet_ms: u64,
 }
 
 /// A thread that was busy at the last check.
@@ -82,7 +90,13 @@ impl CallAge {
 
 impl HangWatchdog {
     pub fn new(dirs: Vec<(PathBuf, Arc<DirHealth>)>) -> HangWatchdog {
-        let watched = |(path, health): (PathBuf, Arc<DirHealth>)| WatchedDir { real_path: fs::real_path(&path), path, health };
+        let watched = |(path, health): (PathBuf, Arc<DirHealth>)| WatchedDir {
+            real_path: fs::real_path(&path),
+            path,
+            health,
+            slow_ms: 0,
+            quiet_ms: 0,
+        };
         HangWatchdog { dirs: dirs.into_iter().map(watched).collect(), threads: Vec::new() }
     }
 
@@ -99,7 +113,7 @@ impl HangWatchdog {
         }
         let mut sight = HangReport { has_call: self.threads.iter().any(|seen| seen.call.number.is_some()), ..HangReport::default() };
         sight.steps_in_bulk_calls = self.threads.iter().filter(|seen| seen.step.number.is_some() && seen.thread.is_in_bulk_call()).count();
-        let mut held_up_ms = vec![0; self.dirs.len()];
+        let (mut held_up_ms, mut slowest_ms) = (vec![0; self.dirs.len()], vec![0; self.dirs.len()]);
         for seen in self.threads.iter().filter(|seen| seen.call.ms >= OVERDUE_CALL_MS) {
             let Some((path, is_bulk)) = seen.call.number.and_then(|call| seen.thread.target(call)) else { continue };
             let held_ms = self.held_up_ms(seen);
@@ -107,6 +121,7 @@ impl HangWatchdog {
             sight.is_held_up |= held_ms >= OVERDUE_CALL_MS;
             let Some(index) = self.index_of(&path) else { continue };
             held_up_ms[index] = held_ms.max(held_up_ms[index]);
+            slowest_ms[index] = held_ms.max(slowest_ms[index]).max(if is_bulk { seen.call.ms / BULK_FACTOR } else { seen.call.ms });
             let dir = &self.dirs[index];
             let limit_ms = if is_bulk { limits.bulk_call_ms } else { limits.call_ms };
             if seen.call.ms >= limit_ms && !dir.health.is_offline_after_hang() {
@@ -118,8 +133,15 @@ impl HangWatchdog {
                 sight.has_given_up = true;
             }
         }
-        for (dir, held_up_ms) in self.dirs.iter().zip(held_up_ms) {
-            sight.has_new_stall |= dir.update_stall_level(held_up_ms);
+        let blocked_threads = self.threads.iter().filter(|seen| seen.step.ms >= OVERDUE_CALL_MS).count();
+        let stall_ms = if blocked_threads >= STALL_THREADS { OVERDUE_CALL_MS } else { STALL_MS };
+        for (index, dir) in self.dirs.iter_mut().enumerate() {
+            // A failed directory stays stalled: hung threads hold their locks between two calls too.
+            let is_stalled = held_up_ms[index] >= stall_ms || dir.health.is_offline_after_hang();
+            sight.has_new_stall |= dir.update(is_stalled, slowest_ms[index] >= UNRESPONSIVE_MS, passed_ms);
+            if is_stalled {
+                sight.blocked_threads = blocked_threads;
+            }
         }
         sight
     }
@@ -127,7 +149,7 @@ impl HangWatchdog {
     /// Returns how long a call may have blocked a latency-critical step, directly or through a
     /// lock. Steps that stalled long before the call began are not attributed to it.
     fn held_up_ms(&self, caller: &BusyThread) -> u64 {
-        let steps = self.threads.iter().map(|seen| seen.step.ms).filter(|&step_ms| step_ms <= caller.call.ms + SHORT_STALL_MS);
+        let steps = self.threads.iter().map(|seen| seen.step.ms).filter(|&step_ms| step_ms <= caller.call.ms + STALL_MS);
         steps.fold(caller.step.ms, u64::max).min(caller.call.ms)
     }
 
@@ -140,24 +162,20 @@ impl HangWatchdog {
 }
 
 impl WatchedDir {
-    /// Updates the stall level, and returns whether it has just become `Long`.
-    fn update_stall_level(&self, held_up_ms: u64) -> bool {
-        let stall = match held_up_ms {
-            // Stay stalled: hung threads hold their locks, even between two calls.
-            _ if self.health.is_offline_after_hang() => StallLevel::Long,
-            LONG_STALL_MS.. => StallLevel::Long,
-            SHORT_STALL_MS.. => StallLevel::Short,
-            _ => StallLevel::None,
-        };
-        let (before, dir) = (self.health.set_stall(stall), self.path.display());
-        match (before == StallLevel::Long, stall == StallLevel::Long) {
-            (false, true) if self.health.is_online() => {
-                tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions are delayed or rejected")
+    /// Updates the directory's health, and returns whether it has just become unresponsive.
+    fn update(&mut self, is_stalled: bool, is_slow: bool, passed_ms: u64) -> bool {
+        let (is_new, dir) = (is_slow && self.health.unresponsive_ms() == 0, self.path.display());
+        self.quiet_ms = if is_slow { 0 } else { self.quiet_ms + passed_ms };
+        if is_slow {
+            if self.slow_ms == 0 && self.health.is_online() {
+                tracing::warn!(%dir, "the disk is unresponsive: requests for its partitions wait");
             }
-            (true, false) => tracing::info!(%dir, "the disk is responsive again"),
-            _ => {}
+            self.slow_ms += if is_new { UNRESPONSIVE_MS } else { passed_ms };
+        } else if self.quiet_ms > UNRESPONSIVE_MS + STALL_MS && std::mem::take(&mut self.slow_ms) > 0 && self.health.is_online() {
+            tracing::info!(%dir, "the disk is responsive again");
         }
-        before != StallLevel::Long && stall == StallLevel::Long
+        self.health.set_stall(is_stalled, if is_slow { self.slow_ms } else { 0 });
+        is_new
     }
 }
 
@@ -189,10 +207,10 @@ mod tests {
 
     impl Fixture {
         /// Returns the stall and the state of the first directory after a further `ms`.
-        fn check_after_ms(&mut self, ms: u64) -> (StallLevel, bool) {
+        fn check_after_ms(&mut self, ms: u64) -> (bool, bool) {
             self.watch.look(ms, LIMITS);
-            assert!(self.health_by_dir[1].is_online() && self.health_by_dir[1].stall() == StallLevel::None);
-            (self.health_by_dir[0].stall(), self.health_by_dir[0].is_online())
+            assert!(self.health_by_dir[1].is_online() && !self.health_by_dir[1].may_block());
+            (self.health_by_dir[0].may_block(), self.health_by_dir[0].is_online())
         }
     }
 
@@ -203,8 +221,8 @@ mod tests {
         calls::step(|| {
             let _call = calls::Call::begin_read(&file);
             let seen = [0, 999, 1, 2000, 6999, 1].map(|ms| it.check_after_ms(ms));
-            let (none, short, long) = ((StallLevel::None, true), (StallLevel::Short, true), (StallLevel::Long, true));
-            assert_eq!(seen, [none, none, short, long, long, (StallLevel::Long, false)]);
+            let (sound, stalled) = ((false, true), (true, true));
+            assert_eq!(seen, [sound, sound, stalled, stalled, stalled, (true, false)]);
         });
         let error = fs::write(&it.file, b"late").expect_err("barred");
         assert!(error.to_string().ends_with("file: the disk has not answered for 10000 ms"), "{error}");
@@ -217,10 +235,23 @@ mod tests {
         for _ in 0..3 {
             calls::step(|| {
                 let _call = calls::Call::begin_read(&file);
-                assert_eq!([it.check_after_ms(9000), it.check_after_ms(9000)], [(StallLevel::None, true), (StallLevel::Long, true)]);
+                assert_eq!([it.check_after_ms(9000), it.check_after_ms(9000)], [(false, true), (true, true)]);
             });
         }
-        assert_eq!(it.check_after_ms(9000), (StallLevel::None, true));
+        assert_eq!(it.check_after_ms(9000), (false, true));
+    }
+
+    #[test]
+    fn very_slow_calls_add_up_and_those_of_a_saturated_disk_do_not() {
+        let mut it = fixture();
+        let file = fs::open(&it.file).expect("opened");
+        let seen = [2500, 2500, 3000, 3000, 3000, 2500, 2500, 3000].map(|call_ms| {
+            let _call = calls::Call::begin_read(&file);
+            it.check_after_ms(0);
+            it.check_after_ms(call_ms);
+            it.health_by_dir[0].unresponsive_ms()
+        });
+        assert_eq!(seen, [0, 0, 3000, 6000, 9000, 0, 0, 3000]);
     }
 
     #[test]

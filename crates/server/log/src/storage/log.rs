@@ -41,7 +41,6 @@ use super::chores::Chores;
 use super::cleaner::state::Cleaning;
 use super::config::LogConfig;
 use super::dir_health::DirHealth;
-use super::dir_health::stall::StallLevel;
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::load_progress::LoadProgress;
@@ -332,7 +331,7 @@ impl Log {
         let writer = loop {
             match self.writer.try_lock() {
                 Some(writer) => break writer,
-                None if self.dir_health.stall() != StallLevel::None => return None,
+                None if self.dir_health.may_block() => return None,
                 None => std::thread::sleep(Duration::from_micros(100)),
             }
         };

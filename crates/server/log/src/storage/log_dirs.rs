@@ -303,12 +303,6 @@ impl LogDirs {
             .collect()
     }
 
-    /// Returns whether any online directory has a full disk.
-    #[doc(hidden)]
-    pub fn has_full_directory(&self) -> bool {
-        self.dirs.iter().any(|dir| dir.health.is_full())
-    }
-
     /// Takes full directories offline, so that their partitions fail over to other brokers.
     pub fn give_up_full_directories(&self) {
         self.dirs.iter().for_each(|dir| dir.health.fail_if_full(&dir.path));

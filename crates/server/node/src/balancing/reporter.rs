@@ -10,7 +10,6 @@ use ottla_control_plane::balancing::poll::{BrokerCommand, BrokerReport, Director
 use ottla_control_plane::config::balancer::stray_comparison_rate;
 use ottla_control_plane::controller_link::link::QuorumLeader;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::StallLevel;
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::LogDir;
@@ -108,7 +107,7 @@ fn execute(broker: &Broker, order: BrokerCommand, lags: bool) -> BrokerReport {
 fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
     let log_dirs = broker.replicas.log_dirs();
     let all = log_dirs.directories();
-    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.stall() != StallLevel::None);
+    let hangs = |dir: &LogDir| dir.online && log_dirs.health(&dir.path).is_some_and(|health| health.may_block());
     if all.iter().any(hangs) {
         return Vec::new();
     }

@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
+use ottla_data_plane::disk_wait::DiskWait;
 use ottla_replication::partition::Partition;
 use ottla_replication::waiters::Waiter;
 use ottla_server_common::concurrent::run_concurrently;
@@ -37,11 +38,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::with_capacity(request.topics.len());
     let (mut pending, mut tiered) = (Vec::new(), Vec::new());
     let mut concerns_backup = false;
+    let disk_wait = DiskWait::new(request.timeout_ms);
     for topic in request.topics {
         let mut result = DeleteRecordsTopicResult { name: topic.name, ..Default::default() };
         let is_allowed = broker.access(ctx).may(Delete, Resource::topic(&result.name));
         let is_protected = is_allowed && image.topics.topic(&result.name).is_some() && is_protected(broker, &result.name);
         for wanted in topic.partitions {
+            disk_wait.before(broker, &result.name, wanted.partition_index).await;
             let deleted = match image.topics.partition(&result.name, wanted.partition_index) {
                 _ if !is_allowed => Err(ErrorCode::TopicAuthorizationFailed),
                 None => Err(ErrorCode::UnknownTopicOrPartition),

@@ -4,25 +4,31 @@
 //! Differs: a client can also request the log corruption [`report`] and the [`tier_report`].
 
 use std::collections::{BTreeMap, HashSet};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
-use ottla_log::internal::StallLevel;
 use ottla_log::internal::damage::report;
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::{FutureReplica, LogDir};
+use ottla_server_common::concurrent::run_concurrently;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::internal::service_report;
+use ottla_wire::protocol::acls::AclOperation::ClusterAction;
 use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
 use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
 use crate::{service_states, tier_report};
 
-pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+/// With this tagged field, a broker asks for a test write in each directory. The size of those
+/// that fail it is reported as unknown. Apache Kafka ignores the field.
+pub(crate) const WRITE_TEST_TAG: u32 = 10_030;
+
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|&partition| (topic.topic.as_str(), partition))).collect()
     });
@@ -43,7 +49,18 @@ pub(crate) async fn handle(broker: &Arc<Broker>, _ctx: &RequestContext, request:
         })
         .collect();
     let log_dirs = broker.replicas.log_dirs();
-    let answers = |dir: &LogDir| log_dirs.health(&dir.path).is_some_and(|health| health.stall() == StallLevel::None);
+    let mut unwritable = Vec::new();
+    if request.unknown_tagged_fields.as_slice().iter().any(|field| field.tag == WRITE_TEST_TAG)
+        && broker.access(ctx).may(ClusterAction, Resource::CLUSTER)
+    {
+        let test = |path: PathBuf| async move { (!log_dirs.is_writable(&path).await).then_some(path) };
+        let paths: Vec<PathBuf> = log_dirs.health_by_dir().into_iter().map(|(path, _)| path).collect();
+        unwritable.extend(run_concurrently(paths, test).await.into_iter().flatten());
+    }
+    let stores_metadata = !unwritable.contains(&broker.config().metadata_log_dir);
+    let answers = |dir: &LogDir| {
+        stores_metadata && !unwritable.contains(&dir.path) && log_dirs.health(&dir.path).is_some_and(|health| !health.may_block())
+    };
     let results = log_dirs.directories().iter().map(|dir| describe(dir, answers(dir), &wanted_logs, &wanted_futures)).collect();
     let mut response = DescribeLogDirsResponse { results, ..Default::default() };
     if report::is_requested(&request.unknown_tagged_fields) {

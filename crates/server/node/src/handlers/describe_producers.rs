@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
+use ottla_data_plane::disk_wait::DiskWait;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::topic_name;
 use ottla_wire::protocol::acls::AclOperation::Read;
@@ -17,10 +18,12 @@ const MAX_TEXT_CHARS: usize = 400;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeProducersRequest) -> DescribeProducersResponse {
     let mut topics = Vec::with_capacity(request.topics.len());
+    let disk_wait = DiskWait::default();
     for topic in request.topics {
         let mut response = TopicResponse { name: topic.name, ..Default::default() };
         let found = check_topic(broker, ctx, &response.name);
         for partition_index in topic.partition_indexes {
+            disk_wait.before(broker, &response.name, partition_index).await;
             // As in Kafka, topic errors have a message and partition errors do not.
             let producers = found.clone().and_then(|()| producers(broker, &response.name, partition_index).map_err(|code| (code, None)));
             response.partitions.push(match producers {

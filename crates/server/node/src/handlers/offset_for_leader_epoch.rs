@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
+use ottla_data_plane::disk_wait::DiskWait;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::protocol::acls::AclOperation::{ClusterAction, Describe};
 use ottla_wire::protocol::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
@@ -17,10 +18,14 @@ pub(crate) async fn handle(
 ) -> OffsetForLeaderEpochResponse {
     let access = broker.access(ctx).with_cluster_override(ClusterAction);
     let mut topics = Vec::with_capacity(request.topics.len());
+    let disk_wait = DiskWait::default();
     for topic in request.topics {
         let mut result = OffsetForLeaderTopicResult { topic: topic.topic, ..Default::default() };
         let allowed = access.check(Describe, Resource::topic(&result.topic));
         for wanted in topic.partitions {
+            if request.replica_id < 0 {
+                disk_wait.before(broker, &result.topic, wanted.partition).await;
+            }
             let log = allowed
                 .and_then(|()| broker.replicas.partition(&result.topic, wanted.partition))
                 .and_then(|partition| partition.check_disk().and_then(|()| partition.leader_log(wanted.current_leader_epoch)));

@@ -19,8 +19,8 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::full_disks::FullDirectories;
-
+/// Kafka's limit on the number of replicas in one AssignReplicasToDirs request.
+pub(super) const MAX_PER_REQUEST: usize = 2250;
 /// How often the directories are compared with the metadata.
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -33,13 +33,13 @@ pub(super) fn previous_broker_epoch(log_dirs: &LogDirs, image: &MetadataImage, b
     let (epoch, present) = (log_dirs.previous_broker_epoch(), log_dirs.directories());
     let mut assigned = image.topics.iter().flat_map(|topic| {
         topic.partitions.iter().filter_map(move |(&index, partition)| {
-            // A tiered replica that this broker cannot serve is also marked LOST, but still has its
-            // log.
+            // A replica that was handed over, or a tiered one that this broker cannot serve, is
+            // also marked LOST, but still has its log.
             let has_log = || log_dirs.log(&TopicPartition::new(topic.name.clone(), index)).is_some();
             let is_eligible = || partition.isr.contains(&broker_id) || partition.elr.contains(&broker_id);
             partition
                 .directory(broker_id)
-                .filter(|&id| id != directory::LOST || !is_tiered(image, &topic.name) || (is_eligible() && !has_log()))
+                .filter(|&id| id != directory::LOST || (!has_log() && (!is_tiered(image, &topic.name) || is_eligible())))
         })
     });
     match assigned.find(|&id| id == directory::LOST || (!directory::is_reserved(id) && present.iter().all(|dir| dir.id != id))) {
@@ -73,13 +73,10 @@ fn has_eligible_replica_with_gap(log_dirs: &LogDirs, image: &MetadataImage, brok
     false
 }
 
-/// Reports failed log directories to the controller, so that it moves leadership away. A full disk
-/// counts as failed only if other brokers can take over.
+/// Reports failed log directories to the controller, so that it moves leadership away.
 pub(super) async fn report_failures(broker: Arc<Broker>) {
     let mut shutdown = broker.shutdown_signal();
-    let mut full = FullDirectories::default();
     while timeout(INTERVAL, shutdown.wait_for(is_stopping)).await.is_err() {
-        full.check(&broker).await;
         let own = (broker.node_id(), broker.controller.broker_epoch());
         let failed = unreported_failures(own, &broker.image(), &broker.replicas.log_dirs().directories());
         if failed.is_empty() {
@@ -106,8 +103,6 @@ fn unreported_failures((id, epoch): (i32, i64), image: &MetadataImage, directori
 /// replaced directories. Without this, partitions in a failed directory would keep their leader,
 /// and replicas in a new directory could never lead. Source: `AssignmentsManager`.
 pub(super) async fn report_assignments(broker: Arc<Broker>) {
-    /// Kafka's limit on the number of replicas in one AssignReplicasToDirs request.
-    const MAX_PER_REQUEST: usize = 2250;
     let mut shutdown = broker.shutdown_signal();
     // The last metadata and directory state for which all assignments were up to date.
     let mut settled: Option<(Arc<MetadataImage>, Vec<LogDir>)> = None;
@@ -264,7 +259,7 @@ mod tests {
             previous_broker_epoch(&start(), delta.next(), 1)
         };
         let epoch = |directory| epoch_with(directory, &[]);
-        assert_eq!([present, directory::UNASSIGNED, removed].map(epoch), [42, 42, -1]);
+        assert_eq!([present, directory::UNASSIGNED, directory::LOST, removed].map(epoch), [42, 42, 42, -1]);
         assert_eq!(epoch_with(present, &[1]), 42);
         std::fs::remove_file(dir.path().join("t-0/00000000000000000001.log")).expect("removed");
         assert_eq!(epoch_with(present, &[1]), 42, "its index makes it damage, which is repaired");

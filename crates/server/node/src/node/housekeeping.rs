@@ -9,6 +9,7 @@ use std::time::Duration;
 use ottla_control_plane::config::{BrokerConfig, ScrubConfig};
 use ottla_data_plane::context::Broker;
 use ottla_data_plane::share::dead_letters;
+use ottla_log::internal::stall_ended;
 use ottla_log::storage::cleaner::CleanerConfig;
 use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
 use tokio::task::JoinSet;
@@ -28,6 +29,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(run_until_shutdown(broker, directories::report_failures(Arc::clone(broker)))));
     tasks.spawn(boxed(run_until_shutdown(broker, directories::report_assignments(Arc::clone(broker)))));
+    tasks.spawn(boxed(run_until_shutdown(broker, resume_after_stalls(Arc::clone(broker)))));
     tasks.spawn(boxed(directories::follow_cordoned(Arc::clone(broker))));
     tasks.spawn(boxed(flush_rolled_segments(Arc::clone(broker), given_up.clone())));
     tasks.spawn(boxed(run_until_shutdown(broker, backup::rounds::run(Arc::clone(broker)))));
@@ -101,7 +103,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
 }
 
 /// Cancels `work` at shutdown. Without a quorum it would block until its request timed out.
-fn run_until_shutdown<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
+pub(super) fn run_until_shutdown<F: Future<Output = ()>>(broker: &Broker, work: F) -> impl Future<Output = ()> + use<F> {
     let mut shutdown = broker.shutdown_signal();
     async move {
         tokio::select! {
@@ -141,6 +143,14 @@ async fn flush_rolled_segments(broker: Arc<Broker>, mut given_up: DiskAbandoned)
         let broker = Arc::clone(&broker);
         let flush = move || rolled.iter().for_each(|topic_partition| broker.replicas.log_dirs().flush_rolled(topic_partition));
         while !run_blocking(&mut given_up, "syncing rolled segments", flush.clone()).await {}
+    }
+}
+
+async fn resume_after_stalls(broker: Arc<Broker>) {
+    loop {
+        stall_ended().await;
+        let replicas = Arc::clone(&broker.replicas);
+        spawn_blocking(move || replicas.resume_after_stall());
     }
 }
 

@@ -25,6 +25,8 @@ const FSYNC_CHECKS_BEFORE_ALARM: u32 = 3;
 const BULK_TIMEOUT_FACTOR: u64 = 4;
 /// The hang timeout for ordinary I/O during shutdown. Supervisors commonly allow 30 seconds.
 const STOPPING_LIMIT_MS: u64 = 10_000;
+/// The hang timeout for fsyncs and deletions during shutdown, if no timeout is configured.
+const STOPPING_BULK_LIMIT_MS: u64 = 120_000;
 /// The timeout of a shutdown step that may depend on an abandoned directory.
 const SHUTDOWN_STEP_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -98,9 +100,17 @@ impl Watcher {
         let (mut interval_ms, mut alarm) = (IDLE_INTERVAL_MS, Alarm::default());
         // Count only the planned interval: any excess is a process pause, not a disk stall.
         while ended.recv_timeout(Duration::from_millis(interval_ms)) == Err(mpsc::RecvTimeoutError::Timeout) {
-            let call_ms = if self.is_stopping.load(Ordering::Relaxed) { self.limit_ms.min(STOPPING_LIMIT_MS) } else { self.limit_ms };
-            let sight =
-                self.watch.look(interval_ms, HangLimits { call_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR) });
+            let mut limits = HangLimits { call_ms: self.limit_ms, bulk_call_ms: self.limit_ms.saturating_mul(BULK_TIMEOUT_FACTOR) };
+            if self.is_stopping.load(Ordering::Relaxed) {
+                limits.call_ms = self.limit_ms.min(STOPPING_LIMIT_MS);
+                if self.limit_ms == u64::MAX {
+                    limits.bulk_call_ms = STOPPING_BULK_LIMIT_MS;
+                }
+            }
+            let sight = self.watch.look(interval_ms, limits);
+            if let Some(workers) = self.workers {
+                workers.replace_blocked(sight.blocked_threads);
+            }
             let was_alarmed = alarm.is_on();
             alarm.note(sight, interval_ms, self.workers.map_or(usize::MAX, Workers::count));
             match (self.workers, was_alarmed, alarm.is_on()) {

@@ -7,6 +7,7 @@ mod broker_role;
 pub mod container;
 mod directories;
 mod full_disks;
+mod hand_over;
 mod housekeeping;
 mod hung_disks;
 mod load_bar;
@@ -22,6 +23,7 @@ pub mod server;
 pub(crate) mod start_error;
 mod startup_topics;
 pub(crate) mod temporary;
+mod troubled_disks;
 
 #[cfg(test)]
 mod quorum_tests;

@@ -14,7 +14,6 @@ use std::time::Duration;
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::damage::{self, Damage};
 use ottla_log::internal::{RepairError, Source, is_any_stalled, run_unless_stalled};
-use ottla_log::metadata::image::directory;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_server_common::tasks::{boxed, is_stopping, spawn_blocking};
@@ -124,18 +123,15 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
     }
 }
 
-/// Gives up leadership, no earlier than `not_before`, by assigning the replica to the LOST
-/// directory. Any controller, including Kafka's, then removes it from the ISR. It rejoins as a
-/// follower once [`super::directories`] reports its real directory.
+/// Gives up leadership, no earlier than `not_before`. The replica then rejoins as a follower.
 async fn transfer_leadership(broker: &Arc<Broker>, topic_partition: &TopicPartition, not_before: &mut Instant) {
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else { return };
     let (asking, asked) = (Arc::clone(broker), Arc::clone(&partition));
     if Instant::now() >= *not_before && spawn_blocking(move || has_better_leader(&asking, &asked)).await.unwrap_or(false) {
         *not_before = Instant::now() + HANDOVER_RETRY_DELAY;
         warn!("{topic_partition}: handing the partition to another replica, because this one is damaged");
-        let replica = [(partition.topic_id(), topic_partition.partition, directory::LOST)];
         // Ignore failures: the repair continues even if the controller is unavailable.
-        let _ = timeout(LEADER_HANDOVER_DELAY, broker.controller.assign_directories(&replica)).await;
+        super::hand_over::leave_isrs(broker, &[partition]).await;
     }
 }
 

@@ -41,7 +41,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
 use super::startup_topics::StartupTopics;
-use super::{bootstrap_check, directories, full_disks, pauses};
+use super::{bootstrap_check, directories, full_disks, housekeeping, pauses, troubled_disks};
 use crate::delegation_tokens;
 use crate::metrics::endpoint::MetricsSources;
 use crate::net::acceptors;
@@ -52,6 +52,8 @@ use crate::net::ports::{ReservedSocket, host_and_port};
 const LOG_DIRS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Disk-full errors of the metadata log that are further apart than this count as unrelated.
 const DISK_FULL_WINDOW_MS: u64 = 600_000;
+/// The time for a broker to release the space that it holds for the metadata log.
+const DISK_FULL_GRACE_MS: u64 = 4000;
 
 /// A node that serves clients, other nodes, or both.
 pub struct Server {
@@ -185,7 +187,9 @@ impl Server {
                 stopped = stop => Err(stopped),
             };
             match started {
-                Ok(role) => {
+                Ok(mut role) => {
+                    let watch = troubled_disks::run(Arc::clone(&role.broker), Arc::clone(&server.metadata_without_space));
+                    role.housekeeping.spawn(boxed(housekeeping::run_until_shutdown(&role.broker, watch)));
                     observed.broker.get_or_init(|| Arc::clone(&role.broker));
                     server.broker = Some(role);
                 }
@@ -257,7 +261,7 @@ impl Server {
     async fn log_dirs_failed(&self) -> String {
         let config = self.node.config();
         let mut refused = self.metadata_without_space.load(Ordering::Relaxed);
-        let mut due_at_ms = None;
+        let mut due_at_ms: Option<u64> = None;
         loop {
             if let Some(reason) = self.log_dirs.fatal_failure(&config.metadata_log_dir) {
                 return reason;
@@ -266,14 +270,15 @@ impl Server {
             if refused > before {
                 let is_due = full_disks::must_exit_for_metadata(&self.node, self.broker.as_ref().map(|role| &*role.broker)).await;
                 let now_ms = self.node.clock.monotonic_ms();
-                if is_due && due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms < DISK_FULL_WINDOW_MS) {
+                due_at_ms = due_at_ms.filter(|due_at_ms| is_due && now_ms - due_at_ms < DISK_FULL_WINDOW_MS);
+                if due_at_ms.is_some_and(|due_at_ms| now_ms - due_at_ms >= DISK_FULL_GRACE_MS) {
                     let dir = config.metadata_log_dir.display();
                     return format!(
                         "the metadata log directory {dir} has failed: No space left on device; free some, and start the node again"
                     );
                 }
                 // Space may have been freed meanwhile, so only a later failure counts.
-                (due_at_ms, refused) = (is_due.then_some(now_ms), self.metadata_without_space.load(Ordering::Relaxed));
+                (due_at_ms, refused) = (due_at_ms.or(is_due.then_some(now_ms)), self.metadata_without_space.load(Ordering::Relaxed));
             }
             tokio::time::sleep(LOG_DIRS_CHECK_INTERVAL).await;
         }

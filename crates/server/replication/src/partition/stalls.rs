@@ -3,19 +3,23 @@
 //! Invariant: this module never waits for a lock that may be held during disk I/O.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use ottla_log::internal::StallLevel;
+use ottla_log::internal::stall_ended;
 use ottla_log::metadata::image::{LeaderRecoveryState, PartitionRegistration};
 use ottla_log::storage::dir_health::DirHealth;
+use ottla_log::storage::log::ReadInfo;
 use ottla_wire::protocol::error_code::ErrorCode;
+use ottla_wire::protocol::records::Records;
+use tokio::time::timeout;
 
 use super::tiering::TierStatus;
-use super::{Partition, State};
+use super::{FetchOutcome, Partition, State};
 use crate::replica_log::ReplicaLog;
 
-/// How often a write polls a stalled disk.
-const STALL_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often a request that waits for a disk checks for another leader.
+const STALL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl<L: ReplicaLog> Partition<L> {
     /// Returns the health state of the partition's log directory.
@@ -28,25 +32,82 @@ impl<L: ReplicaLog> Partition<L> {
     #[inline]
     #[doc(hidden)]
     pub fn is_stalled(&self) -> bool {
-        self.state.stall() != StallLevel::None
+        self.state.is_stalled()
     }
 
     /// Fails while the disk is stalled, so that a request's other partitions are still served.
     #[inline]
     #[doc(hidden)]
     pub fn check_disk(&self) -> Result<(), ErrorCode> {
-        if self.is_stalled() { Err(ErrorCode::KafkaStorageError) } else { Ok(()) }
+        if self.is_stalled() { self.check_not_deposed().and(Err(ErrorCode::KafkaStorageError)) } else { Ok(()) }
     }
 
-    /// Waits asynchronously while the disk may be merely slow, then fails. Without `can_retry` (the
-    /// writer would never see the error), waits until the directory has failed.
+    /// Waits without a thread while the disk is stalled. Fails once waiting has become pointless.
     #[doc(hidden)]
-    pub async fn await_disk(&self, can_retry: bool) -> Result<(), ErrorCode> {
-        let may_answer = || self.is_stalled() && self.disk().is_some_and(|disk| disk.is_online());
-        while self.state.stall() == StallLevel::Short || (!can_retry && may_answer()) {
-            tokio::time::sleep(STALL_POLL_INTERVAL).await;
+    pub async fn await_disk(&self) -> Result<(), ErrorCode> {
+        while self.is_stalled() {
+            self.check_worth_waiting()?;
+            let _ = Box::pin(timeout(STALL_POLL_INTERVAL, stall_ended())).await;
         }
-        self.check_disk()
+        Ok(())
+    }
+
+    /// Waits until the disk responds or has failed, whichever broker leads.
+    pub(crate) async fn await_end_of_stall(&self) {
+        while self.disk().is_some_and(|disk| disk.is_stalled()) {
+            let _ = timeout(STALL_POLL_INTERVAL, stall_ended()).await;
+        }
+    }
+
+    /// Serves a consumer during a stall. It gets no records, so it waits as at the end of the log.
+    #[doc(hidden)]
+    pub fn fetch_while_stalled(&self) -> Result<FetchOutcome, ErrorCode> {
+        self.check_worth_waiting()?;
+        let log = self.state.try_read().and_then(|state| state.log.clone()).ok_or(ErrorCode::KafkaStorageError)?;
+        Ok(FetchOutcome::Data(ReadInfo {
+            records: Records::default(),
+            first_entry_incomplete: false,
+            log_start_offset: log.log_start_offset(),
+            last_stable_offset: log.last_stable_offset(),
+            high_watermark: log.high_watermark(),
+            log_end_offset: log.log_end_offset(),
+            aborted_transactions: None,
+        }))
+    }
+
+    fn check_worth_waiting(&self) -> Result<(), ErrorCode> {
+        if self.has_other_leader() {
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        self.check_not_deposed()?;
+        if self.disk().is_some_and(|disk| disk.is_online()) { Ok(()) } else { Err(ErrorCode::KafkaStorageError) }
+    }
+
+    /// Returns the latest registration, even if a stall has kept it from being applied.
+    #[doc(hidden)]
+    pub fn latest_registration(&self) -> Option<Arc<PartitionRegistration>> {
+        let published = Arc::clone(self.host.image().topics.topic_by_id(self.topic_id)?.partition(self.topic_partition.partition)?);
+        let applied = self.state.try_read().map(|state| Arc::clone(&state.registration));
+        Some(applied.filter(|applied| applied.partition_epoch > published.partition_epoch).unwrap_or(published))
+    }
+
+    /// Returns whether another broker leads the partition, or it was deleted.
+    pub(crate) fn has_other_leader(&self) -> bool {
+        self.latest_registration().is_none_or(|it| it.has_leader() && it.leader != self.host.broker_id)
+    }
+
+    /// Stops or resumes acknowledging writes, for a leader change that cannot be applied yet.
+    #[doc(hidden)]
+    pub fn set_deposed(&self, is_deposed: bool) {
+        if self.is_deposed.swap(is_deposed, Ordering::AcqRel) != is_deposed {
+            self.wake_all();
+        }
+    }
+
+    #[inline]
+    #[doc(hidden)]
+    pub fn check_not_deposed(&self) -> Result<(), ErrorCode> {
+        if self.is_deposed.load(Ordering::Acquire) { Err(ErrorCode::NotLeaderOrFollower) } else { Ok(()) }
     }
 
     /// Takes the partition offline if its directory has failed, and returns whether it was online.

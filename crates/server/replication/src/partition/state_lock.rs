@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, MutexGuard, OnceLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
-use ottla_log::internal::{StallLevel, is_any_stalled};
+use ottla_log::internal::is_any_stalled;
 use ottla_log::storage::dir_health::DirHealth;
 use ottla_wire::internal::sync::{Mutex, RwLock};
 
@@ -31,8 +31,8 @@ impl<T> StateLock<T> {
     }
 
     #[inline]
-    pub(super) fn stall(&self) -> StallLevel {
-        if is_any_stalled() { self.disk().as_ref().map_or(StallLevel::None, |disk| disk.stall()) } else { StallLevel::None }
+    pub(super) fn is_stalled(&self) -> bool {
+        is_any_stalled() && self.disk().as_ref().is_some_and(|disk| disk.may_block())
     }
 
     #[inline]
@@ -55,7 +55,7 @@ impl<T> StateLock<T> {
 
     #[cold]
     fn read_contended(&self) -> RwLockReadGuard<'_, T> {
-        let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.stall() != StallLevel::None;
+        let may_try = || self.waiting_writers.load(Ordering::Relaxed) == 0 || self.is_stalled();
         retry(|| if may_try() { self.current().try_read() } else { None })
     }
 
@@ -64,6 +64,10 @@ impl<T> StateLock<T> {
         let guard = retry(|| self.try_write());
         self.waiting_writers.fetch_sub(1, Ordering::Relaxed);
         guard
+    }
+
+    pub(super) fn try_read(&self) -> Option<RwLockReadGuard<'_, T>> {
+        self.current().try_read()
     }
 
     pub(super) fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {

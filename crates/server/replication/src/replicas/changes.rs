@@ -83,6 +83,13 @@ impl Replicas {
         due.iter().for_each(|name| self.host.request_isr_change(name));
     }
 
+    /// Applies the deferred changes, and wakes the fetches that got no records during a stall.
+    #[doc(hidden)]
+    pub fn resume_after_stall(&self) {
+        self.catch_up();
+        self.partitions().iter().for_each(|partition| partition.wake_all());
+    }
+
     /// Applies the changes in order. The caller must hold the `changing` lock.
     pub(super) fn change_all(&self, image: &Arc<MetadataImage>, changes: Vec<(PartitionAction, TopicPartition)>) {
         let round = ChangeContext { image: Arc::clone(image), configs: Mutex::default() };
@@ -98,7 +105,7 @@ impl Replicas {
     fn change(&self, change: PartitionAction, name: &TopicPartition, round: &ChangeContext) -> Option<Arc<Partition>> {
         let image = &*round.image;
         if self.must_wait(name, image) {
-            self.host.defer_partition(name);
+            self.defer(name);
             return None;
         }
         let topic = image.topics.topic(&name.topic);
@@ -124,6 +131,13 @@ impl Replicas {
                 has_other_log.then_some(partition)
             }
             PartitionAction::OpenLog => hosted().filter(|partition| self.open_missing_log(partition, image)),
+        }
+    }
+
+    fn defer(&self, name: &TopicPartition) {
+        self.host.defer_partition(name);
+        if let Some(partition) = self.partition(&name.topic, name.partition).ok().filter(|it| it.has_other_leader()) {
+            partition.set_deposed(true);
         }
     }
 
@@ -172,7 +186,7 @@ impl BypassableWork for ChangeWork {
 
     fn leave(&self, (_, name): &Self::Item) {
         *self.replicas.backlog().stuck.entry(name.clone()).or_default() += 1;
-        self.replicas.host.defer_partition(name);
+        self.replicas.defer(name);
     }
 
     fn finish_abandoned(&self, (_, name): &Self::Item) {

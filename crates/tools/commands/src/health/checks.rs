@@ -224,13 +224,7 @@ fn check_disks(facts: &Snapshot) -> Check {
         }
     }
     check.list(Status::Problem, "diskOffline", offline, "offline", "repair or replace each, and restart its broker");
-    check.list(
-        Status::Problem,
-        "diskStalled",
-        stalled,
-        "not answering",
-        "look at each disk; it goes offline after log.dir.hang.timeout.ms",
-    );
+    check.list(Status::Problem, "diskStalled", stalled, "not answering", "look at each disk; its replicas resume when it responds");
     for (id, damage) in &facts.damage {
         for of_log in damage.damaged.chunk_by(|a, b| a.partition == b.partition) {
             let (first, more) = (&of_log[0], of_log.len() - 1);

@@ -82,7 +82,7 @@ impl<'a> Queue<'a> {
             return Err(ErrorCode::UnknownTopicId.into());
         }
         if partition.is_stalled() {
-            partition.await_disk(true).await?;
+            crate::disk_wait::DiskWait::default().wait(&partition).await?;
         }
         if let Some(validated) = broker.schema_validation.of(self.name) {
             let batch = &BatchView::parse(bytes).map_err(|_| ErrorCode::CorruptMessage)?;

@@ -1,19 +1,13 @@
-//! The stall level of a disk, as set by `storage::hangs`.
+//! Whether a disk is stalled, as set by `storage::hangs`.
 
-use std::sync::atomic::{AtomicU8, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// The number of stalled directories in the process.
 static STALLED_DIR_COUNT: AtomicUsize = AtomicUsize::new(0);
-
-/// How severely a slow file call is blocking other work.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum StallLevel {
-    None,
-    /// Reads are rejected, writes wait, and multi-partition work defers this directory.
-    Short,
-    /// Client writes are rejected as well as reads.
-    Long,
-}
+static STALL_ENDED: Notify = Notify::const_new();
 
 /// Returns whether any directory is stalled, as a fast check before a lookup.
 #[inline]
@@ -21,29 +15,28 @@ pub fn is_any_stalled() -> bool {
     STALLED_DIR_COUNT.load(Ordering::Acquire) > 0
 }
 
+/// Completes when the stall of any directory ends after this call.
+pub fn stall_ended() -> Notified<'static> {
+    STALL_ENDED.notified()
+}
+
 #[derive(Debug, Default)]
-pub(super) struct AtomicStall(AtomicU8);
+pub(super) struct AtomicStall(AtomicBool);
 
 impl AtomicStall {
     #[inline]
-    pub(super) fn get(&self) -> StallLevel {
-        match self.0.load(Ordering::Acquire) {
-            0 => StallLevel::None,
-            1 => StallLevel::Short,
-            _ => StallLevel::Long,
-        }
+    pub(super) fn get(&self) -> bool {
+        self.0.load(Ordering::Acquire)
     }
 
-    /// Returns the previous value. Only one thread may call this.
-    pub(super) fn replace(&self, stall: StallLevel) -> StallLevel {
-        let before = self.get();
-        if before == StallLevel::None && stall != StallLevel::None {
+    /// Only one thread may call this.
+    pub(super) fn set(&self, is_stalled: bool) {
+        if is_stalled && !self.get() {
             STALLED_DIR_COUNT.fetch_add(1, Ordering::AcqRel);
         }
-        self.0.store(stall as u8, Ordering::Release);
-        if before != StallLevel::None && stall == StallLevel::None {
+        if self.0.swap(is_stalled, Ordering::AcqRel) && !is_stalled {
             STALLED_DIR_COUNT.fetch_sub(1, Ordering::AcqRel);
+            STALL_ENDED.notify_waiters();
         }
-        before
     }
 }

@@ -270,9 +270,14 @@ impl Log {
                 Err(error) => return Err(error),
             }
         }
+        if !self.dir_health.space.claim(&self.topic_partition.topic, size_bytes as u64, || crate::storage::fs::space(&self.dir()).ok()) {
+            self.note_unless_full::<()>(Err(StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into())))?;
+        }
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
         self.note_unless_full(written)?;
-        self.dir_health.has_space();
+        if self.dir_health.space.is_left() {
+            self.dir_health.has_space();
+        }
         Ok(info)
     }
 

@@ -216,7 +216,7 @@ impl LogDirs {
             log.delete_old_segments().ok()
         };
         // Ignore errors, which have already taken the directory offline.
-        self.logs().iter().filter(mine).filter_map(delete).sum()
+        self.logs().iter().filter(|log| log.dir_health().unresponsive_ms() == 0).filter(mine).filter_map(delete).sum()
     }
 
     /// Applies retention to compacted logs. A log that is being cleaned keeps its segments until

@@ -4,15 +4,20 @@ use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 
 use super::{Dir, LogDirs};
 use crate::storage::dir_health::DirHealth;
+use crate::storage::dir_health::space::has_room;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::meta_properties::META_PROPERTIES;
+
+const WRITE_TEST_FILE: &str = ".write-test";
+const WRITE_TEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl LogDirs {
     pub(super) fn all_dirs(&self) -> impl Iterator<Item = &Dir> {
@@ -33,6 +38,24 @@ impl LogDirs {
             // `note` takes the directory offline on failure.
             let _ = dir.health.note(check_dir_exists(&dir.path));
         }
+    }
+
+    /// Returns whether a directory has room, and writes and syncs a test file in time. However
+    /// often this is called, a hung disk blocks one thread.
+    #[doc(hidden)]
+    pub async fn is_writable(&self, path: &Path) -> bool {
+        let test = async {
+            let dir = self.all_dirs().find(|dir| dir.path == path && dir.health.is_online() && dir.health.unresponsive_ms() == 0)?;
+            let (turn, path) = (Arc::clone(&dir.health.write_test).lock_owned().await, path.to_owned());
+            // A quota does not show in the free space, and may leave enough for a small file.
+            let content = vec![1; if dir.health.is_full() { 1 << 20 } else { 4096 }];
+            let write = move || {
+                let (_turn, file) = (turn, path.join(WRITE_TEST_FILE));
+                fs::space(&path).is_ok_and(has_room) && fs::write_synced(&file, &content).and(fs::remove_file(&file)).is_ok()
+            };
+            tokio::task::spawn_blocking(write).await.ok()
+        };
+        tokio::time::timeout(WRITE_TEST_TIMEOUT, test).await == Ok(Some(true))
     }
 
     /// Returns whether any directory is stalled but may still recover.
