@@ -13,6 +13,7 @@ use crate::chance::pick;
 use crate::checker::PartitionKey;
 use crate::checker::segments::list_dir;
 use crate::damage::{self, Damage, FileKind};
+use crate::kernel::disk::{BLOCK_BYTES, Disk};
 use crate::world::World;
 
 /// The maximum number of tries, since a random corruption may change no relevant byte.
@@ -37,7 +38,7 @@ fn segment_offset_range(segment: &Path) -> Option<RangeInclusive<i64>> {
 
 impl World<'_> {
     /// Corrupts a replica or metadata log file on a machine. Returns false if no file is suitable.
-    pub(crate) fn damage(&mut self, index: usize, part: FileKind, topic: &str, partition: i32) -> Result<bool> {
+    pub(crate) fn damage(&mut self, index: usize, part: FileKind, is_unreadable: bool, topic: &str, partition: i32) -> Result<bool> {
         let (machine, image) = (&self.machines[index], self.checker.image());
         let Some(key) = image.topics.topic(topic).map(|topic| (topic.id, partition)) else { return Ok(false) };
         let mut replicas = machine.log_dirs().into_iter().map(|log_dir| log_dir.join(format!("{topic}-{partition}")));
@@ -47,6 +48,8 @@ impl World<'_> {
         let mut files: Vec<PathBuf> = match part {
             // Corrupt one replica only: with two, repairability depends on the node's logic.
             _ if part.is_segment() && self.damaged_segment(key).is_some() => Vec::new(),
+            // Recovery reads the newest segments.
+            _ if part.is_segment() && is_unreadable && machine.life.is_none() => with("log").rev().take(2).collect(),
             FileKind::Segment | FileKind::CoordinatorSegment => closed_segment_files(&directory, &["log"]),
             FileKind::Index => closed_segment_files(&directory, &["index", "timeindex", "txnindex"]),
             FileKind::ProducerSnapshot => with("snapshot").next_back().into_iter().collect(),
@@ -62,11 +65,12 @@ impl World<'_> {
         let log: Vec<u8> = with("log").flat_map(|path| std::fs::read(path).unwrap_or_default()).collect();
         for _ in 0..if files.is_empty() { 0 } else { ATTEMPTS } {
             let path = pick(&mut self.random, &files);
-            if let Some(damage) = self.choose_damage(part, key, path, &log)? {
+            let damage = if is_unreadable { self.add_bad_block(part, key, path)? } else { self.choose_damage(part, key, path, &log)? };
+            if let Some(damage) = damage {
                 let offsets = damage.offsets.as_ref().map(|(_, offsets)| offsets);
                 self.log_event("fault", &format!("{} is damaged, for the offsets {offsets:?}", damage.path.display()));
-                self.overwrite(&damage.path, &damage.damaged)?;
-                self.checker.record_coverage("damaged files");
+                self.disk_with(&damage.path)?.overwrite(&damage.path, &damage.damaged)?;
+                self.checker.record_coverage(if is_unreadable { "unreadable blocks" } else { "damaged files" });
                 let machine = &mut self.machines[index];
                 machine.damage.push(Rc::new(damage));
                 machine.life.iter_mut().for_each(|life| life.damage.extend(machine.damage.last().cloned()));
@@ -95,12 +99,28 @@ impl World<'_> {
             offsets = segment_offset_range(&path.with_extension("log")).map(|all| (key, all));
         }
         let is_committed = offsets.as_ref().is_none_or(|(_, offsets)| self.checker.is_committed(key, *offsets.end()));
-        Ok((sound != damaged && is_committed).then_some(Damage { part, path, sound, damaged, offsets }))
+        Ok((sound != damaged && is_committed).then_some(Damage { part, path, sound, damaged, offsets, bad_block: None }))
     }
 
-    fn overwrite(&mut self, path: &Path, beginning: &[u8]) -> Result<()> {
-        let disk = self.kernel.disks.iter_mut().find(|disk| path.starts_with(&disk.root)).context("a file is on no disk")?;
-        Ok(disk.overwrite(path, beginning)?)
+    fn add_bad_block(&mut self, part: FileKind, key: PartitionKey, path: PathBuf) -> Result<Option<Damage>> {
+        let content = std::fs::read(&path)?;
+        let start = self.random.below(content.len() as u64) as usize / BLOCK_BYTES * BLOCK_BYTES;
+        let mut offsets = segment_offset_range(&path.with_extension("log")).filter(|_| part == FileKind::Index);
+        if part.is_segment() {
+            let mut hit = damage::batches(&content);
+            hit.retain(|(bytes, _)| bytes.start < start + BLOCK_BYTES && start < bytes.end);
+            let Some((first, last)) = hit.first().zip(hit.last()) else { return Ok(None) };
+            offsets = Some(*first.1.start()..=*last.1.end());
+        }
+        if offsets.as_ref().is_some_and(|offsets| !self.checker.is_committed(key, *offsets.end())) {
+            return Ok(None);
+        }
+        let bad_block = Some(self.disk_with(&path)?.add_bad_block(&path, start as u64)?);
+        Ok(Some(Damage { part, path, sound: Vec::new(), damaged: Vec::new(), offsets: offsets.map(|it| (key, it)), bad_block }))
+    }
+
+    fn disk_with(&mut self, path: &Path) -> Result<&mut Disk> {
+        self.kernel.disks.iter_mut().find(|disk| path.starts_with(&disk.root)).context("a file is on no disk")
     }
 
     /// Returns a partition's unrepaired segment corruption, with the index of its machine.
@@ -130,12 +150,13 @@ impl World<'_> {
         for index in 0..self.machines.len() {
             let (chosen, left): (Vec<_>, Vec<_>) = self.machines[index].damage.iter().cloned().partition(|it| is_chosen(self, index, it));
             self.machines[index].damage = left;
-            for damage in chosen.into_iter().filter(|damage| damage.is_still_on_disk()) {
+            for damage in chosen.iter().filter(|damage| damage.is_still_on_disk()) {
                 self.log_event("cure", &format!("{} is put back", damage.path.display()));
-                self.overwrite(&damage.path, &damage.sound)?;
+                self.disk_with(&damage.path)?.overwrite(&damage.path, &damage.sound)?;
                 let needs_restart = damage.part.is_segment();
                 self.machines[index].life.iter_mut().for_each(|life| life.needs_restart |= needs_restart);
             }
+            chosen.iter().flat_map(|damage| &damage.bad_block).for_each(|block| block.clear());
         }
         Ok(())
     }

@@ -1,16 +1,18 @@
-//! Models silent disk corruption.
+//! Models silent disk corruption and unreadable blocks.
 //!
 //! Only detectable corruption is injected. Kafka's formats have no checksum for a batch's offset
 //! and leader epoch, nor for the digits of a checkpoint.
 
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::Batches;
 
 use crate::chance::pick;
+use crate::kernel::disk::BadBlock;
 
 /// The kinds of files that get damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,11 +44,16 @@ pub(crate) struct Damage {
     pub(crate) damaged: Vec<u8>,
     /// The partition and offset range affected by the corruption.
     pub(crate) offsets: Option<((Uuid, i32), RangeInclusive<i64>)>,
+    /// Set if a block is unreadable instead. The content is then unchanged.
+    pub(crate) bad_block: Option<Rc<BadBlock>>,
 }
 
 impl Damage {
     pub(crate) fn is_still_on_disk(&self) -> bool {
-        std::fs::read(&self.path).is_ok_and(|content| self.is_in(&content))
+        match &self.bad_block {
+            Some(block) => block.is_in(&self.path),
+            None => std::fs::read(&self.path).is_ok_and(|content| self.is_in(&content)),
+        }
     }
 
     /// Returns whether any corrupt bytes remain. An interrupted repair may leave some.
@@ -134,7 +141,7 @@ mod tests {
             let in_order = (0..).zip(valid).take_while(|(offset, batch)| batch.header().base_offset == *offset).count();
             assert_eq!(in_order as i64, *offsets.start());
             let (path, damaged) = (PathBuf::from("0.log"), content[..end].to_vec());
-            let damage = Damage { part: FileKind::Segment, path, sound: sound[..end].to_vec(), damaged, offsets: None };
+            let damage = Damage { part: FileKind::Segment, path, sound: sound[..end].to_vec(), damaged, offsets: None, bad_block: None };
             damage.undo(&damage.path, &mut content);
             assert_eq!(content, sound);
         }

@@ -42,6 +42,8 @@ pub(crate) enum Fault {
     /// A broker freezes, and a new machine takes its `node.id`.
     Successor,
     Disk(Health),
+    /// All disks of all machines hang, for a few seconds or for more than 30.
+    StoragePause,
     /// A node starts with a disk that failed while it was stopped.
     BadDiskAtStart,
     /// A node starts without one or all of its disks mounted.
@@ -55,6 +57,8 @@ pub(crate) enum Fault {
     DeletedReplica,
     /// A block of a file is zeroed or misplaced, or a bit flips.
     Damage(FileKind),
+    /// Reads of one block of a replica's files fail, sometimes after a crash.
+    BadBlock,
     Isolation,
     CutFromControllers,
     OneWayCut,
@@ -122,6 +126,7 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::Disk(Health::ReadOnly),
     Fault::Disk(Health::Broken),
     Fault::Disk(Health::Hung),
+    Fault::StoragePause,
     Fault::BadDiskAtStart,
     Fault::MissingDisk,
     Fault::UnlistedDisk,
@@ -134,6 +139,7 @@ pub(crate) const FAULTS: &[Fault] = &[
     Fault::Damage(FileKind::ProducerSnapshot),
     Fault::Damage(FileKind::Checkpoint),
     Fault::Damage(FileKind::Metadata),
+    Fault::BadBlock,
     Fault::Isolation,
     Fault::CutFromControllers,
     Fault::OneWayCut,
@@ -291,6 +297,7 @@ impl FaultRound {
             Fault::Ambush(work) => self.trigger(world, index, work)?,
             Fault::Twin | Fault::Successor => self.duplicate(world, index, fault == Fault::Successor)?,
             Fault::Disk(health) => self.fail_disk(world, index, health),
+            Fault::StoragePause => pause_storage(world)?,
             Fault::BadDiskAtStart => {
                 self.bring_down(world, Fault::Stop, index)?;
                 let health = pick(&mut world.random, &[Health::ReadOnly, Health::Broken, Health::Full(0)]);
@@ -300,7 +307,15 @@ impl FaultRound {
             Fault::MissingDisk | Fault::UnlistedDisk | Fault::EmptyDisk | Fault::OldDisk | Fault::DeletedReplica => {
                 self.change_disk(world, index, fault)?;
             }
-            Fault::Damage(part) => self.damage(world, index, part)?,
+            Fault::Damage(part) => self.damage(world, index, part, false)?,
+            Fault::BadBlock => {
+                use FileKind::{Checkpoint, CoordinatorSegment, Index, ProducerSnapshot, Segment};
+                if world.random.one_in(3) {
+                    self.bring_down(world, Fault::Kill, index)?;
+                }
+                let part = pick(&mut world.random, &[Segment, Segment, Segment, CoordinatorSegment, Index, ProducerSnapshot, Checkpoint]);
+                self.damage(world, index, part, true)?;
+            }
             Fault::Isolation => self.cut(world, host, (1..=Host::MAX).collect(), true),
             Fault::CutFromControllers => self.cut(world, host, world.plan.controllers.clone(), true),
             Fault::OneWayCut if world.random.one_in(3) => self.cut(world, host, world.clients.iter().map(|it| it.host).collect(), false),
@@ -435,7 +450,7 @@ impl FaultRound {
     }
 
     /// Corrupts a file, and usually makes the cluster read it.
-    fn damage(&mut self, world: &mut World<'_>, index: usize, part: FileKind) -> Result<()> {
+    fn damage(&mut self, world: &mut World<'_>, index: usize, part: FileKind, is_unreadable: bool) -> Result<()> {
         let image = world.checker.image();
         let (mut topic, mut partition) = (self.topic, self.partition);
         if part == FileKind::CoordinatorSegment {
@@ -454,7 +469,7 @@ impl FaultRound {
         let mut candidates: Vec<usize> = heir.filter(|_| hands_over).into_iter().chain([index]).collect();
         candidates.extend(state.replicas.iter().filter_map(machine_of));
         for index in candidates {
-            if world.machines[index].is_retired || !world.damage(index, part, topic, partition)? {
+            if world.machines[index].is_retired || !world.damage(index, part, is_unreadable, topic, partition)? {
                 continue;
             }
             self.reverts.extend((part == FileKind::Metadata).then_some(RevertAction::Restore(index)));
@@ -697,7 +712,7 @@ impl FaultRound {
             }
             RevertAction::Repair(index, place) => {
                 world.log_event("cure", &format!("disk {place} of node {} works again", world.machines[index].host));
-                world.kernel.set_health(world.machines[index].disks[place], Health::Good);
+                world.repair_disk(index, place);
             }
             RevertAction::Mount(index, place, image) => {
                 self.bring_down(world, Fault::Stop, index)?;
@@ -751,6 +766,24 @@ impl FaultRound {
         }
         Ok(())
     }
+}
+
+fn pause_storage(world: &mut World<'_>) -> Result<()> {
+    let (least_ns, spread_ns) = pick(&mut world.random, &[(0, SECOND), (SECOND, 8 * SECOND), (31 * SECOND, 15 * SECOND)]);
+    let duration_ns = least_ns + world.random.below(spread_ns);
+    let health = |world: &World<'_>, (index, place): (usize, usize)| world.kernel.disks[world.machines[index].disks[place]].health;
+    let all = world.machines.iter().enumerate().flat_map(|(index, machine)| (0..machine.disks.len()).map(move |place| (index, place)));
+    let mut disks: Vec<_> = all.filter(|&disk| health(world, disk) == Health::Good).collect();
+    disks.iter().for_each(|&(index, place)| world.fail_disk(index, place, Health::Hung));
+    world.run_for(duration_ns)?;
+    // A crash point may have failed a disk meanwhile.
+    disks.retain(|&disk| health(world, disk) == Health::Hung);
+    for (index, place) in disks {
+        world.repair_disk(index, place);
+    }
+    world.log_event("cure", "the storage works again");
+    world.checker.record_coverage(if duration_ns > 30 * SECOND { "long pauses of all disks" } else { "short pauses of all disks" });
+    Ok(())
 }
 
 /// Waits for a partition to offload its next few records to remote storage.

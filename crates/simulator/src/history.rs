@@ -74,7 +74,8 @@ pub(crate) fn run_simulation(world: &mut World<'_>, seed: u64, rounds: u64, focu
                 // Probe for longer, because threads pile up on a hung disk gradually until a
                 // timeout fires.
                 Fault::Disk(Health::Hung) => round.watch(world, 6 * SECOND)?,
-                Fault::Damage(_) if !world.random.one_in(3) => round.watch(world, 0)?,
+                Fault::StoragePause => round.watch(world, 0)?,
+                Fault::Damage(_) | Fault::BadBlock if !world.random.one_in(3) => round.watch(world, 0)?,
                 _ if world.random.one_in(4) => round.watch(world, 0)?,
                 _ => {}
             }
@@ -164,14 +165,15 @@ fn recover_and_verify(world: &mut World<'_>) -> Result<()> {
         world.triggers.clear();
     }
     world.run_until(LONG_OUTAGE_NS, |world| world.machines.iter().flat_map(|it| &it.life).all(|life| life.wakes_at_ns.is_none()))?;
-    for disk in 0..world.kernel.disks.len() {
-        world.kernel.set_health(disk, Health::Good);
+    for index in 0..world.machines.len() {
+        (0..world.machines[index].disks.len()).for_each(|place| world.repair_disk(index, place));
     }
     retire_duplicate_nodes(world);
     world.undo_damage(|_, _, damage| damage.part == FileKind::Metadata)?;
     for index in active_machines(world) {
-        // A log directory that has failed comes back only with a restart, as in Kafka.
-        if world.machines[index].life.as_ref().is_some_and(|life| !life.bad_disks.is_empty() || life.had_damaged_metadata()) {
+        // A log directory that has failed comes back only with a restart, as in Kafka. One that
+        // was hung or full must recover by itself.
+        if world.machines[index].life.as_ref().is_some_and(|life| !life.failed_disks.is_empty() || life.had_damaged_metadata()) {
             world.stop(index, STOP_TIMEOUT_NS)?;
         }
         world.start(index)?;

@@ -23,8 +23,12 @@ pub(crate) struct Incarnation {
     pub(crate) is_ending: bool,
     /// When to resume the process, if a fault trigger has paused it.
     pub(crate) wakes_at_ns: Option<u64>,
-    /// The indexes of the disks that had a fault while this process ran.
+    /// The indexes of the disks that are hung or full now, or are in `failed_disks`.
     pub(crate) bad_disks: BTreeSet<usize>,
+    /// The disks that failed or were missing while this process ran. Only they justify a restart.
+    pub(crate) failed_disks: BTreeSet<usize>,
+    /// The disks that had no space, not even the reserve, at some time while this process ran.
+    pub(crate) filled_disks: BTreeSet<usize>,
     /// Whether a disk of any machine was full while this process ran.
     pub(crate) saw_full_disk: bool,
     /// The file corruptions that existed at some time while this process ran.

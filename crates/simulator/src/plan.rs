@@ -5,6 +5,7 @@ use ottla_wire::common::random::Random;
 use ottla_wire::common::uuid::Uuid;
 
 use crate::chance::pick;
+use crate::kernel::disk::Health;
 use crate::kernel::network::{Host, address_of};
 use crate::load::{DELIVERY_COUNT_LIMIT, INPUT_TOPIC, OUTPUT_TOPIC, Role, SMALL_FETCH_BYTES};
 use crate::store::{STORE, STORE_PORT};
@@ -90,6 +91,7 @@ pub(crate) struct ClusterPlan {
     /// The features that are not at their default levels.
     pub(crate) features: Vec<&'static str>,
     pub(crate) syncs_all: bool,
+    has_hang_timeout: bool,
     /// The offset at which the topics begin.
     pub(crate) first_offset: i64,
     pub(crate) max_open_files: u64,
@@ -121,6 +123,7 @@ impl ClusterPlan {
             has_fstab: random.one_in(2),
             features: ["eligible.leader.replicas.version=0", "transaction.version=1"].into_iter().filter(|_| random.one_in(3)).collect(),
             syncs_all: random.one_in(5),
+            has_hang_timeout: random.one_in(8),
             first_offset: pick(random, &[0, 0, 0, 0, (1 << 31) - 40, (1 << 32) - 40]),
             max_open_files: pick(random, &[200, 4096]),
             worker_threads: pick(random, &["1", "2"]),
@@ -140,7 +143,6 @@ impl ClusterPlan {
                 ("initial.broker.registration.timeout.ms", pick(random, &[8000, 20_000])),
                 ("replica.fetch.max.bytes", pick(random, &[SMALL_FETCH_BYTES as u64, 1 << 20])),
                 ("replica.fetch.response.max.bytes", pick(random, &[2 * SMALL_FETCH_BYTES as u64, 10 << 20, 10 << 20])),
-                ("log.dir.hang.timeout.ms", pick(random, &[4000, 6000])),
                 ("log.scrub.interval.ms", pick(random, &[10_000, 25_000])),
                 ("share.coordinator.snapshot.update.records.per.snapshot", pick(random, &[5, 500])),
             ],
@@ -151,6 +153,11 @@ impl ClusterPlan {
         self.tiering = Some(Tiering::new(random, self.first_offset));
         // Shorter rolls waste time on fault-free uploads; longer ones rarely overlap a fault.
         self.settings.iter_mut().filter(|(name, _)| *name == "log.roll.ms").for_each(|(_, ms)| *ms = (*ms).clamp(3000, 8000));
+    }
+
+    /// Returns whether a node may take a disk in this state offline until a restart.
+    pub(crate) fn is_disk_failure(&self, health: Health) -> bool {
+        matches!(health, Health::ReadOnly | Health::Broken) || (health == Health::Hung && self.has_hang_timeout)
     }
 
     /// Formats the voters for `controller.quorum.voters` or `--initial-controllers`.
@@ -183,6 +190,7 @@ impl ClusterPlan {
         } else {
             lines.push(format!("controller.quorum.voters={}", self.voters()));
         }
+        lines.extend(self.has_hang_timeout.then(|| "log.dir.hang.timeout.ms=5000".to_owned()));
         lines.extend(self.syncs_all.then(|| "log.flush.interval.messages=1".to_owned()));
         lines.extend((self.balances && self.controllers.contains(&id)).then(|| BALANCER_SETTINGS.to_owned()));
         lines.extend(self.settings.iter().map(|(name, value)| format!("{name}={value}")));

@@ -70,7 +70,16 @@ struct Outcome {
     reached: BTreeMap<&'static str, u64>,
 }
 
-fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
+/// Saves the output of a failed run, because a failure may not recur.
+fn save_output(seed: u64, output: &str, options: &Options) -> Result<PathBuf> {
+    let parent = options.keep.clone().unwrap_or_else(std::env::temp_dir);
+    let (mut file, path) = tempfile::Builder::new().prefix(&format!("ottla-seed-{seed}-")).suffix(".log").tempfile_in(parent)?.keep()?;
+    file.write_all(output.as_bytes())?;
+    Ok(path)
+}
+
+/// Returns a run's outcome and its output.
+fn run_seed(seed: u64, options: &Options) -> Result<(Outcome, String)> {
     // Keep the disks on tmpfs if possible. Path lengths are fixed, for determinism.
     let memory = Path::new("/dev/shm");
     let parent = options.keep.clone().unwrap_or_else(|| if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() });
@@ -85,7 +94,7 @@ fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
     if options.keep.is_some() {
         world.store.save(&root.path().join("bucket"))?;
     }
-    Ok(Outcome {
+    let outcome = Outcome {
         failure,
         simulated_ns: world.kernel.now_ns,
         calls: world.kernel.calls,
@@ -93,7 +102,8 @@ fn run_seed(seed: u64, options: &Options) -> Result<Outcome> {
         records: world.checker.committed_records(),
         permitted_losses: world.checker.permitted_losses().len(),
         reached: world.checker.reached.clone(),
-    })
+    };
+    Ok((outcome, world.output.take()))
 }
 
 /// Runs the simulations and returns whether all passed.
@@ -112,13 +122,20 @@ pub(crate) fn run(options: &Options) -> Result<bool> {
             && !is_stopped.load(Ordering::Relaxed)
             && started.elapsed() < options.time_limit
         {
-            let mut outcome = run_seed(seed, options)?;
+            let (mut outcome, mut output) = run_seed(seed, options)?;
             if options.repeats && outcome.failure.is_none() {
-                let again = run_seed(seed, options)?;
+                let (again, second_output) = run_seed(seed, options)?;
+                output += &second_output;
                 outcome.failure = (again != outcome).then(|| ("the simulator failed", format!("{outcome:?} became {again:?}")));
             }
             if let Some((invariant, detail)) = &outcome.failure {
-                writeln!(std::io::stdout(), "seed {seed}, at {} s: {invariant}: {detail}", outcome.simulated_ns / SECOND)?;
+                let failure = format!("seed {seed}, at {} s: {invariant}: {detail}\n", outcome.simulated_ns / SECOND);
+                std::io::stdout().write_all(failure.as_bytes())?;
+                writeln!(
+                    std::io::stdout(),
+                    "the output of seed {seed} is in {}",
+                    save_output(seed, &(output + &failure), options)?.display()
+                )?;
                 if options.stops_at_failure {
                     is_stopped.store(true, Ordering::Relaxed);
                 }

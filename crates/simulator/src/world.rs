@@ -2,6 +2,7 @@
 //!
 //! Like a service manager, it also restarts nodes and clients that exit.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -57,6 +58,8 @@ pub(crate) struct World<'a> {
     pub(crate) takeover: Option<String>,
     pub(crate) programs: &'a Programs,
     pub(crate) root: PathBuf,
+    /// All that `--tell` would print, which is saved if the run fails.
+    pub(crate) output: RefCell<String>,
     started_clients: u32,
 }
 
@@ -79,20 +82,37 @@ impl<'a> World<'a> {
         let mut kernel = Kernel::new(Random::new(random.next_u64()));
         kernel.network.max_latency_ns = [1, 1, 10][random.below(3) as usize] * MILLISECOND;
         kernel.max_sync_ns = [1, 5, 40][random.below(3) as usize] * MILLISECOND;
-        let (machines, clients, triggers, tools, started_clients) = Default::default();
+        let (machines, clients, triggers, tools, output, started_clients) = Default::default();
         let (checker, root) = (InvariantChecker::new(plan.syncs_all), root.to_owned());
         if is_tiered {
             plan.add_tiering(&mut random);
             kernel.network.serve(STORE, STORE_PORT);
         }
         let store = Store::new(Random::new(!seed));
-        World { kernel, store, checker, plan, random, machines, clients, triggers, tools, takeover: None, programs, root, started_clients }
+        World {
+            kernel,
+            store,
+            checker,
+            plan,
+            random,
+            machines,
+            clients,
+            triggers,
+            tools,
+            takeover: None,
+            programs,
+            root,
+            output,
+            started_clients,
+        }
     }
 
     pub(crate) fn log_event(&self, who: &str, what: &str) {
+        let line = format!("{:9.4} {who:10} {what}\n", self.kernel.now_ns as f64 / SECOND as f64);
         if self.programs.log_filter.is_some() {
-            let _ = writeln!(std::io::stdout(), "{:9.4} {who:10} {what}", self.kernel.now_ns as f64 / SECOND as f64);
+            let _ = std::io::stdout().write_all(line.as_bytes());
         }
+        self.output.borrow_mut().push_str(&line);
     }
 
     fn spawn(&mut self, host: Host, path: &Path, directory: PathBuf, arguments: Vec<String>, max_open_files: u64) -> Result<ProcessId> {
@@ -143,11 +163,22 @@ impl<'a> World<'a> {
     pub(crate) fn fail_disk(&mut self, index: usize, place: usize, health: Health) {
         self.log_event("fault", &format!("disk {place} of node {} is {health:?}", self.machines[index].host));
         self.kernel.set_health(self.machines[index].disks[place], health);
-        self.machines[index].life.iter_mut().for_each(|life| life.bad_disks.extend([place]));
+        if let Some(life) = &mut self.machines[index].life {
+            life.bad_disks.insert(place);
+            life.failed_disks.extend(self.plan.is_disk_failure(health).then_some(place));
+            life.filled_disks.extend(matches!(health, Health::Full(_)).then_some(place));
+        }
         for life in self.machines.iter_mut().filter_map(|machine| machine.life.as_mut()) {
             life.saw_full_disk |= matches!(health, Health::Full(_));
         }
         self.checker.stopped_cleanly.remove(&self.machines[index].id());
+    }
+
+    pub(crate) fn repair_disk(&mut self, index: usize, place: usize) {
+        self.kernel.set_health(self.machines[index].disks[place], Health::Good);
+        if let Some(life) = self.machines[index].life.as_mut().filter(|life| !life.failed_disks.contains(&place)) {
+            life.bad_disks.remove(&place);
+        }
     }
 
     /// Starts a node unless it is already running.
@@ -165,8 +196,13 @@ impl<'a> World<'a> {
         let damage = self.machines[index].damage.iter().filter(|damage| damage.is_still_on_disk()).cloned().collect();
         let saw_full_disk =
             self.machines.iter().flat_map(|it| &it.disks).any(|disk| matches!(self.kernel.disks[*disk].health, Health::Full(_)));
+        let (machine, bad_disks) = (&self.machines[index], self.bad_disks(index));
+        let health = |place: &usize| self.kernel.disks[machine.disks[*place]].health;
+        let filled_disks = bad_disks.iter().copied().filter(|place| matches!(health(place), Health::Full(_))).collect();
+        let has_failed = |place: &usize| machine.missing_disks.contains(place) || self.plan.is_disk_failure(health(place));
+        let failed_disks = bad_disks.iter().copied().filter(has_failed).collect();
         self.machines[index].life =
-            Some(Incarnation { process, bad_disks: self.bad_disks(index), saw_full_disk, damage, ..Default::default() });
+            Some(Incarnation { process, bad_disks, failed_disks, filled_disks, saw_full_disk, damage, ..Default::default() });
         self.machines[index].node().iter().for_each(|node| self.checker.on_node_start(node));
         self.on_activity_start(index, NodeActivity::Start);
         Ok(())
@@ -419,7 +455,7 @@ impl<'a> World<'a> {
         }
         if let Some(life) = index.and_then(|index| self.machines[index].life.as_mut()) {
             life.is_ready |= line.starts_with("ottla ready");
-            life.is_ending |= !life.bad_disks.is_empty() && line.contains("serve: ") && line.ends_with(" shutting down");
+            life.is_ending |= !life.failed_disks.is_empty() && line.contains("serve: ") && line.ends_with(" shutting down");
             life.last_error = line;
         } else if let Some((_, output)) = self.tools.get_mut(&process) {
             *output += &(line + "\n");
@@ -441,8 +477,10 @@ impl<'a> World<'a> {
             let machine = &mut self.machines[index];
             let (life, id, host) = (machine.life.take().context("a life")?, machine.id(), machine.host);
             let is_unfenced = self.checker.image().cluster.broker(id).is_some_and(|broker| !broker.fenced);
+            // A start must write, and so must a voter on its metadata disk.
+            let needs_space = |&place: &usize| !life.is_ready || (place == 0 && self.plan.controllers.contains(&machine.node_id));
             let is_true = |cause: ExitCause| match cause {
-                ExitCause::DiskFault => !life.bad_disks.is_empty(),
+                ExitCause::DiskFault => !life.failed_disks.is_empty() || life.filled_disks.iter().any(needs_space),
                 ExitCause::DamagedMetadata => life.had_damaged_metadata(),
                 ExitCause::NoController => !life.is_ready,
                 ExitCause::FullController => !life.is_ready && life.saw_full_disk,

@@ -1,4 +1,4 @@
-//! A disk that can lose its power, fill up, turn read-only, fail and hang.
+//! A disk that can lose its power, fill up, turn read-only, fail, hang and have bad blocks.
 //!
 //! The files are real. The disk also tracks what was synced: each directory's entries, and the old
 //! content of each file changed since. A power cut keeps a random part of the unsynced data: all,
@@ -8,17 +8,22 @@
 //! Invariant: only synced content under synced directory entries is guaranteed to survive. There is
 //! no background writeback.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
 use ottla_wire::common::random::Random;
 
 /// The size of an atomic disk write, in bytes.
 const SECTOR_BYTES: usize = 512;
+/// The granularity of read errors.
+pub(crate) const BLOCK_BYTES: usize = 4096;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Health {
@@ -30,6 +35,24 @@ pub(crate) enum Health {
     Broken,
     /// Every operation blocks.
     Hung,
+}
+
+/// A block whose reads fail until its file is replaced, or truncated before the block.
+#[derive(Debug)]
+pub(crate) struct BadBlock {
+    /// The file's real inode number, or `None` once the block is readable.
+    file: Cell<Option<u64>>,
+    position: u64,
+}
+
+impl BadBlock {
+    pub(crate) fn is_in(&self, path: &Path) -> bool {
+        fs::metadata(path).is_ok_and(|it| Some(it.ino()) == self.file.get())
+    }
+
+    pub(crate) fn clear(&self) {
+        self.file.set(None);
+    }
 }
 
 /// A simulated inode number. The root directory is 0.
@@ -75,6 +98,7 @@ pub(crate) struct Disk {
     nodes: Vec<Node>,
     by_real_inode: HashMap<u64, Inode>,
     unsynced: Vec<DirChange>,
+    bad_blocks: Vec<Rc<BadBlock>>,
     /// A logical clock that orders disk operations.
     moment: u64,
 }
@@ -82,7 +106,7 @@ pub(crate) struct Disk {
 impl Disk {
     pub(super) fn new(root: PathBuf) -> io::Result<Disk> {
         let (nodes, by_real_inode, unsynced) = Default::default();
-        let mut disk = Disk { root, health: Health::Good, nodes, by_real_inode, unsynced, moment: 0 };
+        let mut disk = Disk { root, health: Health::Good, nodes, by_real_inode, unsynced, bad_blocks: Vec::new(), moment: 0 };
         disk.restore(&DiskImage::default())?;
         Ok(disk)
     }
@@ -171,6 +195,25 @@ impl Disk {
         }
     }
 
+    pub(crate) fn add_bad_block(&mut self, path: &Path, position: u64) -> io::Result<Rc<BadBlock>> {
+        let block = Rc::new(BadBlock { file: Cell::new(Some(fs::metadata(path)?.ino())), position });
+        self.bad_blocks.push(Rc::clone(&block));
+        Ok(block)
+    }
+
+    fn bad_blocks_of(&self, inode: Inode) -> impl Iterator<Item = &Rc<BadBlock>> {
+        self.bad_blocks.iter().filter(move |block| block.file.get().and_then(|real| self.to_simulated_inode(real)) == Some(inode))
+    }
+
+    pub(super) fn is_unreadable(&self, inode: Inode, bytes: Range<u64>) -> bool {
+        self.bad_blocks_of(inode).any(|block| block.position < bytes.end && bytes.start < block.position + BLOCK_BYTES as u64)
+    }
+
+    pub(super) fn before_truncation(&mut self, inode: Inode, len: u64, now_ns: u64) -> io::Result<()> {
+        self.bad_blocks_of(inode).filter(|block| block.position >= len).for_each(|block| block.clear());
+        self.before_write(inode, now_ns)
+    }
+
     pub(super) fn real_file(&self, inode: Inode) -> io::Result<File> {
         match &self.nodes[inode].content {
             Content::File { real, .. } => File::options().read(true).write(true).open(real),
@@ -245,8 +288,9 @@ impl Disk {
         let loses_all_content = random.one_in(3);
         self.persist_dir_changes(|_| random.below(4) < names_kept_of_4);
         let mut image = DiskImage::default();
-        let mut open = vec![(PathBuf::new(), 0)];
+        let (mut open, mut bad_blocks) = (vec![(PathBuf::new(), 0)], Vec::new());
         while let Some((path, inode)) = open.pop() {
+            bad_blocks.extend(self.bad_blocks_of(inode).map(|block| (self.root.join(&path), Rc::clone(block))));
             let content = match &self.nodes[inode].content {
                 Content::Directory(names) => {
                     open.extend(names.iter().map(|(name, &inode)| (path.join(name), inode)));
@@ -260,7 +304,13 @@ impl Disk {
                 image.0.insert(path, (content, self.nodes[inode].modified_ns));
             }
         }
-        self.restore(&image)
+        self.restore(&image)?;
+        for (path, block) in bad_blocks {
+            let file = fs::metadata(path)?;
+            block.file.set((block.position < file.len()).then_some(file.ino()));
+            self.bad_blocks.push(block);
+        }
+        Ok(())
     }
 
     /// Takes a snapshot of the disk, including unsynced data.
@@ -281,6 +331,7 @@ impl Disk {
 
     /// Restores the disk from a snapshot, as fully synced. No process may have the disk open.
     pub(crate) fn restore(&mut self, image: &DiskImage) -> io::Result<()> {
+        self.bad_blocks.drain(..).for_each(|block| block.clear());
         (self.nodes, self.by_real_inode, self.unsynced) = Default::default();
         for directory in [self.root.clone(), self.hard_links()] {
             if directory.exists() {

@@ -1,7 +1,7 @@
 //! The operations that must be available under the current faults (`docs/broker/durability.md`).
 //!
-//! A broker is healthy for a partition if it is running, is neither paused nor isolated, and has
-//! had no fault on its metadata disk or that partition's disk since startup.
+//! A broker is healthy for a partition if it is running, is neither paused nor isolated, and its
+//! metadata disk and that partition's disk work and have not failed since startup.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

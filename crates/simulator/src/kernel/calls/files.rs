@@ -1,6 +1,7 @@
 //! File system calls. They are passed to the real kernel if the simulated disk's health allows, and
 //! the disk records their changes.
 
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
@@ -55,7 +56,7 @@ impl Syscall<'_> {
             return return_errno(libc::ENOSPC);
         }
         if let Some(inode) = existing.filter(|_| flags & libc::O_TRUNC != 0) {
-            self.disks[disk].before_write(inode, self.now_ns)?;
+            self.disks[disk].before_truncation(inode, 0, self.now_ns)?;
         }
         let number = self.tracee.run_syscall()? as i32;
         if number >= 0 {
@@ -121,9 +122,40 @@ impl Syscall<'_> {
         self.change_dir_entry(FileOperation::Remove, path, |call, disk, path| call.disks[disk].removed(path))
     }
 
-    pub(super) fn read_file(&self) -> Result<Outcome> {
+    /// Like [`Syscall::obstacle`], for a read of `bytes`.
+    pub(super) fn read_obstacle(&self, disk: DiskId, inode: Inode, bytes: Range<u64>) -> Option<Result<Outcome>> {
+        self.obstacle(disk, false).or_else(|| self.disks[disk].is_unreadable(inode, bytes).then(|| return_errno(libc::EIO)))
+    }
+
+    /// Handles `preadv` and `preadv2`. With `RWF_NOWAIT`, the seed decides what is cached.
+    pub(super) fn read_vectored(&mut self, flags: i32) -> Result<Outcome> {
+        let [file, address, count, position, ..] = self.arguments;
+        let Descriptor::Stored(disk, inode, _) = self.descriptor(file) else { return PASS_THROUGH };
+        let pieces = self.tracee.read_iovecs(address, count)?;
+        let bytes = position..position.saturating_add(pieces.iter().map(|piece| piece.1 as u64).sum());
+        if flags & libc::RWF_NOWAIT == 0 {
+            return self.read_file(bytes);
+        }
+        if self.read_obstacle(disk, inode, bytes).is_some() || self.random.one_in(5) {
+            return return_errno(libc::EAGAIN);
+        }
+        // Emulated, because the host's file system may reject the flag or miss its own cache.
+        let &(buffer, len) = pieces.first().context("a read has no buffer")?;
+        let mut content = vec![0; len];
+        let read = self.disks[disk].real_file(inode)?.read_at(&mut content, position)?;
+        self.tracee.write(buffer, &content[..read])?;
+        return_value(read)
+    }
+
+    /// Handles `sync_file_range`, which makes nothing durable.
+    pub(super) fn write_back(&self) -> Result<Outcome> {
+        let Descriptor::Stored(disk, ..) = self.descriptor(self.arguments[0]) else { return return_value(0) };
+        self.obstacle(disk, false).unwrap_or_else(|| return_value(0))
+    }
+
+    pub(super) fn read_file(&self, bytes: Range<u64>) -> Result<Outcome> {
         match self.descriptor(self.arguments[0]) {
-            Descriptor::Stored(disk, ..) => self.obstacle(disk, false).unwrap_or(PASS_THROUGH),
+            Descriptor::Stored(disk, inode, _) => self.read_obstacle(disk, inode, bytes).unwrap_or(PASS_THROUGH),
             _ => PASS_THROUGH,
         }
     }
@@ -165,7 +197,7 @@ impl Syscall<'_> {
         if let Some(outcome) = self.obstacle(disk, true) {
             return outcome;
         }
-        self.disks[disk].before_write(inode, self.now_ns)?;
+        self.disks[disk].before_truncation(inode, self.arguments[1], self.now_ns)?;
         self.tracee.run_syscall()?;
         self.report(FileOperation::Truncate, path);
         PASS_THROUGH

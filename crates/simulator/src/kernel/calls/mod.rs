@@ -22,6 +22,7 @@ use super::{Event, Kernel, ProcessExit};
 /// The clock advances after this many system calls, so a busy program cannot freeze time.
 const SYSCALLS_PER_TICK: u64 = 50;
 const TICK_NS: u64 = 100_000;
+const SYS_CACHESTAT: i64 = 451;
 
 /// Whether a thread continues or blocks after a system call.
 enum Outcome {
@@ -112,7 +113,7 @@ impl Syscall<'_> {
             libc::SYS_clock_gettime => self.read_clock(),
             libc::SYS_getrandom => self.random_bytes(),
             libc::SYS_sched_getaffinity => self.tracee.write(c, &0b11u64.to_le_bytes()).and(return_value(8)),
-            libc::SYS_getcpu => return_errno(libc::ENOSYS),
+            libc::SYS_getcpu | SYS_CACHESTAT => return_errno(libc::ENOSYS),
             libc::SYS_exit_group => Ok(Outcome::Exit(a as i32)),
 
             libc::SYS_epoll_create1 => {
@@ -145,7 +146,13 @@ impl Syscall<'_> {
             libc::SYS_pwrite64 => self.write(&[(b, c as usize)], Some(d)),
             libc::SYS_pwritev | libc::SYS_pwritev2 => self.write(&self.tracee.read_iovecs(b, c)?, Some(d)),
             libc::SYS_read if matches!(self.descriptor(a), Descriptor::Socket(_)) => self.receive(false),
-            libc::SYS_read | libc::SYS_pread64 | libc::SYS_preadv | libc::SYS_preadv2 | libc::SYS_getdents64 => self.read_file(),
+            // Only whole files are read without a position.
+            libc::SYS_read | libc::SYS_getdents64 => self.read_file(0..u64::MAX),
+            libc::SYS_pread64 => self.read_file(d..d.saturating_add(c)),
+            libc::SYS_preadv => self.read_vectored(0),
+            libc::SYS_preadv2 => self.read_vectored(self.arguments[5] as i32),
+            libc::SYS_readahead => return_value(0),
+            libc::SYS_sync_file_range => self.write_back(),
             libc::SYS_fcntl if matches!(b as i32, libc::F_DUPFD | libc::F_DUPFD_CLOEXEC) => {
                 let original = self.descriptor(a);
                 self.open_descriptor(|_, _| original)

@@ -143,10 +143,10 @@ impl Syscall<'_> {
     pub(super) fn send_file(&mut self) -> Result<Outcome> {
         let [_, file, position_address, len, ..] = self.arguments;
         let Descriptor::Stored(disk, inode, _) = self.descriptor(file) else { return return_errno(libc::EINVAL) };
-        if let Some(outcome) = self.obstacle(disk, false) {
+        let position = u64::from_le_bytes(self.tracee.read(position_address)?);
+        if let Some(outcome) = self.read_obstacle(disk, inode, position..position + len) {
             return outcome;
         }
-        let position = u64::from_le_bytes(self.tracee.read(position_address)?);
         let mut bytes = vec![0; len as usize];
         let read = self.disks[disk].real_file(inode)?.read_at(&mut bytes, position)?;
         bytes.truncate(read);
