@@ -90,6 +90,29 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
 }
 
 #[tokio::test]
+async fn an_uncleanly_elected_leader_gets_a_lost_segment_from_a_replica_that_returns() {
+    let mut cluster = start_with_records().await;
+    let servers = cluster.bootstrap();
+    let plan = cluster.dir.path().join("plan.json");
+    std::fs::write(&plan, r#"{"version":1,"partitions":[{"topic":"t","partition":0,"replicas":[1,2]}]}"#).expect("written");
+    tool("kafka-reassign-partitions", &["--bootstrap-server", &servers, "--execute", "--reassignment-json-file", &plan.to_string_lossy()]);
+    tool(
+        "kafka-configs",
+        &["--bootstrap-server", &servers, "--alter", "--topic", "t", "--add-config", "unclean.leader.election.enable=true"],
+    );
+    assert_eq!(cluster.take(2).terminate(), Some(0));
+    drop(cluster.take(1));
+    let lost = segment_paths(&cluster.dir.path().join("data-2/t-0")).swap_remove(1);
+    ["log", "index", "timeindex"].iter().for_each(|suffix| std::fs::remove_file(lost.with_extension(suffix)).expect("removed"));
+    cluster.start_nodes(&[2]);
+    let consume = format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end");
+    assert!((1..lines().len()).contains(&call(&consume).output().await.stdout.len()), "the leader serves what it has");
+    cluster.start_nodes(&[1]);
+    wait_until_async("the hole is filled", async || call(&consume).output().await.stdout == lines().as_bytes()).await;
+    cluster.stop_and_compare(&["t"]);
+}
+
+#[tokio::test]
 async fn a_coordinator_loads_after_its_log_is_repaired() {
     let mut cluster = Cluster::start();
     let servers = cluster.bootstrap();

@@ -23,6 +23,9 @@ struct RepairStatus {
 #[derive(Default)]
 pub struct Repairs {
     cases: Mutex<BTreeMap<TopicPartition, RepairStatus>>,
+    /// The partitions that were loaded with unexplained gaps, until the node takes them to check.
+    #[doc(hidden)]
+    pub logs_with_gaps: Mutex<Vec<TopicPartition>>,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
     /// The number of log scrubs requested so far.

@@ -38,6 +38,10 @@ impl Gaps {
         self.unconfirmed.front().map(|gap| gap.end)
     }
 
+    pub(super) fn forget(&mut self, end: i64) {
+        self.unconfirmed.retain(|gap| gap.end != end);
+    }
+
     /// Discards the gaps below `offset`, after the records there were deleted.
     pub(super) fn forget_below(&mut self, offset: i64) {
         self.unconfirmed.retain(|gap| gap.end > offset);

@@ -145,6 +145,9 @@ impl<L: ReplicaLog> Partition<L> {
     ) -> Partition<L> {
         // Errors can be ignored here, because they take the log directory offline.
         let gaps = log.as_ref().filter(|_| registration.replicas.len() > 1).and_then(|log| log.unexplained_gaps().ok());
+        if gaps.as_ref().is_some_and(|gaps| !gaps.is_empty()) {
+            host.repairs.logs_with_gaps.lock().push(topic_partition.clone());
+        }
         let (disk, agreement) = (log.as_ref().and_then(|log| log.disk()), LastCopyTracker::new(registration.leader_epoch));
         let state = State {
             log,

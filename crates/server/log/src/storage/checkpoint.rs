@@ -85,7 +85,9 @@ fn format_checkpoint(lines: Vec<String>) -> String {
 
 fn read_lines<T>(path: &Path, parse: impl Fn(&str) -> Option<T>) -> Result<Vec<T>, StorageError> {
     let malformed = |what: String| StorageError::new(path, std::io::Error::new(std::io::ErrorKind::InvalidData, what));
-    let Some(content) = fs::read_if_exists(path)? else { return Ok(Vec::new()) };
+    let read = fs::with_retry(|| fs::read_if_exists(path));
+    let read = read.map_err(|error| if error.is_unreadable() { malformed(error.reason.to_string()) } else { error });
+    let Some(content) = read? else { return Ok(Vec::new()) };
     parse_lines(&content, parse).map_err(malformed)
 }
 

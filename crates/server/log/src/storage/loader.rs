@@ -8,7 +8,7 @@
 //! 3. After an unclean stop every segment from the recovery point on is read, except one that ends
 //!    exactly there. The log is cut at the first batch that is incomplete or invalid, or at a
 //!    hole between two segments ([`super::unsynced_tail`]). Later segments are removed, and indexes
-//!    are rebuilt.
+//!    are rebuilt. Unreadable batches before the end of the log stay, as [`damage`].
 //! 4. Missing or damaged leader epochs are read from the batches; epochs beyond the end or before
 //!    the start are removed. The producer state is rebuilt from the newest snapshot and the batches
 //!    after it.
@@ -28,17 +28,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use ottla_wire::protocol::batch::{BatchHeader, BatchView};
+
 use super::bad_blocks::block_at;
 use super::damage::{self, TaintedState};
 use super::epochs::LeaderEpochs;
 use super::errors::StorageError;
 use super::log::{AppendOrigin, LogOptions};
-use super::producer_state::{ProducerState, snapshot_producers};
+use super::producer_state::{CompletedTxn, ProducerState, snapshot_producers};
 use super::segment::{
     Boundary, DELETED_SUFFIX, INDEX_SUFFIX, LOG_SUFFIX, OffsetLookup, Segment, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX, end_txn_marker,
     producer_batch, segment_path,
 };
 use super::tier_markers::{self, MISSING_TAIL_FILE, TIERED_MARKER_FILE, TierMarkers};
+use super::txn_index::AbortedTxn;
 use super::txn_index_list::{TXN_INDEX_LIST, TxnIndexList};
 use super::unsynced_tail::UnsyncedTail;
 use super::{checkpoint, fs};
@@ -184,7 +187,7 @@ impl LogLoader<'_> {
             self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
         } else if let Some(last) = segments.values().next_back().cloned()
             && last.read_end()?.1 < last.size_bytes()
-            && !last.has_bad_blocks()
+            && (!last.has_bad_blocks() || last.read_end()?.0 >= self.options.recovery_point)
         {
             tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
             let before = segments.range(..last.base_offset()).map(|(base, segment)| (*base, segment.clone())).collect();
@@ -310,7 +313,9 @@ impl LogLoader<'_> {
         }
         let mut aborted = Vec::new();
         for &base_offset in &bases {
-            fs::empty_if_unreadable(|| self.open(base_offset)?.collect_aborted(first, first, &mut aborted))?;
+            self.open(base_offset)?
+                .collect_aborted(first, first, &mut aborted)
+                .or_else(|it| if it.is_damage() { Ok(false) } else { Err(it) })?;
         }
         let mut open: Vec<(i64, i64)> = aborted.iter().map(|txn| (txn.producer_id, txn.first_offset)).collect();
         for offset in found.iter().filter_map(|path| ProducerState::snapshot_offset(path)).filter(|offset| *offset > first) {
@@ -464,7 +469,8 @@ impl LogLoader<'_> {
                 let next = bases.get(bases.partition_point(|&base| base <= base_offset));
                 next.inspect(|&&next| segment.set_end_offset(next));
                 let has_lost_entries = txn_indexes.had_more_entries(base_offset, segment.aborted_count());
-                let lacks_indexes = base_offset < unflushed_from && (has_lost_entries || !segment.indexes_are_sane()?);
+                let lacks_indexes = base_offset < unflushed_from
+                    && (has_lost_entries || txn_indexes.is_partly_replayed(base_offset) || !segment.indexes_are_sane()?);
                 if lacks_indexes
                     && (next.is_some() || (!has_lost_entries && self.is_appendable(&segment)?))
                     && segment.has_lost_records()?
@@ -522,12 +528,15 @@ impl LogLoader<'_> {
         };
         let mut producers;
         let mut is_cut = false;
+        // The metadata log is not repaired from other replicas.
+        let skips_bad_blocks = !self.options.records_count_when_flushed;
         let kept = loop {
             producers = self.new_producer_state()?;
             let kept = keeps_snapshots.then(|| producers.ignore_snapshots_after(segment.base_offset()));
             self.listing_is_stale.set(true);
             rebuild_producer_state(&mut producers, before, self.options.log_start_offset, segment.base_offset(), self.now_ms, false)?;
-            let recovery = segment.recover(&mut producers, epochs, &read, &|cut| self.prepare_truncation(segment, cut, later))?;
+            let recovery =
+                segment.recover(&mut producers, epochs, skips_bad_blocks, &read, &|cut| self.prepare_truncation(segment, cut, later))?;
             is_cut |= recovery.is_cut;
             if recovery.is_state_valid && !(is_cut && keeps_snapshots) {
                 break kept.unwrap_or_default();
@@ -544,10 +553,14 @@ impl LogLoader<'_> {
         Ok(())
     }
 
-    /// Deletes the `later` segments before `segment` is truncated. Synced data is quarantined.
+    /// Deletes the `later` segments before `segment` is truncated. Data is quarantined if it was
+    /// synced or has a bad block.
     fn prepare_truncation(&self, segment: &Segment, cut: Boundary, later: &[i64]) -> Result<(), StorageError> {
         // The tail marker is unreliable for the last segment, because truncation does not move it.
-        if cut.offset < self.options.recovery_point || later.first().is_some_and(|&next| next <= self.synced_below()) {
+        if segment.has_bad_blocks()
+            || cut.offset < self.options.recovery_point
+            || later.first().is_some_and(|&next| next <= self.synced_below())
+        {
             let keep = || {
                 let aside = damage::create_quarantine_dir(self.dir(), &self.options.topic_partition)?;
                 damage::quarantine(segment.path(), cut.position..segment.size_bytes(), &aside)?;
@@ -584,7 +597,9 @@ impl LogLoader<'_> {
         let unflushed: Vec<i64> = segments.range(from..).map(|(base, _)| *base).collect();
         for (n, base_offset) in unflushed.iter().enumerate() {
             let segment = segments[base_offset].clone();
-            if n == 0 && !txn_indexes.had_more_entries(*base_offset, segment.aborted_count()) && self.is_synced(&segment, epochs)? {
+            let is_suspect =
+                txn_indexes.had_more_entries(*base_offset, segment.aborted_count()) || txn_indexes.is_partly_replayed(*base_offset);
+            if n == 0 && !is_suspect && self.is_synced(&segment, epochs)? {
                 continue;
             }
             let before: Segments = segments.range(..base_offset).map(|(base, segment)| (*base, segment.clone())).collect();
@@ -705,14 +720,15 @@ pub(super) fn rebuild_producer_state(
 }
 
 /// Reads batches from the end of the producer state up to `end_offset`, and takes a snapshot at
-/// each of `snapshots_at` on the way.
+/// each of `snapshots_at` on the way. Returns the transactions that those batches abort.
 pub(super) fn advance_producer_state(
     producers: &mut ProducerState,
     segments: &Segments,
     log_start_offset: i64,
     end_offset: i64,
     snapshots_at: &[i64],
-) -> Result<(), StorageError> {
+) -> Result<Vec<AbortedTxn>, StorageError> {
+    let mut aborted = Vec::new();
     if end_offset > producers.map_end_offset() {
         let from = segments.range(..=producers.map_end_offset()).next_back().map_or(i64::MIN, |(base, _)| *base);
         for (&base_offset, segment) in segments.range(from..end_offset.max(from)) {
@@ -726,15 +742,7 @@ pub(super) fn advance_producer_state(
                 if header.base_offset >= end_offset {
                     return Ok(false);
                 }
-                if let Some(producer_batch) = producer_batch(header, || control_batch.and_then(end_txn_marker)) {
-                    let mut append = producers.prepare_update(producer_batch.producer_id);
-                    if let Ok(completed) = append.append(&producer_batch, AppendOrigin::Replication, producers.topic_partition()) {
-                        producers.update(append);
-                        if let Some(completed) = completed {
-                            producers.complete_txn(&completed);
-                        }
-                    }
-                }
+                aborted.extend(replay_batch(producers, header, control_batch));
                 Ok(true)
             })?;
             if has_passed_damage {
@@ -742,7 +750,21 @@ pub(super) fn advance_producer_state(
             }
         }
     }
-    Ok(())
+    Ok(aborted)
+}
+
+/// Applies a stored batch to the producer state, and returns the transaction that it aborts.
+pub(super) fn replay_batch(producers: &mut ProducerState, header: &BatchHeader, batch: Option<&BatchView<'_>>) -> Option<AbortedTxn> {
+    let batch = producer_batch(header, || batch.and_then(end_txn_marker))?;
+    let mut append = producers.prepare_update(batch.producer_id);
+    // The leader has accepted this batch, so only an impossible transaction state can fail it.
+    let completed = append.append(&batch, AppendOrigin::Replication, producers.topic_partition()).ok()?;
+    producers.update(append);
+    let completed = completed?;
+    let CompletedTxn { producer_id, first_offset, last_offset, .. } = completed;
+    let last_stable_offset = producers.last_stable_offset_after(&completed);
+    producers.complete_txn(&completed);
+    completed.is_aborted.then_some(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset })
 }
 
 /// Returns a segment's existing files that have the extra suffix `second`, such as `.swap`.

@@ -139,6 +139,7 @@ pub(super) struct Segment {
     inner: Mutex<Inner>,
     damage: KnownDamage,
     bad_blocks: BadBlocks,
+    is_txn_index_unreadable: AtomicBool,
     /// Where the recently written bytes begin, now and after the next [`Segment::age`].
     fresh_from: [AtomicU64; 2],
 }
@@ -191,6 +192,7 @@ impl Segment {
             }),
             damage: KnownDamage::default(),
             bad_blocks: BadBlocks::default(),
+            is_txn_index_unreadable: AtomicBool::new(false),
             fresh_from: Default::default(),
         }
     }
@@ -238,6 +240,7 @@ impl Segment {
             size: AtomicU64::new(size),
             damage: KnownDamage::default(),
             bad_blocks: BadBlocks::default(),
+            is_txn_index_unreadable: AtomicBool::new(false),
             fresh_from: [size; 2].map(AtomicU64::new),
             padding: Padding::default(),
             file,
@@ -345,7 +348,7 @@ impl Segment {
         if size == 0 {
             return Ok(false);
         }
-        // Roll away from bad blocks, which stop crash recovery and make partial writes fail.
+        // Roll away from bad blocks, which make partial writes fail.
         if self.has_bad_blocks() {
             return Ok(true);
         }
@@ -460,7 +463,7 @@ impl Segment {
         {
             return Err(damage.into());
         }
-        self.inner().txn_index.collect(from, to, found)
+        self.inner().txn_index.collect(from, to, found).map_err(|error| self.note_txn_index_error(error))
     }
 
     pub(super) fn aborted_count(&self) -> usize {

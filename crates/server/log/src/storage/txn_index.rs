@@ -23,7 +23,7 @@ pub struct AbortedTxn {
 }
 
 impl AbortedTxn {
-    fn to_bytes(self) -> [u8; ENTRY_SIZE] {
+    pub(super) fn to_bytes(self) -> [u8; ENTRY_SIZE] {
         let mut entry = [0; ENTRY_SIZE];
         let fields = [self.producer_id, self.first_offset, self.last_offset, self.last_stable_offset];
         for (place, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
@@ -68,6 +68,10 @@ impl TxnIndex {
 
     pub(super) fn entry(&mut self, n: usize) -> Result<AbortedTxn, StorageError> {
         self.file.entry(n).map(|entry| AbortedTxn::parse(&entry))
+    }
+
+    pub(super) fn entries(&self) -> Result<Vec<AbortedTxn>, StorageError> {
+        Ok(self.file.bytes()?.as_chunks().0.iter().map(AbortedTxn::parse).collect())
     }
 
     /// Adds the transactions that overlap `[from, to)` to `found`. Returns true if later segments

@@ -17,6 +17,9 @@ use super::errors::StorageError;
 use super::fs;
 
 pub(super) const TXN_INDEX_LIST: &str = "transaction-index-checkpoint";
+/// Listed instead of a count if state was rebuilt without a segment's unreadable batches, so that
+/// the next start does not trust that state either.
+pub(super) const PARTLY_REPLAYED: usize = usize::MAX;
 
 /// The number of entries in each transaction index, by the base offset of its segment.
 #[derive(Debug, Default)]
@@ -31,7 +34,11 @@ impl TxnIndexList {
 
     /// Returns whether the index of the segment at `base_offset` had more than `len` entries.
     pub(super) fn had_more_entries(&self, base_offset: i64, len: usize) -> bool {
-        self.0.get(&base_offset).is_some_and(|listed| *listed > len)
+        self.0.get(&base_offset).is_some_and(|listed| *listed > len && *listed != PARTLY_REPLAYED)
+    }
+
+    pub(super) fn is_partly_replayed(&self, base_offset: i64) -> bool {
+        self.0.get(&base_offset) == Some(&PARTLY_REPLAYED)
     }
 
     /// Writes the list if it has changed, and ignores a full disk.

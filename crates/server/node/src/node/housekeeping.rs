@@ -36,6 +36,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
     tasks.spawn(boxed(run_until_shutdown(broker, balancing::reporter::run(Arc::clone(broker)))));
     tasks.spawn(boxed(replica_moves::run(Arc::clone(broker))));
     tasks.spawn(boxed(repairs::run(Arc::clone(broker))));
+    tasks.spawn(boxed(run_until_shutdown(broker, repairs::holes::run(Arc::clone(broker)))));
     tasks.spawn(boxed(run_until_shutdown(broker, dead_letters::writer::run(Arc::clone(broker)))));
     if let Some(tiering) = &broker.tiering {
         tasks.spawn(boxed(run_until_shutdown(broker, Arc::clone(tiering).run())));

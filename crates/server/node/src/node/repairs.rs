@@ -4,6 +4,7 @@
 //! Most repairs take one fetch. If one takes longer, a leader steps down if that helps readers.
 
 pub(super) mod backfill;
+pub(super) mod holes;
 mod peer;
 
 use std::collections::BTreeSet;
@@ -157,6 +158,20 @@ fn repair(broker: &Broker, topic_partition: &TopicPartition, may_mix: bool, retr
         log.retry_bad_blocks();
     }
     let damage = log.as_ref().map(|log| log.damage()).unwrap_or_default();
+    if let Some(log) = log.as_ref().filter(|_| damage.is_empty() || retries_reads) {
+        match log.rebuild_txn_indexes() {
+            Ok(count) => _ = broker.replicas.host().repairs.repaired.fetch_add(count, Ordering::Relaxed),
+            Err(error) if damage.is_empty() => {
+                broker.replicas.host().repairs.note(topic_partition, true);
+                return Err(Failure {
+                    advice: format!("rebuilding a transaction index failed, and is tried again: {error}"),
+                    has_no_source: false,
+                });
+            }
+            // The index needs the damaged batches.
+            Err(_) => {}
+        }
+    }
     broker.replicas.host().repairs.note(topic_partition, !damage.is_empty());
     let (Some(log), Some(last)) = (log, damage.last()) else { return Ok(false) };
     let Ok(partition) = broker.replicas.partition(&topic_partition.topic, topic_partition.partition) else {

@@ -83,6 +83,12 @@ impl<L: ReplicaLog> Partition<L> {
         Ok(true)
     }
 
+    /// Leaves the gap before offset `end` to the repair, so that a follower does not truncate there.
+    #[doc(hidden)]
+    pub fn forget_gap(&self, end: i64) {
+        self.gaps().forget(end);
+    }
+
     /// Records a topic config change, which may have briefly enabled compaction. Comparing
     /// `LogConfig` instances would miss this, because topics without overrides share one.
     pub(crate) fn note_config_change(&self) {

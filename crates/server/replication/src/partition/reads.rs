@@ -210,7 +210,9 @@ impl<L: ReplicaLog> Partition<L> {
     pub fn read_error_code(&self, error: &StorageError) -> ErrorCode {
         let is_only_copy = || self.registration().replicas.len() == 1 && !self.log().is_ok_and(|log| log.is_tiered());
         let is_lost = || is_only_copy() || self.host.repairs.is_lost(&self.topic_partition);
-        if error.is_damage() && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
+        // A transaction index is rebuilt without another replica.
+        let is_of_index = error.path.extension().is_some_and(|extension| extension == "txnindex");
+        if error.is_damage() && !is_of_index && is_lost() { ErrorCode::CorruptMessage } else { ErrorCode::KafkaStorageError }
     }
 
     /// Returns the lowest log start offset among the live replicas.

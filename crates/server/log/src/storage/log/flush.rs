@@ -165,7 +165,7 @@ impl Log {
 
     pub(super) fn list_txn_indexes(&self) -> Result<(), StorageError> {
         let mut list = self.txn_indexes.lock();
-        list.update(&self.dir(), self.all_segments().iter().map(|segment| (segment.base_offset(), segment.aborted_count())))
+        list.update(&self.dir(), self.all_segments().iter().map(|segment| (segment.base_offset(), segment.aborted_count_to_list())))
     }
 
     /// Returns the monotonic time of the last flush, ms.

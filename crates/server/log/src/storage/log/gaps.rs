@@ -2,8 +2,16 @@
 
 use std::ops::Range;
 
+use ottla_wire::protocol::batch::BatchHeader;
+
 use super::Log;
+use super::repair::{RepairError, Source, intact_batches};
 use crate::storage::errors::StorageError;
+
+/// Returns whether a batch leaves out no offset from `offset` to its end.
+fn is_contiguous(header: &BatchHeader, offset: i64) -> bool {
+    header.base_offset <= offset && header.record_count > header.last_offset_delta
+}
 
 impl Log {
     /// Returns the offset gap before the last batch of a recovered log. The CRC does not cover the
@@ -47,5 +55,58 @@ impl Log {
             gaps.extend(Some(end..pair[1].base_offset()).filter(|gap| !gap.is_empty()));
         }
         Ok(gaps)
+    }
+
+    /// Records as damage each unexplained gap that `source` can fill, and passes it to `found`.
+    /// Fails if some gap could not be compared.
+    #[doc(hidden)]
+    pub fn find_holes(&self, source: &dyn Source, found: impl FnMut(Range<i64>)) -> Result<(), RepairError> {
+        let (truncations, mut holes, mut outcome) = (self.truncations(), Vec::new(), Ok(()));
+        for gap in self.unexplained_gaps()? {
+            match self.can_fill(&gap, source) {
+                Ok(true) if !self.is_compacted_around(&gap)? => holes.push(gap),
+                compared => outcome = outcome.and(compared.map(drop)),
+            }
+        }
+        let writer = self.lock_writer_if_open()?;
+        if self.truncations() != truncations {
+            return Err(RepairError::Failed("the log was truncated".to_owned()));
+        }
+        for hole in &holes {
+            self.floor_segment(hole.end - 1).inspect(|segment| segment.record_hole(hole.start));
+        }
+        drop(writer);
+        holes.into_iter().for_each(found);
+        outcome
+    }
+
+    /// Returns whether `source` has every retained offset of `gap`, in this log's leader epochs.
+    /// With less, the repair could never finish, and readers would stop at the gap.
+    fn can_fill(&self, gap: &Range<i64>, source: &dyn Source) -> Result<bool, RepairError> {
+        let mut offset = gap.start.max(self.log_start_offset());
+        let is_ours = |header: &BatchHeader| self.epoch_of(header.last_offset()) == Some(header.partition_leader_epoch);
+        while offset < gap.end {
+            let batches = intact_batches(self, &[source], offset, |header| header.next_offset() <= gap.end && is_ours(header))?;
+            let next = batches.iter().try_fold(offset, |next, (header, _)| is_contiguous(header, next).then(|| header.next_offset()));
+            let Some(next) = next.filter(|next| *next > offset) else { return Ok(false) };
+            offset = next;
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the segments beside `gap` lack records too. They were then replicated from
+    /// a compacted log, and filling the gap could bring back a deleted key.
+    fn is_compacted_around(&self, gap: &Range<i64>) -> Result<bool, StorageError> {
+        for segment in [gap.end - 1, gap.end].into_iter().filter_map(|offset| self.floor_segment(offset)) {
+            let mut next = Some(segment.base_offset());
+            let has_passed_damage = segment.visit_headers(0, |header, _| {
+                next = next.filter(|next| is_contiguous(header, *next)).map(|_| header.next_offset());
+                Ok(next.is_some())
+            })?;
+            if next.is_none() && !has_passed_damage {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 }

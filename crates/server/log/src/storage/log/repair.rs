@@ -14,8 +14,8 @@ use ottla_wire::protocol::batch::{BatchHeader, Batches};
 use super::Log;
 use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
-use crate::storage::fs;
 use crate::storage::segment::Segment;
+use crate::storage::{fs, loader};
 
 /// The size limit of an in-place repair, whose batches are buffered in memory.
 const MAX_REPAIR_BYTES: u64 = 64 << 20;
@@ -102,7 +102,7 @@ impl Log {
     /// Returns whether [`Log::damage`] may be non-empty, without blocking on the disk.
     #[doc(hidden)]
     pub fn has_damage(&self) -> bool {
-        self.segments().values().any(|segment| segment.is_damaged())
+        self.segments().values().any(|segment| segment.is_damaged() || segment.has_unreadable_txn_index())
     }
 
     pub(in crate::storage) fn is_uncleanable(&self) -> bool {
@@ -128,6 +128,33 @@ impl Log {
         segments.iter().for_each(|segment| self.retry_bad_blocks_of(segment));
         if segments.iter().any(|segment| segment.has_bad_blocks()) {
             self.test_write();
+        }
+    }
+
+    /// Rebuilds the unreadable transaction indexes from the batches, and returns how many.
+    #[doc(hidden)]
+    pub fn rebuild_txn_indexes(&self) -> Result<u64, RepairError> {
+        let mut unreadable = self.all_segments().into_iter().filter(|segment| segment.has_unreadable_txn_index());
+        unreadable.try_fold(0, |count, segment| self.rebuild_txn_index(&segment).map(|()| count + 1))
+    }
+
+    fn rebuild_txn_index(&self, segment: &Arc<Segment>) -> Result<(), RepairError> {
+        let (writer, base_offset) = (self.lock_writer_if_open()?, segment.base_offset());
+        let segments = self.segments().clone();
+        let (truncations, count, end) = (self.truncations(), segment.aborted_count(), segment.end().offset);
+        let mut state = self.snapshot_state_below(&writer, &segments, base_offset + 1)?;
+        drop(writer);
+        let replayed = state.map_end_offset()..=base_offset;
+        let mut aborted = loader::advance_producer_state(&mut state, &segments, 0, end, &[])?;
+        aborted.retain(|txn| txn.last_offset >= base_offset);
+        let _writer = self.lock_writer_if_open()?;
+        let is_listed = self.segments().get(&base_offset).is_some_and(|listed| Arc::ptr_eq(listed, segment));
+        if !is_listed || self.truncations() != truncations {
+            return Err(log_changed_error());
+        }
+        match self.damage().into_iter().find(|damage| replayed.contains(&damage.segment_base_offset)) {
+            Some(damage) => Err(StorageError::from(damage).into()),
+            None => Ok(self.note_unless_full(segment.replace_aborted(count, aborted))?),
         }
     }
 

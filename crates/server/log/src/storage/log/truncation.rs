@@ -94,6 +94,8 @@ impl Log {
             return Ok(true);
         }
         let offset = self.damage_start_offset(offset)?;
+        // Fail before any change, so that the caller can retry once the index is rebuilt.
+        self.floor_segment(offset).map(|segment| segment.verify_txn_index_readable()).transpose()?;
         tracing::info!(topic_partition = %self.topic_partition, offset, "truncating the log");
         self.cleaning.on_truncated(offset);
         let active = self.floor_segment(offset).expect("the first segment does not begin after the offset");

@@ -132,13 +132,7 @@ impl Log {
         }
         tracing::warn!(topic_partition = %self.topic_partition, offset, "rebuilding a missing or damaged producer snapshot");
         let segments = self.segments().clone();
-        let mut state = ProducerState::new(&self.dir(), self.topic_partition.clone(), i64::MAX);
-        for (&base_offset, _) in segments.range(..offset).rev() {
-            if let Some(earlier) = writer.producers.read_snapshot(base_offset)? {
-                state.load_snapshot_bytes(base_offset, &earlier)?;
-                break;
-            }
-        }
+        let mut state = self.snapshot_state_below(writer, &segments, offset)?;
         loader::advance_producer_state(&mut state, &segments, 0, offset, &[])?;
         // Without an earlier snapshot, replay misses transactions that began in remote storage.
         let aborted = self.aborted_between(offset, offset)?.into_iter().map(|txn| (txn.producer_id, txn.first_offset));
@@ -149,5 +143,22 @@ impl Log {
             Err(error) if !error.is_full() => Err(error),
             _ => Ok(snapshot),
         }
+    }
+
+    /// Returns the producer state of the newest intact snapshot below `offset`, or an empty one.
+    pub(super) fn snapshot_state_below(
+        &self,
+        writer: &WriterState,
+        segments: &loader::Segments,
+        offset: i64,
+    ) -> Result<ProducerState, StorageError> {
+        let mut state = ProducerState::new(&self.dir(), self.topic_partition.clone(), i64::MAX);
+        for (&base_offset, _) in segments.range(..offset).rev() {
+            if let Some(earlier) = writer.producers.read_snapshot(base_offset)? {
+                state.load_snapshot_bytes(base_offset, &earlier)?;
+                break;
+            }
+        }
+        Ok(state)
     }
 }

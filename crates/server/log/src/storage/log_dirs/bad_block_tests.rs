@@ -322,7 +322,7 @@ fn a_bad_block_in_an_index_changes_no_result_and_the_index_is_rebuilt() {
 
 #[test]
 fn a_start_rebuilds_the_other_files_of_a_log_that_it_cannot_read() {
-    for suffix in [".txnindex", ".snapshot", "transaction-index-checkpoint"] {
+    for suffix in [".txnindex", ".snapshot", "transaction-index-checkpoint", "leader-epoch-checkpoint"] {
         let replica = transactional_replica(false);
         let before = committed(&replica.log(), 1000);
         let replica = replica.restart(|_| {});
@@ -364,11 +364,11 @@ fn check_reports_a_bad_block_and_accept_loss_removes_it() {
 }
 
 #[test]
-fn accepting_a_bad_block_that_stops_recovery_keeps_the_batches_after_it() {
+fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
     let sound = filled_replica();
     let size = sound.log().all_segments()[2].size_bytes();
-    for (has_index, is_torn, is_padded) in (0..8).map(|case| (case & 1 > 0, case & 2 > 0, case & 4 > 0)) {
-        let case = format!("index {has_index}, torn {is_torn}, padded {is_padded}");
+    for (is_recovered, is_torn, is_padded) in (0..8).map(|case| (case & 1 > 0, case & 2 > 0, case & 4 > 0)) {
+        let case = format!("recovered {is_recovered}, torn {is_torn}, padded {is_padded}");
         let replica = filled_replica();
         let (path, dir) = (replica.segment(2), replica.log().dir());
         let Replica { dirs, node } = replica;
@@ -378,16 +378,67 @@ fn accepting_a_bad_block_that_stops_recovery_keeps_the_batches_after_it() {
         file.set_len(if is_padded { size.next_multiple_of(ALIGNMENT_BYTES) } else { written }).expect("padded");
         let _bad = BadSector::new(&path, 3 * BLOCK_BYTES);
         let advice = format!("wait until it is the leader, then delete {} and start", dir.display());
-        if !has_index {
-            // The failed recovery empties the indexes.
-            let error = Log::load(LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone()), false).expect_err("failed");
-            assert!(error.to_string().contains(&advice), "{error}");
+        if is_recovered {
+            let options = || LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone());
+            assert!(Log::load(LogOptions { records_count_when_flushed: true, ..options() }, false).is_err(), "as the metadata log");
+            assert_eq!(Log::load(options(), false).expect("recovered").log_end_offset(), BATCH_COUNT - i64::from(is_torn), "{case}");
         }
         assert!(run_check(&dir).1.iter().any(|finding| finding.problem.contains(&advice)), "{case}");
-        assert_eq!(check::accept_loss::accept_loss(&run_check(&dir).0).expect("accepted").len(), 1 + usize::from(is_torn), "{case}");
+        assert_eq!(
+            check::accept_loss::accept_loss(&run_check(&dir).0).expect("accepted").len(),
+            1 + usize::from(is_torn && !is_recovered),
+            "{case}"
+        );
         let dirs = node.start();
         let (log, lost) = (dirs.log(&tp(0)).expect("online"), offsets_in_blocks(&sound, 2, &[3]));
         let kept: Vec<i64> = records_from(&log, 0, 9999, FetchIsolation::LogEnd).iter().map(|record| record.offset).collect();
         assert_eq!(kept, (0..BATCH_COUNT - i64::from(is_torn)).filter(|offset| !lost.contains(offset)).collect::<Vec<_>>(), "{case}");
+    }
+}
+
+#[test]
+fn recovery_leaves_a_bad_block_to_the_repair_and_truncates_it_only_at_the_log_end() {
+    let sound = filled_replica();
+    let last = last_block(&sound, 2);
+    for (segment, block) in (0..3).flat_map(|segment| [0, 3, 6, last].map(|block| (segment, block))) {
+        let (replica, hit) = (filled_replica(), offsets_in_blocks(&sound, segment, &[block]));
+        let _bad = BadSector::new(&replica.segment(segment), block * BLOCK_BYTES);
+        let replica = kill(replica);
+        if (segment, block) == (2, last) {
+            assert_eq!(hit.first(), Some(&replica.log().log_end_offset()));
+        } else {
+            replica.log().update_high_watermark(BATCH_COUNT);
+            assert_eq!((damaged_offsets(&replica), failing_offsets(&replica, &sound)), (hit.clone(), hit), "{segment} {block}");
+            assert!(replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content(), "{segment} {block}");
+        }
+        assert!(is_online(&replica) && !replica.log().has_damage() && !replica.set_aside().is_empty(), "{segment} {block}");
+    }
+}
+
+#[test]
+fn aborted_records_stay_hidden_after_recovery_has_skipped_a_bad_block() {
+    let [replica, last_replica, sound] = [false; 3].map(transactional_replica);
+    let _bad = [&replica, &last_replica].map(|it| BadSector::new(&it.segment(1), 0));
+    let [replica, last_replica] = [replica, last_replica].map(|it| kill(it).restart(|_| {}));
+    [&replica, &last_replica].iter().for_each(|it| _ = it.log().update_high_watermark(i64::MAX));
+    assert_eq!(replica.log().aborted_transactions(0, 80).expect("read"), sound.log().aborted_transactions(0, 80).expect("read"));
+    assert!(replica.repair_from(&sound).expect("repaired"));
+    let (all, kept) = (committed(&sound.log(), 1000), committed(&last_replica.restart(|dir| accept_loss_of_ranges(dir, 1)).log(), 1000));
+    assert!(committed(&replica.log(), 1000) == all && kept.last() == all.last() && kept.iter().all(|record| all.contains(record)));
+}
+
+#[test]
+fn an_unreadable_transaction_index_is_rebuilt_while_the_log_is_open() {
+    for segment in 0..3 {
+        let replica = transactional_replica(false).restart(|_| {});
+        let (log, path) = (replica.log(), replica.segment(segment).with_extension("txnindex"));
+        let (before, _bad) = (fs::read(&path).expect("read"), BadSector::new(&path, 0));
+        match segment {
+            0 => assert!(log.truncate_to(2).is_err()),
+            1 => assert!(log.aborted_transactions(0, 80).is_err()),
+            _ => replica.scrub(),
+        }
+        assert_eq!((log.rebuild_txn_indexes().expect("rebuilt"), fs::read(&path).expect("read")), (1, before));
+        assert!(is_online(&replica) && !log.has_damage() && log.aborted_transactions(0, 80).is_ok());
     }
 }

@@ -19,9 +19,10 @@ const LOADING_MARKER_FILE: &str = ".kafka_cleanshutdown.loading";
 
 /// Returns whether the last shutdown was clean, and its broker epoch or -1.
 pub(super) fn read(dir: &Path) -> Result<(bool, i64), StorageError> {
-    let (is_clean, content) = match fs::read_if_exists(&dir.join(CLEAN_SHUTDOWN_FILE))? {
+    let read = |name: &str| fs::empty_if_unreadable(|| fs::read_if_exists(&dir.join(name)));
+    let (is_clean, content) = match read(CLEAN_SHUTDOWN_FILE)? {
         Some(content) => (true, Some(content)),
-        None => (false, fs::read_if_exists(&dir.join(LOADING_MARKER_FILE))?),
+        None => (false, read(LOADING_MARKER_FILE)?),
     };
     // Older releases leave an empty file, which means a clean stop with an unknown epoch.
     let json: Option<serde_json::Value> = content.and_then(|content| serde_json::from_slice(&content).ok());

@@ -639,3 +639,38 @@ fn retention_considers_batches_missing_from_the_time_index() {
     let replica = replica.restart(|_| fs::set_len(&fs::open_for_writing(&path).expect("opened"), &path, 12).expect("cut"));
     assert_eq!(replica.log().delete_old_segments().expect("done"), 0);
 }
+
+#[test]
+fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
+    let replica = |offsets: &[i64], epoch: i32| {
+        let replica = Replica::empty(false);
+        for offset in offsets {
+            if [3, 6].contains(offset) {
+                replica.log().roll().expect("rolled");
+            }
+            let batch = plain_batch(START_MS, &["value"]);
+            let batch = [&offset.to_be_bytes()[..], &batch[8..12], &epoch.to_be_bytes()[..], &batch[16..]].concat();
+            replica.log().append_as_follower(&batch).expect("appended");
+        }
+        replica.log().update_high_watermark(i64::MAX);
+        replica
+    };
+    let all = &[0, 1, 2, 3, 4, 5, 6][..];
+    for (case, own, start, source, is_hole) in [
+        ("lost", all, 0, replica(all, 0), true),
+        ("partly deleted", all, 4, replica(&[4, 5, 6], 0), true),
+        ("deleted", all, 6, replica(all, 0), false),
+        ("diverged", all, 0, replica(all, 1), false),
+        ("the same gap", all, 0, replica(&[0, 1, 2, 6], 0), false),
+        ("compacted there", all, 0, replica(&[0, 1, 2, 3, 5, 6], 0), false),
+        ("compacted here", &[0, 2, 3, 4, 5, 6][..], 0, replica(all, 0), false),
+    ] {
+        let own = replica(own, 0);
+        let lost = ["log", "index", "timeindex"].map(|suffix| own.segment(1).with_extension(suffix));
+        let own = own.restart(|_| lost.iter().for_each(|path| fs::remove_file(path).expect("removed")));
+        own.log().delete_records_before(start).expect("deleted");
+        own.log().find_holes(&source, |hole| assert_eq!(hole, 3..6)).expect("compared");
+        assert_eq!(is_damage(&own.log().read_verified(5, 1)), is_hole, "{case}");
+        assert!(!is_hole || (own.repair_from(&source).expect("repaired") && own.content() == source.content()), "{case}");
+    }
+}

@@ -127,7 +127,7 @@ impl Scrub {
         });
         let next = scrubbed.unwrap_or_else(|error| {
             // A scrub read error takes the directory offline only if a test write fails too.
-            if let Some(log) = in_use() {
+            if let Some(log) = in_use().filter(|_| !error.is_damage()) {
                 let position = if error.path == segment.path() { from.position } else { 0 };
                 damage::report_damage(
                     &error.path,

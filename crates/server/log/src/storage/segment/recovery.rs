@@ -6,15 +6,15 @@ use std::sync::atomic::Ordering;
 
 use ottla_wire::protocol::batch::{BatchError, BatchHeader, BatchView, HEADER_SIZE_UP_TO_MAGIC};
 
-use super::{Boundary, Inner, Segment, end_txn_marker, producer_batch};
+use super::{Boundary, Inner, Segment};
+use crate::storage::damage::TaintedState;
 use crate::storage::epochs::LeaderEpochs;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::inspect::{InspectError, LogEntry, LogFile};
-use crate::storage::log::AppendOrigin;
-use crate::storage::producer_state::{CompletedTxn, ProducerState};
+use crate::storage::loader::replay_batch;
+use crate::storage::producer_state::ProducerState;
 use crate::storage::scan::{BatchScanner, NextHeader};
-use crate::storage::txn_index::AbortedTxn;
 
 pub(in crate::storage) struct RecoveryResult {
     /// Whether bytes after the last valid batch were truncated.
@@ -31,19 +31,24 @@ impl Segment {
     ///
     /// The CRC does not cover the base offset. A batch that follows a gap and overlaps the next
     /// batch is assumed to have a corrupt base offset.
+    ///
+    /// An unreadable block is not a torn write. With `skips_bad_blocks` its batches become damage,
+    /// and are truncated only at the end of the log. Otherwise it fails the recovery.
     pub(in crate::storage) fn recover(
         &self,
         producers: &mut ProducerState,
         epochs: &mut LeaderEpochs,
+        skips_bad_blocks: bool,
         read: &dyn Fn(u64),
         before_cut: &dyn Fn(Boundary) -> Result<(), StorageError>,
     ) -> Result<RecoveryResult, StorageError> {
-        let size = self.size_bytes();
+        let (size, end) = (self.size_bytes(), self.end());
         let file = self.file()?;
-        self.reject_old_messages(&file, size)?;
+        fs::empty_if_unreadable(|| self.reject_old_messages(&file, size))?;
         self.damage.forget(&mut self.damage.list(), |_| true);
         self.bad_blocks.forget(|_| true);
         let mut inner = self.inner();
+        let known_aborts = fs::empty_if_unreadable(|| inner.txn_index.is_sane()?.then(|| inner.txn_index.entries()).transpose())?;
         inner.offset_index.file.reset()?;
         inner.time_index.reset()?;
         inner.txn_index.reset()?;
@@ -56,11 +61,22 @@ impl Segment {
         // The position of the previous batch, if offsets are missing before it.
         let mut late = None;
         let mut is_state_valid = true;
+        let mut skipped = Vec::new();
         let valid = loop {
             let position = batches.position();
-            let batch = match batches.next()? {
-                None => break position,
-                Some(batch) => batch.and_then(|batch| self.check_recovered(&batch, next_offset).map(|()| batch)),
+            let batch = match batches.next() {
+                Err(error) if error.is_unreadable() && skips_bad_blocks => {
+                    let at = Boundary { position, offset: next_offset };
+                    let Some(next) = self.boundary_after_bad_block(at, end, &error)? else { break position };
+                    skipped.push((at..next, error.reason.to_string()));
+                    (batches, next_offset, late) = (BatchScanner::new(&file, self.path(), next.position, size), next.offset, None);
+                    // Index the next batch, so that later scans can start after the block.
+                    inner.bytes_since_last_index_entry = self.index_interval_bytes + 1;
+                    continue;
+                }
+                Err(error) => return Err(error),
+                Ok(None) => break position,
+                Ok(Some(batch)) => batch.and_then(|batch| self.check_recovered(&batch, next_offset).map(|()| batch)),
             };
             let batch = match batch {
                 Ok(batch) => batch,
@@ -78,21 +94,8 @@ impl Segment {
             late = (header.base_offset > next_offset).then_some(position);
             inner.index_batch(header, position, self.index_interval_bytes)?;
             epochs.assign_if_later(header.partition_leader_epoch, header.base_offset);
-            if let Some(producer_batch) = producer_batch(header, || end_txn_marker(&batch)) {
-                let mut append = producers.prepare_update(producer_batch.producer_id);
-                // The leader has accepted this batch, so it can only fail because of an impossible
-                // transaction state.
-                if let Ok(completed) = append.append(&producer_batch, AppendOrigin::Replication, producers.topic_partition()) {
-                    producers.update(append);
-                    if let Some(completed) = completed {
-                        if completed.is_aborted {
-                            let CompletedTxn { producer_id, first_offset, last_offset, .. } = completed;
-                            let last_stable_offset = producers.last_stable_offset_after(&completed);
-                            inner.txn_index.append(AbortedTxn { producer_id, first_offset, last_offset, last_stable_offset })?;
-                        }
-                        producers.complete_txn(&completed);
-                    }
-                }
+            if let Some(aborted) = replay_batch(producers, header, Some(&batch)) {
+                inner.txn_index.append(aborted)?;
             }
             producers.set_map_end_offset(header.next_offset());
             next_offset = header.next_offset();
@@ -105,11 +108,22 @@ impl Segment {
             // Sync here, because no later flush covers a truncation at the recovery point.
             fs::sync(&file, self.path())?;
             self.size.store(valid, Ordering::Release);
+            self.bad_blocks.forget(|bad| bad.start >= valid);
         }
         let max_timestamp = inner.max_timestamp()?;
         inner.time_index.maybe_append(max_timestamp)?;
         inner.offset_index.file.write_out()?;
         inner.time_index.file.write_out()?;
+        if let Some(known) = known_aborts.as_ref().filter(|_| !skipped.is_empty()) {
+            // Only the old index has the transactions that begin or end in the skipped batches.
+            let mut replayed = inner.txn_index.entries()?;
+            replayed.retain(|txn| known.last().is_none_or(|last| last.last_offset < txn.last_offset));
+            inner.txn_index.reset()?;
+            known.iter().chain(&replayed).filter(|txn| txn.last_offset < next_offset).try_for_each(|txn| inner.txn_index.append(*txn))?;
+        }
+        drop(inner);
+        skipped.into_iter().for_each(|(between, problem)| self.add_damage(&mut self.damage.list(), between, problem));
+        self.mark_tainted(0, if known_aborts.is_none() { TaintedState::AbortedTransactions } else { TaintedState::State });
         Ok(RecoveryResult { is_cut, is_state_valid })
     }
 
@@ -159,7 +173,7 @@ impl Segment {
         if end >= size {
             return Ok(true);
         }
-        let is_padding = LogFile::open(self.path())?.batches(end, size).is_at_padding()?;
+        let is_padding = fs::empty_if_unreadable(|| LogFile::open(self.path())?.batches(end, size).is_at_padding())?;
         if is_padding {
             fs::set_len(&*self.file()?, self.path(), end)?;
             self.size.store(end, Ordering::Release);

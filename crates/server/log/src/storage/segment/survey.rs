@@ -221,7 +221,14 @@ impl Segment {
         known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
     }
 
-    fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {
+    /// Records that the offsets from `offset` up to the next segment are lost.
+    pub(in crate::storage) fn record_hole(&self, offset: i64) {
+        let (mut known, end) = (self.damage.list(), self.end());
+        self.add_damage(&mut known, Boundary { offset, ..end }..end, "the next segment is missing".to_owned());
+        known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
+    }
+
+    pub(super) fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {
         let damage = Damage {
             path: self.file.current_path(),
             bytes: between.start.position..between.end.position,

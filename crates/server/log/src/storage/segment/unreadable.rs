@@ -1,16 +1,24 @@
 //! Handles bad blocks in a segment's files; see [`crate::storage::bad_blocks`]. In the `.log` file
-//! they count as corruption. Offset and time indexes skip them until they are rebuilt.
+//! they count as corruption. Offset and time indexes skip them until they are rebuilt. Reads of
+//! a transaction index fail until it is rebuilt.
 
 use std::fs::File;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
+use super::walk::{find_next_valid_boundary, find_trailing_batches};
 use super::{Boundary, Inner, Segment};
 use crate::storage::bad_blocks::ranges_overlap;
-use crate::storage::damage::{Damage, TaintedState};
+use crate::storage::damage::{self, Damage, TaintedState};
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::scan::ReadWindow;
+use crate::storage::txn_index::{AbortedTxn, TxnIndex};
+use crate::storage::txn_index_list::PARTLY_REPLAYED;
+
+/// The most unreadable bytes that recovery truncates. More suggest a fault of the whole disk.
+const MAX_UNREADABLE_TAIL_BYTES: u64 = 1 << 20;
 
 impl Inner {
     pub(super) fn has_unreadable_entries(&self) -> bool {
@@ -34,6 +42,62 @@ impl Segment {
             Err(error) if error.is_unreadable() => self.survey(from.offset, from.position + 1),
             read => read,
         }
+    }
+
+    /// Returns where recovery resumes after the batch `at` has failed with `error`, or `None` if
+    /// the log has no later batch.
+    pub(super) fn boundary_after_bad_block(
+        &self,
+        at: Boundary,
+        end: Boundary,
+        error: &StorageError,
+    ) -> Result<Option<Boundary>, StorageError> {
+        self.bad_blocks.add(error.bad_block().unwrap_or(at.position));
+        let (file, is_last) = (self.file()?, end.offset == i64::MAX);
+        let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
+        let next = find_next_valid_boundary(&mut windows[0], at, end, |_, _| Ok(false))?;
+        if next != end || !is_last {
+            return Ok(Some(next));
+        }
+        let next = find_trailing_batches(&mut windows, at, end)?.map(|(batches, _)| batches.start).filter(|next| *next != at);
+        let unreadable: u64 = self.bad_blocks.all().iter().map(|bad| bad.end.saturating_sub(bad.start.max(at.position))).sum();
+        if next.is_none() && unreadable > MAX_UNREADABLE_TAIL_BYTES { Err(error.clone()) } else { Ok(next) }
+    }
+
+    pub(in crate::storage) fn has_unreadable_txn_index(&self) -> bool {
+        self.is_txn_index_unreadable.load(Ordering::Acquire)
+    }
+
+    /// Reports a bad block in the transaction index, and makes its error non-fatal.
+    pub(super) fn note_txn_index_error(&self, error: StorageError) -> StorageError {
+        if error.is_unreadable() && !self.is_txn_index_unreadable.swap(true, Ordering::AcqRel) {
+            damage::report_damage(&error.path, 0, format_args!("or later ({}): rebuilding this index", error.reason));
+        }
+        error.into_damage_if_unreadable()
+    }
+
+    pub(in crate::storage) fn verify_txn_index_readable(&self) -> Result<(), StorageError> {
+        fs::with_retry(|| self.inner().txn_index.file.bytes()).map(drop).map_err(|error| self.note_txn_index_error(error))
+    }
+
+    /// Atomically replaces the first `count` entries of the transaction index.
+    pub(in crate::storage) fn replace_aborted(&self, count: usize, mut txns: Vec<AbortedTxn>) -> Result<(), StorageError> {
+        let index = &mut self.inner().txn_index;
+        for n in count..index.file.len() {
+            txns.push(index.entry(n).map_err(StorageError::into_damage_if_unreadable)?);
+        }
+        let path = index.file.path().to_owned();
+        fs::write_atomically(&path, &txns.into_iter().flat_map(AbortedTxn::to_bytes).collect::<Vec<_>>())?;
+        *index = TxnIndex::new(path, self.base_offset)?;
+        self.is_txn_index_unreadable.store(false, Ordering::Release);
+        tracing::warn!("rebuilt the transaction index of {}", self.path().display());
+        Ok(())
+    }
+
+    /// Returns this segment's value in the list of transaction indexes.
+    pub(in crate::storage) fn aborted_count_to_list(&self) -> usize {
+        let is_partial = self.has_bad_blocks() && self.damage().iter().any(|damage| damage.taints != TaintedState::Nothing);
+        if is_partial { PARTLY_REPLAYED } else { self.aborted_count() }
     }
 
     /// Rereads the bad blocks and unmarks any that have recovered. Returns true if any did.
@@ -86,7 +150,8 @@ impl Segment {
             self.rebuild_indexes(&mut inner).inspect_err(|_| inner.max_timestamp = known_max)?;
             tracing::warn!("rebuilt the offset and time indexes of {}", self.path().display());
         }
-        fs::with_retry(|| inner.txn_index.file.bytes()).map(drop)
+        drop(inner);
+        self.verify_txn_index_readable()
     }
 
     fn rebuild_indexes(&self, inner: &mut Inner) -> Result<(), StorageError> {

@@ -41,6 +41,10 @@ impl<'a> Peer<'a> {
         peers
     }
 
+    pub(super) fn is_running(&self) -> bool {
+        self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced)
+    }
+
     pub(super) fn has_answered(&self) -> bool {
         self.last_answer.get().is_some()
     }
@@ -82,8 +86,7 @@ impl std::fmt::Display for Peer<'_> {
 impl Source for Peer<'_> {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         self.last_answer.set(None);
-        let is_running = self.broker.image().cluster.broker(self.id).is_some_and(|broker| !broker.fenced);
-        let fetchers = self.broker.replicas.fetchers().filter(|_| is_running).ok_or("is down")?;
+        let fetchers = self.broker.replicas.fetchers().filter(|_| self.is_running()).ok_or("is down")?;
         let request = self.broker.replicas.debug_replica_request(
             self.partition.topic_id(),
             self.partition.topic_partition().partition,
