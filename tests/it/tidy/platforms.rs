@@ -21,6 +21,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/tools/commands/src/environment/volumes.rs", "it runs in the image"),
     ("crates/tools/admin-tools/src/server/processes.rs", "ps lists the processes"),
     ("crates/base/wire/src/common/process.rs", "a child shows whether SIGHUP is ignored"),
+    ("tests/it/broker/hung_disks.rs", "the test runs only on Linux"),
     ("tests/it/broker/start.rs", "the test runs only on Linux"),
     ("tests/it/services/processes.rs", "the tests run only on Linux"),
     ("tests/it/tools/recognition.rs", "those tests run only on Linux"),

@@ -908,6 +908,24 @@ fn a_reassignment_that_reverts_an_earlier_one_completes() {
 }
 
 #[test]
+fn a_replica_that_returns_from_a_hand_over_stays_eligible() {
+    use assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
+    let mut cluster = Cluster::new(&[1, 2]);
+    cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));
+    cluster
+        .run(|controller| controller.incremental_alter_configs(&alter_configs_request(2, "a", &[("min.insync.replicas", 0, Some("2"))])));
+    let topic_id = cluster.controller.image().topics.topic("a").expect("a topic").id;
+    for id in [ottla_log::metadata::image::directory::LOST, directory(1)] {
+        let topic = TopicData { topic_id, partitions: vec![PartitionData::default()], ..Default::default() };
+        let directories = vec![DirectoryData { id, topics: vec![topic], ..Default::default() }];
+        let request = AssignReplicasToDirsRequest { broker_id: 1, broker_epoch: cluster.epoch(1), directories, ..Default::default() };
+        cluster.run(|controller| controller.assign_replicas_to_directories(&request));
+        assert_eq!(cluster.partition("a", 0).leader, 2);
+        assert_eq!(cluster.partition("a", 0).elr, [1]);
+    }
+}
+
+#[test]
 fn a_replica_whose_disk_is_gone_is_neither_in_sync_nor_eligible() {
     let mut cluster = Cluster::new(&[1, 2]);
     cluster.create_one(topic_with_assignment("a", &[(0, &[1, 2])]));

@@ -288,6 +288,8 @@ impl FetchStates {
             followed.partition.copy_state.failed();
         }
         match &error {
+            // The directory logs once that it is full.
+            PartitionAppendError::Log(ottla_log::storage::errors::AppendError::Storage(error)) if error.is_full() => {}
             PartitionAppendError::Log(_) => warn!("{name}: could not copy from broker {}, trying again: {error}", self.leader),
             PartitionAppendError::Refused(ErrorCode::TopicAuthorizationFailed) if followed.failures == 1 => {
                 warn!("{name}: broker {} did not return its log start offset; give the brokers Describe on the topic", self.leader);
