@@ -74,8 +74,10 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
     let data = cluster.dir.path().join(format!("data-{leader}"));
     // A repair must quarantine the corrupt bytes first. Block that with a conflicting file.
-    std::fs::create_dir_all(data.join(format!("t-0.{}-stray", "0".repeat(32)))).expect("created");
-    let aside = data.join(format!("t-0.{}-stray/damaged", "0".repeat(32)));
+    let topic_id = ottla::storage::partition_metadata::read(&data.join("t-0")).expect("read").expect("a topic id");
+    let entry = data.join(format!("t-0.{:032x}-stray", u128::from_be_bytes(topic_id.0)));
+    std::fs::create_dir_all(&entry).expect("created");
+    let aside = entry.join("damaged");
     std::fs::write(&aside, "in the way").expect("written");
     overwrite(&segment_paths(&data.join("t-0"))[0], 0, &[0; 4096]);
     let read =

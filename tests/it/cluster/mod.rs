@@ -12,6 +12,7 @@ mod hung_disks;
 mod moves;
 mod placement;
 mod probes;
+mod quarantine;
 mod rebalance;
 mod secured;
 mod service;

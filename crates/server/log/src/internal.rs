@@ -7,6 +7,7 @@ pub use crate::metadata::config::lookup::broker_definition;
 use crate::metadata::config::{ConfigError, rules};
 use crate::metadata::delta::MetadataDelta;
 use crate::metadata::format::{self, FormatError, FormatOptions};
+use crate::metadata::image::MetadataImage;
 pub use crate::storage::check::accept_loss::accept_loss;
 pub use crate::storage::dir_health::space::{has_room, reserved_bytes};
 pub use crate::storage::dir_health::stall::{is_any_stalled, stall_ended};
@@ -31,6 +32,12 @@ pub mod damage {
     pub use crate::storage::damage::{
         Damage, DamageStats, report, report_damage, start_verifying_recent_writes, subscribe_to_damage, tick_verification_window,
     };
+}
+
+/// Stray logs, damaged data and truncated records that a broker keeps.
+pub mod quarantine {
+    pub use crate::storage::log_dirs::quarantined::QuarantineEntry;
+    pub use crate::storage::quarantine::{Marker, ReplacedReplica, report};
 }
 
 /// Warnings for dynamic broker configs that a cluster accepts but cannot apply.
@@ -115,6 +122,11 @@ pub struct StartFinding {
     pub is_problem: bool,
     /// One line with the cause and the suggested fix.
     pub message: String,
+}
+
+/// Returns the snapshot that a delta begins with, if any.
+pub fn loaded_snapshot(delta: &MetadataDelta) -> Option<&MetadataImage> {
+    delta.snapshot.as_deref()
 }
 
 /// Returns the leader epoch of the last possibly unclean election, by topic id and partition.

@@ -34,7 +34,6 @@ pub mod replicas;
 #[cfg(test)]
 mod sim;
 mod stall_bypass;
-mod stray_comparison;
 pub mod throttle;
 #[doc(hidden)]
 pub mod tier;

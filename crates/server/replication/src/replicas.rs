@@ -81,7 +81,7 @@ pub struct Replicas {
     group_commit: GroupCommit,
     backlog: Mutex<Backlog>,
     tiers: Tiers,
-    strays: strays::Strays,
+    unclean_elections: Mutex<strays::UncleanElections>,
     /// A weak self-reference for helper threads, set by [`Replicas::shared`].
     this: Weak<Replicas>,
 }
@@ -114,7 +114,7 @@ impl Replicas {
             fetchers: OnceLock::new(),
             backlog: Mutex::default(),
             tiers: Tiers::default(),
-            strays: Default::default(),
+            unclean_elections: Mutex::default(),
             this: Weak::new(),
         }
     }
@@ -520,6 +520,7 @@ impl Publisher for Replicas {
 
     fn publish(&self, delta: &MetadataDelta, image: &Arc<MetadataImage>) {
         let _changing = self.changing.lock();
+        self.unclean_elections.lock().update(delta, self.host.broker_id);
         let registration_changed = self.host.set_image(image);
         if self.loaded.load(Ordering::SeqCst) {
             if self.host.is_registered() {

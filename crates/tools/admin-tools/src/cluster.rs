@@ -5,11 +5,12 @@
 //! old for a request, and `unregister` needs `--force` if the broker holds a partition's last
 //! replica. Beyond Kafka: `--dry-run`, a prompt on a terminal before unregistering a broker, and
 //! commands that add and remove brokers ([`resize`]), repair and rebalance the cluster
-//! ([`rebalance`], [`balancer`]) or verify disks ([`scrub`]). Source:
+//! ([`rebalance`], [`balancer`]) or maintain disks ([`scrub`], [`quarantine`]). Source:
 //! `org.apache.kafka.tools.ClusterTool`.
 
 mod balancer;
 mod plan;
+mod quarantine;
 mod rebalance;
 mod resize;
 mod scrub;
@@ -78,6 +79,10 @@ const COMMANDS: Commands = Commands {
         ToolCommand { name: "balancer", options: &CONNECTION_FLAGS },
         ToolCommand { name: "scrub", options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id"] },
         ToolCommand {
+            name: "quarantine",
+            options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "topic", "name", "dry-run"],
+        },
+        ToolCommand {
             name: "unregister-controller",
             options: &[CONNECTION_FLAGS[0], CONNECTION_FLAGS[1], CONNECTION_FLAGS[2], CONNECTION_FLAGS[3], "id", "dry-run"],
         },
@@ -90,7 +95,7 @@ fn command() -> Command {
     let command = args::command("kafka-cluster", "Inspect a cluster, and add, remove or rebalance brokers")
         .arg(COMMANDS.arg())
         .args([
-            value("id", "ID", "Node ID (-i). add-broker, drain, decommission and scrub accept a list, such as 4,5").alias("i"),
+            value("id", "ID", "Node ID (-i). add-broker, drain, decommission, scrub and quarantine accept a list, such as 4,5").alias("i"),
             value(
                 "throttle",
                 "BYTES",
@@ -102,6 +107,8 @@ fn command() -> Command {
             flag("continuous", "Keep running and rebalance when needed (rebalance)"),
             value("heal-after", "DURATION", "Delay before --continuous replaces lost replicas [default: 15m]"),
             value("even-after", "DURATION", "Delay before --continuous corrects an imbalance [default: 10m]"),
+            value("topic", "TOPIC", "Select only the logs of this topic (quarantine)"),
+            value("name", "NAME", "Select only the log with this directory name or path (quarantine)"),
             flag("dry-run", "Preview the changes without applying them"),
             flag("force", "Proceed even if the broker holds the last replica of a partition (unregister)"),
             flag("include-fenced-brokers", "Include fenced brokers (list-endpoints)"),
@@ -120,6 +127,8 @@ fn command() -> Command {
              balancer pause         Pause the balancer until 'balancer resume'\n  \
              unregister             Unregister a permanently removed broker\n  \
              unregister-controller  Unregister a permanently removed controller\n  \
+             quarantine list        List stray, damaged and truncated logs\n  \
+             quarantine purge       Delete them to free disk space\n  \
              scrub                  Verify all data on disk and repair corruption\n\n\
              Examples:\n  \
              kafka-cluster cluster-id --bootstrap-server localhost:9092\n  \
@@ -133,7 +142,7 @@ fn command() -> Command {
 }
 
 fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
-    let command = COMMANDS.chosen_with_verb(options, &["balancer"])?;
+    let command = COMMANDS.chosen_with_verb(options, &["balancer", "quarantine"])?;
     options.check_bootstrap_flags()?;
     // Kafka 4.3 lacks the other commands, and compatibility mode would auto-confirm their prompts.
     if options.uses_kafka_errors() && !matches!(command, "cluster-id" | "unregister" | "list-endpoints") {
@@ -147,7 +156,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
     };
     let rebalancing = (command == "rebalance").then(|| rebalance::Request::read(options)).transpose()?;
     let verb = if command == "balancer" { balancer::Action::read(options)? } else { balancer::Action::Status };
-    let scrubbed = (command == "scrub").then(|| broker_ids(options)).transpose()?;
+    let brokers = if matches!(command, "scrub" | "quarantine") { broker_ids(options)? } else { Vec::new() };
+    let is_purge = command == "quarantine" && quarantine::is_purge(options)?;
     let node = match command {
         "unregister" | "unregister-controller" => Some(node_id(options)?),
         _ => None,
@@ -166,7 +176,8 @@ fn run(session: &mut Session, options: &Options) -> anyhow::Result<Exit> {
         (.., Some(request)) => Box::pin(resize::run(session, admin, request)).await,
         (.., Some(request), _) => Box::pin(rebalance::run(session, admin, request)).await,
         ("balancer", ..) => Box::pin(balancer::run(session, admin, verb)).await,
-        ("scrub", ..) => Box::pin(scrub::run(session, admin, scrubbed.as_deref().unwrap_or_default())).await,
+        ("scrub", ..) => Box::pin(scrub::run(session, admin, &brokers)).await,
+        ("quarantine", ..) => Box::pin(quarantine::run(session, admin, options, &brokers, is_purge)).await,
         _ => list_endpoints(session, admin, fenced).await,
     })
 }

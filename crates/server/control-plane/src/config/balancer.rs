@@ -88,16 +88,15 @@ pub fn stored_settings_bitmask(stored: &StoredSettings) -> i32 {
     stored.iter().rev().fold(0, |bits, value| bits << 1 | i32::from(value.is_some()))
 }
 
-/// Returns the I/O rate for verifying stray replicas before deletion. `ordered_with` is the bitmask
-/// of the settings that were stored when the controller allowed the deletion.
-///
-/// Returns `None` if deletion is now disabled or one of those settings was removed. The
-/// controller's properties then apply, and may disable the balancer without notifying brokers.
-pub fn stray_comparison_rate(image: &MetadataImage, ordered_with: i32) -> Option<u64> {
-    let stored = Some(stored_settings(image)).filter(|stored| ordered_with & !stored_settings_bitmask(stored) == 0)?;
+/// Returns whether the controller's permission to delete strays still holds. `ordered_with` is the
+/// bitmask of the settings that were stored then. If one was removed since, the controller's
+/// properties apply, and may disable the balancer without notifying brokers.
+pub fn may_delete_strays(image: &MetadataImage, ordered_with: i32) -> bool {
+    let stored = stored_settings(image);
     let [mode, .., delete_strays] = NAMES;
     let file = [(mode, Mode::Heal.name()), (delete_strays, "true")].map(|(name, value)| (name.to_owned(), value.to_owned()));
-    BalancerConfig::with_overrides(&file.into(), &stored).ok().filter(BalancerConfig::deletes_strays).map(|config| config.bytes_per_second)
+    ordered_with & !stored_settings_bitmask(&stored) == 0
+        && BalancerConfig::with_overrides(&file.into(), &stored).is_ok_and(|config| config.deletes_strays())
 }
 
 /// Warns about dynamic configs that look like misspelt balancer configs. The cluster accepts

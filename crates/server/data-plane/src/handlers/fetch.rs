@@ -85,8 +85,7 @@ pub struct FetchLimits {
     follower: Option<(i32, i64)>,
     /// Whether the reader is a follower with CLUSTER_ACTION permission.
     is_privileged: bool,
-    /// Whether the reader is a broker repairing a log or checking a stray log. Needs
-    /// CLUSTER_ACTION.
+    /// Whether the reader is a broker repairing a log. Needs CLUSTER_ACTION.
     is_peer: bool,
     /// Whether topic ACLs and client quotas apply: the reader is not a follower or peer broker.
     is_client: bool,

@@ -40,6 +40,8 @@ pub struct MetadataDelta {
     pub(super) scram: bool,
     pub(super) delegation_tokens: bool,
     pub(crate) possibly_unclean_elections: BTreeMap<(Uuid, i32), i32>,
+    /// The snapshot that the delta begins with, if any.
+    pub(crate) snapshot: Option<Arc<MetadataImage>>,
 }
 
 impl MetadataDelta {
@@ -60,12 +62,14 @@ impl MetadataDelta {
             scram: false,
             delegation_tokens: false,
             possibly_unclean_elections: BTreeMap::new(),
+            snapshot: None,
         }
     }
 
     /// Computes the difference between two images, for when `next` was loaded from a snapshot.
     pub fn between(image: Arc<MetadataImage>, next: MetadataImage) -> MetadataDelta {
         let mut delta = MetadataDelta::new(Arc::clone(&image));
+        delta.snapshot = Some(Arc::new(next.clone()));
         for topic in next.topics.iter() {
             let known = image.topics.topic_by_id(topic.id);
             let partitions =

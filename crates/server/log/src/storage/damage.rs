@@ -21,11 +21,13 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use ottla_wire::common::clock::{Clock, SystemClock};
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 use tokio::sync::watch;
 
 use super::dir_names::quarantine_dir_name;
 use super::errors::{CorruptionReason, StorageError};
-use super::fs;
+use super::quarantine::{DAMAGED_DIR, Marker};
+use super::{fs, partition_metadata};
 
 pub mod report;
 
@@ -126,8 +128,12 @@ impl From<Damage> for StorageError {
 /// Creates the quarantine directory for the log in `dir`. It is nested in a stray directory, where
 /// Apache Kafka neither rejects nor reads it.
 pub(super) fn create_quarantine_dir(dir: &Path, topic_partition: &TopicPartition) -> Result<PathBuf, StorageError> {
-    let aside = dir.with_file_name(quarantine_dir_name(topic_partition)).join("damaged");
+    let topic_id = partition_metadata::read(dir).ok().flatten();
+    let entry = dir.with_file_name(quarantine_dir_name(topic_partition, topic_id.unwrap_or(Uuid::ZERO)));
+    let aside = entry.join(DAMAGED_DIR);
     fs::create_dir(&aside)?;
+    // Each addition restarts the entry's retention period.
+    topic_id.map_or(Ok(()), |id| Marker::new(id, dir).write_synced(&entry))?;
     aside.ancestors().skip(1).take(2).try_for_each(fs::sync_dir)?;
     Ok(aside)
 }

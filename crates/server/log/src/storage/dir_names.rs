@@ -1,8 +1,11 @@
 //! Names for deleted, stray and other inactive log directories. Source:
 //! `LocalLog.logDirNameWithSuffix`.
 
+use std::path::Path;
+
 use ottla_wire::common::random::Random;
 use ottla_wire::common::topic_partition::TopicPartition;
+use ottla_wire::common::uuid::Uuid;
 
 pub(super) const STRAY_DIR_SUFFIX: &str = "-stray";
 
@@ -10,9 +13,16 @@ pub(super) fn stray_dir_name(topic_partition: &TopicPartition) -> String {
     unique_dir_name(topic_partition, STRAY_DIR_SUFFIX)
 }
 
-/// Returns the deterministic name of a partition's quarantine directory.
-pub(super) fn quarantine_dir_name(topic_partition: &TopicPartition) -> String {
-    format_dir_name(topic_partition, &"0".repeat(32), STRAY_DIR_SUFFIX)
+/// Returns the name of the directory for a partition's damaged data. Earlier releases used the zero
+/// id for every topic.
+pub(super) fn quarantine_dir_name(topic_partition: &TopicPartition, topic_id: Uuid) -> String {
+    format_dir_name(topic_partition, &format!("{:032x}", u128::from_be_bytes(topic_id.0)), STRAY_DIR_SUFFIX)
+}
+
+/// Returns the partition in the name of a `-stray` directory.
+pub(super) fn parse_stray_name(path: &Path) -> Option<TopicPartition> {
+    let (topic, partition) = path.file_name()?.to_str()?.strip_suffix(STRAY_DIR_SUFFIX)?.rsplit_once('.')?.0.rsplit_once('-')?;
+    Some(TopicPartition::new(topic, partition.parse().ok()?))
 }
 
 /// Returns `<topic>-<partition>.<32 hex digits><suffix>`, with the topic shortened to fit a file

@@ -40,6 +40,7 @@ mod cleaning;
 mod loading;
 mod moves;
 mod partitions;
+pub(crate) mod quarantined;
 pub(crate) mod rebuild;
 mod rolled;
 pub(crate) mod scrub;
@@ -176,6 +177,8 @@ pub struct LogDirs {
     /// Replicas that are moving to another directory; see [`moves`]. Locked after `logs`.
     futures: Mutex<LogsByPartition>,
     moves: moves::MoveState,
+    /// The last listing of the quarantine, by log directory and path.
+    quarantined: Mutex<BTreeMap<PathBuf, BTreeMap<PathBuf, quarantined::QuarantineEntry>>>,
     /// Logs whose `partition.metadata` is not synced.
     new_logs: Mutex<Vec<Arc<Log>>>,
     /// The preferred directory index for replicas that are not yet assigned to this broker.
@@ -256,6 +259,7 @@ impl LogDirs {
             deleted: Mutex::default(),
             futures: Mutex::default(),
             moves: moves::MoveState::default(),
+            quarantined: Mutex::default(),
             new_logs: Mutex::default(),
             preferred: Mutex::default(),
             cleaners: SharedCleanerState::default(),

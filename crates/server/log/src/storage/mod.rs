@@ -40,6 +40,7 @@ mod open_files;
 mod padding;
 pub mod partition_metadata;
 mod producer_state;
+pub(crate) mod quarantine;
 mod scan;
 mod segment;
 mod tier_markers;

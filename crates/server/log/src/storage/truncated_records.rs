@@ -1,5 +1,5 @@
 //! Committed records that a follower truncated because the leader lacks them. Kafka discards them.
-//! Here they are kept until an operator restores or deletes them:
+//! Here they are kept in the quarantine, so that an operator can restore them:
 //!
 //! ```text
 //!   t-0.<unique>-stray/cut/00000000000000000000.log   the batches from the cut on, in their segments
@@ -15,7 +15,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use serde_json::{Value, json};
 
-use super::dir_names::STRAY_DIR_SUFFIX;
+use super::dir_names::parse_stray_name;
 use super::errors::StorageError;
 use super::fs;
 
@@ -39,9 +39,7 @@ impl TruncatedRecords {
 
     /// Returns the partition of a stray directory, or `None` if it does not hold truncated records.
     pub(super) fn partition_of(stray: &Path) -> Option<TopicPartition> {
-        let (topic, partition) = stray.file_name()?.to_str()?.strip_suffix(STRAY_DIR_SUFFIX)?.rsplit_once('.')?.0.rsplit_once('-')?;
-        let partition = partition.parse().ok()?;
-        fs::exists(&TruncatedRecords::segments_dir(stray).join(OFFSETS_FILE)).then(|| TopicPartition::new(topic, partition))
+        parse_stray_name(stray).filter(|_| fs::exists(&TruncatedRecords::segments_dir(stray).join(OFFSETS_FILE)))
     }
 
     pub(super) fn read(stray: &Path) -> Result<TruncatedRecords, StorageError> {

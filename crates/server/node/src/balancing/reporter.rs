@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ottla_balance::throttle_markers::DIRECTORY;
 use ottla_control_plane::balancing::poll::{BrokerCommand, BrokerReport, DirectoryReport, Poll, PollResponse, ReplicaReport};
-use ottla_control_plane::config::balancer::stray_comparison_rate;
+use ottla_control_plane::config::balancer::may_delete_strays;
 use ottla_control_plane::controller_link::link::QuorumLeader;
 use ottla_data_plane::context::Broker;
 use ottla_log::storage::fs;
@@ -31,7 +31,7 @@ pub(crate) async fn run(broker: Arc<Broker>) {
     // Runs separately, so that its requests and file deletions do not delay reports.
     let delete_strays = async {
         while last_order.changed().await.is_ok() {
-            broker.replicas.delete_replaced_strays(|| stray_comparison_rate(&broker.image(), (*last_order.borrow())?)).await;
+            broker.replicas.delete_replaced_strays(|| last_order.borrow().is_some_and(|it| may_delete_strays(&broker.image(), it))).await;
         }
     };
     tokio::select! {
@@ -112,6 +112,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
         return Vec::new();
     }
     let (logs, futures) = (log_dirs.logs(), log_dirs.future_replicas());
+    let quarantine = broker.replicas.retained_quarantine(deletes_strays);
     let describe = |dir: &LogDir| {
         let mut topics: BTreeMap<&str, Vec<ReplicaReport>> = BTreeMap::new();
         let replicas =
@@ -122,7 +123,7 @@ fn directories(broker: &Broker, deletes_strays: bool) -> Vec<DirectoryReport> {
         let (total_bytes, usable_bytes) = dir.online.then(|| fs::space(&dir.path).ok()).flatten().unwrap_or_default();
         let (path, topics) =
             (describe_log_dirs::absolute(&dir.path), topics.into_iter().map(|(topic, it)| (topic.to_owned(), it)).collect());
-        let stray_bytes = if dir.online { broker.replicas.stray_bytes(&dir.path, deletes_strays) } else { 0 };
+        let stray_bytes = quarantine.iter().filter(|it| it.path.parent() == Some(&dir.path)).map(|it| it.bytes).sum();
         DirectoryReport { path, total_bytes, usable_bytes, stray_bytes, is_offline: !dir.online, is_cordoned: dir.cordoned, topics }
     };
     all.iter().map(describe).collect()

@@ -72,9 +72,7 @@ fn stray_notes(reports: &BTreeMap<i32, BrokerReport>, config: &BalancerConfig) -
     let directories = reports.iter().flat_map(|(id, report)| report.directories.iter().map(move |it| (id, it)));
     directories.filter(|(_, it)| it.stray_bytes >= MIN_REPORTED_BYTES).map(move |(id, DirectoryReport { stray_bytes, path, .. })| {
         let size = HumanBytes(*stray_bytes);
-        format!(
-            "broker {id} has {size} of former replicas in {path}/*-stray, which take room; delete them unless you need their records{hint}"
-        )
+        format!("broker {id} has {size} of quarantined logs in {path}/*-stray; list and purge them with 'ottla cluster quarantine'{hint}")
     })
 }
 

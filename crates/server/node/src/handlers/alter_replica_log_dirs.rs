@@ -4,8 +4,8 @@
 //! The response does not wait for the move, which [`crate::node::replica_moves`] performs. If the
 //! replica does not exist yet, the broker returns an error but later creates it in that directory.
 //!
-//! Differs: a request with no directories can instead start a log scrub ([`report`]) or restore a
-//! deleted topic's logs ([`PrepareLogsRequest`]).
+//! Differs: a request with no directories can instead start a log scrub ([`report`]), purge the
+//! [`quarantine`] or restore a deleted topic's logs ([`PrepareLogsRequest`]).
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::damage::report;
+use ottla_log::internal::quarantine::report::{self as quarantine, Value};
 use ottla_log::storage::log_dirs::MoveError;
 use ottla_server_common::request_context::RequestContext;
 use ottla_tiered_storage::backup::topic::PrepareLogsRequest;
@@ -22,6 +23,7 @@ use ottla_wire::protocol::messages::alter_replica_log_dirs_response::{AlterRepli
 use ottla_wire::protocol::messages::{AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse};
 use tracing::warn;
 
+use super::describe_log_dirs::absolute;
 use crate::backup::deleted_topic;
 
 pub(crate) async fn handle(
@@ -39,6 +41,12 @@ pub(crate) async fn handle(
         return AlterReplicaLogDirsResponse { unknown_tagged_fields, ..Default::default() };
     }
     let broker = Arc::clone(broker);
+    if let Some(Value::Array(paths)) = quarantine::field(&request.unknown_tagged_fields).filter(|_| request.dirs.is_empty()) {
+        let errors = tokio::task::spawn_blocking(move || purge(&broker, &paths)).await.unwrap_or_default();
+        let mut response = AlterReplicaLogDirsResponse::default();
+        quarantine::add_field(&mut response.unknown_tagged_fields, &errors);
+        return response;
+    }
     let results = tokio::task::spawn_blocking(move || {
         let mut results: BTreeMap<String, Vec<AlterReplicaLogDirPartitionResult>> = BTreeMap::new();
         for dir in request.dirs {
@@ -57,6 +65,17 @@ pub(crate) async fn handle(
     let results = results.await.unwrap_or_default().into_iter();
     let results = results.map(|(topic_name, partitions)| AlterReplicaLogDirTopicResult { topic_name, partitions, ..Default::default() });
     AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+}
+
+/// Deletes entries of the quarantine, and returns the errors. Only listed entries can be deleted.
+fn purge(broker: &Broker, paths: &[Value]) -> Value {
+    let log_dirs = broker.replicas.log_dirs();
+    let entries: BTreeMap<_, _> = log_dirs.quarantine_entries().into_iter().map(|it| (absolute(&it.path), it)).collect();
+    let delete = |path: &str| match entries.get(path) {
+        Some(entry) => log_dirs.delete_quarantined(entry, "a client purged it").map_err(|error| error.to_string()),
+        None => Err(format!("{path} is not in the quarantine")),
+    };
+    paths.iter().filter_map(|path| delete(path.as_str()?).err()).collect()
 }
 
 /// Starts moving a replica to another log directory. Blocks until the cleaner releases the log.

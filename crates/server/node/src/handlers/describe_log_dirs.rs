@@ -1,7 +1,8 @@
 //! DescribeLogDirs, versions 1-5: returns the log directories, and the partitions in them with
 //! their sizes (KIP-113, KIP-827). Source: `ReplicaManager.describeLogDirs`.
 //!
-//! Differs: a client can also request the log corruption [`report`] and the [`tier_report`].
+//! Differs: a client can also request the log corruption [`report`], the [`tier_report`] and the
+//! entries of the [`quarantine`].
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use ottla_data_plane::access::Resource;
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::damage::report;
+use ottla_log::internal::quarantine::report::{self as quarantine, Value};
 use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
 use ottla_log::storage::log_dirs::{FutureReplica, LogDir};
@@ -73,6 +75,13 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         if let Some(report) = tier_report::broker_report(broker, is_wanted) {
             report.add_to(&mut response.unknown_tagged_fields);
         }
+    }
+    if quarantine::field(&request.unknown_tagged_fields).is_some() {
+        let replicas = Arc::clone(&broker.replicas);
+        let list = move || {
+            replicas.log_dirs().quarantine_entries().iter().map(|it| replicas.describe_quarantined(it).to_json()).collect::<Value>()
+        };
+        quarantine::add_field(&mut response.unknown_tagged_fields, &tokio::task::spawn_blocking(list).await.unwrap_or_default());
     }
     response
 }

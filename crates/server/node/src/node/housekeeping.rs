@@ -80,6 +80,7 @@ pub(super) fn start(config: &BrokerConfig, broker: &Arc<Broker>, given_up: &Disk
     every(initial, config.log_retention_check_interval_ms, |broker| {
         broker.replicas.log_dirs().delete_old_segments();
     });
+    every(initial, config.log_retention_check_interval_ms, |broker| broker.replicas.expire_quarantine());
     every(initial, config.log_flush_scheduler_interval_ms, |broker| broker.replicas.log_dirs().flush_dirty_logs());
     let checkpoint_ms = config.log_flush_offset_checkpoint_interval_ms.min(config.log_flush_start_offset_checkpoint_interval_ms);
     every(initial, i64::from(checkpoint_ms), |broker| broker.replicas.log_dirs().checkpoint_offsets());

@@ -1,176 +1,54 @@
-//! Stray logs: replicas reassigned while this broker was down, which are renamed to `…-stray`.
-//! Their disk space would block rebalancing after self-healing, so `balancer.delete.strays` deletes
-//! them.
+//! Quarantines stray logs, and decides when the entries of the quarantine are deleted.
 //!
-//! Invariant: a stray is deleted only if this process quarantined it, all replicas of its partition
-//! are in sync, and the leader returned its last batch and every unexpired one, in one
-//! uninterrupted pass without a leader or ISR change. After a crash the high watermark is too stale
-//! to show which records were acknowledged.
+//! Invariants:
+//! - Nothing is deleted automatically unless the metadata has the entry's topic id and partition.
+//!   A broker cannot tell a deleted topic from wrong or outdated metadata.
+//! - `balancer.delete.strays` deletes a stray only if this broker has replayed every election since
+//!   the replica was in sync or last written, and all were clean. The leader's epochs cannot show
+//!   that, because retention and compaction erase them.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Display;
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-use ottla_client::conn::Connection;
+use ottla_log::internal::quarantine::report::ReportedEntry;
+use ottla_log::internal::quarantine::{Marker, QuarantineEntry, ReplacedReplica};
+use ottla_log::internal::{loaded_snapshot, maybe_unclean_elections};
+use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{MetadataImage, PartitionRegistration};
-use ottla_log::storage::fs;
-use ottla_log::storage::inspect::InspectError;
-use ottla_log::storage::log::{EARLIEST_TIMESTAMP, Log};
+use ottla_log::storage::log::Log;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::sync::Mutex;
-use ottla_wire::protocol::batch::LOG_OVERHEAD;
-use ottla_wire::protocol::error_code::ErrorCode;
-use ottla_wire::protocol::messages::{FetchRequest, FetchResponse};
 use tokio::task::spawn_blocking;
-use tokio::time::{sleep, timeout};
-use tracing::{error, info, warn};
+use tokio::time::timeout;
+use tracing::{error, warn};
 
 use super::Replicas;
-use super::peers::fetched;
-use crate::peer_offsets::{end_of_epoch, list_offset};
-use crate::stray_comparison::{StrayPosition, count_matching_batches, has_expired, read_chunk, segments, skip_expired};
+use crate::peer_offsets::end_of_epoch;
 
-const SUFFIX: &str = "-stray";
-const MAX_NAME_BYTES: usize = 255;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The number of attempts without progress after which a stray is logged and reported.
-const TRIES_BEFORE_WARNING: u32 = 5;
-const MAX_LOGGED_REASONS: usize = 10;
-/// The maximum number of restarts of an interrupted comparison.
-const MAX_RESTARTS: u32 = 5;
-const REFETCH_PAUSE: Duration = Duration::from_millis(100);
 
-#[derive(Clone)]
-struct StrayLog {
-    name: TopicPartition,
-    topic_id: Uuid,
-    /// The stray log's last leader epoch and end offset, or `None` if it is empty.
-    last: Option<(Option<i32>, i64)>,
-    log_start_offset: i64,
-    progress: ComparisonProgress,
-    restarts: u32,
-    failed_tries: u32,
-    /// The reasons for keeping the stray that were already logged.
-    told: BTreeSet<String>,
-}
-
-impl StrayLog {
-    fn from_log(log: &Log) -> Option<StrayLog> {
-        let (log_start_offset, end) = (log.log_start_offset(), log.log_end_offset());
-        Some(StrayLog {
-            name: log.topic_partition().clone(),
-            topic_id: log.topic_id()?,
-            last: (end > log_start_offset).then(|| (log.epoch_of(end - 1), end)),
-            log_start_offset,
-            progress: ComparisonProgress::default(),
-            restarts: 0,
-            failed_tries: 0,
-            told: BTreeSet::new(),
-        })
-    }
-}
-
-#[derive(Clone, Copy, Default, PartialEq)]
-struct ComparisonProgress {
-    /// The position before which all batches are known to have expired.
-    expired: StrayPosition,
-    /// The records from the leader's log start to this offset are verified.
-    end: i64,
-    /// The position at which the comparison resumes.
-    piece: StrayPosition,
-}
-
-/// Why a stray is not deleted. Each string is logged after "because".
-enum KeepReason {
-    ForGood(String),
-    ForNow(String),
-    /// The balancer no longer allows deletion, or the stray's log directory is offline.
-    Stopped,
-}
-
+/// The leader epoch of the last election that may have lost records, by topic id and partition.
 #[derive(Default)]
-pub(super) struct Strays {
-    /// The strays that are candidates for deletion, by path.
-    replaced: Mutex<BTreeMap<PathBuf, StrayLog>>,
-    /// The cached stray listing of each log directory.
-    listings: Mutex<BTreeMap<PathBuf, StrayListing>>,
-    /// The number of logs quarantined since startup.
-    additions: AtomicUsize,
-}
+pub(super) struct UncleanElections(BTreeMap<Uuid, BTreeMap<i32, i32>>);
 
-/// The value of `additions` at listing time, and a directory's strays with their sizes.
-type StrayListing = (usize, Vec<(PathBuf, u64)>);
-
-impl Strays {
-    fn replaced(&self) -> MutexGuard<'_, BTreeMap<PathBuf, StrayLog>> {
-        self.replaced.lock()
-    }
-}
-
-fn is_stray(path: &Path) -> bool {
-    path.to_string_lossy().ends_with(SUFFIX)
-}
-
-async fn with_timeout<T, E: Display>(asked: impl Future<Output = Result<T, E>>) -> Result<T, KeepReason> {
-    let answer = timeout(REQUEST_TIMEOUT, asked).await.map_err(|_| KeepReason::ForNow("the leader does not answer".to_owned()))?;
-    answer.map_err(|error| KeepReason::ForNow(format!("a request to the leader failed ({error})")))
-}
-
-async fn read_stray<T: Send + 'static>(read: impl FnOnce() -> Result<T, InspectError> + Send + 'static) -> Result<T, KeepReason> {
-    spawn_blocking(read).await.map_err(|_| KeepReason::Stopped)?.map_err(|error| KeepReason::ForGood(format!("it cannot be read: {error}")))
-}
-
-fn extract_records(response: FetchResponse) -> Result<Bytes, KeepReason> {
-    let (error, _, records) = fetched(response);
-    let reason = || format!("a fetch from the leader failed with {}", error.name());
-    match error {
-        ErrorCode::None => Ok(records),
-        _ if error.is_retriable() || error == ErrorCode::OffsetOutOfRange => Err(KeepReason::ForNow(reason())),
-        _ => Err(KeepReason::ForGood(reason())),
-    }
-}
-
-/// Fetches from the leader, retrying empty responses because a remote read can outlast a fetch.
-async fn fetch(leader: &Connection, request: &FetchRequest, rate: &impl Fn() -> Option<u64>) -> Result<Bytes, KeepReason> {
-    let fetching = async {
-        loop {
-            rate().ok_or(KeepReason::Stopped)?;
-            let records = extract_records(with_timeout(leader.send(request)).await?)?;
-            if !records.is_empty() {
-                return Ok(records);
+impl UncleanElections {
+    pub(super) fn update(&mut self, delta: &MetadataDelta, broker_id: i32) {
+        // A snapshot hides earlier elections. They do not matter to a replica that is in sync.
+        for topic in loaded_snapshot(delta).iter().flat_map(|snapshot| snapshot.topics.iter()) {
+            for (&index, partition) in topic.partitions.iter().filter(|(_, partition)| !partition.isr.contains(&broker_id)) {
+                self.0.entry(topic.id).or_default().insert(index, partition.leader_epoch);
             }
-            sleep(REFETCH_PAUSE).await;
         }
-    };
-    timeout(REQUEST_TIMEOUT, fetching).await.unwrap_or_else(|_| Ok(Bytes::new()))
-}
-
-/// Sleeps long enough to keep `bytes` within the rate limit, which may change during the wait.
-async fn throttle_bytes(mut bytes: u64, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
-    while bytes > 0 {
-        let bytes_per_second = rate().ok_or(KeepReason::Stopped)?;
-        let part = bytes.min(bytes_per_second);
-        sleep(Duration::from_secs_f64(part as f64 / bytes_per_second as f64)).await;
-        bytes -= part;
+        for (&(topic_id, index), &leader_epoch) in maybe_unclean_elections(delta) {
+            self.0.entry(topic_id).or_default().insert(index, leader_epoch);
+        }
+        for topic in delta.deleted_topics() {
+            self.0.remove(&topic.id);
+        }
     }
-    Ok(())
-}
-
-/// Renames a stray like a deleted partition first, so that a restart finishes the deletion.
-fn delete(path: &Path) -> Result<(), String> {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let mut deleted = format!("{}-delete", name.trim_end_matches(SUFFIX));
-    // The directory name may already be at the limit, and the new suffix is one byte longer.
-    if deleted.len() > MAX_NAME_BYTES {
-        deleted.remove(0);
-    }
-    let deleted = path.with_file_name(deleted);
-    fs::rename(path, &deleted).and_then(|()| fs::remove_dir_all(&deleted)).map_err(|error| error.to_string())
 }
 
 impl Replicas {
@@ -180,178 +58,152 @@ impl Replicas {
             let topic = image.topics.topic(&found.topic)?;
             topic.partition(found.partition)?.replicas.contains(&self.host.broker_id).then_some(topic.id)
         };
-        let unexpected = self.log_dirs.logs().into_iter().filter(|log| expected(log.topic_partition()).is_none());
-        let replaced: Vec<_> = unexpected.filter_map(|log| Some((StrayLog::from_log(&log)?, log))).collect();
+        let logs = self.log_dirs.logs();
         self.log_dirs.settle(&expected);
-        *self.strays.replaced() = replaced.into_iter().map(|(it, log)| (log.dir(), it)).filter(|(path, _)| is_stray(path)).collect();
+        logs.iter().filter(|log| expected(log.topic_partition()).is_none()).for_each(|log| self.mark_replaced(log));
     }
 
     /// Quarantines the log of a replica that was reassigned while this broker was running.
     pub(super) fn quarantine_replaced(&self, log: &Log) {
-        let (name, replaced) = (log.topic_partition(), StrayLog::from_log(log));
+        let name = log.topic_partition();
         if let Err(failure) = self.log_dirs.mark_stray(name) {
             return error!("the log of {name} could not be quarantined: {failure}");
         }
-        let path = log.dir();
         warn!(
             "quarantined {name} as {}, because it was replaced before it could learn whether an election has lost its records",
-            path.display()
+            log.dir().display()
         );
-        self.strays.replaced().extend(replaced.filter(|_| is_stray(&path)).map(|it| (path, it)));
-        self.strays.additions.fetch_add(1, Ordering::SeqCst);
+        self.mark_replaced(log);
     }
 
-    /// Returns the size of a log directory's strays; with `deletes`, only of those that will be
-    /// kept. The listing is cached until another log is quarantined.
-    #[doc(hidden)]
-    pub fn stray_bytes(&self, log_dir: &Path, deletes: bool) -> u64 {
-        let size = |stray: &Path| fs::list(stray).into_iter().flatten().filter_map(|file| fs::size(&file).ok()?).sum();
-        let (additions, listings) = (self.strays.additions.load(Ordering::SeqCst), &self.strays.listings);
-        let known = listings.lock().get(log_dir).filter(|it| it.0 == additions).map(|it| it.1.clone());
-        let mut strays = known.unwrap_or_else(|| {
-            fs::list_dirs(log_dir).into_iter().flatten().filter(|path| is_stray(path)).map(|path| (path.clone(), size(&path))).collect()
-        });
-        strays.retain(|(path, _)| fs::exists(path));
-        let stays = |path: &Path| !deletes || self.strays.replaced().get(path).is_none_or(|it| it.failed_tries >= TRIES_BEFORE_WARNING);
-        let bytes = strays.iter().filter(|(path, _)| stays(path)).map(|(_, size)| size).sum();
-        listings.lock().insert(log_dir.to_owned(), (additions, strays));
-        bytes
+    /// Lets `balancer.delete.strays` delete a new stray, unless it may have a record's last copy.
+    fn mark_replaced(&self, log: &Log) {
+        let (path, index, high_watermark) = (log.dir(), log.topic_partition().partition, log.high_watermark());
+        let Some(marker) = Marker::read(&path) else { return };
+        let Some((_, partition)) = self.find_partition(&marker, index) else { return };
+        let has_records = log.log_end_offset() > log.local_log_start_offset();
+        if has_records && !log.latest_epoch().is_some_and(|epoch| self.is_clean_since(epoch, &marker, index, &partition)) {
+            return warn!("{} stays in the quarantine, because an election may have lost its records", path.display());
+        }
+        let committed_epoch = log.epoch_of(high_watermark - 1).unwrap_or(partition.leader_epoch);
+        let replaced = Some(ReplacedReplica { verified_epoch: partition.leader_epoch, committed_epoch, high_watermark });
+        rewrite(&Marker { replaced, ..marker }, &path);
     }
 
-    /// Deletes stray logs whose records are verified to exist on the leader. `rate` returns the
-    /// fetch limit in bytes per second, or `None` to stop. The next call resumes the work.
+    fn find_partition(&self, marker: &Marker, index: i32) -> Option<(TopicPartition, Arc<PartitionRegistration>)> {
+        let image = self.host.image();
+        let topic = image.topics.topic_by_id(marker.topic_id)?;
+        Some((TopicPartition::new(topic.name.clone(), index), Arc::clone(topic.partition(index)?)))
+    }
+
+    /// Returns whether the metadata has reached `epoch`, and all later elections were clean.
+    fn is_clean_since(&self, epoch: i32, marker: &Marker, index: i32, partition: &PartitionRegistration) -> bool {
+        let unclean = self.unclean_elections.lock().0.get(&marker.topic_id).and_then(|epochs| epochs.get(&index).copied());
+        (unclean.unwrap_or(-1)..=partition.leader_epoch).contains(&epoch)
+    }
+
+    /// Returns an entry's replica and partition if `balancer.delete.strays` applies to it.
+    fn replaced_replica(&self, entry: &QuarantineEntry) -> Option<(ReplacedReplica, TopicPartition, Arc<PartitionRegistration>)> {
+        let marker = entry.marker?;
+        let (replica, (name, partition)) = (marker.replaced?, self.find_partition(&marker, entry.name.partition)?);
+        self.is_clean_since(replica.verified_epoch, &marker, name.partition, &partition).then_some((replica, name, partition))
+    }
+
+    /// Returns the time until an entry expires, or why it does not expire.
+    fn remaining_ms(&self, entry: &QuarantineEntry) -> Result<i64, &'static str> {
+        let (marker, image) = (entry.marker.ok_or("unknown age")?, self.host.image());
+        let topic = image.topics.topic_by_id(marker.topic_id).ok_or("deleted or unknown topic")?;
+        topic.partition(entry.name.partition).ok_or("unknown partition")?;
+        let config = (self.log_configs)(&image, &topic.name);
+        if !config.cleanup_policy.delete || config.retention_ms < 0 {
+            return Err(if config.cleanup_policy.compact { "compacted topic" } else { "unlimited retention" });
+        }
+        Ok(config.retention_ms.saturating_sub(self.log_dirs.quarantine_age_ms(entry)))
+    }
+
+    /// Describes an entry of the quarantine for tools.
     #[doc(hidden)]
-    pub async fn delete_replaced_strays(&self, rate: impl Fn() -> Option<u64>) {
-        let all = self.strays.replaced().clone();
-        for (path, mut stray) in all {
-            let is_online = || self.log_dirs.directories().iter().any(|dir| dir.online && path.parent() == Some(&dir.path));
-            let rate = || rate().filter(|_| is_online());
-            let (shown, doomed, before) = (path.display(), path.clone(), stray.progress.end);
-            match self.verify_stray(&path, &mut stray, &rate).await.and_then(|()| rate().ok_or(KeepReason::Stopped)) {
-                Ok(_) => match spawn_blocking(move || delete(&doomed)).await.unwrap_or_else(|error| Err(error.to_string())) {
-                    Ok(()) => info!("deleted {shown}, because other brokers have replaced this replica (balancer.delete.strays)"),
-                    Err(error) => warn!("{shown} cannot be deleted: {error}"),
-                },
-                Err(KeepReason::ForGood(reason)) => warn!("{shown} stays, because {reason}"),
-                Err(kept) => {
-                    stray.failed_tries = if stray.progress.end > before { 0 } else { stray.failed_tries };
-                    if let KeepReason::ForNow(reason) = kept {
-                        stray.failed_tries = stray.failed_tries.saturating_add(1);
-                        if stray.failed_tries >= TRIES_BEFORE_WARNING
-                            && stray.told.len() < MAX_LOGGED_REASONS
-                            && stray.told.insert(reason.clone())
-                        {
-                            warn!("{shown} stays for now, because {reason}");
-                        }
-                    }
-                    self.strays.replaced().insert(path, stray);
-                    continue;
+    pub fn describe_quarantined(&self, entry: &QuarantineEntry) -> ReportedEntry {
+        let (remaining_ms, known) = (self.remaining_ms(entry), entry.marker.and_then(|it| self.find_partition(&it, entry.name.partition)));
+        let is_unverified = entry.kind == QuarantineEntry::STRAY && known.is_some() && self.replaced_replica(entry).is_none();
+        let notes: Vec<&str> = remaining_ms.err().into_iter().chain(is_unverified.then_some("may be the last copy")).collect();
+        ReportedEntry {
+            path: std::path::absolute(&entry.path).unwrap_or_else(|_| entry.path.clone()).display().to_string(),
+            topic: known.map_or_else(|| entry.name.topic.clone(), |(name, _)| name.topic),
+            partition: entry.name.partition.into(),
+            kind: entry.kind.to_owned(),
+            bytes: entry.bytes,
+            expires_at_ms: remaining_ms.ok().map(|ms| self.host.clock.now_ms().saturating_add(ms)),
+            note: notes.join(", "),
+        }
+    }
+
+    /// Returns the quarantine, without the strays that are about to be deleted if `deletes_strays`.
+    #[doc(hidden)]
+    pub fn retained_quarantine(&self, deletes_strays: bool) -> Vec<QuarantineEntry> {
+        self.log_dirs.quarantine_entries().into_iter().filter(|entry| !deletes_strays || self.replaced_replica(entry).is_none()).collect()
+    }
+
+    /// Deletes the entries that have been in the quarantine for their topic's `retention.ms`.
+    #[doc(hidden)]
+    pub fn expire_quarantine(&self) {
+        for entry in self.log_dirs.quarantine_entries() {
+            // The metadata may be outdated until it has this process's registration.
+            if self.is_loaded_and_registered() && self.remaining_ms(&entry).is_ok_and(|ms| ms < 0) {
+                self.delete_quarantined(&entry, "its topic's retention.ms has passed");
+            }
+        }
+    }
+
+    fn is_loaded_and_registered(&self) -> bool {
+        self.loaded.load(Ordering::SeqCst) && self.host.is_registered()
+    }
+
+    fn delete_quarantined(&self, entry: &QuarantineEntry, reason: &str) {
+        if let Err(error) = self.log_dirs.delete_quarantined(entry, reason) {
+            warn!("cannot delete an entry of the quarantine: {error}");
+        }
+    }
+
+    /// Deletes the strays of fully replicated partitions, for as long as `is_allowed`.
+    #[doc(hidden)]
+    pub async fn delete_replaced_strays(self: &Arc<Self>, is_allowed: impl Fn() -> bool) {
+        if !is_allowed() || !self.is_loaded_and_registered() {
+            return;
+        }
+        let log_dirs = Arc::clone(&self.log_dirs);
+        for entry in spawn_blocking(move || log_dirs.quarantine_entries()).await.unwrap_or_default() {
+            let Ok(Some(is_replicated)) = timeout(REQUEST_TIMEOUT, self.leader_has_committed_offsets(&entry)).await else { continue };
+            if !is_allowed() {
+                return;
+            }
+            let replicas = Arc::clone(self);
+            let finish = move || {
+                if is_replicated {
+                    replicas.delete_quarantined(&entry, "other brokers have replaced this replica (balancer.delete.strays)");
+                } else if let Some(marker) = entry.marker {
+                    warn!("{} stays in the quarantine, because the leader lacks its committed records", entry.path.display());
+                    rewrite(&Marker { replaced: None, ..marker }, &entry.path);
                 }
-            }
-            self.strays.replaced().remove(&path);
+            };
+            let _ = spawn_blocking(finish).await;
         }
     }
 
-    /// Returns a stray's partition if all its replicas are in sync.
-    fn in_sync_partition(&self, stray: &StrayLog) -> Result<Arc<PartitionRegistration>, KeepReason> {
-        let partition = self.image().topics.topic_by_id(stray.topic_id).and_then(|topic| topic.partition(stray.name.partition)).cloned();
-        let partition = partition.ok_or_else(|| KeepReason::ForGood("the cluster no longer has its topic".to_owned()))?;
-        let is_whole = partition.has_leader() && partition.isr.len() >= partition.replicas.len();
-        if is_whole { Ok(partition) } else { Err(KeepReason::ForNow("not all replicas of its partition are in sync".to_owned())) }
+    /// Returns whether the leader's log reaches a stray's high watermark, which guards against
+    /// lagging or restored metadata. Returns `None` if the stray cannot be deleted now.
+    async fn leader_has_committed_offsets(&self, entry: &QuarantineEntry) -> Option<bool> {
+        let (replica, name, partition) =
+            self.replaced_replica(entry).filter(|(.., it)| it.has_leader() && it.isr.len() >= it.replicas.len())?;
+        let leader = self.fetchers()?.spare_connection(partition.leader).await.ok()?;
+        let (_, end) = end_of_epoch(&leader, &name, (self.host.broker_id, partition.leader_epoch), replica.committed_epoch).await.ok()?;
+        let is_unchanged = self.replaced_replica(entry)?.2.partition_epoch == partition.partition_epoch;
+        (is_unchanged && end >= 0).then_some(end >= replica.high_watermark)
     }
+}
 
-    fn check_unchanged(&self, stray: &StrayLog, partition_epoch: i32) -> Result<(), KeepReason> {
-        let holds = self.in_sync_partition(stray)?.partition_epoch == partition_epoch;
-        if holds { Ok(()) } else { Err(KeepReason::ForNow("the leader or the replicas of its partition keep changing".to_owned())) }
-    }
-
-    async fn verify_stray(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
-        if stray.progress != ComparisonProgress::default() {
-            // The cluster may have lost records that an earlier attempt verified. Resuming only
-            // avoids repeating fetches while the comparison is blocked.
-            self.compare_remaining(path, stray, rate).await?;
-            (stray.progress, stray.restarts) = (ComparisonProgress::default(), stray.restarts + 1);
-            if stray.restarts > MAX_RESTARTS {
-                return Err(KeepReason::ForGood("the comparison with the leader's log was interrupted too often".to_owned()));
-            }
-        }
-        self.compare_remaining(path, stray, rate).await
-    }
-
-    async fn compare_remaining(&self, path: &Path, stray: &mut StrayLog, rate: &impl Fn() -> Option<u64>) -> Result<(), KeepReason> {
-        rate().ok_or(KeepReason::Stopped)?;
-        let for_good = |reason: &str| KeepReason::ForGood(reason.to_owned());
-        let PartitionRegistration { leader, leader_epoch, partition_epoch, .. } = *self.in_sync_partition(stray)?;
-        let Some((epoch, end)) = stray.last else { return Ok(()) };
-        let epoch = epoch.ok_or_else(|| for_good("its records have no leader epoch by which to compare them"))?;
-        let connection = with_timeout(self.fetchers().ok_or(KeepReason::Stopped)?.spare_connection(leader)).await?;
-        // The epoch check rules out most undeletable strays without fetching any records.
-        let found = with_timeout(end_of_epoch(&connection, &stray.name, (self.host.broker_id, leader_epoch), epoch)).await?;
-        if found.0 != epoch || found.1 < end {
-            return Err(for_good("the leader lacks its last records, which were either never acknowledged or lost in an unclean election"));
-        }
-        let dir = path.to_owned();
-        let segments = Arc::new(read_stray(move || segments(&dir)).await?);
-        let start = self.verified_start(&segments, stray, (&connection, leader_epoch)).await?;
-        if start >= end {
-            return Err(for_good("the leader's log begins after its last record, so the two cannot be compared"));
-        }
-        self.compare(&segments, stray, (&connection, partition_epoch, start), rate).await?;
-        // Recheck expiry, because the log start offset and retention may change during a long
-        // comparison. This also confirms that the broker is still the leader.
-        stray.progress.expired = (0, 0);
-        self.verified_start(&segments, stray, (&connection, leader_epoch)).await?;
-        self.check_unchanged(stray, partition_epoch)
-    }
-
-    /// Returns the leader's log start offset, after checking that all earlier stray records have
-    /// expired.
-    async fn verified_start(
-        &self,
-        segments: &Arc<Vec<PathBuf>>,
-        stray: &mut StrayLog,
-        (leader, leader_epoch): (&Connection, i32),
-    ) -> Result<i64, KeepReason> {
-        let (_, start) = with_timeout(list_offset(leader, &stray.name, self.host.broker_id, leader_epoch, EARLIEST_TIMESTAMP)).await?;
-        let (config, now_ms) = ((self.log_configs)(&self.image(), &stray.name.topic), self.host.clock.now_ms());
-        let (segments, place, starts) = (Arc::clone(segments), stray.progress.expired, (stray.log_start_offset, start));
-        let place = read_stray(move || skip_expired(&segments, place, starts, |header| has_expired(header, &config, now_ms))).await?;
-        let early =
-            || KeepReason::ForGood(format!("the leader's log begins at offset {start}, after records that are within retention.ms"));
-        stray.progress.expired = place.ok_or_else(early)?;
-        Ok(start)
-    }
-
-    /// Resumes comparing a stray log with the leader's log, whose start offset is `start`.
-    async fn compare(
-        &self,
-        segments: &Arc<Vec<PathBuf>>,
-        stray: &mut StrayLog,
-        (leader, partition_epoch, start): (&Connection, i32, i64),
-        rate: &impl Fn() -> Option<u64>,
-    ) -> Result<(), KeepReason> {
-        loop {
-            let (segments, place) = (Arc::clone(segments), stray.progress.piece.max(stray.progress.expired));
-            let Some((headers, next)) = read_stray(move || read_chunk(&segments, place)).await? else { return Ok(()) };
-            let from = stray.progress.end.max(stray.log_start_offset).max(start);
-            let mut own = &headers[headers.partition_point(|header| header.next_offset() <= from)..];
-            while let Some(first) = own.first() {
-                self.check_unchanged(stray, partition_epoch)?;
-                let max_bytes = own.iter().fold(0_i32, |sum, header| sum.saturating_add(header.length).saturating_add(LOG_OVERHEAD as i32));
-                let request = self.debug_replica_request(stray.topic_id, stray.name.partition, first.base_offset.max(start), max_bytes);
-                let records = fetch(leader, &request, rate).await?;
-                let lacks =
-                    |offset| KeepReason::ForGood(format!("the leader lacks its batch at offset {offset}, or has compacted or damaged it"));
-                let (same, rest) = own.split_at(count_matching_batches(own, &records).map_err(lacks)?);
-                let last = same.last().ok_or_else(|| {
-                    KeepReason::ForNow(
-                        "the leader sends no records in time; see its bucket, and on Apache Kafka the client quotas".to_owned(),
-                    )
-                })?;
-                (stray.progress.end, own) = (last.next_offset(), rest);
-                throttle_bytes(records.len() as u64, rate).await?;
-            }
-            stray.progress.piece = next;
-        }
+fn rewrite(marker: &Marker, entry: &Path) {
+    if let Err(error) = marker.write(entry) {
+        warn!("cannot update an entry of the quarantine: {error}");
     }
 }

@@ -9,7 +9,7 @@ use ottla_log::metadata::record::MetadataRecord;
 use ottla_log::storage::log::{AppendOrigin, FetchIsolation};
 use ottla_log::storage::log_dirs::LogDirsOptions;
 use ottla_log::storage::meta_properties::MetaProperties;
-use ottla_wire::common::clock::{ManualClock, SystemClock};
+use ottla_wire::common::clock::{Clock, ManualClock, SystemClock};
 use ottla_wire::protocol::batch::BatchBuilder;
 use ottla_wire::protocol::compression::Compression;
 use ottla_wire::protocol::messages::{
@@ -34,8 +34,12 @@ fn open(dir: &Path) -> Fixture {
     open_all(&[dir])
 }
 
-/// New directories get the ids 777, 778 and so on.
 fn open_all(dirs: &[&Path]) -> Fixture {
+    open_with_clock(dirs, SystemClock::shared())
+}
+
+/// New directories get the ids 777, 778 and so on.
+fn open_with_clock(dirs: &[&Path], clock: Arc<dyn Clock>) -> Fixture {
     for (dir, id) in dirs.iter().zip(777..).filter(|(dir, _)| !dir.join("meta.properties").exists()) {
         let meta = MetaProperties { cluster_id: "cluster".to_owned(), node_id: BROKER, directory_id: Some(Uuid::from_u128(id)) };
         meta.write(dir, "now").expect("written");
@@ -44,7 +48,7 @@ fn open_all(dirs: &[&Path]) -> Fixture {
         dirs: dirs.iter().map(|dir| dir.to_path_buf()).collect(),
         metadata_only_dir: None,
         node_id: BROKER,
-        clock: SystemClock::shared(),
+        clock,
         recovery_threads_per_data_dir: 1,
         producer_id_expiration_ms: 1000,
         progress: Arc::default(),

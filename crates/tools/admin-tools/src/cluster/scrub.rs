@@ -18,16 +18,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Extra polls after a failed repair, because its source replica may be under repair too.
 const POLLS_AFTER_FAILED_REPAIR: u32 = 25;
 
-/// Scrubs the brokers `ids`, or all live brokers.
-pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Exit> {
+/// Returns `ids`, or all live brokers if it is empty. Fails if one of `ids` is not running.
+pub(super) async fn running_brokers(admin: &Admin, ids: &[i32]) -> anyhow::Result<Vec<i32>> {
     let running: Vec<i32> = admin.describe_cluster(false).await?.brokers.iter().map(|broker| broker.id).collect();
     if let Some(id) = ids.iter().find(|id| !running.contains(id)) {
         return Err(Failure::new(format!("broker {id} is not running"))
             .advise("run 'kafka-cluster list-endpoints' to see the running brokers")
             .into());
     }
+    Ok(if ids.is_empty() { running } else { ids.to_vec() })
+}
+
+/// Scrubs the brokers `ids`, or all live brokers.
+pub(super) async fn run(session: &mut Session, admin: &Admin, ids: &[i32]) -> anyhow::Result<Exit> {
     let mut before = BTreeMap::new();
-    for &id in if ids.is_empty() { &running } else { ids } {
+    for id in running_brokers(admin, ids).await? {
         let request = AlterReplicaLogDirsRequest { unknown_tagged_fields: report::request(), ..Default::default() };
         match DamageReport::from_fields(&admin.cluster().send_to(id, &request).await?.unknown_tagged_fields) {
             Some(report) => drop(before.insert(id, report)),

@@ -1,6 +1,7 @@
 //! The health checks: finds problems in a cluster snapshot, and recommends fixes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use indicatif::HumanBytes;
 use ottla_admin_tools::counts::pluralize;
@@ -17,6 +18,10 @@ use super::report::{AffectedItems, Check, Report, Status};
 const NEARLY_FULL_PERCENT: i128 = 90;
 /// The free space (one default-size segment) below which a nearly full disk is a problem.
 const FULL_BELOW_BYTES: i64 = 1 << 30;
+/// The quarantine is a warning if it takes this share of a disk that is also at least
+/// [`QUARANTINE_DISK_PERCENT`] full.
+const QUARANTINE_PERCENT: i128 = 10;
+const QUARANTINE_DISK_PERCENT: i128 = 70;
 const EXPIRES_SOON_DAYS: i64 = 30;
 const DAY_MS: i64 = 86_400_000;
 /// Kafka's default replication factor for internal topics.
@@ -38,8 +43,9 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
         checks.push(super::bucket::evaluate(facts));
     }
     checks.extend((!facts.services.is_empty()).then(|| check_services(facts)));
-    // Append the balance check last, to keep the other checks' JSON positions stable.
+    // Append these checks last, to keep the other checks' JSON positions stable.
     checks.extend(super::balance::evaluate(facts));
+    checks.extend(check_quarantine(facts));
     Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
 }
 
@@ -246,6 +252,29 @@ fn check_disks(facts: &Snapshot) -> Check {
     check.skip(missing_broker_gap(facts).as_ref());
     check.summary = format!("{} online, the fullest at {fullest} %", pluralize(total, "disk"));
     check
+}
+
+/// Returns `None` if the quarantine is empty. Entries are normal, unless their space is needed.
+fn check_quarantine(facts: &Snapshot) -> Option<Check> {
+    let (mut check, mut large) = (Check::new("quarantine"), AffectedItems::new("disk"));
+    for (id, entries) in &facts.quarantine {
+        let Some(Broker::Running { disks, .. }) = facts.brokers.get(id) else { continue };
+        for disk in disks.iter().flatten().filter(|disk| disk.total_bytes > 0 && disk.usable_bytes >= 0) {
+            let on_disk = entries.iter().filter(|it| Path::new(&it.path).parent() == Some(Path::new(&disk.path)));
+            let bytes = on_disk.map(|it| it.bytes).fold(0, u64::saturating_add);
+            let [share, used] =
+                [i128::from(bytes), i128::from(disk.total_bytes - disk.usable_bytes)].map(|it| it * 100 / i128::from(disk.total_bytes));
+            if share >= QUARANTINE_PERCENT && used >= QUARANTINE_DISK_PERCENT {
+                large.add(format_args!("{} of broker {id} ({}, {share} % of the disk)", disk.path, HumanBytes(bytes)));
+            }
+        }
+    }
+    let advice = "review them with 'ottla cluster quarantine list', and free the space with 'ottla cluster quarantine purge'";
+    check.list(Status::Warning, "quarantineLarge", large, "filling up with quarantined logs", advice);
+    let sizes = facts.quarantine.values().flatten().map(|it| it.bytes);
+    let (count, bytes) = (sizes.clone().count(), HumanBytes(sizes.fold(0, u64::saturating_add)));
+    check.summary = format!("{bytes} in {}; see 'ottla cluster quarantine'", pluralize(count, "log"));
+    (count > 0).then_some(check)
 }
 
 fn check_certificates(facts: &Snapshot) -> Check {

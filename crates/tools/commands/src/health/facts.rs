@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ottla_log::internal::damage::report::DamageReport;
+use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_tiered_storage::report::TierReport;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -28,6 +29,7 @@ pub(super) struct Snapshot {
     pub(super) unlisted_brokers: Option<DataGap>,
     /// The corruption that each broker has detected. Apache Kafka does not track it.
     pub(super) damage: BTreeMap<i32, DamageReport>,
+    pub(super) quarantine: BTreeMap<i32, Vec<ReportedEntry>>,
     /// The services started by `ottla serve --with`, deduplicated across `--nodes`.
     pub(super) services: BTreeSet<ServiceReport>,
     pub(super) quorum: Quorum,

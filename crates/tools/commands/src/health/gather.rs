@@ -12,6 +12,7 @@ use ottla_cli::exit::Failure;
 use ottla_client::conn::{AuthenticationError, Connection, ConnectionOptions, Credentials, RequestError};
 use ottla_client::{ClientConfig, ClientError, Cluster};
 use ottla_log::internal::damage::report::{self, DamageReport};
+use ottla_log::internal::quarantine::report::{self as quarantine, ReportedEntry};
 use ottla_security::tls::{CertificateInfo, ClientTls};
 use ottla_security::transport::TlsStream;
 use ottla_tiered_storage::records::METADATA_TOPIC;
@@ -85,7 +86,7 @@ pub(super) async fn collect_snapshot(
     let routes: Vec<(i32, BrokerConnector)> = unvisited.map(|it| (it.node_id, route(&it.host, it.port))).collect();
     visits.add(&routes).await;
 
-    let BrokerProbes { mut brokers, connections, mut stored_topics, damage, services, tiers, sizes } = visits;
+    let BrokerProbes { mut brokers, connections, mut stored_topics, damage, quarantine, services, tiers, sizes } = visits;
     let fenced = fenced_brokers(&source).await;
     brokers.extend(fenced.iter().flatten().map(|id| (*id, Broker::Fenced)));
     // Find live brokers that are unlisted because they lack this listener. An ISR member is live,
@@ -125,6 +126,7 @@ pub(super) async fn collect_snapshot(
         racks: metadata.brokers.into_iter().filter_map(|it| Some((it.node_id, it.rack?))).collect_map(),
         unlisted_brokers: fenced.err(),
         damage,
+        quarantine,
         services,
         quorum,
         topics: topics.collect(),
@@ -214,6 +216,7 @@ impl BrokerConnector {
 struct DiskContents {
     topics: Vec<String>,
     damage: DamageReport,
+    quarantine: Vec<ReportedEntry>,
     services: Vec<ServiceReport>,
     tiers: Option<TierReport>,
     sizes: BTreeMap<TopicPartition, i64>,
@@ -226,6 +229,7 @@ struct BrokerProbes {
     /// The topics found in log directories, including topics that the user may not describe.
     stored_topics: BTreeSet<String>,
     damage: BTreeMap<i32, DamageReport>,
+    quarantine: BTreeMap<i32, Vec<ReportedEntry>>,
     services: BTreeSet<ServiceReport>,
     tiers: BTreeMap<i32, TierReport>,
     sizes: BTreeMap<i32, BTreeMap<TopicPartition, i64>>,
@@ -244,6 +248,7 @@ impl BrokerProbes {
                     self.connections.insert(id, connection);
                     self.stored_topics.extend(stored.topics);
                     self.damage.insert(id, stored.damage);
+                    self.quarantine.insert(id, stored.quarantine);
                     self.services.extend(stored.services);
                     self.tiers.extend(stored.tiers.map(|report| (id, report)));
                     self.sizes.insert(id, stored.sizes);
@@ -287,9 +292,11 @@ async fn disks(connection: &Connection, stored: &mut DiskContents) -> Fetched<Ve
     if has_tagged_fields {
         unknown_tagged_fields = report::request();
         ottla_tiered_storage::report::add_request_tag(&mut unknown_tagged_fields);
+        quarantine::add_field(&mut unknown_tagged_fields, &Value::Null);
     }
     let response = send_once(connection, &DescribeLogDirsRequest { topics: None, unknown_tagged_fields }).await?;
     stored.damage = DamageReport::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
+    stored.quarantine = ReportedEntry::from_fields(&response.unknown_tagged_fields).unwrap_or_default();
     stored.services = service_report::from_fields(&response.unknown_tagged_fields);
     stored.tiers = TierReport::from_fields(&response.unknown_tagged_fields);
     // Before version 3, a denied request returns an empty list without an error code.

@@ -1,5 +1,6 @@
 use std::collections::BTreeMap;
 
+use ottla_log::internal::quarantine::report::ReportedEntry;
 use ottla_security::tls::CertificateInfo;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsTopic};
@@ -72,6 +73,7 @@ fn healthy_snapshot() -> Snapshot {
         racks: BTreeMap::new(),
         unlisted_brokers: None,
         damage: Default::default(),
+        quarantine: Default::default(),
         services: Default::default(),
         quorum: quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 400, 400), voter(3, 99, 400, 900)]),
         topics: vec![topic("t", &[(ALL_NODES, ALL_NODES)])],
@@ -146,6 +148,16 @@ fn voter_lag_uses_the_leaders_clock() {
     facts.now_ms += DAY_MS;
     facts.quorum = quorum(vec![voter(1, 100, 0, 0), voter(2, 100, 7_000, 7_000), voter(3, 40, 100, 6_000)]);
     assert_eq!(messages(&checks::check_cluster(&facts)), ["1 voter silent: 2 (for 7 s)", "1 voter behind: 3 (by 60 records)"]);
+}
+
+#[test]
+fn the_quarantine_is_a_warning_only_if_its_space_is_needed() {
+    for (bytes, usable_bytes, status) in [(60, 31, Status::Ok), (9, 15, Status::Ok), (10, 30, Status::Warning)] {
+        let mut facts = healthy_snapshot();
+        facts.brokers.insert(2, with_disks(Ok(vec![disk(100, usable_bytes)])));
+        facts.quarantine.insert(2, vec![ReportedEntry { path: "/data/t-0.1-stray".to_owned(), bytes, ..Default::default() }]);
+        assert_eq!(checks::check_cluster(&facts).checks.last().map(|it| (it.name, it.status())), Some(("quarantine", status)));
+    }
 }
 
 #[test]

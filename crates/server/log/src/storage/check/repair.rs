@@ -12,6 +12,8 @@ use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::log::{Log, LogOptions};
 use crate::storage::log_dirs::CLUSTER_METADATA_DIR;
+use crate::storage::partition_metadata;
+use crate::storage::quarantine::start_retention;
 use crate::storage::{checkpoint, fs};
 
 /// Runs crash recovery on the whole log, ignoring its checkpoints.
@@ -45,6 +47,7 @@ pub fn repair(log: &CheckedLog) -> Result<(), StorageError> {
 pub fn set_aside(log: &CheckedLog) -> Result<PathBuf, StorageError> {
     let aside = log.dir.with_file_name(stray_dir_name(&log.topic_partition));
     fs::rename(&log.dir, &aside)?;
+    start_retention(&aside, partition_metadata::read(&aside).ok().flatten());
     Ok(aside)
 }
 

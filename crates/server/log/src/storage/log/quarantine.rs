@@ -9,6 +9,7 @@ use super::Log;
 use crate::storage::dir_names::stray_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
+use crate::storage::quarantine::Marker;
 use crate::storage::segment::{LOG_SUFFIX, Segment, segment_path};
 use crate::storage::truncated_records::TruncatedRecords;
 
@@ -39,6 +40,11 @@ impl Log {
         Ok(segment.map_or(Ok(offset), |segment| segment.end_below(offset))?.max(self.log_start_offset().min(offset)))
     }
 
+    /// Waits until a truncation in progress has written its quarantine entry.
+    pub(in crate::storage) fn wait_for_quarantine(&self) {
+        drop(self.writer());
+    }
+
     fn quarantine_committed(&self, offset: i64) -> Result<(), StorageError> {
         let _writer = self.lock_writer_if_open()?;
         let (first_offset, high_watermark) = (offset.max(self.local_log_start_offset()), self.high_watermark());
@@ -64,7 +70,8 @@ impl Log {
         }
         let previous_epoch = self.epoch_of(first_offset - 1).unwrap_or(-1);
         let cut = TruncatedRecords { topic_id: self.topic_id(), first_offset, previous_epoch, high_watermark };
-        write_quarantine_dir(&stray, &pieces, &cut).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
+        let marker = cut.topic_id.map(|id| Marker::new(id, &self.dir()));
+        write_quarantine_dir(&stray, &pieces, &cut, marker).inspect_err(|_| drop(fs::remove_dir_all(&stray)))?;
         tracing::error!(
             "{}: truncating committed offsets {first_offset} to {}; the records are kept in {}, and ottla check says how to restore \
              them",
@@ -77,7 +84,7 @@ impl Log {
     }
 }
 
-fn write_quarantine_dir(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRecords) -> Result<(), StorageError> {
+fn write_quarantine_dir(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRecords, marker: Option<Marker>) -> Result<(), StorageError> {
     let dir = TruncatedRecords::segments_dir(stray);
     fs::create_dir(stray)?;
     fs::create_dir(&dir)?;
@@ -90,5 +97,6 @@ fn write_quarantine_dir(stray: &Path, pieces: &[SegmentTail], cut: &TruncatedRec
         fs::sync_path(&path)?;
     }
     cut.write(stray)?;
+    marker.map_or(Ok(()), |marker| marker.write_synced(stray))?;
     stray.ancestors().take(2).try_for_each(fs::sync_dir)
 }

@@ -92,7 +92,7 @@ impl Replica {
     }
 
     pub(super) fn set_aside(&self) -> Vec<PathBuf> {
-        fs::list(&self.node.dirs[0].path().join(format!("t-0.{}-stray/damaged", "0".repeat(32)))).unwrap_or_default()
+        fs::list(&self.node.dirs[0].path().join(format!("t-0.{:032x}-stray/damaged", 5))).unwrap_or_default()
     }
 }
 

@@ -30,6 +30,7 @@ use crate::storage::checkpoint::{HIGH_WATERMARK_CHECKPOINT, LOG_START_OFFSET_CHE
 use crate::storage::errors::{AppendError, ReadError, StorageError};
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions, parse_topic_partition_name};
+use crate::storage::quarantine::start_retention;
 
 /// Why a replica cannot be moved.
 #[derive(Debug, thiserror::Error)]
@@ -204,7 +205,7 @@ impl LogDirs {
         let dir = &self.dirs[future.dir];
         let path = dir.path.join(unique_dir_name(topic_partition, STRAY_DIR_SUFFIX));
         tracing::warn!(%topic_partition, path = %path.display(), "the source replica of a move is missing; marking the future replica as stray");
-        dir.health.check().and_then(|()| future.log.set_aside(&path))
+        dir.health.check().and_then(|()| future.log.set_aside(&path)).map(|()| start_retention(&path, future.log.topic_id()))
     }
 
     /// Marks future logs without a current log as stray, unless `is_assigned` accepts them.

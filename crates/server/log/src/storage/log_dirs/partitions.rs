@@ -25,6 +25,7 @@ use crate::storage::dir_names::unique_dir_name;
 use crate::storage::errors::StorageError;
 use crate::storage::fs;
 use crate::storage::log::{Log, LogOptions};
+use crate::storage::quarantine::start_retention;
 
 /// A per-partition creation lock. It expires if its directory fails, as the holder may hang.
 struct CreationGuard<'a> {
@@ -185,6 +186,9 @@ impl LogDirs {
         hosted.log.mark_closed(path.clone());
         dir.health.note(fs::rename_unsynced(&from, &path))?;
         dir.renames_are_unsynced.store(true, Ordering::Release);
+        if suffix == STRAY_DIR_SUFFIX {
+            start_retention(&path, hosted.log.topic_id());
+        }
         Ok(path)
     }
 

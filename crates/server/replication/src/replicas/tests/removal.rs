@@ -1,4 +1,4 @@
-//! Tests of what happens to a log when its replica is reassigned from a running broker.
+//! Tests of what happens to a log when its replica is reassigned.
 
 use super::*;
 
@@ -29,10 +29,10 @@ fn is_kept_as_stray(history: impl FnOnce(&mut Fixture)) -> bool {
     let mut it = open(dir.path());
     it.publish(&[topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
     it.append().expect("appended");
-    assert_eq!(it.replicas.stray_bytes(dir.path(), false), 0);
+    assert!(it.replicas.retained_quarantine(false).is_empty());
     history(&mut it);
     assert!(!dir.path().join("t-0").exists());
-    it.replicas.stray_bytes(dir.path(), false) > 0
+    !it.replicas.retained_quarantine(false).is_empty()
 }
 
 /// Returns whether the log is kept as a stray when `history` is applied [in one delta, one by one].
@@ -79,4 +79,62 @@ fn any_other_replica_is_deleted_as_in_kafka() {
         it.replicas.partition("t", 0).expect("the partition").append_as_follower(4, &fetched).expect("accepted");
         it.publish(&[removal()]);
     }));
+}
+
+/// Returns a stopped broker's directory with a record of epoch 3, and the metadata until then.
+fn stopped_broker() -> (tempfile::TempDir, Vec<MetadataRecord>) {
+    let (dir, history) = (tempfile::tempdir().expect("a directory"), vec![topic(TOPIC), partition(TOPIC, BROKER, &[BROKER, 2])]);
+    let mut it = open(dir.path());
+    it.publish(&history);
+    it.append().expect("appended");
+    it.replicas.log_dirs().shutdown(1);
+    (dir, history)
+}
+
+/// Starts a broker from a metadata snapshot and the log after it. Returns whether
+/// `balancer.delete.strays` applies to its stray.
+fn is_deletable(dir: &Path, snapshot: &[MetadataRecord], log: &[MetadataRecord]) -> bool {
+    let (it, mut state) = (open(dir), MetadataDelta::new(Arc::default()));
+    snapshot.iter().for_each(|record| state.replay(record).expect("a valid record"));
+    let mut delta = MetadataDelta::between(Arc::default(), state.apply(Provenance::default()));
+    log.iter().for_each(|record| delta.replay(record).expect("a valid record"));
+    it.replicas.publish(&delta, &Arc::new(delta.apply(Provenance::default())));
+    assert_eq!(it.replicas.retained_quarantine(false).len(), 1);
+    it.replicas.retained_quarantine(true).is_empty()
+}
+
+#[test]
+fn a_stray_is_deletable_only_if_all_later_elections_are_known_to_be_clean() {
+    for (hidden, log, expected) in [
+        (vec![], vec![election(2, &[2]), removal()], true),
+        (vec![election(2, &[BROKER, 2])], vec![removal()], true),
+        (vec![election(2, &[2])], vec![removal()], false),
+        (vec![], vec![unclean_election(), removal()], false),
+        (vec![], vec![removal(), election(-1, &[2]), election(2, &[2])], false),
+    ] {
+        let (dir, history) = stopped_broker();
+        let snapshot = [history, hidden].concat();
+        assert_eq!(is_deletable(dir.path(), &snapshot, &log), expected, "{log:?}");
+        assert!(!is_deletable(dir.path(), &snapshot[..2], &[]), "outdated metadata");
+        let snapshot = [snapshot, log].concat();
+        std::fs::remove_dir_all(dir.path().join("t-0")).expect("removed");
+        assert_eq!(is_deletable(dir.path(), &snapshot, &[]), expected, "after a restart");
+        assert!(!is_deletable(dir.path(), &snapshot, &[unclean_election()]));
+    }
+}
+
+#[test]
+fn an_entry_expires_neither_by_a_clock_jump_nor_with_another_topic_of_its_name() {
+    for (id, remaining) in [(TOPIC, 0), (Uuid::from_u128(1001), 1)] {
+        let ((dir, _), clock) = (stopped_broker(), Arc::new(ManualClock::new(0)));
+        let (mut it, retention_ms) = (open_with_clock(&[dir.path()], clock.clone()), LogConfig::default().retention_ms);
+        let removal = PartitionChangeRecord { topic_id: id, replicas: Some(vec![2]), ..change(2, &[2]) };
+        it.publish(&[topic(id), partition(id, 2, &[2]), removal.into()]);
+        for (jump_ms, elapsed_ms, expected) in [(0, 0, 1), (i64::MAX / 2, retention_ms, 1), (0, 1, remaining)] {
+            clock.jump(jump_ms);
+            clock.advance(elapsed_ms);
+            it.replicas.expire_quarantine();
+            assert_eq!(it.replicas.retained_quarantine(false).len(), expected);
+        }
+    }
 }

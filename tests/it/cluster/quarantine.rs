@@ -1,0 +1,56 @@
+//! Tests of the quarantine on running nodes: its listing, expiry and purge.
+
+use serde_json::Value;
+use test_support::cluster::Cluster;
+use test_support::wait::wait_until;
+
+use super::damage::overwrite;
+use super::moves::{assert_fails, fill, run_ok};
+use super::placement::{await_output, create};
+
+/// Returns `TOPIC KIND: NOTE` for each entry.
+fn entries(cluster: &Cluster) -> Vec<String> {
+    let all: Vec<Value> = serde_json::from_str(&run_ok(cluster, "ottla cluster quarantine --output json")).expect("JSON");
+    all.iter().map(|it| format!("{} {}: {}", it["topic"], it["kind"], it["note"]).replace('"', "")).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() {
+    let mut cluster = Cluster::new_unformatted();
+    cluster.nodes[2].add_properties("log.initial.task.delay.ms=0\nlog.retention.check.interval.ms=100");
+    (1..=3).for_each(|id| cluster.format(id));
+    cluster.start_nodes(&[1, 2, 3]);
+    let data = cluster.dir.path().join("data-3");
+    for topic in ["compacted", "deleted", "endless", "t"] {
+        create(&cluster, topic, "1:3");
+        fill(&cluster, topic, 1).await;
+        overwrite(&data.join(format!("{topic}-0/00000000000000000000.log")), 1000, b"y");
+    }
+    run_ok(&cluster, "ottla cluster scrub --id 3");
+    // Apache Kafka and earlier releases leave no marker.
+    let old = format!("t-0.{}-stray", "0".repeat(32));
+    std::fs::create_dir(data.join(&old)).expect("created");
+    std::fs::File::create(data.join(&old).join("0.index")).and_then(|sparse| sparse.set_len(10 << 20)).expect("created");
+    await_output(&cluster, "ottla health", |said| said.contains("quarantine       ok       1.91 MiB in 5 logs"));
+
+    run_ok(&cluster, "kafka-topics --delete --topic deleted");
+    for (topic, configs) in [("compacted", "1,cleanup.policy=compact"), ("endless", "-1"), ("t", "1")] {
+        run_ok(&cluster, &format!("kafka-configs --alter --topic {topic} --add-config retention.ms={configs}"));
+    }
+    let kept = [
+        "compacted damaged: compacted topic",
+        "deleted damaged: deleted or unknown topic",
+        "endless damaged: unlimited retention",
+        "t stray: unknown age",
+    ];
+    wait_until("one entry has expired", || entries(&cluster) == kept);
+
+    assert_fails(&cluster, "ottla cluster quarantine purge", "--yes");
+    for (selection, remaining) in
+        [("--dry-run", 4), ("--id 1,2", 4), ("--name t-0", 4), (&format!("--name {old}"), 3), ("--topic endless", 2), ("--id 3", 0)]
+    {
+        run_ok(&cluster, &format!("ottla cluster quarantine purge --yes {selection}"));
+        assert_eq!(entries(&cluster), kept[..remaining], "{selection}");
+    }
+    wait_until("the files are gone", || std::fs::read_dir(&data).expect("listed").flatten().all(|it| !it.path().join("damaged").exists()));
+}
