@@ -225,15 +225,6 @@ async fn the_ledgers_of_14e39628_keep_their_entries_and_go_on_counting() {
     }
 }
 
-/// Returns the partitions whose moves were cancelled because broker 1 registered after the
-/// balancer's first round. Cancellation of moves by a restart is a known issue.
-async fn cancelled_by_the_restart(cluster: &Broker) -> Vec<u64> {
-    let status = call(&on(cluster, "cluster balancer status --output json")).output().await;
-    let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
-    let ended = status["ended"].as_array().into_iter().flatten();
-    ended.filter(|it| it["problem"] == "the replica on broker 1 is back").filter_map(|it| it["partition"].as_u64()).collect()
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
     let (_keep, folder) = copy_of("14e39628/balancer");
@@ -244,14 +235,13 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
     let whole = size(1);
     assert!(size(2) < whole, "the copy is unfinished");
     // Partitions 2, 5 and 7 were being moved from broker 1 to broker 2.
-    let mut brokers = [2, 1, 2, 1, 1, 2, 1, 2];
+    let brokers = [2, 1, 2, 1, 1, 2, 1, 2];
     for opening in 0..OPENINGS {
         let cluster = serve(&folder, "--nodes 2 --data cluster --override log.retention.hours=-1");
         if opening == 0 {
             output_of(&on(&cluster, "configs --alter --broker-defaults --add-config balancer.throttle.bytes.per.second=1000000000")).await;
         }
         wait_until_async("the moves have ended", async || {
-            cancelled_by_the_restart(&cluster).await.into_iter().for_each(|partition| brokers[partition as usize] = 1);
             let described = call(&on(&cluster, "topics --describe --topic moving")).output().await;
             let row = |(partition, id)| format!("Partition: {partition}\tLeader: {id}\tReplicas: {id}\t");
             brokers.into_iter().enumerate().all(|placed| String::from_utf8_lossy(&described.stdout).contains(&row(placed)))
@@ -268,6 +258,6 @@ async fn the_moves_that_the_balancer_of_14e39628_has_begun_complete() {
             assert_has(&cluster, &format!("moving --partition {partition}"), 0..20).await;
         }
         assert_eq!(cluster.terminate(), Some(0));
-        assert_eq!(size(brokers[2]), whole);
+        assert_eq!(size(2), whole);
     }
 }

@@ -6,6 +6,7 @@
 //!   cancellation, and preferred leader elections. So it never loses a record: a replica is dropped
 //!   only when the new ones are in sync.
 //! - It cancels only its own moves, which it recognizes by the markers in their throttle configs.
+//! - A restart of a broker, or of the balancer itself, cancels no move.
 //! - Its timers start when it first observes a condition, so a new balancer restarts them.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,6 +48,11 @@ pub enum Event {
     Done(Move),
     /// The move was cancelled, or will not begin.
     GivenUp(Move, Cause),
+    /// A broker that receives copies has gone down. Its moves wait for it for `limit`.
+    Suspended {
+        broker: i32,
+        limit: Duration,
+    },
     /// The move is stalled. To catch up, replication must exceed `needs` bytes per second.
     Stalled {
         name: PartitionName,
@@ -120,6 +126,9 @@ pub struct Balancer {
     is_leaders_only: bool,
     /// When the replicas of each failed broker or disk are due for replacement.
     due_at: BTreeMap<Reason, Duration>,
+    /// Since when each broker has been down (false), or running without reporting its disks (true).
+    /// `None` if that was already so when a one-off plan was made.
+    absent_since: BTreeMap<(i32, bool), Option<Duration>>,
     skewed_since: BTreeMap<LoadMetric, Duration>,
     /// The metrics that the current plan balances.
     balancing: BTreeSet<LoadMetric>,
@@ -156,6 +165,7 @@ impl Balancer {
         if !is_leaders_only {
             balancer.due_at = cluster.losses().into_iter().map(|loss| (loss, now)).collect();
         }
+        balancer.absent_since = cluster.absent_brokers().map(|key| (key, None)).collect();
         balancer.adopt_running_moves(now, cluster);
         let mut scope = balancer.scope(now, cluster);
         // Traffic comes from a short sample, so it keeps the higher skew threshold.
@@ -245,6 +255,7 @@ impl Balancer {
     /// Resets the timers after losing contact with the cluster, as brokers may have recovered.
     pub fn reset_timers(&mut self) {
         self.due_at.clear();
+        self.absent_since.retain(|_, since| since.is_none());
         self.skewed_since.clear();
     }
 
@@ -271,6 +282,7 @@ impl Balancer {
             *until > now && (*has_healed || cluster.find(name).is_some_and(|at| is_whole(&cluster.partitions[at])))
         });
         self.adopt_running_moves(now, cluster);
+        self.track_absent_brokers(now, cluster, has_too_many_down, &mut round);
         self.undeleted = self.clearing.update(now, cluster, |id| self.running.values().any(|it| it.one.from.contains(&id)));
         self.update_progress(now, cluster, !has_too_many_down, &mut round);
         let scope = self.scope(now, cluster);
@@ -283,6 +295,23 @@ impl Balancer {
             self.begin(now, &mut layout, &mut round);
         }
         round
+    }
+
+    fn track_absent_brokers(&mut self, now: Duration, cluster: &Cluster, has_too_many_down: bool, round: &mut RoundOutput) {
+        let known = std::mem::take(&mut self.absent_since);
+        for key @ (broker, is_running) in cluster.absent_brokers() {
+            let since = known.get(&key).copied();
+            if since.is_none() && !is_running && self.running.values().flat_map(|it| &it.one.copies).any(|it| it.broker == broker) {
+                round.events.push(Event::Suspended { broker, limit: self.timers.unwrap_or_default().heal_after });
+            }
+            self.absent_since.insert(key, since.filter(|_| !has_too_many_down).unwrap_or(Some(now)));
+        }
+    }
+
+    /// Returns whether a broker is down or does not report its disks, but may only be restarting.
+    fn is_awaited(&self, now: Duration, cluster: &Cluster, id: i32) -> bool {
+        let since = self.absent_since.get(&(id, cluster.is_running(id))).copied().flatten();
+        since.is_some_and(|since| now.saturating_sub(since) < self.timers.unwrap_or_default().heal_after)
     }
 
     fn scope(&self, now: Duration, cluster: &Cluster) -> PlanScope {
@@ -320,8 +349,7 @@ impl Balancer {
 
     /// Updates the progress of each running move.
     fn update_progress(&mut self, now: Duration, cluster: &Cluster, may_act: bool, round: &mut RoundOutput) {
-        let (mut stalled, heals) =
-            (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && it.one.reason.is_replica_repair()));
+        let (mut stalled, heals) = (Vec::new(), self.running.values().any(|it| it.stage == MoveStage::Copying && !it.one.lost.is_empty()));
         for (name, mut it) in std::mem::take(&mut self.running) {
             let Some(at) = cluster.find(&name) else {
                 round.events.push(Event::GivenUp(it.one, Cause::Deleted));
@@ -340,6 +368,7 @@ impl Balancer {
                 }
                 MoveStage::Electing if waited > METADATA_TIMEOUT => ended = Some(Cause::NotElected),
                 MoveStage::Electing => round.elect.extend(may_act.then(|| name.clone())),
+                MoveStage::Missing(Cause::Down(id)) if self.is_awaited(now, cluster, id) => {}
                 MoveStage::Missing(cause) => {
                     // Reassignments are listed by the controller, so a different target is never
                     // stale data.
@@ -351,8 +380,11 @@ impl Balancer {
                 }
                 MoveStage::Copying => {
                     it.was_seen = true;
-                    let cause =
-                        moving::should_cancel(cluster, at, &it.one).or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
+                    if it.one.reason.is_replica_repair() && it.one.lost.is_empty() {
+                        it.one.reason = moving::reason_of_adopted_move(cluster, partition, &it.one.to);
+                    }
+                    let cause = moving::should_cancel(cluster, at, &it.one, |id| self.is_awaited(now, cluster, id))
+                        .or_else(|| self.yields_to_repair(now, cluster, at, &it.one, heals));
                     if let Some(cause) = cause.filter(|_| may_act && moving::may_cancel(cluster, partition)) {
                         it.cancelled = Some(cause);
                         round.cancel.push(name.clone());
@@ -439,7 +471,7 @@ impl Balancer {
         if is_fresh && !self.is_idle() && (self.rules.allows_moves() || !self.queue.iter().any(is_outdated)) {
             return;
         }
-        if self.is_idle() || layout.pause.is_some() {
+        if self.is_idle() || layout.pause == Some(Cause::OthersMove) {
             self.balancing.clear();
         }
         self.basis = Some((basis, now));
@@ -512,13 +544,19 @@ impl Balancer {
             try_start(&it.one, cluster.find(&it.one.name).map(|at| &cluster.partitions[at]), true);
         }
         let has_waited = self.blocked_since.is_some_and(|since| now.saturating_sub(since) > BLOCKED_TIMEOUT);
+        let mut outgoing = self.blocked_since.and_then(|_| moving::outgoing_bytes(layout, &self.queue)).unwrap_or_default();
         for one in std::mem::take(&mut self.queue) {
             let Some(at) = cluster.find(&one.name) else {
                 round.events.push(Event::GivenUp(one, Cause::Deleted));
                 continue;
             };
-            match moving::may_begin(layout, at, &one) {
+            // Without the partition's size and the free space, a copy could exceed the disk limit.
+            let source = cluster.partitions[at].leader.filter(|_| !cluster.has_known_size(&cluster.partitions[at]));
+            let awaited = one.copies.iter().map(|it| it.broker).chain(source).find(|id| self.is_awaited(now, cluster, *id));
+            let ready = moving::may_begin(layout, at, &one, &outgoing);
+            match ready.and_then(|volumes| awaited.map_or(Ok(volumes), |id| Err(Blocker::Temporary(Cause::Silent(id))))) {
                 Ok(volumes) if try_start(&one, Some(&cluster.partitions[at]), false) => {
+                    outgoing.clear();
                     volumes.into_iter().for_each(|volume| layout.spaces[volume].free -= layout.parts[at].size);
                     if one.is_low_priority() {
                         self.cooldown_until.insert(one.name.clone(), now + MOVE_COOLDOWN);

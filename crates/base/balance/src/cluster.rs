@@ -131,6 +131,11 @@ impl Cluster {
         self.brokers.get(&id).and_then(|broker| broker.directories.as_deref()).unwrap_or_default()
     }
 
+    /// Returns each broker that is down or has not reported its disks, and whether it is running.
+    pub(crate) fn absent_brokers(&self) -> impl Iterator<Item = (i32, bool)> {
+        self.brokers.iter().filter(|(_, it)| !it.is_running || it.directories.is_none()).map(|(id, it)| (*id, it.is_running))
+    }
+
     /// Returns whether any broker has reported the partition's size. Otherwise it looks empty.
     pub(crate) fn has_known_size(&self, partition: &Partition) -> bool {
         partition.isr.iter().any(|id| !self.directories(*id).is_empty())

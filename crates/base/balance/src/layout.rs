@@ -93,10 +93,12 @@ pub(crate) struct PartitionState {
     pub(crate) size: i64,
     pub(crate) rate: i64,
     /// Why the plan must not change this partition.
-    fixed: Option<Cause>,
+    pub(crate) fixed: Option<Cause>,
     pub(crate) out_of_sync: usize,
     /// Why this partition is exempt from load-balancing moves.
     pub(crate) exemption: Option<Cause>,
+    /// Whether the plan restores `min.insync.replicas`, for which it may exceed the disk limit.
+    pub(crate) is_urgent: bool,
     pub(crate) copied_for: Option<Reason>,
     pub(crate) reordered_for: Option<LoadMetric>,
 }
@@ -117,6 +119,8 @@ pub(crate) struct Layout<'a> {
     pub(crate) has_other_moves: bool,
     /// Why balancing is paused, so that only lost replicas and full volumes are handled.
     pub(crate) pause: Option<Cause>,
+    /// Whether a move may rely on space that another frees. Not so if all moves start at once.
+    pub(crate) reuses_space: bool,
     /// The number of changes so far.
     pub(crate) changes: usize,
 }
@@ -169,6 +173,7 @@ impl<'a> Layout<'a> {
             has_too_many_down: cluster.has_too_many_down(&losses),
             has_other_moves: false,
             pause: None,
+            reuses_space: true,
             changes: 0,
         };
         for loss in &losses {
@@ -190,12 +195,16 @@ impl<'a> Layout<'a> {
             Reason::BrokerDown(id) => Some(Cause::Down(*id)),
             _ => None,
         });
+        let led = cluster.partitions.iter().filter(|it| it.leader.is_some());
+        let mut receivers = led.flat_map(|it| it.target.iter().flatten().filter(|id| !it.replicas.contains(id)));
+        let awaited = receivers.find(|id| !cluster.is_running(**id)).map(|id| Cause::Down(*id));
         let silent = layout.nodes.iter().filter_map(|node| node.obstacle).find(|it| matches!(it, Cause::Silent(_)));
         layout.pause = layout
             .has_too_many_down
             .then_some(Cause::TooManyDown)
             .or(restarting)
             .or(has_other_moves.then_some(Cause::OthersMove))
+            .or(awaited)
             .or(silent);
         for (names, cause) in [(&scope.own, Cause::Moving), (&scope.barred, Cause::Refused)] {
             for at in names.iter().filter_map(|name| cluster.find(name)) {
@@ -399,8 +408,11 @@ impl<'a> Layout<'a> {
     pub(crate) fn relocate(&mut self, at: usize, from: usize, volume: usize, reason: Reason) {
         let Some(slot) = self.slot(at, from) else { return };
         let size = self.parts[at].size;
-        self.spaces[self.slots[slot]].free += size;
-        self.spaces[volume].free -= size;
+        for (volume, freed) in [(self.slots[slot], size), (volume, -size)] {
+            if self.reuses_space || !self.volumes_before(at).contains(&volume) {
+                self.spaces[volume].free += freed;
+            }
+        }
         self.load(at, from, -1);
         self.load(at, self.spaces[volume].node, 1);
         self.slots[slot] = volume;

@@ -1,8 +1,8 @@
 //! Plans the placement of a cluster's replicas and leaders. Not public API.
 //!
-//! [`spread`] reassigns given partitions, as for a drain. [`plan`] finds the problems of a whole
-//! [`Cluster`] and the moves that fix them. A [`Balancer`] executes such plans in rounds: it takes
-//! the time and the cluster state, and returns the requests to send.
+//! [`plan`] finds the problems of a whole [`Cluster`] and the moves that fix them. [`spread`] runs
+//! the same steps on chosen partitions and brokers, as for a drain. A [`Balancer`] executes plans
+//! in rounds: it takes the time and the cluster state, and returns the requests to send.
 //!
 //! Invariant: nothing here reads a clock, a file or a socket, so a tool and a node can share it.
 

@@ -57,8 +57,9 @@ pub(crate) enum Blocker {
     Permanent(Cause),
 }
 
-/// Returns a planned move's destination volumes, or why it cannot start yet.
-pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Vec<usize>, Blocker> {
+/// Returns a planned move's destination volumes, or why it cannot start yet. `outgoing` has
+/// the bytes that blocked moves will take off each volume; see [`outgoing_bytes`].
+pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move, outgoing: &BTreeMap<usize, i64>) -> Result<Vec<usize>, Blocker> {
     let (cluster, partition) = (layout.cluster, &layout.cluster.partitions[at]);
     if partition.replicas != one.from || partition.target.is_some() {
         return Err(Blocker::Permanent(Cause::Changed));
@@ -82,7 +83,13 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
         let takes = |volume: &usize| {
             let space = &layout.spaces[*volume];
             let is_meant = directory.as_ref().is_none_or(|path| space.directories.iter().any(|it| it.path == *path && !it.is_cordoned));
-            let room = space.room(if one.reason.is_replica_repair() { MAX_USAGE_PERCENT } else { layout.disk_limit.full() });
+            let room = match outgoing.get(volume) {
+                _ if one.may_exceed_limit => space.room(MAX_USAGE_PERCENT),
+                Some(bytes) => {
+                    space.room(layout.disk_limit.full()).saturating_add(*bytes).min(space.room(layout.disk_limit.swap_percent()))
+                }
+                None => space.room(layout.disk_limit.full()),
+            };
             is_meant && space.is_open && (space.capacity == 0 || room - space.leaving >= layout.parts[at].size)
         };
         volumes.push(node.volumes.iter().copied().find(takes).ok_or(Blocker::Temporary(Cause::NoRoom))?);
@@ -97,6 +104,24 @@ pub(crate) fn may_begin(layout: &Layout<'_>, at: usize, one: &Move) -> Result<Ve
         layout.move_blocker(at)
     };
     bar.map_or(Ok(volumes), |cause| Err(Blocker::Temporary(cause)))
+}
+
+/// Returns the bytes that the queued moves take off each volume, if all of them wait for space that
+/// only they can free. Two volumes that swap replicas would otherwise wait for each other forever.
+pub(crate) fn outgoing_bytes(layout: &Layout<'_>, queue: &[Move]) -> Option<BTreeMap<usize, i64>> {
+    let mut outgoing = BTreeMap::new();
+    for one in queue {
+        let at = layout.cluster.find(&one.name)?;
+        if !matches!(may_begin(layout, at, one, &BTreeMap::new()), Err(Blocker::Temporary(Cause::NoRoom))) {
+            return None;
+        }
+        for (volume, id) in layout.places(at).iter().zip(&one.from) {
+            if !one.to.contains(id) || one.copies.iter().any(|it| it.broker == *id) {
+                *outgoing.entry(*volume).or_default() += layout.parts[at].size;
+            }
+        }
+    }
+    layout.spaces.iter().all(|it| it.leaving == 0).then_some(outgoing)
 }
 
 fn find_recovered_broker(cluster: &Cluster, partition: &Partition, one: &Move) -> Option<i32> {
@@ -138,10 +163,12 @@ pub(crate) fn source_dirs(cluster: &Cluster, at: usize, one: &Move) -> Vec<(Part
 }
 
 /// Returns the reason to cancel a running move, if it has failed or is no longer needed.
-pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move) -> Option<Cause> {
+/// `is_awaited` says whether a broker may only be restarting.
+pub(crate) fn should_cancel(cluster: &Cluster, at: usize, one: &Move, is_awaited: impl Fn(i32) -> bool) -> Option<Cause> {
     let partition = &cluster.partitions[at];
     let is_new = |copy: &Destination| !one.from.contains(&copy.broker);
     let failure = |copy: &Destination| match cluster.loss(partition, copy.broker).filter(|_| is_new(copy)) {
+        Some(_) if is_awaited(copy.broker) => None,
         Some(Reason::BrokerDown(id)) => Some(Cause::Down(id)),
         Some(_) => Some(Cause::Failed(copy.broker)),
         None => {
@@ -188,16 +215,28 @@ pub(crate) fn stage(cluster: &Cluster, at: usize, one: &Move) -> MoveStage {
     if preferred.is_some() && partition.leader != preferred { MoveStage::Electing } else { MoveStage::Done }
 }
 
+/// Returns the loss that a move to `to` currently repairs, or else [`Reason::Resumed`].
+pub(crate) fn reason_of_adopted_move(cluster: &Cluster, partition: &Partition, to: &[i32]) -> Reason {
+    partition.replicas.iter().filter(|id| !to.contains(id)).find_map(|id| cluster.loss(partition, *id)).unwrap_or(Reason::Resumed)
+}
+
 /// Returns the running moves whose throttle configs have the balancer's marker.
 pub(crate) fn find_balancer_moves(cluster: &Cluster) -> BTreeMap<usize, Move> {
     let under_way = |partition: &Partition| {
         let to = partition.target.clone().unwrap_or_else(|| partition.replicas.clone());
         let added = to.iter().filter(|id| !partition.replicas.contains(id));
         let copies = added.map(|id| Destination { broker: *id, directory: None }).collect();
-        let lost: Vec<i32> =
-            partition.replicas.iter().copied().filter(|id| !to.contains(id) && cluster.loss(partition, *id).is_some()).collect();
-        let reason = lost.first().and_then(|id| cluster.loss(partition, *id)).unwrap_or(Reason::Resumed);
-        Move { name: partition.name.clone(), from: partition.replicas.clone(), to, copies, reason, size: partition.size, lost }
+        let reason = reason_of_adopted_move(cluster, partition, &to);
+        Move {
+            name: partition.name.clone(),
+            from: partition.replicas.clone(),
+            to,
+            copies,
+            reason,
+            size: partition.size,
+            lost: Vec::new(),
+            may_exceed_limit: false,
+        }
     };
     let reassigned = cluster.partitions.iter().enumerate().filter(|(_, it)| it.is_marked && it.target.is_some());
     let mut moves: BTreeMap<usize, Move> = reassigned.map(|(at, it)| (at, under_way(it))).collect();

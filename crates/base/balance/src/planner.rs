@@ -27,8 +27,11 @@ pub struct Move {
     pub copies: Vec<Destination>,
     pub reason: Reason,
     pub size: u64,
-    /// The brokers whose lost replicas this move replaces.
+    /// The brokers whose lost replicas this move replaces. Empty for an adopted move, whose source
+    /// may only be restarting.
     pub(crate) lost: Vec<i32>,
+    /// Whether the move restores `min.insync.replicas`, or shares a volume that such a move fills.
+    pub(crate) may_exceed_limit: bool,
 }
 
 /// A move's destination. If the broker already hosts the replica, it is a log directory move.
@@ -147,6 +150,41 @@ fn repeat_until_stable(layout: &mut Layout<'_>, mut pass: impl FnMut(&mut Layout
 const REPLICA_MEASURES: [LoadMetric; 3] = [LoadMetric::Bytes, LoadMetric::Traffic, LoadMetric::Replicas];
 const LEADER_MEASURES: [LoadMetric; 2] = [LoadMetric::Leaders, LoadMetric::LeaderTraffic];
 
+/// Runs the steps that copy replicas.
+pub(crate) fn place_replicas(layout: &mut Layout<'_>, scope: &PlanScope) -> repair::UnfixedProblems {
+    let mut left = repair::UnfixedProblems::new();
+    let mut gates = REPLICA_MEASURES.map(|measure| scope.threshold_for(measure));
+    repeat_until_stable(layout, |layout| {
+        left = repair::replace_lost_replicas(layout, scope);
+        left.append(&mut repair::free_disk_space(layout, scope));
+        if layout.pause.is_some() {
+            return;
+        }
+        left.append(&mut repair::spread_over_racks(layout));
+        let [bytes, traffic, replicas] = &mut gates;
+        rebalance(layout, LoadMetric::Bytes, bytes);
+        rebalance(layout, LoadMetric::Traffic, traffic);
+        // Balance replica counts along with bytes, or a new broker would get no small topics.
+        if (*bytes, *replicas) == (Threshold::Active, Threshold::High) {
+            *replicas = Threshold::Low;
+        }
+        rebalance(layout, LoadMetric::Replicas, replicas);
+        if scope.threshold_for(LoadMetric::Directories) != Threshold::Off {
+            directories::balance_volumes(layout, scope.threshold_for(LoadMetric::Directories));
+        }
+    });
+    left
+}
+
+/// Runs the steps that reorder replicas.
+pub(crate) fn place_leaders(layout: &mut Layout<'_>, scope: &PlanScope) {
+    let mut threshold_for = scope.threshold_for(LoadMetric::LeaderTraffic);
+    repeat_until_stable(layout, |layout| {
+        leaders::balance_counts(layout);
+        rebalance(layout, LoadMetric::LeaderTraffic, &mut threshold_for);
+    });
+}
+
 pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     let mut layout = Layout::new(cluster, scope);
     let of_leaders = LEADER_MEASURES.map(|measure| (measure, leaders::current_loads(&layout, measure)));
@@ -155,26 +193,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
 
     let mut left = repair::UnfixedProblems::new();
     if !scope.is_leaders_only {
-        let mut gates = REPLICA_MEASURES.map(|measure| scope.threshold_for(measure));
-        repeat_until_stable(&mut layout, |layout| {
-            left = repair::replace_lost_replicas(layout, scope);
-            left.append(&mut repair::free_disk_space(layout, scope));
-            if is_paused {
-                return;
-            }
-            left.append(&mut repair::spread_over_racks(layout));
-            let [bytes, traffic, replicas] = &mut gates;
-            rebalance(layout, LoadMetric::Bytes, bytes);
-            rebalance(layout, LoadMetric::Traffic, traffic);
-            // Balance replica counts along with bytes, or a new broker would get no small topics.
-            if (*bytes, *replicas) == (Threshold::Active, Threshold::High) {
-                *replicas = Threshold::Low;
-            }
-            rebalance(layout, LoadMetric::Replicas, replicas);
-            if scope.threshold_for(LoadMetric::Directories) != Threshold::Off {
-                directories::balance_volumes(layout, scope.threshold_for(LoadMetric::Directories));
-            }
-        });
+        left = place_replicas(&mut layout, scope);
         for measure in REPLICA_MEASURES.into_iter().filter(|it| !is_paused && scope.threshold_for(*it) != Threshold::Off) {
             match find_skew(&layout, measure, Threshold::High).map(|_| replica_balance::find_main_blocker(&layout, measure)) {
                 Some(Some((cause, partitions))) => left.extend(partitions.into_iter().map(|at| (Reason::Skew(measure), cause, Some(at)))),
@@ -187,11 +206,7 @@ pub fn plan(cluster: &Cluster, scope: &PlanScope) -> Plan {
     // Leader changes execute first, but are planned last, against the final replica placement.
     let elects = !is_paused && scope.threshold_for(LoadMetric::Leaders) != Threshold::Off;
     if elects {
-        let mut threshold_for = scope.threshold_for(LoadMetric::LeaderTraffic);
-        repeat_until_stable(&mut layout, |layout| {
-            leaders::balance_counts(layout);
-            rebalance(layout, LoadMetric::LeaderTraffic, &mut threshold_for);
-        });
+        place_leaders(&mut layout, scope);
     }
 
     let mut moves: Vec<(usize, Move)> = (0..layout.parts.len()).filter_map(|at| Some((at, to_move(&layout, at, elects)?))).collect();
@@ -241,7 +256,20 @@ fn to_move(layout: &Layout<'_>, at: usize, elects: bool) -> Option<Move> {
         None => return None,
     };
     let lost = partition.replicas.iter().copied().filter(|id| !to.contains(id) && layout.cluster.loss(partition, *id).is_some()).collect();
-    Some(Move { name: partition.name.clone(), from: partition.replicas.clone(), to, copies, reason, size: partition.size, lost })
+    // Urgent repairs start first, even if a late pass planned them. They must not block the moves
+    // that were within the disk limit when an earlier pass planned those.
+    let ends_full = |volume: &usize| !before.contains(volume) && layout.spaces[*volume].room(layout.disk_limit.full()) < 0;
+    let may_exceed_limit = part.is_urgent || places.iter().any(ends_full);
+    Some(Move {
+        name: partition.name.clone(),
+        from: partition.replicas.clone(),
+        to,
+        copies,
+        reason,
+        size: partition.size,
+        lost,
+        may_exceed_limit,
+    })
 }
 
 fn collect_problems(layout: &Layout<'_>, left: repair::UnfixedProblems) -> Vec<PlanProblem> {

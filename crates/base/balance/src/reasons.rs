@@ -104,6 +104,7 @@ pub enum Cause {
     Cooldown,
     Excluded,
     NoBroker,
+    DiskLimit,
     NoRoom,
     OtherFiles,
     Racks,
@@ -149,6 +150,11 @@ impl Cause {
             Cause::Cooldown => ("resting", "a partition moves at most once in 6 hours", ""),
             Cause::Excluded => ("excluded", "the topic is excluded", ""),
             Cause::NoBroker => ("noBroker", "no other broker can take a replica", "add a broker, or uncordon one"),
+            Cause::DiskLimit => (
+                "diskLimit",
+                "the copies would exceed the disk limit, so partitions stay under-replicated",
+                "repair the broker, add space or a broker, or lower retention",
+            ),
             Cause::NoRoom => ("noRoom", "no other volume has enough room", "add space or a broker, or lower retention"),
             Cause::OtherFiles => ("otherFiles", "files other than replicas fill it", "delete them, or add space"),
             Cause::Racks => ("racks", "a move would worsen the spread over the racks", "give all racks the same number of brokers"),
@@ -182,6 +188,7 @@ impl Cause {
     pub fn controller_advice(self) -> Option<String> {
         match self {
             Cause::NoRack(_) => Some("set its broker.rack".to_owned()),
+            Cause::DiskLimit => self.advice().map(|advice| format!("{advice}; the limit is balancer.disk.max.percent")),
             Cause::Silent(_) => Some(
                 "see 'ottla health'; with Apache Kafka's brokers or an earlier ottla, use 'ottla cluster rebalance --continuous'"
                     .to_owned(),

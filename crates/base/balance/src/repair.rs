@@ -19,6 +19,14 @@ fn load(layout: &Layout<'_>, at: usize, node: usize) -> i64 {
     layout.load_of(node, if layout.parts[at].size > layout.small { LoadMetric::Bytes } else { LoadMetric::Replicas })
 }
 
+/// Returns whether the partition rejects `acks=all` until a replica is replaced. A broker that is
+/// not yet treated as failed counts as a replica, since it may only be restarting.
+fn is_below_min_isr(layout: &Layout<'_>, scope: &PlanScope, at: usize) -> bool {
+    let partition = &layout.cluster.partitions[at];
+    let remains = |node: &usize| layout.cluster.loss(partition, layout.nodes[*node].id).is_none_or(|loss| !scope.due.contains(&loss));
+    layout.replica_brokers(at).filter(remains).count() < partition.min_isr
+}
+
 /// Replaces the replicas on dead brokers and failed disks.
 pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) -> UnfixedProblems {
     let cluster = layout.cluster;
@@ -28,14 +36,18 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
             layout.replica_brokers(at).filter_map(|node| Some((at, node, cluster.loss(&cluster.partitions[at], layout.nodes[node].id)?))),
         );
     }
-    // Partitions with the smallest ISR get space first, then large ones, so small ones fill gaps.
-    lost.shared_sort_by_key(|(at, ..)| (cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size)));
+    // Space goes to partitions that reject writes, then to the smallest ISRs, then to large
+    // partitions, so that small ones fill the gaps.
+    lost.shared_sort_by_cached_key(|(at, ..)| {
+        (!is_below_min_isr(layout, scope, *at), cluster.partitions[*at].isr.len(), Reverse(layout.parts[*at].size))
+    });
     let mut left = UnfixedProblems::new();
     for (at, from, reason) in lost {
         let wait =
             if layout.has_too_many_down { Some(Cause::TooManyDown) } else { (!scope.due.contains(&reason)).then_some(Cause::Waiting) };
         match wait.or(layout.repair_blocker(at)).map_or_else(|| find_replacement_volume(layout, scope, at, from), Err) {
             Ok(volume) => {
+                layout.parts[at].is_urgent |= is_below_min_isr(layout, scope, at);
                 layout.relocate(at, from, volume, reason);
                 layout.parts[at].out_of_sync -= 1;
             }
@@ -45,8 +57,8 @@ pub(crate) fn replace_lost_replicas(layout: &mut Layout<'_>, scope: &PlanScope) 
     left
 }
 
-/// Returns the best volume for replacing a lost replica. A shared rack, a full volume or a suspect
-/// broker are all better than under-replication.
+/// Returns the best volume for replacing a lost replica. A shared rack or a suspect broker is
+/// better than under-replication. A full volume is not, because it stops all of its partitions.
 fn find_replacement_volume(layout: &Layout<'_>, scope: &PlanScope, at: usize, from: usize) -> Result<usize, Cause> {
     let partition = &layout.cluster.partitions[at];
     let may_take = |node: &usize| {
@@ -55,14 +67,25 @@ fn find_replacement_volume(layout: &Layout<'_>, scope: &PlanScope, at: usize, fr
     };
     let mut candidates = (0..layout.nodes.len()).filter(may_take).peekable();
     candidates.peek().ok_or(Cause::NoBroker)?;
+    let is_urgent = is_below_min_isr(layout, scope, at);
     let rank = |node: usize| {
         let roomy = layout.volume_for(at, node, layout.disk_limit.full());
         let volume = roomy.or_else(|| layout.volume_for(at, node, MAX_USAGE_PERCENT))?;
         let rack_count = layout.rack_count(at, from, layout.nodes[node].rack);
         let has_refused = scope.refusing.contains(&(partition.name.clone(), layout.nodes[node].id));
-        Some((has_refused, layout.nodes[node].obstacle.is_some(), roomy.is_none(), rack_count, load(layout, at, node), volume))
+        let is_forbidden = roomy.is_none() && !is_urgent;
+        Some((
+            is_forbidden,
+            has_refused,
+            layout.nodes[node].obstacle.is_some(),
+            roomy.is_none(),
+            rack_count,
+            load(layout, at, node),
+            volume,
+        ))
     };
-    candidates.filter_map(rank).min().map(|(.., volume)| volume).ok_or(Cause::NoRoom)
+    let (is_forbidden, .., volume) = candidates.filter_map(rank).min().ok_or(Cause::NoRoom)?;
+    if is_forbidden { Err(Cause::DiskLimit) } else { Ok(volume) }
 }
 
 /// Returns the best volume on another broker, in a rack that has at most `most` other replicas.
@@ -144,7 +167,10 @@ pub(crate) fn spread_over_racks(layout: &mut Layout<'_>) -> UnfixedProblems {
             let rack_count = |node: usize| layout.rack_count(at, node, layout.nodes[node].rack);
             let mut crowded: Vec<usize> = layout.replica_brokers(at).filter(|node| rack_count(*node) > 0).collect();
             crowded.retain(|from| racks.iter().any(|rack| layout.rack_count(at, *from, Some(*rack)) < rack_count(*from)));
-            let Some(from) = crowded.into_iter().max_by_key(|node| (rack_count(*node), load(layout, at, *node))) else { break };
+            let is_down = |node: usize| matches!(layout.nodes[node].obstacle, Some(Cause::Down(_)));
+            let Some(from) = crowded.into_iter().max_by_key(|node| (rack_count(*node), is_down(*node), load(layout, at, *node))) else {
+                break;
+            };
             let most = rack_count(from) - 1;
             match other_broker_volume(layout, at, from, most) {
                 Ok(volume) => layout.relocate(at, from, volume, Reason::Racks),

@@ -88,6 +88,9 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
     let (bytes, traffic) = (layout.band(LoadMetric::Bytes), layout.band(LoadMetric::Traffic));
     let mut evening = BalancePass { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
     for step in [MoveRule::Both, MoveRule::One, MoveRule::Beyond] {
+        if step == MoveRule::Beyond {
+            evening.shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
+        }
         // Each pair of brokers scans the candidates only once, which keeps the cost linear.
         let mut cursors = BTreeMap::new();
         balance_broker_pairs(layout, measure, |layout, from, to| {
@@ -131,7 +134,7 @@ impl BalancePass {
 
     /// Moves one replica, and returns its weight.
     fn move_one_replica(&mut self, layout: &mut Layout<'_>, from: usize, to: usize, step: MoveRule, cursor: &mut usize) -> Option<i64> {
-        let mut limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
+        let limit = self.limit(step, layout.load_of(from, self.measure), layout.load_of(to, self.measure));
         let room = layout.nodes[to].volumes.iter().map(|volume| layout.spaces[*volume].room(layout.disk_limit.target_percent())).max()?;
         let (shelf, rack) = (&self.shelves[from], layout.nodes[to].rack);
         if limit <= 0 || room < 0 || *cursor == shelf.len() {
@@ -140,23 +143,17 @@ impl BalancePass {
         if !*self.reaches.entry((from, rack)).or_insert_with(|| shelf.iter().any(|it| layout.keeps_rack_spread(it.at, from, rack))) {
             return None;
         }
-        let mut found = None;
         let start = std::mem::replace(cursor, shelf.len());
         for (position, item) in shelf.iter().enumerate().skip(start) {
             if item.weight > limit || item.size > room || !self.keeps_earlier_goals(layout, item, from, to) {
                 continue;
             }
             let Some(volume) = layout.target_volume(item.at, from, to) else { continue };
-            found = Some((*item, volume));
-            if step != MoveRule::Beyond {
-                *cursor = position + 1;
-                break;
-            }
-            (limit, *cursor) = (item.weight - 1, 0);
+            *cursor = position + 1;
+            layout.relocate(item.at, from, volume, Reason::Skew(self.measure));
+            return Some(item.weight);
         }
-        let (item, volume) = found?;
-        layout.relocate(item.at, from, volume, Reason::Skew(self.measure));
-        Some(item.weight)
+        None
     }
 }
 

@@ -22,6 +22,11 @@ impl DiskLimit {
     pub(crate) fn target_percent(self) -> i64 {
         self.full() - 5
     }
+
+    /// The usage in percent that a volume may reach while it swaps replicas with another.
+    pub(crate) fn swap_percent(self) -> i64 {
+        (self.full() + 10).min(MAX_USAGE_PERCENT)
+    }
 }
 
 /// The usage limit in percent for replicas that must be placed. The rest is for new records.

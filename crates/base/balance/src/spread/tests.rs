@@ -15,7 +15,7 @@ fn partitions(replicas: &[&[i32]]) -> Assignment {
 }
 
 fn plan(old: &Assignment, sizes: &Sizes, brokers: &Brokers, wish: PlacementGoal) -> Result<Assignment, TooFewBrokers<usize>> {
-    spread(old, &Assignment::new(), sizes, brokers, wish)
+    spread(old, &Assignment::new(), sizes, brokers, wish, |at| PartitionName { topic: "t".into(), partition: *at as i32 })
 }
 
 fn plan_replicas(replicas: &[&[i32]], brokers: &Brokers, wish: PlacementGoal) -> Vec<Vec<i32>> {

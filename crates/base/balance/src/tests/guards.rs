@@ -184,7 +184,9 @@ fn new_balancer_adopts_running_moves_and_plans_from_their_targets() {
     let bytes = |moves: &[Move]| moves.iter().map(Move::bytes).sum::<u64>();
     assert_eq!(bytes(&rest.moves), bytes(&whole.moves));
     world.stop(3);
-    assert_eq!(world.round(&mut second, SECOND).cancel.len(), 5);
+    assert_eq!(world.round(&mut second, SECOND).cancel, []);
+    let mut third = one_off_balancer(&world);
+    assert_eq!(world.round(&mut third, SECOND).cancel.len(), 5, "a new run treats the broker as failed");
 }
 
 #[test]
@@ -263,7 +265,7 @@ fn a_move_to_a_broker_that_dies_is_cancelled_and_planned_again() {
     world.stop(2);
     let first = run_round_after(&mut world, &mut balancer, 15 * MINUTE).begin[0].copies[0].broker;
     world.stop(first);
-    assert_eq!(world.round(&mut balancer, SECOND).cancel.len(), 1);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 15 * MINUTE).cancel.len(), 1);
     let round = world.round(&mut balancer, SECOND);
     assert!(abandoned_move_causes(&round) == [Cause::Down(first)] && round.begin[0].copies[0].broker != first, "{round:?}");
 }
@@ -364,4 +366,44 @@ fn move_to_a_directory_that_fills_up_is_cancelled() {
     assert_eq!(world.round(&mut balancer, SECOND).take_back, [(begun[0].name.clone(), 1, "0".to_owned())]);
     let round = world.round(&mut balancer, SECOND);
     assert_eq!((abandoned_move_causes(&round), round.begin), (vec![Cause::Full(1)], Vec::new()));
+}
+
+#[test]
+fn moves_survive_restarts_of_brokers_and_of_the_balancer() {
+    let mut two_disks = skewed_cluster();
+    two_disks.machine(1).disks = [3300, 9000].map(|mib| Disk { total: mib * MIB, ..Disk::default() }).into();
+    for (mut world, is_replaced) in [(skewed_cluster(), false), (skewed_cluster(), true), (two_disks, false)] {
+        let mut balancer = continuous_balancer();
+        for time in [SECOND, 10 * MINUTE, SECOND, SECOND] {
+            world.round(&mut balancer, time);
+        }
+        for ids in [&[1][..], &[2], &[3], &[1, 2, 3], &[3]] {
+            if is_replaced {
+                balancer = continuous_balancer();
+            }
+            for (is_down, time) in [(true, SECOND), (true, 14 * MINUTE), (false, SECOND)] {
+                ids.iter().for_each(|id| world.machine(*id).is_down = is_down);
+                world.settle();
+                let round = world.round(&mut balancer, time);
+                assert!(round.cancel.is_empty() && abandoned_move_causes(&round).is_empty(), "{ids:?}: {round:?}");
+            }
+            assert!(balancer.running().count() >= 5 && balancer.running().all(|(it, _)| !it.reason.is_replica_repair()));
+        }
+        assert_eq!(world.finish(&mut balancer), []);
+    }
+}
+
+#[test]
+fn neither_a_restart_nor_a_missing_report_lets_a_repair_exceed_the_disk_limit() {
+    let (mut world, mut balancer) = (World::from_racks("------").with("t", 1, &[1, 2, 3], 1500), continuous_balancer());
+    world.logs[0].state.min_isr = 2;
+    (4..=6).for_each(|id| world.machine(id).disks[0].other = 12_000 * MIB);
+    world.stop(3);
+    assert_eq!(blocking_causes(&run_round_after(&mut world, &mut balancer, 15 * MINUTE))[0], Cause::DiskLimit);
+    world.machine(4).is_silent = true;
+    assert_eq!(run_round_after(&mut world, &mut balancer, MINUTE).begin, []);
+    world.machine(4).is_silent = false;
+    world.stop(2);
+    assert_eq!(run_round_after(&mut world, &mut balancer, 14 * MINUTE).begin, []);
+    assert_eq!(world.round(&mut balancer, MINUTE).begin[0].copies.len(), 1, "one copy restores min.insync.replicas");
 }

@@ -5,16 +5,16 @@ use std::time::Instant;
 
 use super::world::{Disk, MINUTE, SECOND, World};
 use super::{MIB, PARTITION_VISITS, Random};
-use crate::{ActionDelays, Balancer, LoadMetric, Move, ProblemKind, Reason};
+use crate::{ActionDelays, Balancer, LoadMetric, Move, Partition, ProblemKind, Reason};
 
 fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().expect("a number"))
 }
 
 /// Runs a check for each seed, and fails with the seeds for which it returns an error.
-fn check_each_seed(count: u64, check: impl Fn(&mut Random) -> Result<(), String>) {
+fn check_each_seed(count: u64, pinned: &[u64], check: impl Fn(&mut Random) -> Result<(), String>) {
     let first = env_number("OTTLA_SEED", 0);
-    let seeds = first..first + env_number("OTTLA_HISTORIES", count);
+    let seeds = (first..first + env_number("OTTLA_HISTORIES", count)).chain(pinned.iter().copied());
     let failed: Vec<String> =
         seeds.filter_map(|seed| Some(format!("OTTLA_SEED={seed}: {}", check(&mut Random::new(seed)).err()?))).collect();
     assert!(failed.is_empty(), "{} failed:\n{}", failed.len(), failed[..failed.len().min(12)].join("\n"));
@@ -63,17 +63,21 @@ fn racks(world: &World, replicas: &[i32]) -> usize {
 
 #[test]
 fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
-    check_each_seed(200, |random| {
+    // In 3114 and 4701, two nearly full volumes swap replicas. In the others, a repair from a late
+    // pass needs the space of a move from an earlier one.
+    check_each_seed(200, &[3114, 4701, 3148, 33367], |random| {
         let mut world = random_world(random);
         let before = world.clone();
         let (mut balancer, plan) = Balancer::with_one_off_plan(world.now, &world.view(), false, false);
         let given_up = world.finish(&mut balancer);
         check(given_up.is_empty(), || format!("gave up: {given_up:?}"))?;
         let names = |reason| plan.problems.iter().any(|it| it.trouble == ProblemKind::Unfixed(reason));
+        let rejects_writes = |it: &Partition| (1..it.min_isr.min(it.replicas.len())).contains(&it.isr.len());
+        let limit = if before.logs.iter().any(|it| rejects_writes(&it.state)) { 95.0 } else { 80.0 };
         let was = before.fullness();
         for ((id, disk), percent) in world.fullness().into_iter().filter(|((id, _), _)| !world.machines[id].is_down) {
             check(percent <= 80.0 || names(Reason::VolumeFull(id)), || format!("broker {id} is {percent} % full"))?;
-            check(percent <= was[&(id, disk)].max(95.0), || format!("broker {id} was filled to {percent} %"))?;
+            check(percent <= was[&(id, disk)].max(limit), || format!("broker {id} was filled to {percent} %"))?;
         }
         for (old, new) in before.logs.iter().zip(&world.logs).map(|(old, new)| (&old.state, &new.state)) {
             let is_named = |id: &i32| !world.machines[id].is_down || names(Reason::BrokerDown(*id));
@@ -87,7 +91,7 @@ fn plan_fixes_or_reports_every_problem_and_is_idempotent() {
 
 #[test]
 fn balancer_converges_under_fluctuating_load() {
-    check_each_seed(200, |random| {
+    check_each_seed(200, &[], |random| {
         let (mut world, mut balancer) = (random_world(random), Balancer::continuous(ActionDelays::default(), false));
         // A down broker pauses balancing until its repair timer expires.
         world.round(&mut balancer, SECOND);
@@ -136,7 +140,7 @@ fn large_world(random: &mut Random, brokers: u64, empty: u64, partitions: u64) -
 
 #[test]
 fn plan_balances_within_5_percent_with_near_minimal_copying() {
-    check_each_seed(20, |random| {
+    check_each_seed(20, &[], |random| {
         let (brokers, empty) = (6 + 3 * random.below(3), random.below(4));
         let mut world = large_world(random, brokers, empty, 600);
         let (loads, plan) = (world.mib(), world.plan());

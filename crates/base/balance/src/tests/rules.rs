@@ -51,7 +51,7 @@ fn a_balancer_that_is_switched_off_still_cancels_a_move_to_a_dead_broker() {
     let begun = run_round_after(&mut world, &mut balancer, 20 * MINUTE).begin.iter().filter(|it| !it.copies.is_empty()).count();
     balancer.configure(ActionDelays::default(), rules_with_mode(Mode::Off));
     world.stop(3);
-    assert_eq!((begun, world.round(&mut balancer, SECOND).cancel.len()), (5, 5));
+    assert_eq!((begun, run_round_after(&mut world, &mut balancer, 15 * MINUTE).cancel.len()), (5, 5));
 }
 
 #[test]

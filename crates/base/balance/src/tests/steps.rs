@@ -3,6 +3,7 @@
 use super::MIB;
 use super::world::{Disk, World, problems};
 use crate::ProblemKind::{LeftOut, Unfixed};
+use crate::spread::{self, PlacementGoal, State};
 use crate::{Balancer, Cause, LoadMetric, Plan, PlanScope, Reason, plan};
 
 fn reasons(plan: &Plan) -> Vec<Reason> {
@@ -49,10 +50,13 @@ fn only_the_replicas_on_a_failed_disk_are_replaced() {
 }
 
 #[test]
-fn repair_needs_no_sizes_and_has_a_higher_disk_limit() {
+fn repair_needs_no_sizes_and_exceeds_the_disk_limit_only_below_min_isr() {
     let mut world = World::from_racks("---").with("t", 2, &[1, 2], 100);
     world.stop(1);
     world.machines.values_mut().for_each(|it| it.disks[0].other = it.disks[0].total / 100 * 85);
+    assert_eq!((world.plan().moves, problems(&world.plan())[0]), (vec![], (Unfixed(Reason::BrokerDown(1)), Cause::DiskLimit)));
+    world.logs[0].state.min_isr = 2;
+    assert_eq!(world.clone().rebalance().moves.len(), 1);
     assert_eq!(reasons(&world.plan()), [Reason::BrokerDown(1)]);
     world.machine(3).disks[0].other = 15_560 * MIB;
     assert!(problems(&world.plan()).contains(&(Unfixed(Reason::BrokerDown(1)), Cause::NoRoom)));
@@ -207,4 +211,18 @@ fn skew_is_shown_only_where_a_move_would_help() {
     assert_eq!(skewed(World::from_racks("abb").with("t", 4, &[1, 2], 50).with("t", 4, &[3, 1], 50))[1..], [0; 2], "racks leave no choice");
     assert_eq!(skewed(World::from_racks("---").with("t", 12, &[1, 2, 3], 50)), [3, 0, 0]);
     assert_eq!(skewed(World::from_racks("--").with("t", 1, &[1], 50).with("t", 1, &[2], 5).with("u", 1, &[1], 50)), [0, 2, 0]);
+}
+
+#[test]
+fn an_added_broker_gets_the_same_replicas_as_in_a_rebalance() {
+    let mut world = World::from_racks("----").with("a", 12, &[1, 2, 3], 100).with("b", 12, &[2, 3, 1], 30).with("c", 12, &[3, 1, 2], 0);
+    let assignment = |world: &World| world.logs.iter().map(|it| (it.state.name.clone(), it.state.replicas.clone())).collect();
+    let sizes = world.logs.iter().map(|it| (it.state.name.clone(), it.state.size)).collect();
+    let broker = |id| (id, spread::Broker { state: if id == 4 { State::Open } else { State::Settled }, ..Default::default() });
+    let goal = PlacementGoal { replication_factor: None, is_even: true };
+    let added = spread::spread(&assignment(&world), &[].into(), &sizes, &(1..=4).map(broker).collect(), goal, Clone::clone);
+    world.rebalance();
+    // A rebalance also moves replicas between the old brokers.
+    let on_new = |all: spread::Assignment<_>| all.into_values().map(|ids| ids.contains(&4)).collect::<Vec<_>>();
+    assert_eq!(on_new(added.expect("a plan")), on_new(assignment(&world)));
 }

@@ -40,6 +40,9 @@ impl Journal {
                     self.end(one, Some(with_advice(cause.to_string(), cause)))
                 }
                 Event::GivenUp(_, cause) => *dropped.entry(cause).or_default() += 1,
+                Event::Suspended { broker, limit } => {
+                    info!(broker, limit_ms = millis(limit), "the balancer's moves wait for a broker that is down")
+                }
                 Event::Stalled { name, needs } => {
                     let problem = format!(
                         "it has gained nothing for 10 minutes, while producers write {}/s to the partitions that share its \
@@ -84,13 +87,14 @@ impl Journal {
     pub(super) fn show(&mut self, balancer: &Balancer, rules: Rules, notes: Vec<String>) {
         let (now_ms, mut known) = (self.node.clock.monotonic_ms(), std::mem::take(&mut self.begun));
         for (one, copied) in balancer.running() {
-            let begun = known.remove(&one.name).unwrap_or_else(|| {
+            let mut begun = known.remove(&one.name).unwrap_or_else(|| {
                 if !one.copies.is_empty() {
                     let (partition, to, reason) = (&one.name, one.destinations(), one.reason);
                     info!(%partition, from = ?one.from, to, bytes = one.bytes(), %reason, "the balancer moves a partition");
                 }
                 StartedMove { one: one.clone(), since_ms: now_ms, copied: 0, problem: None }
             });
+            begun.one.reason = one.reason;
             let problem = begun.problem.filter(|_| balancer.is_stalled(&one.name));
             self.begun
                 .insert(one.name.clone(), StartedMove { copied: copied.iter().copied().fold(0, u64::saturating_add), problem, ..begun });

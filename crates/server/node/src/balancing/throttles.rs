@@ -69,7 +69,9 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
         for (id, side) in throttled_brokers(one) {
             let entry = format!("{CONTROLLER_MARK}{}:{}{id}", one.name.partition, if side == DIRECTORY { DIR_MOVE_PREFIX } else { "" });
             changes.lists.entry((one.name.topic.to_string(), side.replicas)).or_default().insert(entry);
-            rates.extend((side == DIRECTORY || image.cluster.is_active(id)).then_some((id, side.rate)));
+            // A restarting broker keeps its rate, because it fetches before it is active again.
+            let has_rate = image.configs.value(&ConfigResource::broker(id), side.rate).is_some();
+            rates.extend((side == DIRECTORY || has_rate || image.cluster.is_active(id)).then_some((id, side.rate)));
         }
     }
     for (topic, name, list) in throttled_replica_lists(image) {

@@ -2,7 +2,9 @@
 
 pub(crate) use ottla_balance::spread::{Broker, Brokers, PlacementGoal, State};
 
+use ottla_balance::PartitionName;
 use ottla_cli::exit::Failure;
+use ottla_wire::common::topic_partition::TopicPartition;
 
 use super::{Assignment, Sizes, guard};
 
@@ -14,6 +16,7 @@ pub(crate) fn spread(
     brokers: &Brokers,
     wish: PlacementGoal,
 ) -> Result<Assignment, Failure> {
-    let planned = ottla_balance::spread::spread(partitions, others, sizes, brokers, wish);
+    let name = |it: &TopicPartition| PartitionName { topic: it.topic.as_str().into(), partition: it.partition };
+    let planned = ottla_balance::spread::spread(partitions, others, sizes, brokers, wish, name);
     planned.map_err(|it| guard::too_few_brokers(&it.partition, it.count, it.usable, it.obstacle))
 }

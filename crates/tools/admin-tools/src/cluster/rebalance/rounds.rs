@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::Duration;
 
-use indicatif::HumanBytes;
+use indicatif::{HumanBytes, HumanDuration};
 use ottla_balance::json::move_to_json;
 use ottla_balance::{ActionDelays, Balancer, Cause, Event, Move, RoundOutput};
 use ottla_cli::brokers::RegisteredBrokers;
@@ -35,7 +35,7 @@ use crate::moves::summary;
 const BUSY_INTERVAL: Duration = ActionDelays::BUSY_ROUND_INTERVAL;
 
 /// The retry limit for a round of a one-shot run once moves have started. If a broker failure
-/// aborts a round, the retry must cancel the moves to that broker.
+/// aborts a round, the retry must keep track of the moves to that broker.
 const MAX_ROUND_RETRIES: usize = 2;
 
 pub(super) struct BalancerLoop {
@@ -270,6 +270,10 @@ impl BalancerLoop {
                     self.log(session, "done", move_to_json(one), &format!("{} is done", one.name))?;
                 }
                 Event::Hindered(it) => self.log(session, "unmended", show::blocker_json(it), &show::with_advice(it, it.cause))?,
+                Event::Suspended { broker, limit } => {
+                    self.progress.hide();
+                    session.warn(format_args!("broker {broker} is down; the moves to it wait for up to {}", HumanDuration(*limit)));
+                }
                 Event::Stalled { name, needs } => {
                     let text = format!(
                         "the move of {name} has made no progress for 10 minutes, while producers write {}/s to the partitions that \
