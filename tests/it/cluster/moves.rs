@@ -111,6 +111,7 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     assert_eq!(run_ok(&cluster, "kafka-cluster drain --id 3 --yes"), "Broker 3 holds no replicas.\n");
     await_output(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| said.contains("Would uncordon broker 3."));
     assert_fails(&cluster, "kafka-cluster drain --id 2 --yes", "broker 3 is cordoned");
+    assert_fails(&cluster, "kafka-topics --create --topic wide --replication-factor 3", "uncordons one");
 
     let mut last = BackgroundCommand::start(&cluster, "decommission --id 3 --yes");
     last.says("broker 3 is empty; stop it now");
@@ -118,6 +119,12 @@ async fn a_broker_is_added_drained_and_decommissioned() {
     let said = std::io::read_to_string(last.0.stderr.take().expect("a pipe")).expect("text");
     assert!(last.0.wait().expect("ends").success(), "{said}");
     await_output(&cluster, "kafka-cluster list-endpoints --include-fenced-brokers", |said| said.lines().count() == 3);
+
+    // The next broker with this id is not cordoned.
+    cluster.start_nodes(&[3]);
+    await_output(&cluster, "kafka-cluster add-broker --id 3 --dry-run", |said| {
+        said.contains("Would reassign") && !said.contains("uncordon")
+    });
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,4 +291,10 @@ async fn in_sync_replicas_are_not_throttled() {
     let record = ProducerRecord { topic: "large", partition: Some(0), value: Some("one replica".as_bytes()), ..Default::default() };
     assert!(producer.send(record).await.expect("accepted").wait().await.is_err(), "one of two replicas has acknowledged a write");
     assert!(run_ok(&cluster, "kafka-reassign-partitions --list").contains("large-0"), "the move is still throttled");
+
+    // A partition that is added during the move gets the topic's replication factor.
+    run_ok(&cluster, "kafka-topics --alter --topic large --partitions 2");
+    await_output(&cluster, "kafka-topics --describe --topic large", |said| {
+        said.lines().any(|it| it.contains("Partition: 1") && !it.contains(','))
+    });
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ottla_log::metadata::features;
-use ottla_log::metadata::image::{PartitionRegistration, TopicImage, directory};
+use ottla_log::metadata::image::{ConfigResource, PartitionRegistration, TopicImage, directory};
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::plan::awaits_restore;
 use ottla_wire::common::uuid::Uuid;
@@ -22,6 +22,7 @@ use ottla_wire::protocol::messages::*;
 
 use super::api_error::ApiError;
 use super::config_names::{MIN_ISR, UNCLEAN_ELECTION};
+use super::configs::{CORDONED_LOG_DIRS, config_record};
 use super::operation::EndedBroker;
 use super::partition_change::{Election, PartitionChange};
 use super::sessions::{BrokerState, HandoverPace};
@@ -201,6 +202,11 @@ impl Controller {
         self.move_leaders(removed, &mut records, |partition| partition.elr.contains(&id));
         let record = UnregisterBrokerRecord { broker_id: id, broker_epoch: broker.epoch, ..Default::default() };
         records.push(VersionedRecord::new(record, 0));
+        // Differs: in Kafka, the next broker with this id inherits the cordon of a drained one.
+        let resource = ConfigResource::broker(id);
+        if self.image.configs.value(&resource, CORDONED_LOG_DIRS).is_some_and(|dirs| dirs.trim() == "*") {
+            records.push(config_record(&resource, CORDONED_LOG_DIRS, None));
+        }
         ControllerResult { records, response: UnregisterBrokerResponse::default() }
     }
 

@@ -19,7 +19,7 @@ use super::config_policy::PendingConfigs;
 use super::{Controller, ControllerResult, MAX_RECORDS_PER_OPERATION, topics};
 
 const DEAD_LETTER_QUEUE: &str = "errors.deadletterqueue.topic.name";
-const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
+pub(super) const CORDONED_LOG_DIRS: &str = "cordoned.log.dirs";
 
 /// The maximum length of a config value, in UTF-16 code units as in Java.
 pub(super) const MAX_VALUE_LENGTH: usize = i16::MAX as usize;

@@ -404,7 +404,8 @@ impl Controller {
         let Some((_, first)) = topic.partitions.first_key_value() else {
             return Err(ApiError::bare(ErrorCode::UnknownServerError));
         };
-        let replication_factor = first.replicas.len();
+        // Differs: Kafka also counts the replicas that a reassignment is removing.
+        let replication_factor = first.replicas.iter().filter(|id| !first.removing_replicas.contains(id)).count();
         let (mut records, mut brokers) = (Vec::with_capacity(additional), BTreeSet::<i32>::new());
         if let Some(assignments) = &wanted.assignments {
             for (assignment, index) in assignments.iter().zip(current..) {

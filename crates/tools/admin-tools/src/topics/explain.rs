@@ -14,6 +14,9 @@ pub(super) async fn explain(error: &ClientError, request: &Request, admin: &Admi
         Some(ErrorCode::InvalidConfig) if error.to_string().contains("Not a number") => Some("expected a whole number".to_owned()),
         Some(ErrorCode::InvalidConfig) => request.configs.keys().find_map(|name| similar_config(name)),
         Some(ErrorCode::InvalidReplicationFactor) => match admin.describe_cluster(false).await {
+            Ok(cluster) if request.replication_factor.is_some_and(|factor| (1..=cluster.brokers.len()).contains(&(factor as usize))) => {
+                Some("a broker is stopping or cordoned; 'ottla cluster add-broker --id ID' uncordons one".to_owned())
+            }
             Ok(cluster) if cluster.brokers.len() == 1 => Some("there is 1 broker: use --replication-factor 1".to_owned()),
             Ok(cluster) => {
                 let brokers = cluster.brokers.len();
