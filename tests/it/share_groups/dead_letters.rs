@@ -162,9 +162,16 @@ fn records_wait_until_their_queue_is_usable() {
     it.await_log("writing to topic dlq.g fails with INVALID_RECORD");
     it.assert_metric("ottla_share_dead_letters_waiting", 2);
     assert_eq!(it.lag(), 2);
+    let address = it.broker.address.to_string();
+    let is_reported = || {
+        let health = test_support::programs::run("ottla", &["health", "--bootstrap-server", &address]);
+        String::from_utf8_lossy(&health.stdout).contains("1 group unable to write dead letters: g")
+    };
+    wait_until("health names the group", is_reported);
     it.run("kafka-configs", "--alter --topic dlq.g --delete-config cleanup.policy");
     assert_eq!(it.letters(), [rejected_dlq_record(0, None), rejected_dlq_record(1, None)]);
     it.assert_metric("ottla_share_dead_letters_waiting", 0);
+    wait_until("health no longer names the group", || !is_reported());
 }
 
 #[test]

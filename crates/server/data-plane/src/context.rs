@@ -163,7 +163,8 @@ impl Broker {
     pub async fn damage_report(&self) -> DamageReport {
         let replicas = Arc::clone(&self.replicas);
         let report = spawn_blocking(move || replicas.host().repairs.report(replicas.log_dirs(), replicas.host().clock.now_ms()));
-        report.await.unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
+        let report = report.await.unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)));
+        DamageReport { blocked_groups: self.shares.blocked_groups(), ..report }
     }
 
     pub fn backup_status(&self) -> Option<BackupReport> {

@@ -88,6 +88,16 @@ impl Repairs {
         let discoveries = subscribe_to_damage();
         let DamageStats { count: found, latest } = &*discoveries.borrow();
         let latest = latest.as_ref().filter(|(at_ms, _)| now_ms - at_ms < REPORT_REPAIRED_FOR_MS).map(|(_, text)| text.clone());
-        DamageReport { damaged, found: *found, latest, repaired, stalled, scrubs_requested, scrubs_answered, scrubbed_bytes }
+        DamageReport {
+            damaged,
+            found: *found,
+            latest,
+            repaired,
+            stalled,
+            scrubs_requested,
+            scrubs_answered,
+            scrubbed_bytes,
+            ..Default::default()
+        }
     }
 }

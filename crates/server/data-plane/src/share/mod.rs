@@ -121,6 +121,8 @@ struct LoadedShareState {
     is_writing: bool,
     /// Whether a task is writing dead letters.
     is_archiving: bool,
+    /// Why the dead letters cannot be written, if that has lasted.
+    dead_letter_failure: Option<String>,
     persisted: resets::PersistedState,
 }
 
@@ -295,6 +297,7 @@ impl SharePartitions {
                 writes: Vec::new(),
                 is_writing: false,
                 is_archiving: false,
+                dead_letter_failure: None,
                 persisted: resets::PersistedState::default(),
             }),
             waiters: Arc::default(),
@@ -424,6 +427,11 @@ impl SharePartitions {
         for it in idle {
             self.drop_loaded(&it, ErrorCode::NotLeaderOrFollower.into());
         }
+    }
+
+    /// Returns the groups whose dead letters cannot be written, each with the reason.
+    pub(crate) fn blocked_groups(&self) -> BTreeMap<String, String> {
+        self.loaded.lock().values().filter_map(|it| Some((it.key.group_id.clone(), it.lock().dead_letter_failure.clone()?))).collect()
     }
 
     pub fn metrics(&self, out: &mut Exposition) {

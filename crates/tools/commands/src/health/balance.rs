@@ -53,6 +53,13 @@ fn add_balancer(check: &mut Check, status: &Value) {
     }
     let advice = "'ottla cluster balancer status' shows the progress";
     check.list(Status::Warning, "balancerHealing", healing, "being copied to replace lost replicas", advice);
+    // The state names one problem at most, and none while other partitions are moving.
+    for it in status["unmended"].as_array().into_iter().flatten().filter(|it| it["cause"] == "diskLimit" && status["mode"] != "advise") {
+        let [message, advice, shown] = [&it["message"], &it["advice"], &status["message"]].map(|text| text.as_str().unwrap_or_default());
+        if !shown.contains(message) {
+            check.warn("balancerBlocked", message.to_owned(), advice);
+        }
+    }
     let kind = match status["state"].as_str() {
         Some("misconfigured") => "balancerMisconfigured",
         Some("stalled") => "balancerStalled",
@@ -139,7 +146,8 @@ fn add_findings(check: &mut Check, plan: &Plan) {
         let mean = if measure == LoadMetric::Bytes {
             HumanBytes(mean as u64).to_string()
         } else {
-            format!("{} {measure}", (mean * 10.0).round() / 10.0)
+            let (count, noun) = (((mean * 10.0).round() / 10.0).to_string(), measure.to_string());
+            format!("{count} {}", if count == "1" { noun.trim_end_matches('s') } else { &noun })
         };
         check.list(
             Status::Warning,

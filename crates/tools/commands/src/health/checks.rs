@@ -46,6 +46,7 @@ pub(super) fn check_cluster(facts: &Snapshot) -> Report {
     // Append these checks last, to keep the other checks' JSON positions stable.
     checks.extend(super::balance::evaluate(facts));
     checks.extend(check_quarantine(facts));
+    checks.extend(check_share_groups(facts));
     Report { cluster_id: facts.cluster_id.clone(), node: None, checks }
 }
 
@@ -106,6 +107,17 @@ fn check_services(facts: &Snapshot) -> Check {
     }
     check.summary = format!("{} running", facts.services.iter().map(|service| &*service.name).collect::<Vec<_>>().join(", "));
     check
+}
+
+/// Returns `None` unless a share group cannot write to its dead letter queue.
+fn check_share_groups(facts: &Snapshot) -> Option<Check> {
+    let blocked: BTreeMap<&String, &String> = facts.damage.values().flat_map(|it| &it.blocked_groups).collect();
+    let (mut check, mut groups) = (Check::new("share groups"), AffectedItems::new("group"));
+    blocked.keys().for_each(|group| groups.add(format_args!("{group}")));
+    let (group, reason) = blocked.first_key_value()?;
+    let advice = format!("repair each queue, or its group stops consuming; for {}, {reason}", excerpt(group));
+    check.list(Status::Problem, "deadLettersBlocked", groups, "unable to write dead letters", &advice);
+    Some(check)
 }
 
 /// Records a problem or a not-checked reason if no quorum leader responded.

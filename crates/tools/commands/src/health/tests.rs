@@ -338,6 +338,12 @@ fn skew_is_a_warning_that_never_becomes_a_problem() {
     report.count_warnings_as_problems();
     assert_eq!((report.status(), report.obstacle()), (Status::Warning, None));
 
+    facts.topics = vec![topic("t", &[(ALL_NODES, ALL_NODES); 3])];
+    let unmended = [serde_json::json!({"cause": "diskLimit", "message": "at the limit"})];
+    facts.balancer = serde_json::json!({"mode": "heal", "state": "moving", "unmended": unmended});
+    assert_eq!(messages(&checks::check_cluster(&facts)), ["at the limit", "1 broker far from the mean of 1 leader: 1 (3)"]);
+    facts.balancer.take();
+
     facts.topics = vec![topic("t", &[(&[1, 2], &[1, 2]), (&[2, 3], &[2, 3]), (&[3, 1], &[3, 1])])];
     facts.racks = [(1, "a"), (2, "a"), (3, "b")].map(|(id, rack)| (id, rack.to_owned())).into();
     assert_eq!(messages(&checks::check_cluster(&facts)), ["1 partition unevenly spread over the racks: t-0"]);

@@ -33,6 +33,8 @@ const RECORDS_PER_WRITE: usize = 1000;
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The number of initial failures that are not logged, as a new topic or leader causes a few.
 const MAX_UNLOGGED_FAILURES: u32 = 3;
+/// How long writes must fail before `ottla health` reports the group.
+const REPORT_AFTER_MS: u64 = 5_000;
 /// The interval at which a persistent failure is logged again.
 const LOG_INTERVAL_MS: u64 = 60_000;
 
@@ -59,18 +61,21 @@ impl Writer {
     async fn drain(self: Arc<Self>, loaded: Arc<LoadedShare>) {
         let (group_id, source) = (&loaded.key.group_id, loaded.partition.topic_partition());
         let (mut failures, mut told) = (0_u32, None::<(String, u64)>);
+        let mut progress_ms = self.broker.clock.monotonic_ms();
         while has_more_work(&loaded) {
             let Err(reason) = self.archive_next(&loaded, failures > 0).await else {
                 if told.take().is_some() {
                     tracing::info!("dead letters of share group {group_id} from {source} are no longer blocked");
                 }
-                failures = 0;
+                (failures, progress_ms) = (0, self.broker.clock.monotonic_ms());
+                loaded.lock().dead_letter_failure = None;
                 continue;
             };
             if !has_more_work(&loaded) {
                 return;
             }
             let now_ms = self.broker.clock.monotonic_ms();
+            loaded.lock().dead_letter_failure = (now_ms >= progress_ms + REPORT_AFTER_MS).then(|| reason.clone());
             if failures >= MAX_UNLOGGED_FAILURES
                 && told.as_ref().is_none_or(|(last, at_ms)| *last != reason || now_ms >= at_ms + LOG_INTERVAL_MS)
             {
@@ -246,7 +251,7 @@ fn has_more_work(loaded: &LoadedShare) -> bool {
     let mut inner = loaded.lock();
     let has_more = inner.dead_record_count() > 0;
     if !has_more {
-        inner.is_archiving = false;
+        (inner.is_archiving, inner.dead_letter_failure) = (false, None);
     }
     has_more
 }

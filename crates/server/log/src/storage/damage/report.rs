@@ -6,6 +6,8 @@
 //! | DescribeLogDirs | the report | the report, as JSON |
 //! | AlterReplicaLogDirs | a scrub, now | the report before that scrub |
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 use serde_json::{Value, json};
@@ -13,7 +15,7 @@ use serde_json::{Value, json};
 /// The report's tag, far above those that Kafka assigns from 0.
 pub const REPORT_TAG: u32 = 10_000;
 
-/// The corruption on one broker. Counters reset at a restart.
+/// The corruption and other faults on one broker. Counters reset at a restart.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DamageReport {
     /// The damage that is not repaired yet.
@@ -28,6 +30,8 @@ pub struct DamageReport {
     /// The number of scrub requests that a completed scrub has covered.
     pub scrubs_answered: u64,
     pub scrubbed_bytes: u64,
+    /// The share groups whose dead letters cannot be written, each with the reason.
+    pub blocked_groups: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,6 +75,7 @@ impl DamageReport {
             "scrubsRequested": self.scrubs_requested,
             "scrubsAnswered": self.scrubs_answered,
             "scrubbedBytes": self.scrubbed_bytes,
+            "blockedGroups": self.blocked_groups,
         });
         to_tagged_fields(report.to_string().into())
     }
@@ -92,6 +97,7 @@ impl DamageReport {
             scrubs_requested: count("scrubsRequested")?,
             scrubs_answered: count("scrubsAnswered")?,
             scrubbed_bytes: count("scrubbedBytes")?,
+            blocked_groups: serde_json::from_value(report["blockedGroups"].clone()).unwrap_or_default(),
         })
     }
 }
