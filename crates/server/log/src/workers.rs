@@ -141,7 +141,7 @@ impl Workers {
     fn poll_due_tasks(&self) {
         let _counted = PollWithoutWorker::begin();
         let mut pool = lock(&self.pool);
-        while let Some(task) = pool.due.pop_front().filter(|_| !IS_STOPPED.load(Ordering::SeqCst)) {
+        while let Some(task) = pool.due.pop_front() {
             drop(pool);
             // `block_on` applies Tokio's budget, so that a busy connection yields the thread.
             let is_due = task.upgrade().is_some_and(|task| self.runtime.block_on(async { task.poll_in_pool() }));
@@ -154,7 +154,8 @@ impl Workers {
     /// Unparks the spare worker. Returns whether it was parked.
     fn release(&self) -> bool {
         let mut state = lock(&self.state);
-        IS_IN_STALL_MODE.store(true, Ordering::SeqCst);
+        // After the stop, polls return to the workers, which the timers outlive.
+        IS_IN_STALL_MODE.store(!IS_STOPPED.load(Ordering::SeqCst), Ordering::SeqCst);
         state.alarms += 1;
         self.released.notify_all();
         std::mem::take(&mut state.is_spare_parked)
@@ -220,7 +221,7 @@ pub async fn with_stall_protection<T>(work: impl Future<Output = T>) -> T {
     std::future::poll_fn(|context| {
         let _counted = PollWithoutWorker::begin();
         let mut poll = || calls::step(|| work.as_mut().poll(context));
-        if is_alarmed() && !IS_STOPPED.load(Ordering::SeqCst) { tokio::task::block_in_place(poll) } else { poll() }
+        if is_alarmed() { tokio::task::block_in_place(poll) } else { poll() }
     })
     .await
 }
