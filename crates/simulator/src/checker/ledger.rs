@@ -36,8 +36,6 @@ pub(super) struct ReferenceLog {
     pub(super) may_have_lost: bool,
     /// Whether tiered storage was ever enabled for the topic.
     pub(super) was_tiered: bool,
-    /// Whether the topic had a `retention.ms` since the last check of the whole cluster.
-    pub(super) had_retention_ms: bool,
     /// Whether tiering was disabled since the last convergence, which discards remote segments.
     pub(super) drops_remote: bool,
     pub(super) objects: RemoteObjects,

@@ -412,7 +412,6 @@ impl InvariantChecker {
                 let new = || ReferenceLog { topic: topic.name.clone(), partition, ..Default::default() };
                 let ledger = self.ledgers.entry((topic.id, partition)).or_insert_with(new);
                 ledger.was_tiered |= is_tiered;
-                ledger.had_retention_ms = limits.ms.is_some() || (ledger.had_retention_ms && !is_calm);
                 if ledger.was_tiered {
                     ledger.apply_tier_configs(is_tiered, limits, is_calm);
                 }
@@ -556,12 +555,8 @@ impl InvariantChecker {
                 segments::quarantine_dirs(&node.log_dirs).into_iter().chain(segments::directories(&node.log_dirs, topic, key.0, key.1));
             let is_kept =
                 places.into_iter().any(|place| segments::read_records(&place, offset, &node.damage).get(&offset) == Some(&record));
-            // The quarantine expires with the topic's retention.
-            let may_have_expired = self.ledgers[&key].had_retention_ms;
             require!(
-                is_kept
-                    || may_have_expired
-                    || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
+                is_kept || self.ledgers[&key].objects.records(offset..offset + 1).any(|(_, _, stored)| *stored == record),
                 "committed_records_are_set_aside",
                 "{topic}-{}: node {} has destroyed {record:?} at {offset}",
                 key.1,

@@ -29,6 +29,7 @@ use super::Replicas;
 use crate::peer_offsets::end_of_epoch;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const LAST_COPY_NOTE: &str = "may be the last copy";
 
 /// The leader epoch of the last election that may have lost records, by topic id and partition.
 #[derive(Default)]
@@ -111,6 +112,9 @@ impl Replicas {
 
     /// Returns the time until an entry expires, or why it does not expire.
     fn remaining_ms(&self, entry: &QuarantineEntry) -> Result<i64, &'static str> {
+        if entry.kind == QuarantineEntry::TRUNCATED {
+            return Err(LAST_COPY_NOTE);
+        }
         let (marker, image) = (entry.marker.ok_or("unknown age")?, self.host.image());
         let topic = image.topics.topic_by_id(marker.topic_id).ok_or("deleted or unknown topic")?;
         topic.partition(entry.name.partition).ok_or("unknown partition")?;
@@ -126,7 +130,7 @@ impl Replicas {
     pub fn describe_quarantined(&self, entry: &QuarantineEntry) -> ReportedEntry {
         let (remaining_ms, known) = (self.remaining_ms(entry), entry.marker.and_then(|it| self.find_partition(&it, entry.name.partition)));
         let is_unverified = entry.kind == QuarantineEntry::STRAY && known.is_some() && self.replaced_replica(entry).is_none();
-        let notes: Vec<&str> = remaining_ms.err().into_iter().chain(is_unverified.then_some("may be the last copy")).collect();
+        let notes: Vec<&str> = remaining_ms.err().into_iter().chain(is_unverified.then_some(LAST_COPY_NOTE)).collect();
         ReportedEntry {
             path: std::path::absolute(&entry.path).unwrap_or_else(|_| entry.path.clone()).display().to_string(),
             topic: known.map_or_else(|| entry.name.topic.clone(), |(name, _)| name.topic),

@@ -38,6 +38,10 @@ pub(super) async fn run(session: &mut Session, admin: &Admin, options: &Options,
     let has_name = |entry: &ReportedEntry, name: &str| !name.is_empty() && Path::new(&entry.path).ends_with(name);
     entries.retain(|(_, it)| topics.is_empty() || topics.contains(&it.topic.as_str()));
     entries.retain(|(_, it)| names.is_empty() || names.iter().any(|name| has_name(it, name)));
+    if let Some(name) = names.iter().find(|name| !entries.iter().any(|(_, it)| has_name(it, name))) {
+        let message = format!("no quarantined log matches --name '{}'", printable(name));
+        return Err(Failure::new(message).advise("run 'ottla cluster quarantine list' to see the paths").into());
+    }
     let (is_json, deletes) = (session.format() == Format::Json, is_purge && !options.has("dry-run") && !entries.is_empty());
     let bytes = entries.iter().fold(0, |sum, (_, it)| it.bytes.saturating_add(sum));
     let total = format!("{} ({})", pluralize(entries.len(), "quarantined log"), HumanBytes(bytes));
@@ -105,11 +109,20 @@ async fn purge(admin: &Admin, entries: &[(i32, ReportedEntry)]) -> anyhow::Resul
 }
 
 fn table(entries: &[(i32, ReportedEntry)], format: Format) -> Table {
-    let mut table = Table::new([number("BROKER"), text("PATH"), text("KIND"), number("SIZE"), text("EXPIRES"), text("NOTE")]);
+    // A terminal shows the path below its row, where it is never truncated.
+    let has_path_column = format != Format::Table;
+    let mut columns = vec![number("BROKER"), text("TOPIC"), number("PARTITION"), text("KIND"), number("SIZE"), text("EXPIRES")];
+    columns.extend(has_path_column.then_some(text("PATH")).into_iter().chain([text("NOTE").whole()]));
+    let mut table = Table::new(columns);
     for (id, it) in entries {
         let size = if format == Format::Table { HumanBytes(it.bytes).to_string() } else { it.bytes.to_string() };
         let expires = it.expires_at_ms.map_or_else(|| "never".to_owned(), utc_text);
-        table.row([&id.to_string(), &it.path, &it.kind, &size, &expires, &it.note].map(TableCell::from));
+        let mut cells = Vec::from([&id.to_string(), &it.topic, &it.partition.to_string(), &it.kind, &size, &expires].map(TableCell::from));
+        cells.extend(has_path_column.then_some(&it.path).into_iter().chain([&it.note]).map(TableCell::from));
+        table.row(cells);
+        if !has_path_column {
+            table.note(&it.path);
+        }
     }
     table
 }

@@ -27,7 +27,7 @@ pub struct QuarantineEntry {
 impl QuarantineEntry {
     pub const STRAY: &str = "stray";
     const DAMAGED: &str = "damaged";
-    const TRUNCATED: &str = "truncated";
+    pub const TRUNCATED: &str = "truncated";
 }
 
 impl LogDirs {
