@@ -12,7 +12,7 @@ use test_support::wait::wait_until_async;
 
 use super::*;
 
-const RECORDS: usize = 3000;
+const RECORDS: usize = 4500;
 
 fn lines() -> String {
     (0..RECORDS).map(|n| format!("{n:01000}\n")).collect()
@@ -44,7 +44,7 @@ async fn start_with_records() -> Cluster {
     let line = format!("kafka-console-producer --bootstrap-server {servers} --topic t --command-property acks=all");
     assert!(call(&line).input(lines().as_bytes()).output().await.status.success());
     wait_until_async("all have the segments", async || {
-        (1..=3).all(|id| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 2)
+        (1..=3).all(|id| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len() > 4)
     })
     .await;
     cluster
@@ -73,12 +73,7 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     let cluster = start_with_records().await;
     let (servers, leader) = (cluster.bootstrap(), cluster.whole("t").await[&0]);
     let data = cluster.dir.path().join(format!("data-{leader}"));
-    // A repair must quarantine the corrupt bytes first. Block that with a conflicting file.
-    let topic_id = ottla::storage::partition_metadata::read(&data.join("t-0")).expect("read").expect("a topic id");
-    let entry = data.join(format!("t-0.{:032x}-stray", u128::from_be_bytes(topic_id.0)));
-    std::fs::create_dir_all(&entry).expect("created");
-    let aside = entry.join("damaged");
-    std::fs::write(&aside, "in the way").expect("written");
+    let aside = block_repairs(&cluster, leader);
     overwrite(&segment_paths(&data.join("t-0"))[0], 0, &[0; 4096]);
     let read =
         call(&format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end")).output().await;
@@ -91,8 +86,28 @@ async fn a_leader_that_cannot_repair_itself_hands_the_partition_over() {
     cluster.stop_and_compare(&["t"]);
 }
 
-#[tokio::test]
-async fn an_uncleanly_elected_leader_gets_a_lost_segment_from_a_replica_that_returns() {
+fn remove_segment(cluster: &Cluster, id: i32, index: usize) {
+    let lost = segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).swap_remove(index);
+    ["log", "index", "timeindex"].iter().for_each(|suffix| std::fs::remove_file(lost.with_extension(suffix)).expect("removed"));
+}
+
+/// Makes repairs of `t-0` fail, with a file where they must quarantine the damage. Returns that file.
+fn block_repairs(cluster: &Cluster, id: i32) -> PathBuf {
+    let data = cluster.dir.path().join(format!("data-{id}"));
+    let topic_id = ottla::storage::partition_metadata::read(&data.join("t-0")).expect("read").expect("a topic id");
+    let entry = data.join(format!("t-0.{:032x}-stray", u128::from_be_bytes(topic_id.0)));
+    std::fs::create_dir_all(&entry).and_then(|()| std::fs::write(entry.join("damaged"), "in the way")).expect("written");
+    entry.join("damaged")
+}
+
+/// Returns the number of bytes that a consumer gets from `t`.
+async fn consumed_bytes(cluster: &Cluster) -> usize {
+    let line = format!("kafka-console-consumer --bootstrap-server {} --topic t --from-beginning --exit-at-end", cluster.bootstrap());
+    call(&line).output().await.stdout.len()
+}
+
+/// Returns a cluster where node 2 leads `t-0` without its fourth segment. The other replica, 1, is down.
+async fn start_with_hole_in_leader() -> Cluster {
     let mut cluster = start_with_records().await;
     let servers = cluster.bootstrap();
     let plan = cluster.dir.path().join("plan.json");
@@ -102,15 +117,42 @@ async fn an_uncleanly_elected_leader_gets_a_lost_segment_from_a_replica_that_ret
         "kafka-configs",
         &["--bootstrap-server", &servers, "--alter", "--topic", "t", "--add-config", "unclean.leader.election.enable=true"],
     );
+    // A clean stop syncs the segments and the high watermark.
+    assert_eq!(cluster.take(1).terminate(), Some(0));
+    cluster.start_nodes(&[1]);
+    cluster.whole("t").await;
     assert_eq!(cluster.take(2).terminate(), Some(0));
     drop(cluster.take(1));
-    let lost = segment_paths(&cluster.dir.path().join("data-2/t-0")).swap_remove(1);
-    ["log", "index", "timeindex"].iter().for_each(|suffix| std::fs::remove_file(lost.with_extension(suffix)).expect("removed"));
+    remove_segment(&cluster, 2, 3);
     cluster.start_nodes(&[2]);
-    let consume = format!("kafka-console-consumer --bootstrap-server {servers} --topic t --from-beginning --exit-at-end");
-    assert!((1..lines().len()).contains(&call(&consume).output().await.stdout.len()), "the leader serves what it has");
+    assert!((1..lines().len()).contains(&consumed_bytes(&cluster).await), "the leader serves what it has");
+    cluster
+}
+
+#[tokio::test]
+async fn a_leader_and_a_follower_fill_each_others_holes() {
+    let mut cluster = start_with_hole_in_leader().await;
+    remove_segment(&cluster, 1, 1);
     cluster.start_nodes(&[1]);
-    wait_until_async("the hole is filled", async || call(&consume).output().await.stdout == lines().as_bytes()).await;
+    wait_until_async("the hole is filled", async || consumed_bytes(&cluster).await == lines().len()).await;
+    cluster.whole("t").await;
+    cluster.stop_and_compare(&["t"]);
+}
+
+#[tokio::test]
+async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_repair_fails() {
+    let mut cluster = start_with_hole_in_leader().await;
+    let readable = consumed_bytes(&cluster).await;
+    block_repairs(&cluster, 2);
+    cluster.start_nodes(&[1]);
+    let health = format!("ottla health --bootstrap-server {}", cluster.bootstrap());
+    wait_until_async("the hole is found", async || run_tool_json(&health).await.1.to_string().contains("segment is missing")).await;
+    assert_eq!(cluster.take(1).terminate(), Some(0));
+    assert!(consumed_bytes(&cluster).await >= readable);
+    cluster.start_nodes(&[1]);
+    let count = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len();
+    wait_until_async("the log is copied again", async || count(2) >= count(1)).await;
+    cluster.whole("t").await;
     cluster.stop_and_compare(&["t"]);
 }
 

@@ -2,7 +2,7 @@
 //! also `storage::damage` in `ottla-log`.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use ottla_log::internal::damage::report::{DamageReport, DamagedRange};
 use ottla_log::internal::damage::{DamageStats, subscribe_to_damage};
@@ -26,6 +26,9 @@ pub struct Repairs {
     /// The partitions that were loaded with unexplained gaps, until the node takes them to check.
     #[doc(hidden)]
     pub logs_with_gaps: Mutex<Vec<TopicPartition>>,
+    /// Whether a task takes `logs_with_gaps`, so that followers can wait for it.
+    #[doc(hidden)]
+    pub fills_holes: AtomicBool,
     pub repaired: AtomicU64,
     pub scrubbed_bytes: AtomicU64,
     /// The number of log scrubs requested so far.

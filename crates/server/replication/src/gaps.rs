@@ -20,11 +20,13 @@ pub(super) struct Gaps {
     /// The topic config when the follower last reached the high watermark. While this config is
     /// unchanged and compaction is off, later offsets cannot have legitimate gaps.
     caught_up_under: Option<Arc<LogConfig>>,
+    /// Whether the node has finished or abandoned its attempt to fill the holes.
+    pub(super) is_repair_over: bool,
 }
 
 impl Gaps {
     pub(super) fn new(unconfirmed: Vec<Range<i64>>) -> Gaps {
-        Gaps { unconfirmed: unconfirmed.into(), caught_up_under: None }
+        Gaps { unconfirmed: unconfirmed.into(), ..Gaps::default() }
     }
 
     /// Returns the next fetch offset: the first unverified gap, or else the log end offset.

@@ -93,7 +93,14 @@ pub(super) enum TaintedState {
     AbortedTransactions,
 }
 
+pub(super) const MISSING_SEGMENT: &str = "the next segment is missing";
+
 impl Damage {
+    /// Returns whether this is a gap between segments that another replica was able to fill.
+    pub fn is_hole(&self) -> bool {
+        self.problem == MISSING_SEGMENT
+    }
+
     pub(super) fn announce(&self) {
         report_damage(&self.path, self.bytes.start, format_args!("{}", self.describe_impact()));
     }

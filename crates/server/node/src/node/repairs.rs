@@ -39,6 +39,7 @@ const HANDOVER_RETRY_DELAY: Duration = Duration::from_secs(60);
 const MERGE_DAMAGED_LOGS_DELAY: Duration = Duration::from_secs(20);
 /// After this long without a source for the batches, readers get a non-retriable error.
 const DECLARE_LOST_DELAY: Duration = Duration::from_secs(30);
+const ABANDON_HOLES_DELAY: Duration = Duration::from_secs(3);
 
 /// Why a log repair failed.
 struct Failure {
@@ -117,6 +118,10 @@ async fn repair_with_retries(broker: &Arc<Broker>, topic_partition: &TopicPartit
             error!("{topic_partition} is still damaged: {}", failure.advice);
         }
         transfer_leadership(broker, topic_partition, &mut hand_over_at).await;
+        if failing >= ABANDON_HOLES_DELAY {
+            let (broker, name, has_no_source) = (Arc::clone(broker), topic_partition.clone(), failure.has_no_source);
+            let _ = spawn_blocking(move || holes::abandon_repair(&broker, &name, has_no_source)).await;
+        }
         if timeout(RETRY_BACKOFF.exact(failures), shutdown.wait_for(is_stopping)).await.is_ok() {
             return;
         }
@@ -246,7 +251,8 @@ fn rebuild(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, sources:
     info!("{topic_partition}: making a new copy of the log, because its damage cannot be repaired in place");
     rebuild.catch_up(|| broker.is_stopping())?;
     let damage = log.damage();
-    partition.replace_log(|| rebuild.finish().map(Some))?;
+    let forget_gaps = || damage.iter().filter(|it| it.is_hole()).for_each(|hole| partition.forget_gap(hole.offsets.end));
+    partition.replace_log(|| rebuild.finish().inspect(|_| forget_gaps()).map(Some))?;
     broker.replicas.register_group_commit(partition);
     note_repaired(broker, topic_partition, &damage);
     Ok(())

@@ -1,6 +1,7 @@
 //! Creates a broker's replica manager and fetchers, and sends its ISR changes to the controller.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ottla_client::conn::ConnectionOptions;
@@ -29,6 +30,8 @@ pub(super) fn replicas(
 ) -> Arc<Replicas> {
     let max_lag_ms = u64::try_from(config.replica_lag_time_max_ms).unwrap_or(0);
     let host = Arc::new(Host::new(config.node_id, Arc::clone(clock), max_lag_ms));
+    // The fetchers start before the task that fills holes.
+    host.repairs.fills_holes.store(true, Ordering::Relaxed);
     let replicas = Replicas::on(Arc::clone(&host), Arc::clone(log_dirs), log_configs)
         .with_record_limits(record_limits)
         .with_tier_configs(tier_configs);

@@ -4,6 +4,8 @@
 //! Invariant: a fetcher modifies the log only while this broker is a follower in the fetcher's
 //! leader epoch. The epoch cannot change during the modification.
 
+use std::sync::atomic::Ordering;
+
 use ottla_log::storage::errors::AppendError;
 use ottla_log::storage::log::FetchIsolation;
 use ottla_wire::protocol::error_code::ErrorCode;
@@ -72,18 +74,35 @@ impl<L: ReplicaLog> Partition<L> {
 
     /// Returns whether the leader's `records` show that this log lost data and must be truncated to
     /// `fetch_offset`. An ISR member could be elected after truncating, so it gets an error until
-    /// the leader removes it from the ISR.
+    /// the leader removes it from the ISR. A repair comes first, because the leader may need the
+    /// records after the hole.
     pub(crate) fn has_hole(&self, fetch_offset: i64, records: &[u8]) -> Result<bool, PartitionAppendError> {
+        if self.gaps().first_gap_end().is_none() {
+            return Ok(false);
+        }
+        // The lock keeps a repair from replacing the log during the decision.
+        let state = self.state();
         let Some(hole) = self.gaps().hole(fetch_offset, records) else { return Ok(false) };
         let problem = format!("this replica lacks offsets {} to {}, which the leader has", hole.start, hole.end - 1);
-        if self.state().registration.isr.contains(&self.host.broker_id) {
+        if state.registration.isr.contains(&self.host.broker_id) || self.awaits_hole_repair() {
             return Err(AppendError::UnexpectedAppendOffset(problem).into());
         }
         tracing::error!("{}: {problem}; copying the log again from there", self.topic_partition);
         Ok(true)
     }
 
-    /// Leaves the gap before offset `end` to the repair, so that a follower does not truncate there.
+    #[doc(hidden)]
+    pub fn awaits_hole_repair(&self) -> bool {
+        self.host.repairs.fills_holes.load(Ordering::Relaxed) && !self.gaps().is_repair_over
+    }
+
+    /// Lets a follower truncate its log at any hole that remains.
+    #[doc(hidden)]
+    pub fn end_hole_repair(&self) {
+        self.gaps().is_repair_over = true;
+    }
+
+    /// Records that a repair has filled the gap before offset `end`.
     #[doc(hidden)]
     pub fn forget_gap(&self, end: i64) {
         self.gaps().forget(end);

@@ -57,10 +57,10 @@ impl Log {
         Ok(gaps)
     }
 
-    /// Records as damage each unexplained gap that `source` can fill, and passes it to `found`.
+    /// Records as damage each unexplained gap that `source` can fill.
     /// Fails if some gap could not be compared.
     #[doc(hidden)]
-    pub fn find_holes(&self, source: &dyn Source, found: impl FnMut(Range<i64>)) -> Result<(), RepairError> {
+    pub fn find_holes(&self, source: &dyn Source) -> Result<(), RepairError> {
         let (truncations, mut holes, mut outcome) = (self.truncations(), Vec::new(), Ok(()));
         for gap in self.unexplained_gaps()? {
             match self.can_fill(&gap, source) {
@@ -68,16 +68,20 @@ impl Log {
                 compared => outcome = outcome.and(compared.map(drop)),
             }
         }
-        let writer = self.lock_writer_if_open()?;
+        let _writer = self.lock_writer_if_open()?;
         if self.truncations() != truncations {
             return Err(RepairError::Failed("the log was truncated".to_owned()));
         }
         for hole in &holes {
             self.floor_segment(hole.end - 1).inspect(|segment| segment.record_hole(hole.start));
         }
-        drop(writer);
-        holes.into_iter().for_each(found);
         outcome
+    }
+
+    /// Reverts [`Log::find_holes`], so that readers skip the gaps again.
+    #[doc(hidden)]
+    pub fn forget_holes(&self) {
+        self.all_segments().iter().for_each(|segment| segment.forget_holes());
     }
 
     /// Returns whether `source` has every retained offset of `gap`, in this log's leader epochs.

@@ -669,7 +669,11 @@ fn a_gap_is_a_hole_only_if_another_replica_has_all_of_it_in_the_same_history() {
         let lost = ["log", "index", "timeindex"].map(|suffix| own.segment(1).with_extension(suffix));
         let own = own.restart(|_| lost.iter().for_each(|path| fs::remove_file(path).expect("removed")));
         own.log().delete_records_before(start).expect("deleted");
-        own.log().find_holes(&source, |hole| assert_eq!(hole, 3..6)).expect("compared");
+        own.log().find_holes(&source).expect("compared");
+        assert!(own.log().damage().iter().all(|it| it.is_hole() && it.offsets == (3..6)), "{case}");
+        own.log().forget_holes();
+        assert!(!is_damage(&own.log().read_verified(5, 1)), "{case}");
+        own.log().find_holes(&source).expect("compared");
         assert_eq!(is_damage(&own.log().read_verified(5, 1)), is_hole, "{case}");
         assert!(!is_hole || (own.repair_from(&source).expect("repaired") && own.content() == source.content()), "{case}");
     }

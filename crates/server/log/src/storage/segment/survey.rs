@@ -224,8 +224,12 @@ impl Segment {
     /// Records that the offsets from `offset` up to the next segment are lost.
     pub(in crate::storage) fn record_hole(&self, offset: i64) {
         let (mut known, end) = (self.damage.list(), self.end());
-        self.add_damage(&mut known, Boundary { offset, ..end }..end, "the next segment is missing".to_owned());
+        self.add_damage(&mut known, Boundary { offset, ..end }..end, damage::MISSING_SEGMENT.to_owned());
         known.last_mut().into_iter().for_each(|damage| damage.taints = TaintedState::State);
+    }
+
+    pub(in crate::storage) fn forget_holes(&self) {
+        self.damage.forget(&mut self.damage.list(), Damage::is_hole);
     }
 
     pub(super) fn add_damage(&self, known: &mut Vec<Damage>, between: Range<Boundary>, problem: String) {

@@ -1,10 +1,12 @@
-//! Checks a leader's offset gaps against the other replicas. A gap that one of them can fill becomes
-//! damage, and is repaired as such. Followers check their gaps when they fetch.
+//! Checks a log's offset gaps against the other replicas. A gap that one of them can fill becomes
+//! damage, and is repaired as such. If that fails, a follower truncates its log at the gap.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ottla_data_plane::context::Broker;
+use ottla_log::internal::damage::Damage;
+use ottla_log::storage::log::Log;
 use ottla_server_common::tasks::spawn_blocking;
 use ottla_wire::common::topic_partition::TopicPartition;
 
@@ -14,6 +16,8 @@ use super::peer::Peer;
 /// Short, because readers skip a hole until it is found.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a follower tries to compare its gaps with the leader before it truncates instead.
+const MAX_FOLLOWER_ATTEMPTS: u32 = 5;
 
 struct GapCheck {
     name: TopicPartition,
@@ -40,25 +44,65 @@ pub(in crate::node) async fn run(broker: Arc<Broker>) {
     }
 }
 
+fn has_holes(log: &Log) -> bool {
+    log.damage().iter().any(Damage::is_hole)
+}
+
+/// Handles a repair that keeps failing. A follower truncates at its holes instead, and a leader lets
+/// readers skip them while it has no source. Blocks.
+pub(super) fn abandon_repair(broker: &Broker, name: &TopicPartition, has_no_source: bool) {
+    let Some(log) = broker.replicas.log_dirs().log(name).filter(|log| has_holes(log)) else { return };
+    let Ok(partition) = broker.replicas.partition(&name.topic, name.partition) else { return };
+    if !partition.is_leader() || (has_no_source && log.damage().iter().all(Damage::is_hole)) {
+        partition.end_hole_repair();
+        log.forget_holes();
+    }
+}
+
 impl GapCheck {
-    /// Asks the running replicas if this broker leads. Returns whether the check is done. Blocks.
+    /// A leader asks all running replicas, and a follower its leader.
+    /// Returns whether the check is done. Blocks.
     fn advance(&mut self, broker: &Broker) -> bool {
         let Some(log) = broker.replicas.log_dirs().log(&self.name) else { return true };
         let Ok(partition) = broker.replicas.partition(&self.name.topic, self.name.partition) else { return false };
+        if has_holes(&log) {
+            return false;
+        }
         // A tiered log first looks for the records in remote storage.
-        if !partition.is_leader() || log.has_unchecked_gaps() || log.is_frozen() {
+        if log.has_unchecked_gaps() || log.is_frozen() {
+            partition.end_hole_repair();
             return false;
         }
         let mut peers = Peer::all(broker, &partition);
-        peers.retain(|peer| !self.compared.contains(&peer.id));
-        for peer in peers.iter().filter(|peer| peer.is_running()) {
-            if log.find_holes(peer, |hole| partition.forget_gap(hole.end)).is_ok() {
-                self.compared.push(peer.id);
-            } else {
-                self.not_before = Instant::now() + RETRY_BACKOFF.exact(self.failures);
-                self.failures += 1;
+        if let Some((leader, _)) = partition.leader_to_follow().filter(|_| partition.awaits_hole_repair()) {
+            let is_compared = log.is_tiered() || peers.iter().filter(|peer| peer.id == leader).all(|peer| self.compare(&log, peer));
+            if !has_holes(&log) && (is_compared || self.failures >= MAX_FOLLOWER_ATTEMPTS) {
+                partition.end_hole_repair();
             }
         }
+        if !partition.is_leader() {
+            return false;
+        }
+        peers.retain(|peer| !self.compared.contains(&peer.id));
+        for peer in peers.iter().filter(|peer| peer.is_running()) {
+            // Ask a source again later, because the repair may be abandoned.
+            if self.compare(&log, peer) && !has_holes(&log) {
+                self.compared.push(peer.id);
+            }
+        }
+        if peers.is_empty() {
+            partition.end_hole_repair();
+        }
         peers.is_empty()
+    }
+
+    /// Records the holes that `peer` can fill. Returns false and backs off after a failure.
+    fn compare(&mut self, log: &Log, peer: &Peer<'_>) -> bool {
+        let is_compared = log.find_holes(peer).is_ok();
+        if !is_compared {
+            self.not_before = Instant::now() + RETRY_BACKOFF.exact(self.failures);
+            self.failures += 1;
+        }
+        is_compared
     }
 }
