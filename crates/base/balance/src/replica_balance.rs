@@ -44,6 +44,40 @@ struct BalancePass {
     shelves: Vec<Vec<Candidate>>,
     /// Whether a broker has any replica that may go to a rack.
     reaches: BTreeMap<(usize, Option<usize>), bool>,
+    /// While set, no broker receives more than its share of a topic.
+    shares: Option<TopicShares>,
+}
+
+/// Counts the replicas of each topic on each broker.
+struct TopicShares {
+    /// Each partition's topic index, and that topic's replicas per broker, rounded up.
+    topics: Vec<(usize, usize)>,
+    counts: BTreeMap<(usize, usize), usize>,
+}
+
+impl TopicShares {
+    fn new(layout: &Layout<'_>) -> TopicShares {
+        let (mut shares, brokers) = (TopicShares { topics: Vec::new(), counts: BTreeMap::new() }, layout.peers().count().max(1));
+        for (topic, partitions) in layout.cluster.partitions.chunk_by(|a, b| a.name.topic == b.name.topic).enumerate() {
+            let range = shares.topics.len()..shares.topics.len() + partitions.len();
+            let holders = || range.clone().flat_map(|at| layout.replica_brokers(at));
+            shares.topics.resize(range.end, (topic, holders().count().div_ceil(brokers)));
+            holders().for_each(|node| *shares.counts.entry((topic, node)).or_default() += 1);
+        }
+        shares
+    }
+
+    /// Counts a move, or returns false if `to` already has its share.
+    fn try_move(&mut self, at: usize, from: usize, to: usize) -> bool {
+        let (topic, share) = self.topics[at];
+        let count = self.counts.entry((topic, to)).or_default();
+        if *count >= share {
+            return false;
+        }
+        *count += 1;
+        self.counts.entry((topic, from)).and_modify(|count| *count -= 1);
+        true
+    }
 }
 
 fn affects_metric(layout: &Layout<'_>, at: usize, measure: LoadMetric) -> bool {
@@ -86,8 +120,10 @@ pub(crate) fn balance_replicas(layout: &mut Layout<'_>, measure: LoadMetric) {
         });
     }
     let (bytes, traffic) = (layout.band(LoadMetric::Bytes), layout.band(LoadMetric::Traffic));
-    let mut evening = BalancePass { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new() };
-    for step in [MoveRule::Both, MoveRule::One, MoveRule::Beyond] {
+    let mut evening =
+        BalancePass { measure, band, bytes, traffic, shelves, reaches: BTreeMap::new(), shares: Some(TopicShares::new(layout)) };
+    for (step, spreads_topics) in [(MoveRule::Both, true), (MoveRule::One, true), (MoveRule::Beyond, true), (MoveRule::Beyond, false)] {
+        evening.shares.take_if(|_| !spreads_topics);
         if step == MoveRule::Beyond {
             evening.shelves.iter_mut().for_each(|shelf| shelf.shared_sort_by_key(|it| it.weight));
         }
@@ -149,6 +185,9 @@ impl BalancePass {
                 continue;
             }
             let Some(volume) = layout.target_volume(item.at, from, to) else { continue };
+            if self.shares.as_mut().is_some_and(|shares| !shares.try_move(item.at, from, to)) {
+                continue;
+            }
             *cursor = position + 1;
             layout.relocate(item.at, from, volume, Reason::Skew(self.measure));
             return Some(item.weight);

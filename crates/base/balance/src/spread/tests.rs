@@ -183,3 +183,16 @@ fn planning_cost_is_linear_in_partitions() {
     let (few, many) = (looks(1_000), looks(count));
     assert!(many <= 3 * few, "{few} looks at each of 1,000 partitions, {many} at each of {count}");
 }
+
+#[test]
+fn a_new_broker_gets_only_its_share_of_a_small_topic() {
+    let (mut old, mut sizes, mut brokers) = (BTreeMap::new(), BTreeMap::new(), brokers(&[None; 4]));
+    for (topic, count, factor, size) in [("big", 6, 2, 3_000_000), ("e", 12, 3, 0), ("f", 12, 2, 0), ("one", 6, 1, 100_000)] {
+        old.extend((0..count).map(|at| ((topic, at), (at..at + factor).map(|n| n % 3 + 1).collect::<Vec<i32>>())));
+        sizes.extend((0..count).map(|at| ((topic, at), size)));
+    }
+    brokers.values_mut().take(3).for_each(|broker| broker.state = State::Settled);
+    let new = spread(&old, &BTreeMap::new(), &sizes, &brokers, EVEN, |it| PartitionName { topic: it.0.into(), partition: it.1 }).unwrap();
+    assert!(new.values().filter(|replicas| **replicas == [4]).count() <= 2, "{new:?}");
+    assert!((1..=4).all(|id| new.values().filter(|replicas| replicas[0] == id).count().abs_diff(9) <= 1), "{new:?}");
+}
