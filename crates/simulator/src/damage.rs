@@ -12,7 +12,8 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::Batches;
 
 use crate::chance::pick;
-use crate::kernel::disk::BadBlock;
+use crate::checker::segments::list_dir;
+use crate::kernel::disk::{BLOCK_BYTES, BadBlock};
 
 /// The kinds of files that get damaged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,6 +55,17 @@ impl Damage {
             Some(block) => block.is_in(&self.path),
             None => std::fs::read(&self.path).is_ok_and(|content| self.is_in(&content)),
         }
+    }
+
+    /// Returns whether this is a bad block that no intact batch follows, at which recovery fails.
+    pub(crate) fn is_unreadable_log_end(&self) -> bool {
+        let Some((block, directory)) = self.bad_block.as_ref().zip(self.path.parent()) else { return false };
+        let last = list_dir(directory).into_iter().rfind(|path| path.extension().is_some_and(|it| it == "log"));
+        let content = std::fs::read(&self.path).unwrap_or_default();
+        let intact = Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()).count();
+        let later = batches(&content).into_iter().take(intact).filter(|(bytes, _)| bytes.start >= block.position as usize + BLOCK_BYTES);
+        // Recovery cannot always tell one batch from a record's value.
+        last.as_ref() == Some(&self.path) && later.count() < 2
     }
 
     /// Returns whether any corrupt bytes remain. An interrupted repair may leave some.

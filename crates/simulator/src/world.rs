@@ -190,6 +190,7 @@ impl<'a> World<'a> {
         }
         machine.write_mount_tables(self.plan.has_fstab)?;
         let (host, directory) = (machine.host, machine.directory.clone());
+        self.undo_damage(|_, of, damage| of == index && damage.is_unreadable_log_end())?;
         self.log_event(&format!("node {host}"), "is started");
         let arguments = ["serve", "--config", "server.properties"].map(str::to_owned).to_vec();
         let process = self.spawn(host, &self.programs.ottla, directory, arguments, self.plan.max_open_files)?;

@@ -42,7 +42,7 @@ pub(crate) enum Health {
 pub(crate) struct BadBlock {
     /// The file's real inode number, or `None` once the block is readable.
     file: Cell<Option<u64>>,
-    position: u64,
+    pub(crate) position: u64,
 }
 
 impl BadBlock {

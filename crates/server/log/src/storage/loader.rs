@@ -187,7 +187,7 @@ impl LogLoader<'_> {
             self.recover_unflushed(&mut segments, &txn_indexes, &mut epochs)?;
         } else if let Some(last) = segments.values().next_back().cloned()
             && last.read_end()?.1 < last.size_bytes()
-            && (!last.has_bad_blocks() || last.read_end()?.0 >= self.options.recovery_point)
+            && !last.has_bad_blocks()
         {
             tracing::warn!(path = %last.path().display(), "the log was closed cleanly but does not end with a whole batch");
             let before = segments.range(..last.base_offset()).map(|(base, segment)| (*base, segment.clone())).collect();

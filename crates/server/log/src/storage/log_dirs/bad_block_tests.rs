@@ -397,20 +397,26 @@ fn recovery_and_accept_loss_keep_the_batches_after_a_bad_block() {
 }
 
 #[test]
-fn recovery_leaves_a_bad_block_to_the_repair_and_truncates_it_only_at_the_log_end() {
+fn recovery_leaves_a_bad_block_to_the_repair_and_fails_only_at_the_log_end() {
     let sound = filled_replica();
     let last = last_block(&sound, 2);
     for (segment, block) in (0..3).flat_map(|segment| [0, 3, 6, last].map(|block| (segment, block))) {
         let (replica, hit) = (filled_replica(), offsets_in_blocks(&sound, segment, &[block]));
         let _bad = BadSector::new(&replica.segment(segment), block * BLOCK_BYTES);
-        let replica = kill(replica);
         if (segment, block) == (2, last) {
-            assert_eq!(hit.first(), Some(&replica.log().log_end_offset()));
-        } else {
-            replica.log().update_high_watermark(BATCH_COUNT);
-            assert_eq!((damaged_offsets(&replica), failing_offsets(&replica, &sound)), (hit.clone(), hit), "{segment} {block}");
-            assert!(replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content(), "{segment} {block}");
+            let (path, dir) = (replica.segment(2), replica.log().dir());
+            let Replica { dirs, node } = replica;
+            drop(dirs);
+            let size = fs::size(&path).expect("a size");
+            let error = Log::load(LogOptions::new(&dir, tp(0), sound.log().config(), node.clock.clone()), false).expect_err("failed");
+            assert!(error.to_string().contains("wait until it is the leader"), "{error}");
+            assert_eq!(fs::size(&path).expect("a size"), size);
+            continue;
         }
+        let replica = kill(replica);
+        replica.log().update_high_watermark(BATCH_COUNT);
+        assert_eq!((damaged_offsets(&replica), failing_offsets(&replica, &sound)), (hit.clone(), hit), "{segment} {block}");
+        assert!(replica.repair_from(&sound).expect("repaired") && replica.content() == sound.content(), "{segment} {block}");
         assert!(is_online(&replica) && !replica.log().has_damage() && !replica.set_aside().is_empty(), "{segment} {block}");
     }
 }

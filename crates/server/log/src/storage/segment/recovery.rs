@@ -33,7 +33,7 @@ impl Segment {
     /// batch is assumed to have a corrupt base offset.
     ///
     /// An unreadable block is not a torn write. With `skips_bad_blocks` its batches become damage,
-    /// and are truncated only at the end of the log. Otherwise it fails the recovery.
+    /// unless they are the last of the log. Otherwise it fails the recovery.
     pub(in crate::storage) fn recover(
         &self,
         producers: &mut ProducerState,
@@ -67,7 +67,7 @@ impl Segment {
             let batch = match batches.next() {
                 Err(error) if error.is_unreadable() && skips_bad_blocks => {
                     let at = Boundary { position, offset: next_offset };
-                    let Some(next) = self.boundary_after_bad_block(at, end, &error)? else { break position };
+                    let next = self.boundary_after_bad_block(at, end, &error)?;
                     skipped.push((at..next, error.reason.to_string()));
                     (batches, next_offset, late) = (BatchScanner::new(&file, self.path(), next.position, size), next.offset, None);
                     // Index the next batch, so that later scans can start after the block.

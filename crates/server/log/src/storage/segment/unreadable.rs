@@ -17,9 +17,6 @@ use crate::storage::scan::ReadWindow;
 use crate::storage::txn_index::{AbortedTxn, TxnIndex};
 use crate::storage::txn_index_list::PARTLY_REPLAYED;
 
-/// The most unreadable bytes that recovery truncates. More suggest a fault of the whole disk.
-const MAX_UNREADABLE_TAIL_BYTES: u64 = 1 << 20;
-
 impl Inner {
     pub(super) fn has_unreadable_entries(&self) -> bool {
         self.offset_index.file.has_bad_blocks() || self.time_index.file.has_bad_blocks()
@@ -44,24 +41,18 @@ impl Segment {
         }
     }
 
-    /// Returns where recovery resumes after the batch `at` has failed with `error`, or `None` if
-    /// the log has no later batch.
-    pub(super) fn boundary_after_bad_block(
-        &self,
-        at: Boundary,
-        end: Boundary,
-        error: &StorageError,
-    ) -> Result<Option<Boundary>, StorageError> {
+    /// Returns where recovery resumes after the batch `at` has failed with `error`. Fails if the log
+    /// has no later batch: if it were truncated and then elected, intact replicas would truncate too.
+    pub(super) fn boundary_after_bad_block(&self, at: Boundary, end: Boundary, error: &StorageError) -> Result<Boundary, StorageError> {
         self.bad_blocks.add(error.bad_block().unwrap_or(at.position));
         let (file, is_last) = (self.file()?, end.offset == i64::MAX);
         let mut windows = [u64::MAX, 0].map(|bytes| self.window(&file, end.position, bytes));
         let next = find_next_valid_boundary(&mut windows[0], at, end, |_, _| Ok(false))?;
         if next != end || !is_last {
-            return Ok(Some(next));
+            return Ok(next);
         }
         let next = find_trailing_batches(&mut windows, at, end)?.map(|(batches, _)| batches.start).filter(|next| *next != at);
-        let unreadable: u64 = self.bad_blocks.all().iter().map(|bad| bad.end.saturating_sub(bad.start.max(at.position))).sum();
-        if next.is_none() && unreadable > MAX_UNREADABLE_TAIL_BYTES { Err(error.clone()) } else { Ok(next) }
+        next.ok_or_else(|| error.clone())
     }
 
     pub(in crate::storage) fn has_unreadable_txn_index(&self) -> bool {
