@@ -125,6 +125,8 @@ async fn start_with_hole_in_leader() -> Cluster {
     drop(cluster.take(1));
     remove_segment(&cluster, 2, 3);
     cluster.start_nodes(&[2]);
+    let describe = format!("kafka-topics --bootstrap-server {servers} --describe --topic t");
+    wait_until_async("node 2 leads", async || String::from_utf8_lossy(&call(&describe).output().await.stdout).contains("Leader: 2")).await;
     assert!((1..lines().len()).contains(&consumed_bytes(&cluster).await), "the leader serves what it has");
     cluster
 }
