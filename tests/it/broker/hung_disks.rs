@@ -254,3 +254,20 @@ fn an_idle_broker_notices_that_a_directory_has_vanished() {
     std::fs::rename(node.path("a"), node.path("elsewhere")).expect("renamed");
     node.await_gauge("offline");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn no_batch_overtakes_one_that_a_full_disk_rejected() {
+    let node = Node::start(&["a"], NEVER_MS, &[]);
+    let mut client = node.broker.connect();
+    client.create_topic("t", 1);
+    // The failed write removes the link, so the next one would succeed.
+    std::os::unix::fs::symlink("/dev/full", epoch_file(&node.path("a/t-0"))).expect("linked");
+    assert_eq!(client.produce("t", 0, batch(&["first"]), 1).error_code, ErrorCode::KafkaStorageError.code());
+    wait_until("the connection is closed", || {
+        client.send(&produce_request("t", 0, batch(&["second"]), 1), 9);
+        let code = client.receive::<ProduceRequest>(9).map(|it| it.responses[0].partition_responses[0].error_code);
+        code.inspect(|&code| assert_eq!(code, ErrorCode::KafkaStorageError.code())).is_none()
+    });
+    assert_eq!(node.broker.connect().produce("t", 0, batch(&["first"]), 1).base_offset, 0);
+}

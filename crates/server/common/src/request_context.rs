@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use ottla_log::storage::dir_health::DirHealth;
 use ottla_replication::partition::leader_wait::LeaderWaitBudget;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::sync::Mutex;
@@ -133,6 +134,9 @@ pub struct ConnectionFacts {
     /// Whether a Produce has timed out on a stalled disk before its append.
     #[doc(hidden)]
     pub has_skipped_append: AtomicBool,
+    /// The first disk that had no space for a Produce. It takes no more records of this connection.
+    #[doc(hidden)]
+    pub full_disk: OnceLock<Arc<DirHealth>>,
     /// Whether the newest Fetch came from a follower.
     fetches_as_follower: AtomicBool,
 }

@@ -125,6 +125,11 @@ pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: 
         // These records would overtake the ones that the client is about to send again.
         return OptionalResponse::Close("an earlier produce request has timed out on an unresponsive disk".to_owned());
     }
+    if ctx.connection.full_disk.get().is_some_and(|disk| !disk.is_full()) {
+        // The client then sends all its batches again, in order. Closing while the disk is full
+        // would keep interrupting its reads and its writes to other disks.
+        return OptionalResponse::Close("a disk that rejected an earlier produce request is no longer full".to_owned());
+    }
     let image = broker.image();
     let acks = request.acks;
     let transaction = match Transaction::verify_request(broker, ctx, &image, &request).await {
@@ -303,6 +308,23 @@ impl ProduceContext<'_> {
         self.ctx.connection.has_skipped_append.fetch_or(waited == Err(ErrorCode::RequestTimedOut), Ordering::Relaxed);
         waited
     }
+
+    fn note_full_disk(&self, partition: &Partition, error: &PartitionAppendError) {
+        if matches!(error, PartitionAppendError::Log(AppendError::Storage(error)) if error.is_full())
+            && let Some(disk) = partition.disk()
+        {
+            let _ = self.ctx.connection.full_disk.set(disk);
+        }
+    }
+
+    /// Keeps a batch from overtaking one for which the disk had no space. Sequence numbers do not
+    /// prevent this, because a log accepts any from a producer that it does not know yet.
+    fn check_full_disk(&self, partition: &Partition) -> Result<(), ErrorCode> {
+        if self.ctx.connection.full_disk.get().is_some_and(|full| partition.disk().is_some_and(|disk| Arc::ptr_eq(&disk, full))) {
+            return partition.check_not_deposed().and(partition.leader_log(-1)).and(Err(ErrorCode::KafkaStorageError));
+        }
+        Ok(())
+    }
 }
 
 async fn append_topic(
@@ -416,8 +438,10 @@ async fn append_partition(
     let append = |content| {
         // The stall may have begun while the batch waited for its turn.
         partition.check_disk()?;
+        shared.check_full_disk(&partition)?;
         let info = partition
             .append_inspected(batch.bytes(), content, append, acks)
+            .inspect_err(|error| shared.note_full_disk(&partition, error))
             .map_err(|error| ProduceError::from_append_error(&partition, error))?;
         let is_done = is_acknowledged(&partition, acks, info.last_offset, info.last_leader_epoch)?;
         Ok::<_, ProduceError>((info, is_done))

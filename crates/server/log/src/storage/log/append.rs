@@ -270,7 +270,8 @@ impl Log {
                 Err(error) => return Err(error),
             }
         }
-        if !self.dir_health.space.claim(&self.topic_partition.topic, size_bytes as u64, || crate::storage::fs::space(&self.dir()).ok()) {
+        let space = || crate::storage::fs::space(&self.dir()).ok();
+        if !self.dir_health.space.claim(&self.topic_partition.topic, size_bytes as u64, self.dir_health.is_full(), space) {
             self.note_unless_full::<()>(Err(StorageError::new(self.dir(), std::io::ErrorKind::StorageFull.into())))?;
         }
         let written = self.write(writer, config, batches, &info, updates, &completed_txns);
