@@ -214,6 +214,13 @@ pub trait PartitionWriter: Send + Sync + 'static {
 
     /// Waits until everything below `offset` is committed.
     fn wait_until_committed(&self, partition: i32, since_epoch: i32, offset: i64) -> impl Future<Output = Result<(), ErrorCode>> + Send;
+
+    /// Returns whether another broker has taken over, even if the metadata does not show it yet.
+    #[doc(hidden)]
+    fn is_deposed(&self, partition: i32) -> bool {
+        let _ = partition;
+        false
+    }
 }
 
 /// Reads the coordinator's topic.
@@ -253,6 +260,9 @@ pub fn operation_error(error: ErrorCode) -> ErrorCode {
 
 /// The maximum number of partitions loaded concurrently.
 const CONCURRENT_LOADS: usize = 4;
+
+/// How often a waiting request checks for another coordinator.
+const DEPOSED_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 const LOADING: u8 = 0;
 const ACTIVE: u8 = 1;
@@ -296,6 +306,27 @@ struct Handle<S: Shard> {
 impl<S: Shard> Clone for Handle<S> {
     fn clone(&self) -> Handle<S> {
         Handle { leader_epoch: self.leader_epoch, state: Arc::clone(&self.state), jobs: self.jobs.clone() }
+    }
+}
+
+/// A job in the queue of a shard.
+struct SentJob<W> {
+    partition: i32,
+    state: Arc<AtomicU8>,
+    log: Arc<W>,
+}
+
+impl<W: PartitionWriter> SentJob<W> {
+    /// Fails once another broker has taken over, even if a hung disk blocks the shard's task.
+    async fn response<T>(self, mut receiver: oneshot::Receiver<T>) -> Result<T, ErrorCode> {
+        loop {
+            if let Ok(response) = tokio::time::timeout(DEPOSED_POLL_INTERVAL, &mut receiver).await {
+                return response.map_err(|_| ErrorCode::NotCoordinator);
+            }
+            if self.state.load(Ordering::Acquire) == FAILED || self.log.is_deposed(self.partition) {
+                return Err(ErrorCode::NotCoordinator);
+            }
+        }
     }
 }
 
@@ -364,6 +395,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
     /// Stops serving a partition, because this broker no longer leads it.
     pub fn unload(&self, partition: i32) {
         if let Some(handle) = self.shards().remove(&partition) {
+            handle.state.store(FAILED, Ordering::Release);
             let _ = handle.jobs.send(ShardJob::Unload);
         }
     }
@@ -375,10 +407,13 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         partitions
     }
 
-    fn send(&self, partition: i32, job: ShardJob<S>) -> Result<(), ErrorCode> {
+    fn send(&self, partition: i32, job: ShardJob<S>) -> Result<SentJob<W>, ErrorCode> {
+        if self.log.is_deposed(partition) {
+            return Err(ErrorCode::NotCoordinator);
+        }
         let handle = self.shards().get(&partition).cloned().ok_or(ErrorCode::NotCoordinator)?;
         match handle.state.load(Ordering::Acquire) {
-            ACTIVE => handle.jobs.send(job).map_err(|_| ErrorCode::NotCoordinator),
+            ACTIVE if handle.jobs.send(job).is_ok() => Ok(SentJob { partition, state: handle.state, log: Arc::clone(&self.log) }),
             LOADING => Err(ErrorCode::CoordinatorLoadInProgress),
             _ => Err(ErrorCode::NotCoordinator),
         }
@@ -401,8 +436,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             });
             (effects, reply)
         });
-        self.send(partition, job(operation))?;
-        receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+        self.send(partition, job(operation))?.response(receiver).await?
     }
 
     /// Runs an operation and returns its result once its records are committed.
@@ -442,10 +476,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             let _ = sender.send(committed);
         });
         let sent = self.send(partition, ShardJob::EndTransaction { marker, reply });
-        async move {
-            sent?;
-            receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
-        }
+        async move { sent?.response(receiver).await? }
     }
 
     /// Queues an operation on every shard without waiting. Loading shards run it once loaded.
@@ -466,8 +497,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl Fn(&View<'_, S>) -> Option<T> + Send + 'static,
     ) -> Result<T, ErrorCode> {
         let (sender, receiver) = oneshot::channel();
-        self.send(partition, ShardJob::Read(Box::new(ReadOperation { operation, answer: None, sender })))?;
-        receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+        self.send(partition, ShardJob::Read(Box::new(ReadOperation { operation, answer: None, sender })))?.response(receiver).await?
     }
 
     /// Reads the latest state and waits for it to be committed. Fails if the commit stalls.
@@ -487,8 +517,7 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
             let _ = sender.send(operation(shard, now));
             (Effects::default(), Box::new(|_| ()))
         });
-        self.send(partition, ShardJob::Run { operation, batchable: false })?;
-        receiver.await.map_err(|_| ErrorCode::NotCoordinator)
+        self.send(partition, ShardJob::Run { operation, batchable: false })?.response(receiver).await
     }
 
     /// Runs an operation and parks the request until the shard completes its waiter id.
@@ -498,7 +527,6 @@ impl<S: Shard, W: PartitionWriter + PartitionLoader> Runtime<S, W> {
         operation: impl FnOnce(&mut S, Now, WaiterId) -> EffectsOf<S> + Send + 'static,
     ) -> Result<S::Parked, ErrorCode> {
         let (answer, receiver) = oneshot::channel();
-        self.send(partition, ShardJob::Park { operation: Box::new(operation), answer })?;
-        receiver.await.unwrap_or(Err(ErrorCode::NotCoordinator))
+        self.send(partition, ShardJob::Park { operation: Box::new(operation), answer })?.response(receiver).await?
     }
 }

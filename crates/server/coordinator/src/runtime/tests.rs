@@ -69,6 +69,10 @@ impl PartitionWriter for MemoryLog {
             _ = committed.wait_for(|committed| *committed >= offset) => Ok(()),
         }
     }
+
+    fn is_deposed(&self, _partition: i32) -> bool {
+        *self.deposed.borrow()
+    }
 }
 
 impl PartitionLoader for MemoryLog {
@@ -422,4 +426,23 @@ async fn divisible_records_are_split_across_batches() {
     assert_eq!((batches.len(), batches.iter().map(Vec::len).sum::<usize>()), (3, 300));
     let known = fixture.runtime.read(0, |shard| (0..300).filter(|&it| shard.offsets().get("g", "t", it).is_some()).count()).await;
     assert_eq!(known, Ok(300));
+}
+
+#[tokio::test]
+async fn a_blocked_shard_returns_not_coordinator_after_a_hand_over() {
+    for has_new_metadata in [false, true] {
+        let fixture = Fixture::loaded().await;
+        fixture.log.appends_open.send_replace(false);
+        let commit = fixture.commit(1);
+        while fixture.log.appends_open.receiver_count() == 0 {
+            tokio::task::yield_now().await;
+        }
+        if has_new_metadata {
+            fixture.runtime.unload(0);
+        } else {
+            fixture.log.deposed.send_replace(true);
+        }
+        assert_eq!(fixture.offset().await, Err(ErrorCode::NotCoordinator));
+        assert_eq!(commit.await.expect("no panic"), Err(ErrorCode::NotCoordinator));
+    }
 }

@@ -96,6 +96,10 @@ impl PartitionWriter for CoordinatorLog {
     async fn wait_until_committed(&self, partition: i32, since_epoch: i32, offset: i64) -> Result<(), ErrorCode> {
         self.partition(partition)?.committed(offset, since_epoch).await
     }
+
+    fn is_deposed(&self, partition: i32) -> bool {
+        self.partition(partition).is_ok_and(|partition| partition.check_not_deposed().is_err())
+    }
 }
 
 impl CoordinatorLog {
