@@ -47,7 +47,7 @@ impl<L: ReplicaLog> Partition<L> {
             }
             self.agreement.agree(leader_epoch);
             let (config, records) = (log.config(), up_to_epoch(fetched.records, leader_epoch));
-            match self.gaps().batches_before_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
+            let appended = match self.gaps().batches_before_hole(&config, fetched.fetch_offset, fetched.high_watermark, records) {
                 ([], Some(hole)) => {
                     return Err(AppendError::UnexpectedAppendOffset(format!(
                         "the leader lacks offsets {} to {}, and the topic is not compacted; elect another leader, or accept the loss by \
@@ -56,15 +56,19 @@ impl<L: ReplicaLog> Partition<L> {
                         hole.end - 1
                     )));
                 }
-                ([], None) => {}
-                (whole, _) => log.append_as_follower(whole).map(drop)?,
+                ([], None) => Ok(()),
+                (whole, _) => log.append_as_follower(whole).map(drop),
+            };
+            // A full disk needs the new log start offset to free space.
+            if appended.as_ref().is_err_and(|error| !matches!(error, AppendError::Storage(error) if error.is_full())) {
+                return appended;
             }
             if log.log_end_offset() >= fetched.high_watermark {
                 self.gaps().set_caught_up(Some(config));
             }
             advanced = log.maybe_increment_high_watermark(fetched.high_watermark);
             advanced |= log.maybe_increment_log_start_offset(fetched.log_start_offset)?;
-            Ok(())
+            appended
         });
         if advanced {
             self.waiters.wake_all();

@@ -410,3 +410,26 @@ fn a_follower_copies_the_gaps_of_a_compaction_that_was_turned_on_and_off_while_i
     }
     assert_eq!(offer(1, 5), Some(6));
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_follower_with_a_full_disk_adopts_the_log_start_offset() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut it = open(dir.path());
+    it.publish(&[topic(TOPIC), partition(TOPIC, 2, &[2])]);
+    let follower = it.replicas.partition("t", 0).expect("the partition");
+    let offer = |offset: i64, epoch: i32| {
+        let mut batch = BatchBuilder::new(Compression::None);
+        batch.append(1, None, Some(b"value"), &[]).expect("a small record");
+        let mut batch = batch.finish_vec().expect("a batch");
+        batch[..8].copy_from_slice(&offset.to_be_bytes());
+        batch[12..16].copy_from_slice(&epoch.to_be_bytes());
+        let fetched = FetchedRecords { fetch_offset: offset, records: &batch, high_watermark: 2, log_start_offset: offset };
+        follower.append_as_follower(3, &fetched).is_ok()
+    };
+    assert!(offer(0, 0));
+    std::os::unix::fs::symlink("/dev/full", dir.path().join("t-0/leader-epoch-checkpoint.tmp")).expect("linked");
+    assert!(!offer(1, 1));
+    let log = follower.log().expect("its log");
+    assert_eq!((log.log_start_offset(), log.high_watermark(), log.log_end_offset()), (1, 1, 1));
+}
