@@ -270,6 +270,10 @@ impl InternalTopics {
                 }
                 ErrorCode::None => {
                     let bytes = data.records.as_ref().and_then(Records::as_bytes).cloned().unwrap_or_default();
+                    // With several partitions, the others may have filled the response.
+                    if !waits && cursors.len() == 1 {
+                        check_not_withheld(&bytes, cursor, data.high_watermark)?;
+                    }
                     Ok(FetchResult::Records { bytes, high_watermark: data.high_watermark })
                 }
                 code => Err(code),
@@ -277,6 +281,11 @@ impl InternalTopics {
         };
         Ok(cursors.iter().map(result).collect())
     }
+}
+
+/// Fails for the empty response of a slow or stalled disk, which looks like the end of the log.
+fn check_not_withheld(bytes: &[u8], cursor: &Cursor, high_watermark: i64) -> Result<(), ErrorCode> {
+    if bytes.is_empty() && cursor.next_offset < high_watermark { Err(ErrorCode::RequestTimedOut) } else { Ok(()) }
 }
 
 async fn append_local(partition: &Partition, batch: &[u8]) -> Result<i64, ErrorCode> {
@@ -339,5 +348,16 @@ fn error_message(topic: &TopicImage, index: i32, code: ErrorCode) -> String {
     match code {
         ErrorCode::TopicAuthorizationFailed => format!("this broker may not use the topic {}; allow its user Read and Write", topic.name),
         _ => format!("{}-{index} answers {}", topic.name, code.name()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_response_is_the_end_only_at_the_high_watermark() {
+        let check = |bytes: &[u8], offset| check_not_withheld(bytes, &Cursor::new(0, offset), 5);
+        assert_eq!([check(b"", 4), check(b"", 5), check(b"batch", 4)], [Err(ErrorCode::RequestTimedOut), Ok(()), Ok(())]);
     }
 }
