@@ -12,7 +12,6 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::batch::Batches;
 
 use crate::chance::pick;
-use crate::checker::segments::list_dir;
 use crate::kernel::disk::{BLOCK_BYTES, BadBlock};
 
 /// The kinds of files that get damaged.
@@ -60,7 +59,8 @@ impl Damage {
     /// Returns whether this is a bad block that no intact batch follows, at which recovery fails.
     pub(crate) fn is_unreadable_log_end(&self) -> bool {
         let Some((block, directory)) = self.bad_block.as_ref().zip(self.path.parent()) else { return false };
-        let last = list_dir(directory).into_iter().rfind(|path| path.extension().is_some_and(|it| it == "log"));
+        let files = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        let last = files.filter(|path| path.extension().is_some_and(|it| it == "log")).max();
         let content = std::fs::read(&self.path).unwrap_or_default();
         let intact = Batches::new(&content).map_while(Result::ok).take_while(|batch| batch.verify_crc().is_ok()).count();
         let later = batches(&content).into_iter().take(intact).filter(|(bytes, _)| bytes.start >= block.position as usize + BLOCK_BYTES);

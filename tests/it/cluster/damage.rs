@@ -10,6 +10,7 @@ use test_support::programs::tool;
 use test_support::records::batch;
 use test_support::wait::wait_until_async;
 
+use super::placement::await_output;
 use super::*;
 
 const RECORDS: usize = 4500;
@@ -106,6 +107,10 @@ async fn consumed_bytes(cluster: &Cluster) -> usize {
     call(&line).output().await.stdout.len()
 }
 
+fn await_two_in_sync(cluster: &Cluster) {
+    await_output(cluster, "kafka-topics --describe --topic t", |said| said.contains("Isr: 1,2\t") || said.contains("Isr: 2,1\t"));
+}
+
 /// Returns a cluster where node 2 leads `t-0` without its fourth segment. The other replica, 1, is down.
 async fn start_with_hole_in_leader() -> Cluster {
     let mut cluster = start_with_records().await;
@@ -120,7 +125,7 @@ async fn start_with_hole_in_leader() -> Cluster {
     // A clean stop syncs the segments and the high watermark.
     assert_eq!(cluster.take(1).terminate(), Some(0));
     cluster.start_nodes(&[1]);
-    cluster.whole("t").await;
+    await_two_in_sync(&cluster);
     assert_eq!(cluster.take(2).terminate(), Some(0));
     drop(cluster.take(1));
     remove_segment(&cluster, 2, 3);
@@ -131,17 +136,17 @@ async fn start_with_hole_in_leader() -> Cluster {
     cluster
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leader_and_a_follower_fill_each_others_holes() {
     let mut cluster = start_with_hole_in_leader().await;
     remove_segment(&cluster, 1, 1);
     cluster.start_nodes(&[1]);
     wait_until_async("the hole is filled", async || consumed_bytes(&cluster).await == lines().len()).await;
-    cluster.whole("t").await;
+    await_two_in_sync(&cluster);
     cluster.stop_and_compare(&["t"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_repair_fails() {
     let mut cluster = start_with_hole_in_leader().await;
     let readable = consumed_bytes(&cluster).await;
@@ -154,7 +159,7 @@ async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_rep
     cluster.start_nodes(&[1]);
     let count = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len();
     wait_until_async("the log is copied again", async || count(2) >= count(1)).await;
-    cluster.whole("t").await;
+    await_two_in_sync(&cluster);
     cluster.stop_and_compare(&["t"]);
 }
 

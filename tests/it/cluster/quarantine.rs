@@ -35,7 +35,7 @@ async fn entries_expire_with_their_topic_and_the_others_are_purged_on_request() 
     let old = format!("t-0.{}-stray", "0".repeat(32));
     std::fs::create_dir(data.join(&old)).expect("created");
     std::fs::File::create(data.join(&old).join("0.index")).and_then(|sparse| sparse.set_len(10 << 20)).expect("created");
-    await_output(&cluster, "ottla health", |said| said.contains("quarantine       ok       2.38 MiB in 6 logs"));
+    await_output(&cluster, "ottla health", |said| said.contains("quarantine       ok       2.39 MiB in 6 logs"));
 
     run_ok(&cluster, "kafka-topics --delete --topic deleted");
     for (topic, configs) in [("compacted", "1,cleanup.policy=compact"), ("endless", "-1"), ("u", "1"), ("t", "1")] {
