@@ -15,6 +15,7 @@ const MAY_NAME_LINUX_PATHS: &[(&str, &str)] = &[
     ("crates/server/log/src/storage/log/tests/files.rs", "only Linux counts the descriptors"),
     ("crates/server/node/src/metrics/scrape/node.rs", "the metrics are absent"),
     ("crates/server/node/src/node/missing_disk/mounts.rs", "the mounts are unknown, and only a hard link is evidence"),
+    ("crates/server/replication/src/replicas/tests.rs", "the test runs only on Linux"),
     ("crates/base/service/src/colocated/child.rs", "only Linux takes these steps"),
     ("crates/simulator", "it is built only for Linux"),
     ("crates/sql/topics/src/confinement.rs", "only time limits the temporary files of a query in the console"),
