@@ -10,6 +10,7 @@ use test_support::programs::tool;
 use test_support::records::batch;
 use test_support::wait::wait_until_async;
 
+use super::moves::run_ok;
 use super::placement::await_output;
 use super::*;
 
@@ -160,6 +161,7 @@ async fn a_hole_blocks_no_reader_without_a_source_and_is_copied_again_if_the_rep
     let count = |id: i32| segment_paths(&cluster.dir.path().join(format!("data-{id}/t-0"))).len();
     wait_until_async("the log is copied again", async || count(2) >= count(1)).await;
     await_two_in_sync(&cluster);
+    assert!(run_ok(&cluster, "ottla cluster quarantine purge --yes").contains("truncated"));
     cluster.stop_and_compare(&["t"]);
 }
 
