@@ -36,6 +36,7 @@ const ADDED_FLAGS: &[(&str, &[&str])] = &[
     ("check", &["remote*", "topic"]),
     ("cluster", &["leaders-only", "continuous", "heal-after", "even-after"]),
     ("", &["connect-to", "to-connect-to"]),
+    ("cluster", &["topic", "name"]),
 ];
 
 /// Keeps only the flags that were introduced earliest.
