@@ -147,7 +147,7 @@ fn feature_levels_of_a_later_release_are_rejected() {
     for (name, level, said) in [
         ("metadata.version", 34, "metadata.version level 34 is not supported: this build reads levels 7 to 33"),
         ("group.version", 2, "group.version level 2 is not supported: this build reads levels 0 to 1"),
-        ("of.the.future", 1, "feature of.the.future is at level 1, and this build does not know the feature: it needs a newer release"),
+        ("of.the.future", 1, "feature of.the.future is at level 1, and this build does not know the feature: it is of a later release"),
     ] {
         let node = Node::new(&["a"]);
         node.append(feature(name, level));
@@ -195,7 +195,7 @@ fn a_topic_in_tiered_storage_does_not_prevent_a_start() {
 fn a_migration_from_zookeeper_that_has_not_ended_is_refused() {
     let node = Node::new(&["a"]);
     node.append(ZkMigrationStateRecord { zk_migration_state: 2, ..Default::default() });
-    assert_eq!(node.refuses(&[]), "the migration from ZooKeeper has not ended (state 2): finish or roll it back with Kafka 3.9");
+    assert_eq!(node.refuses(&[]), "the migration from ZooKeeper has not ended (state 2): end it with Kafka 3.9, or go back there");
     node.append(ZkMigrationStateRecord { zk_migration_state: 3, ..Default::default() });
     let broker = Broker::start_with(&["--config", &node.config(&[])]);
     assert_eq!(broker.terminate(), Some(0));

@@ -95,7 +95,7 @@ fn a_security_setting_that_applies_to_no_listener_is_rejected() {
         "ssl.clients.auth",
         "authorizer.classname",
     ] {
-        assert_refused(&format!("{SECURED}{name}=1"), &format!("{name} would not restrict access"));
+        assert_refused(&format!("{SECURED}{name}=1"), &format!("{name} would keep nobody out"));
     }
 }
 

@@ -69,7 +69,7 @@ async fn the_logs_explain_a_series_of_failures() {
 
     cluster_tool(&cluster, "kafka-configs", "--alter --entity-type brokers --entity-default --add-config num.replica.fetchers=2");
     wait_for_log_line(&cluster, ALL, &["set the config num.replica.fetchers of all brokers to 2"]);
-    wait_for_log_line(&cluster, &[1], &["WARN", "num.replica.fetchers=2 takes effect only after a restart"]);
+    wait_for_log_line(&cluster, &[1], &["WARN", "num.replica.fetchers=2 counts only after a restart"]);
     cluster_tool(
         &cluster,
         "kafka-configs",

@@ -110,7 +110,7 @@ fn an_unsupported_security_variable_is_rejected() {
         ("SASL_PLAINTEXT", "KAFKA_CONTROLLER_USER=node", "KAFKA_CONTROLLER_PASSWORD is not"),
         ("SASL_PLAINTEXT", "KAFKA_BROKER_USER=ann", "set KAFKA_CLIENT_USERS instead"),
         ("SSL", "KAFKA_TLS_CLIENT_AUTH=yes", "KAFKA_TLS_CLIENT_AUTH=yes"),
-        ("SSL", "KAFKA_TLS_CLEINT_CLIENT_AUTH=required", "listener.name.cleint.ssl.client.auth would not restrict access"),
+        ("SSL", "KAFKA_TLS_CLEINT_CLIENT_AUTH=required", "listener.name.cleint.ssl.client.auth would keep nobody out"),
         ("SSL", "KAFKA_SSL_CLIENT_AUTH=required KAFKA_CFG_SSL_CLIENT_AUTH=none", "different values"),
         ("PLAINTEXT", "ALLOW_PLAINTEXT_LISTENER=no", "ALLOW_PLAINTEXT_LISTENER"),
         ("PLAINTEXT", "KAFKA_AUTHORIZER_CLASSNAME=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "authorizer.class.name"),

@@ -286,5 +286,5 @@ async fn the_log_warns_of_a_secret_on_which_apache_kafka_would_fail() {
     logs("move it to the nodes' files");
     broker.kill();
     let _broker = start(&mut with_provider(&data));
-    logs("fix or delete the config before starting an Apache Kafka broker");
+    logs("mend or delete it before one of them runs");
 }

@@ -18,7 +18,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schemas.enable", ConfigType::Boolean, "Whether each key or value is in an envelope with its schema.")
         .default("true")
         .importance(Importance::High),
-    ConfigKey::new("schemas.cache.size", ConfigType::Int, "The maximum number of cached schemas.")
+    ConfigKey::new("schemas.cache.size", ConfigType::Int, "The most schemas that the converter remembers.")
         .default("1000")
         .importance(Importance::High),
     ConfigKey::new("schema.content", ConfigType::String, "The schema of all records that a sink reads. They then have no envelope.")

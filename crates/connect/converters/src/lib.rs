@@ -22,7 +22,7 @@ use crate::values::SimpleHeaderConverter;
 
 /// Java's worker sets this key itself, whatever the config says.
 const CONVERTER_TYPE_KEY: ConfigKey =
-    ConfigKey::new("converter.type", ConfigType::String, "Whether keys, values or headers are converted. Set by the worker.")
+    ConfigKey::new("converter.type", ConfigType::String, "What the converter is for. The worker knows that by itself.")
         .check(|word| {
             if ["key", "value", "header"].contains(&word) { Ok(()) } else { Err("String must be one of: key, value, header".to_owned()) }
         })

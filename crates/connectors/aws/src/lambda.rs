@@ -22,15 +22,15 @@ const MAX_ASYNC_BYTES: usize = 250_000;
 
 const KEYS: &[ConfigKey] = &[
     text("aws.lambda.function.name", "The name or the ARN of the function."),
-    text("aws.lambda.function.arn", "The function's ARN. Takes precedence over the name."),
+    text("aws.lambda.function.arn", "The ARN of the function. It counts before the name."),
     text("aws.lambda.region", "The function's region. The default is that of its ARN, or the worker's."),
     text("aws.lambda.endpoint.url", "The URL of an endpoint other than AWS's public one."),
     choice("aws.lambda.invocation.type", &["sync", "async"], "Whether the task waits for the function's result."),
-    number("aws.lambda.batch.size", "20", 1, "The maximum records per invocation."),
+    number("aws.lambda.batch.size", "20", 1, "The most records in a call."),
     number("aws.lambda.socket.timeout", "50000", 1, "The time limit of a call, in milliseconds."),
-    number("max.retries", "5", 0, "The maximum retries while Lambda is unavailable or throttling."),
+    number("max.retries", "5", 0, "How often a call is repeated while Lambda is away or busy."),
     number("retry.backoff.ms", "500", 0, "The pause before the first retry. It doubles with each one."),
-    choice("behavior.on.error", &["fail", "log", "ignore"], "How to handle a record on which the function fails."),
+    choice("behavior.on.error", &["fail", "log", "ignore"], "What a record does at which the function fails."),
     service::provider_key("aws.credentials.provider.class"),
 ];
 

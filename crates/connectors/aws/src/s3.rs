@@ -34,9 +34,9 @@ const KEYS: &[ConfigKey] = &[
     text("s3.region", "The bucket's region.").default("us-west-2").check(service::check_region),
     text("store.url", "The URL of a store other than AWS's."),
     flag("s3.path.style.access.enabled", "true", "Whether the bucket is in the path of a URL, and not in its host."),
-    number("s3.part.size", "26214400", 0, "The upload part size in bytes. A task buffers up to 32 MiB, or one part.")
+    number("s3.part.size", "26214400", 0, "The bytes of a part of an upload. A task holds as many as fit 32 MiB, or one.")
         .between(5 << 20, 1 << 30),
-    number("s3.part.retries", "3", 0, "The maximum number of retries."),
+    number("s3.part.retries", "3", 0, "How often a request is repeated."),
     number("s3.retry.backoff.ms", "200", 0, "The pause before the first retry. It doubles with each one."),
     number("s3.request.timeout.ms", "120000", 1, "The time limit of a request."),
     text("s3.acl.canned", "The canned ACL of each object.").one_of(ACLS),

@@ -23,7 +23,7 @@ pub(crate) const CREDENTIALS_HINT: &str = "aws.access.key.id and aws.secret.acce
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) const KEYS: &[ConfigKey] = &[
-    text("aws.access.key.id", "The access key id. Defaults to the worker's AWS credentials."),
+    text("aws.access.key.id", "The id of the access key. Without it, the worker's AWS credentials count."),
     secret("aws.secret.access.key", "The secret of the access key."),
     secret("aws.session.token", "The token of a temporary access key."),
 ];

@@ -26,19 +26,19 @@ const fn topic_part_key(name: &'static str, doc: &'static str) -> ConfigKey {
 }
 
 const KEYS: &[ConfigKey] = &[
-    topic_part_key("topic.prefix", "The topic name prefix. Also identifies the connector's offset.").required(),
+    topic_part_key("topic.prefix", "Begins the names of the topics, and names the connector's offset.").required(),
     ConfigKey::new("database.hostname", Text, "The server's name or address.").required(),
     ConfigKey::new("database.user", Text, "The user who logs in.").required(),
     ConfigKey::new("database.password", Password, "The user's password."),
-    ConfigKey::new("database.query.timeout.ms", Int, "The query inactivity timeout. 0 disables it.").default("600000").at_least(0),
+    ConfigKey::new("database.query.timeout.ms", Int, "How long a query may stay silent. 0 is for ever.").default("600000").at_least(0),
     regex_list_key("table.include.list", "Regular expressions for the qualified names of the tables to capture."),
     regex_list_key("table.exclude.list", "Regular expressions for the tables to leave out."),
     regex_list_key("column.include.list", "Regular expressions for the qualified names of the columns in values."),
     regex_list_key("column.exclude.list", "Regular expressions for the columns to leave out of values."),
     regex_list_key("column.propagate.source.type", "Regular expressions for the columns whose schemas name their SQL type."),
-    regex_list_key("datatype.propagate.source.type", "Regular expressions for the SQL types to propagate to schemas."),
+    regex_list_key("datatype.propagate.source.type", "The same, with the name of the type in place of the column's."),
     regex_list_key("snapshot.include.collection.list", "Regular expressions for the captured tables that a snapshot reads."),
-    ConfigKey::new("snapshot.select.statement.overrides", List, "The tables with a custom snapshot query, set in this key + .TABLE."),
+    ConfigKey::new("snapshot.select.statement.overrides", List, "The tables that have a query of their own, in this key + .TABLE."),
     ConfigKey::new("message.key.columns", Text, "Keys other than the primary key: TABLE:COLUMN,COLUMN;TABLE:COLUMN")
         .check(|text| key_columns(text).map(drop)),
     ConfigKey::new("tombstones.on.delete", Boolean, "Whether a tombstone follows each delete.").default("true"),
@@ -48,10 +48,10 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("extended.headers.enabled", Boolean, "Names the connector in each change's headers.").default("true"),
     ConfigKey::new("heartbeat.interval.ms", Int, "The time between heartbeat records. 0 sends none.").default("0").at_least(0),
     ConfigKey::new("heartbeat.action.query", Text, "A statement that runs with each heartbeat."),
-    topic_part_key("topic.heartbeat.prefix", "The heartbeat topic's prefix.").default("__debezium-heartbeat"),
+    topic_part_key("topic.heartbeat.prefix", "Begins the name of the topic of heartbeats.").default("__debezium-heartbeat"),
     topic_part_key("topic.heartbeat.name", "The whole name of the topic of heartbeats."),
-    topic_part_key("topic.transaction", "The transaction topic's suffix.").default("transaction"),
-    topic_part_key("topic.delimiter", "The delimiter in topic names.").default("."),
+    topic_part_key("topic.transaction", "Ends the name of the topic of transactions.").default("transaction"),
+    topic_part_key("topic.delimiter", "Stands between the parts of a topic's name.").default("."),
     ConfigKey::new("decimal.handling.mode", Text, "The form of decimals.").default("precise").one_of(&["precise", "double", "string"]),
     ConfigKey::new("time.precision.mode", Text, "The form of dates and times.").default("adaptive").one_of(TIME_MODES),
     ConfigKey::new("binary.handling.mode", Text, "The form of bytes.").default("bytes").one_of(&[
@@ -64,22 +64,20 @@ const KEYS: &[ConfigKey] = &[
         .default("none")
         .one_of(NameAdjustment::NAMES),
     ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of fields fit Avro.").default("none").one_of(NameAdjustment::NAMES),
-    ConfigKey::new("event.converting.failure.handling.mode", Text, "How to handle a value that does not fit its field.")
+    ConfigKey::new("event.converting.failure.handling.mode", Text, "What a value does that its field cannot hold.")
         .default("warn")
         .one_of(&["fail", "warn", "skip"]),
-    ConfigKey::new("max.batch.size", Int, "The maximum changes per batch.").default("2048").at_least(1),
-    ConfigKey::new("max.queue.size", Int, "Has no effect: no changes are queued.").default("8192").at_least(1),
-    ConfigKey::new("max.queue.size.in.bytes", Long, "Has no effect: no changes are queued.").default("0").at_least(0),
-    ConfigKey::new("poll.interval.ms", Long, "Has no effect: changes are passed on at once.").default("500").at_least(1),
-    ConfigKey::new("snapshot.fetch.size", Int, "Has no effect: a snapshot's rows are streamed.").at_least(0),
-    ConfigKey::new("snapshot.max.threads", Int, "Has no effect: a snapshot has one thread.").default("1").at_least(1),
+    ConfigKey::new("max.batch.size", Int, "The most changes in a batch.").default("2048").at_least(1),
+    ConfigKey::new("max.queue.size", Int, "An upper limit that always holds: no changes are queued.").default("8192").at_least(1),
+    ConfigKey::new("max.queue.size.in.bytes", Long, "An upper limit that always holds: no changes are queued.").default("0").at_least(0),
+    ConfigKey::new("poll.interval.ms", Long, "An upper limit that always holds: changes are passed on at once.").default("500").at_least(1),
+    ConfigKey::new("snapshot.fetch.size", Int, "An upper limit that always holds: a snapshot's rows are streamed.").at_least(0),
+    ConfigKey::new("snapshot.max.threads", Int, "An upper limit that always holds: a snapshot has one thread.").default("1").at_least(1),
     ConfigKey::new("snapshot.delay.ms", Long, "The wait before a snapshot.").default("0").fixed("a snapshot begins at once"),
-    ConfigKey::new("event.processing.failure.handling.mode", Text, "How to handle a change that cannot be read.")
+    ConfigKey::new("event.processing.failure.handling.mode", Text, "What a change does that cannot be read.")
         .default("fail")
         .fixed("a change that cannot be read always fails the task"),
-    ConfigKey::new("table.ignore.builtin", Boolean, "Leaves out the system's tables.")
-        .default("true")
-        .fixed("system tables are never captured"),
+    ConfigKey::new("table.ignore.builtin", Boolean, "Leaves out the system's tables.").default("true").fixed("they are never captured"),
     ConfigKey::new("include.schema.comments", Boolean, "Puts comments into schemas.").default("false").fixed("comments are not read"),
     ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
         .default("io.debezium.schema.SchemaTopicNamingStrategy")

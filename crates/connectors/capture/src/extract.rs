@@ -14,7 +14,7 @@ const DELETE_MODE_KEY: &str = "delete.tombstone.handling.mode";
 const DROP_FIELDS_HINT: &str = "drop fields with ReplaceField";
 
 pub const KEYS: &[ConfigKey] = &[
-    ConfigKey::new(DELETE_MODE_KEY, Text, "How to handle deletes and tombstones.").default("tombstone").one_of(&[
+    ConfigKey::new(DELETE_MODE_KEY, Text, "What becomes of a delete and of its tombstone.").default("tombstone").one_of(&[
         "drop",
         "tombstone",
         "rewrite",
@@ -24,13 +24,13 @@ pub const KEYS: &[ConfigKey] = &[
     ConfigKey::new("delete.handling.mode", Text, "The older key for deletes.").default("drop").one_of(&["drop", "rewrite", "none"]),
     ConfigKey::new("drop.tombstones", Boolean, "The older key for tombstones.").default("true"),
     ConfigKey::new("add.fields", List, "Fields of the event to add to the row, such as op, table or source.lsn:position."),
-    ConfigKey::new("add.fields.prefix", Text, "The prefix for added fields.").default("__"),
+    ConfigKey::new("add.fields.prefix", Text, "Begins the names of those fields.").default("__"),
     ConfigKey::new("add.headers", List, "Fields of the event to add as headers."),
-    ConfigKey::new("add.headers.prefix", Text, "The prefix for added headers.").default("__"),
+    ConfigKey::new("add.headers.prefix", Text, "Begins the names of those headers.").default("__"),
     ConfigKey::new("route.by.field", Text, "A column whose value is the record's topic."),
     ConfigKey::new("replace.null.with.default", Boolean, "Whether rewriting gives a null its field's default.").default("true"),
     ConfigKey::new("drop.fields.header.name", Text, "A header that lists fields to drop.").fixed(DROP_FIELDS_HINT),
-    ConfigKey::new("drop.fields.from.key", Boolean, "Also drops the listed fields from the key.").default("false").fixed(DROP_FIELDS_HINT),
+    ConfigKey::new("drop.fields.from.key", Boolean, "Drops them from the key too.").default("false").fixed(DROP_FIELDS_HINT),
     ConfigKey::new("drop.fields.keep.schema.compatible", Boolean, "Drops only optional ones.").default("true").fixed(DROP_FIELDS_HINT),
 ];
 

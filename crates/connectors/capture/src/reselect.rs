@@ -26,7 +26,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("reselect.unavailable.values", Boolean, "Reads the values that the log lacks.").default("true"),
     ConfigKey::new(RESELECT_NULLS_KEY, Boolean, "Reads the values that are null in the log.").default("true"),
     ConfigKey::new("reselect.use.event.key", Boolean, "Finds the row by the record's key.").default("false"),
-    ConfigKey::new("reselect.error.handling.mode", Text, "What to do if a row cannot be read.").default("warn").one_of(&["warn", "fail"]),
+    ConfigKey::new("reselect.error.handling.mode", Text, "What a row does that cannot be read.").default("warn").one_of(&["warn", "fail"]),
 ];
 
 /// The conditions under which a column's value is re-read from the table.
@@ -85,8 +85,7 @@ impl Reselectors {
     pub fn problems_without_lookups(config: &Config) -> Vec<ConfigProblem> {
         let keys = config.list("post.processors").iter().map(|alias| prefix_of(config, alias) + RESELECT_NULLS_KEY);
         let is_on = |key: &String| config.originals().get(key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        let problem =
-            |key: String| ConfigProblem::new(&key, format!("The log has every value, so nulls need no reselecting. Remove {key}."));
+        let problem = |key: String| ConfigProblem::new(&key, format!("The log has every value, so a null is the row's own. Remove {key}."));
         keys.filter(is_on).map(problem).collect()
     }
 }

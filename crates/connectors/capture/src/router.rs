@@ -18,10 +18,10 @@ const MAX_ROUTES: usize = 10_000;
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("topic.regex", Text, "The topics whose records are routed.").required().check(regex::check),
-    ConfigKey::new("topic.replacement", Text, "The target topic. $1 refers to a capture group.").required(),
+    ConfigKey::new("topic.replacement", Text, "Their new topic, in which $1 is a group.").required(),
     ConfigKey::new("key.enforce.uniqueness", Boolean, "Adds a field that names the old topic to each key.").default("true"),
-    ConfigKey::new("key.field.name", Text, "The name of the added key field.").default("__dbz__physicalTableIdentifier"),
-    ConfigKey::new("key.field.regex", Text, "A regex that extracts the key field from the original topic.").check(regex::check),
+    ConfigKey::new("key.field.name", Text, "The name of that field.").default("__dbz__physicalTableIdentifier"),
+    ConfigKey::new("key.field.regex", Text, "Takes the old topic apart for that field.").check(regex::check),
     ConfigKey::new("key.field.replacement", Text, "The field's value, in which $1 is a group."),
     ConfigKey::new("schema.name.adjustment.mode", Text, "Makes the names of schemas fit Avro.")
         .default("none")

@@ -29,7 +29,7 @@ pub(crate) fn config_def() -> ConfigDef {
         string(SCHEMA_FILENAME, "A file of the worker with that schema."),
         string(KEY_FIELD, "The field that is also the key. A quickstart has its own."),
         long(MAX_INTERVAL, "The longest pause before a record, in milliseconds. Each pause is random.").default("500"),
-        long(ITERATIONS, "The record count per task. Below 1 means unlimited.").default("-1"),
+        long(ITERATIONS, "The records of each task, after which it stops. Below 1 there is no limit.").default("-1"),
         long(SEED, "With the same seed, a task makes the same records.").importance(Importance::Low),
     ])
     .with_keys(&IGNORED_KEYS.map(|(name, _)| string(name, "It has no effect, as in Confluent's connector.").importance(Importance::Low)))

@@ -23,7 +23,7 @@ impl Placeholder {
         .default("__debezium_unavailable_value")
         .check(|text| match Placeholder::parse(text) {
             Some(placeholder) if !placeholder.bytes.is_empty() => Ok(()),
-            _ => Err("expected a string, or hex: followed by hex digit pairs".to_owned()),
+            _ => Err("write a text, or hex: and pairs of digits".to_owned()),
         });
 
     /// The repair advice for a value that a sink has neither received nor stored.

@@ -34,10 +34,7 @@ pub(crate) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
         ConfigKey::new("file", ConfigType::String, "The file to read. Without it, standard input is read.").importance(Importance::High),
         ConfigKey::new("topic", ConfigType::String, "The topic that gets the lines.").required().check(not_empty),
-        ConfigKey::new("batch.size", ConfigType::Int, "The maximum lines per batch.")
-            .default("2000")
-            .at_least(1)
-            .importance(Importance::Low),
+        ConfigKey::new("batch.size", ConfigType::Int, "The most lines in a batch.").default("2000").at_least(1).importance(Importance::Low),
     ])
 }
 

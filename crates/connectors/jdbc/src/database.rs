@@ -22,7 +22,7 @@ pub(crate) const CONNECTION_KEYS: &[ConfigKey] = &[
     ConfigKey::new("connection.url", Text, "The database, such as jdbc:postgresql://localhost:5432/shop or jdbc:sqlite:shop.db.")
         .required(),
     ConfigKey::new("connection.password", Password, "The user's password."),
-    ConfigKey::new("connection.attempts", Int, "The maximum number of connection attempts.").default("3").at_least(1),
+    ConfigKey::new("connection.attempts", Int, "How often a task tries to connect before it fails.").default("3").at_least(1),
     ConfigKey::new("connection.backoff.ms", Long, "The wait between tries to connect.").default("10000").at_least(0),
 ];
 
@@ -31,7 +31,7 @@ const CONFLUENT_KEYS: &[ConfigKey] = &[
     ConfigKey::new("db.timezone", Text, "The time zone of timestamp columns that have none.")
         .default("UTC")
         .check(|name| time::parse_zone(name).map(drop)),
-    ConfigKey::new("dialect.name", Text, "The SQL dialect. Already determined by the URL.").default("").one_of(&[
+    ConfigKey::new("dialect.name", Text, "The kind of SQL. The URL already decides it.").default("").one_of(&[
         "",
         Dialect::Postgres.java_name(),
         Dialect::Mysql.java_name(),

@@ -17,7 +17,7 @@ impl ProxyKeys {
     pub fn keys(&self) -> Vec<ConfigKey> {
         let address = if self.port.is_some() { "The host of an HTTP proxy." } else { "An HTTP proxy, as http://HOST:PORT." };
         let port = self.port.map(|port| text(port, "The proxy's port."));
-        let login = [text(self.user, "The proxy user name."), secret(self.password, "That user's password.")];
+        let login = [text(self.user, "The user at the proxy."), secret(self.password, "That user's password.")];
         [text(self.address, address)].into_iter().chain(port).chain(login).collect()
     }
 

@@ -17,7 +17,7 @@ macro_rules! tls_keys {
     ($prefix:literal) => {{
         use $crate::keys::{secret, text};
         const KEYS: &[ottla_connect_api::ConfigKey] = &[
-            text(concat!($prefix, "ssl.truststore.location"), "The CA certificate file. Defaults to the system trust store."),
+            text(concat!($prefix, "ssl.truststore.location"), "The file of the authorities to trust. The default is the system's."),
             secret(concat!($prefix, "ssl.truststore.password"), "The password of the truststore."),
             text(concat!($prefix, "ssl.truststore.type"), "JKS, PKCS12 or PEM."),
             secret(concat!($prefix, "ssl.truststore.certificates"), "The authorities to trust, in PEM."),
@@ -30,7 +30,7 @@ macro_rules! tls_keys {
             text(concat!($prefix, "ssl.protocol"), "TLSv1.2 or TLSv1.3."),
             text(concat!($prefix, "ssl.enabled.protocols"), "The versions of TLS to offer."),
             text(concat!($prefix, "ssl.cipher.suites"), "The cipher suites to offer."),
-            text(concat!($prefix, "ssl.endpoint.identification.algorithm"), "An empty value disables hostname verification."),
+            text(concat!($prefix, "ssl.endpoint.identification.algorithm"), "Empty turns off the check of the server's name."),
         ];
         KEYS
     }};

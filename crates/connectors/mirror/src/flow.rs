@@ -208,7 +208,7 @@ impl Flow {
         // These clients join no group and write no transaction.
         properties.retain(|key, _| !["group.id", "enable.auto.commit", "transactional.id"].contains(&key.as_str()));
         let config = ClientConfig::builder(kind).file(properties).build();
-        config.map_err(|error| ConnectError::config(format!("invalid client config for the cluster {}: {error}", self.label(side))))
+        config.map_err(|error| ConnectError::config(format!("a client of the cluster {}: {error}", self.label(side))))
     }
 
     pub(crate) async fn admin(&self, side: Side) -> Result<Admin> {
@@ -255,10 +255,10 @@ pub fn why_unused(key: &str) -> Option<String> {
         Some("consumer") => ClientKind::Consumer,
         Some("producer") => ClientKind::Producer,
         Some("admin") => ClientKind::Admin,
-        _ => return Some(format!("{prefix} accepts only addresses and credentials; other keys need consumer., producer. or admin.")),
+        _ => return Some(format!("{prefix} takes only the address and the login, and other keys need consumer., producer. or admin.")),
     };
     if ["group.id", "transactional.id"].contains(&rest) {
-        return Some("the worker manages offsets and transactions".to_owned());
+        return Some("the worker keeps the positions and the transactions".to_owned());
     }
     // A dummy address, used only to validate the property.
     let probe = || ClientConfig::builder(kind).flag("bootstrap.servers", "localhost:9092").property(rest, "1").build().ok();

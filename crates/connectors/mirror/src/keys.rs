@@ -36,11 +36,11 @@ const fn key(name: &'static str, ty: ConfigType, default: &'static str, doc: &'s
 }
 
 const fn interval_key(name: &'static str, default: &'static str) -> ConfigKey {
-    key(name, Long, default, "The interval in seconds. A negative number means never.").between(i64::MIN, i32::MAX as i64)
+    key(name, Long, default, "The seconds between two times. A negative number means never.").between(i64::MIN, i32::MAX as i64)
 }
 
 const fn replication_factor_key(name: &'static str, ty: ConfigType, default: &'static str) -> ConfigKey {
-    key(name, ty, default, "The replication factor of new topics. The default is capped at the broker count.").between(-1, i16::MAX as i64)
+    key(name, ty, default, "The replicas of a new topic. The default is lowered to the number of brokers.").between(-1, i16::MAX as i64)
 }
 
 const fn class(name: &'static str, default: &'static str) -> ConfigKey {
@@ -54,16 +54,16 @@ const KEYS: &[ConfigKey] = &[
     key("target.cluster.alias", Text, "target", "The name of the cluster that is written."),
     key("admin.timeout.ms", Long, "60000", "How long a request about topics or groups may take.").between(1, i32::MAX as i64),
     key("consumer.poll.timeout.ms", Long, "1000", "How long a poll waits for records, up to half a second.").at_least(0),
-    key("replication.policy.class", Class, DEFAULT_POLICY, "Whether remote topic names are prefixed with the source alias.")
+    key("replication.policy.class", Class, DEFAULT_POLICY, "Whether a copy's name begins with the source's alias.")
         .one_of(&[DEFAULT_POLICY, IDENTITY_POLICY, STRIMZI_POLICY, AWS_POLICY]),
-    key("replication.policy.separator", Text, ".", "The separator between the alias and the topic name."),
-    key("replication.policy.internal.topic.separator.enabled", Boolean, "true", "Whether internal topics use the custom separator too."),
+    key("replication.policy.separator", Text, ".", "What stands between the alias and the name."),
+    key("replication.policy.internal.topic.separator.enabled", Boolean, "true", "Whether internal topics have that separator too."),
     key("topics", List, ".*", "The topics to copy, as regular expressions."),
     key("topics.exclude", List, r"mm2.*\.internal,.*\.replica,__.*", "The topics to leave out, as regular expressions."),
     key("groups", List, ".*", "The groups whose offsets are translated, as regular expressions."),
     key("groups.exclude", List, "console-consumer-.*,connect-.*,__.*", "The groups to leave out, as regular expressions."),
     key("config.properties.exclude", List, EXCLUDED_CONFIGS, "The topic configs that are not copied, as regular expressions."),
-    key("use.defaults.from", Text, "target", "Which cluster's defaults apply to unset topic configs.").one_of(&["source", "target"]),
+    key("use.defaults.from", Text, "target", "Whose default a topic config has that the source does not set.").one_of(&["source", "target"]),
     key("refresh.topics.enabled", Boolean, "true", "Whether to look for new topics and partitions."),
     interval_key("refresh.topics.interval.seconds", "10"),
     key("refresh.groups.enabled", Boolean, "true", "Whether to look for new groups."),
@@ -79,9 +79,9 @@ const KEYS: &[ConfigKey] = &[
     key("emit.heartbeats.enabled", Boolean, "true", "Whether to write heartbeats."),
     interval_key("emit.heartbeats.interval.seconds", "1"),
     key("heartbeats.replication.enabled", Boolean, "true", "Whether heartbeats are copied even if topics does not name them."),
-    key("emit.offset-syncs.enabled", Boolean, "true", "Whether to emit offset syncs. Checkpoints need them."),
-    key("offset-syncs.topic.location", Text, "source", "The cluster that stores the offset syncs.").one_of(&["source", "target"]),
-    key("offset.lag.max", Long, "100", "The maximum number of records between offset syncs.").at_least(0),
+    key("emit.offset-syncs.enabled", Boolean, "true", "Whether to note where the copies are. Checkpoints need that."),
+    key("offset-syncs.topic.location", Text, "source", "The cluster that has those notes.").one_of(&["source", "target"]),
+    key("offset.lag.max", Long, "100", "The most records between two such notes.").at_least(0),
     replication_factor_key("replication.factor", Int, "2"),
     replication_factor_key("offset-syncs.topic.replication.factor", Short, "3"),
     replication_factor_key("checkpoints.topic.replication.factor", Short, "3"),

@@ -14,8 +14,8 @@ const TIMEOUT: &str = "connection.timeout.ms";
 const PING_AFTER: Duration = Duration::from_secs(20);
 
 pub(crate) const KEYS: [ConfigKey; 2] = [
-    ConfigKey::new(URI, ConfigType::Password, "The connection string: servers, credentials and TLS.").default("mongodb://localhost:27017"),
-    ConfigKey::new(TIMEOUT, ConfigType::Long, "The server response timeout.").default("60000").at_least(1000),
+    ConfigKey::new(URI, ConfigType::Password, "The servers, the login and TLS.").default("mongodb://localhost:27017"),
+    ConfigKey::new(TIMEOUT, ConfigType::Long, "How long an answer of the server may take.").default("60000").at_least(1000),
 ];
 
 /// Defines a Java connector key for which only the default value is supported.

@@ -84,7 +84,7 @@ pub(crate) fn parse(text: &str) -> Result<Bson> {
 pub(crate) fn parse_pipeline(text: &str) -> Result<Vec<Document>> {
     let parsed = if text.is_empty() { Bson::Array(Vec::new()) } else { parse(text)? };
     let stages = parsed.as_array().and_then(|stages| stages.iter().map(|stage| stage.as_document().cloned()).collect());
-    stages.ok_or_else(|| ConnectError::config("the pipeline is not an array of stages"))
+    stages.ok_or_else(|| ConnectError::config("it is not an array of stages"))
 }
 
 /// Returns the unquoted tokens of a JSON document, such as numbers, with their offsets.

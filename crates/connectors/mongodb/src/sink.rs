@@ -34,9 +34,7 @@ pub(crate) fn config_def() -> ConfigDef {
             projection("document.id.strategy.partial.value.projection.type"),
             ConfigKey::new(WRITE_STRATEGY, ConfigType::Class, "How a document is written.").default("DefaultWriteModelStrategy"),
             ConfigKey::new(DELETES, ConfigType::Boolean, "Whether a tombstone deletes its document.").default("false"),
-            ConfigKey::new("max.batch.size", ConfigType::Int, "The maximum documents per command; 0 sets no limit.")
-                .default("0")
-                .at_least(0),
+            ConfigKey::new("max.batch.size", ConfigType::Int, "The most documents in a command; 0 sets no limit.").default("0").at_least(0),
             default_only_key("bulk.write.ordered", "true"),
             default_only_key("post.processor.chain", "com.mongodb.kafka.connect.sink.processor.DocumentIdAdder"),
             default_only_key("change.data.capture.handler", ""),

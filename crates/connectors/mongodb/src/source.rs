@@ -33,9 +33,9 @@ pub(crate) fn config_def() -> ConfigDef {
         text("database", "The database. The default is all."),
         text("collection", "The collection. The default is all."),
         pipeline("pipeline", "The stages that filter and change the events."),
-        text("topic.prefix", "The topic name prefix."),
+        text("topic.prefix", "What stands before DATABASE.COLLECTION in a topic's name."),
         text("topic.suffix", "What stands after it."),
-        text("topic.separator", "The separator in topic names.").default("."),
+        text("topic.separator", "What stands between the parts of a topic's name.").default("."),
         text("topic.namespace.map", "A JSON object with topics for DATABASE.COLLECTION, DATABASE or *.")
             .check(|text| topic_map(text).map(drop).map_err(|error| error.to_string())),
         format("output.format.key"),
@@ -44,7 +44,7 @@ pub(crate) fn config_def() -> ConfigDef {
             Formatter::from_class(simple_name(class)).map(drop).ok_or_else(|| "use DefaultJson, ExtendedJson or SimplifiedJson".to_owned())
         }),
         flag(ONLY_DOCUMENTS, "false", "Whether a record has the document instead of the event."),
-        flag(TOMBSTONES, "false", "Whether deletes become tombstones when only documents are published."),
+        flag(TOMBSTONES, "false", "Whether a deletion then becomes a tombstone."),
         flag("change.stream.document.key.as.key", "true", "Whether the key names the document instead of the event."),
         flag("change.stream.show.expanded.events", "false", "Whether changes of collections and indexes are events too."),
         text("change.stream.full.document", "Whether an update's event has the document.").default("").one_of(&[
@@ -64,13 +64,15 @@ pub(crate) fn config_def() -> ConfigDef {
         flag("copy.existing", "false", "The older form of startup.mode=copy_existing."),
         text(START_TIME, "The time to begin at, in ISO 8601 or in seconds.").check(|text| start_time(text).map(drop)),
         pipeline(COPY_PIPELINE, "The stages that filter and change the documents to copy."),
-        text(COPY_NAMESPACES, "A regex that selects namespaces (DATABASE.COLLECTION) to copy.")
+        text(COPY_NAMESPACES, "An expression that is searched in DATABASE.COLLECTION.")
             .check(|text| Pattern::new(text).map(drop).map_err(|error| error.to_string())),
-        ConfigKey::new("poll.max.batch.size", ConfigType::Int, "The maximum records per batch.").default("1000").at_least(1),
-        ConfigKey::new("poll.await.time.ms", ConfigType::Long, "The maximum wait for events, capped at 200 ms.")
+        ConfigKey::new("poll.max.batch.size", ConfigType::Int, "The most records in a batch.").default("1000").at_least(1),
+        ConfigKey::new("poll.await.time.ms", ConfigType::Long, "The longest wait for events; at most 200 counts.")
             .default("5000")
             .at_least(1),
-        ConfigKey::new("batch.size", ConfigType::Int, "The cursor batch size; 0 uses the server's default.").default("0").at_least(0),
+        ConfigKey::new("batch.size", ConfigType::Int, "The events in an answer of the server; 0 leaves it to the server.")
+            .default("0")
+            .at_least(0),
         text("offset.partition.name", "The name of the source partition. A new name starts again."),
         default_only_key("heartbeat.interval.ms", "0"),
         default_only_key("output.schema.infer.value", "false"),
@@ -80,11 +82,7 @@ pub(crate) fn config_def() -> ConfigDef {
 fn topic_map(text: &str) -> Result<Document> {
     let parsed = if text.is_empty() { Document::new().into() } else { parse(text)? };
     let is_plain = |map: &&Document| map.iter().all(|(key, topic)| !key.starts_with('/') && topic.as_str().is_some());
-    parsed
-        .as_document()
-        .filter(is_plain)
-        .cloned()
-        .ok_or_else(|| ConnectError::config("the topic map must use literal names, not regular expressions"))
+    parsed.as_document().filter(is_plain).cloned().ok_or_else(|| ConnectError::config("it must map names, not expressions, to topics"))
 }
 
 fn start_time(text: &str) -> Result<Option<Timestamp>, String> {

@@ -92,7 +92,7 @@ impl Change {
                 &format!("set {OVERWRITES}=true, or use ProvidedInKeyStrategy if the key has the _id"),
             ),
             Change::NestedField(name) => {
-                new("dotted-field", "an update treated the dots in its name as a path", "use ReplaceOneDefaultStrategy").in_column(name)
+                new("dotted-field", "an update has taken the dots in its name for a path", "use ReplaceOneDefaultStrategy").in_column(name)
             }
             Change::FilledTimestamp(name) => {
                 new("empty-timestamp", "MongoDB replaces a timestamp of zero with the present", "use UpdateOneDefaultStrategy")

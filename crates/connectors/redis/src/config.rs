@@ -19,8 +19,8 @@ const SHARED_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.username", Text, "The user of Redis's ACLs."),
     ConfigKey::new("redis.password", Password, "The password."),
     ConfigKey::new("redis.charset", Text, "The encoding of strings.").default("UTF-8").fixed("strings are written as UTF-8"),
-    ConfigKey::new("redis.connection.attempts", Int, "The maximum write attempts before the task fails.").default("3").at_least(1),
-    ConfigKey::new("redis.connection.retry.delay.ms", Int, "The backoff between write attempts.").default("2000").at_least(0),
+    ConfigKey::new("redis.connection.attempts", Int, "How often a task tries a write before it fails.").default("3").at_least(1),
+    ConfigKey::new("redis.connection.retry.delay.ms", Int, "The wait between those tries.").default("2000").at_least(0),
 ];
 
 const TYPED_SINK_KEYS: &[ConfigKey] = &[
@@ -38,18 +38,18 @@ const TYPED_SINK_KEYS: &[ConfigKey] = &[
         .one_of(&["STRING", "HASH", "JSON", "STREAM", "LIST", "SET", "ZSET"]),
     ConfigKey::new("redis.keyspace", Text, "The prefix of keys or the key of a collection, in which ${topic} stands for the topic.")
         .default("${topic}"),
-    ConfigKey::new("redis.separator", Text, "The separator between the keyspace and the record's key.").default(":"),
+    ConfigKey::new("redis.separator", Text, "What stands between the keyspace and the record's key.").default(":"),
     ConfigKey::new("redis.key.ttl", Long, "The seconds after which a key expires, or -1 for never.")
         .default("-1")
         .between(-1, MAX_TTL_SECONDS),
     ConfigKey::new("redis.multiexec", Boolean, "Whether each batch is a transaction.").default("false"),
-    ConfigKey::new("redis.wait.replicas", Int, "The number of replicas that must acknowledge a batch.").default("0").at_least(0),
+    ConfigKey::new("redis.wait.replicas", Int, "How many replicas must have a batch before it counts.").default("0").at_least(0),
     ConfigKey::new("redis.wait.timeout", Long, "The longest wait for those replicas, in milliseconds.").default("1000").at_least(1),
-    ConfigKey::new("redis.pool", Int, "The maximum connections per task. Only one is used.").default("8").at_least(1),
+    ConfigKey::new("redis.pool", Int, "The most connections of a task. It needs only one.").default("8").at_least(1),
     ConfigKey::new("redis.cluster", Boolean, "Whether the server is part of a Redis Cluster.").default("false").fixed(NO_CLUSTER),
     ConfigKey::new("redis.insecure", Boolean, "Whether any certificate is accepted.")
         .default("false")
-        .fixed("set redis.cacert to the server's CA instead"),
+        .fixed("name the server's authority in redis.cacert instead"),
 ];
 
 const PLAIN_SINK_KEYS: &[ConfigKey] = &[
@@ -65,10 +65,8 @@ const PLAIN_SINK_KEYS: &[ConfigKey] = &[
     ConfigKey::new("redis.client.mode", Text, "The kind of server.").default("Standalone").fixed(NO_CLUSTER),
     ConfigKey::new("redis.ssl.provider", Text, "Java's library for TLS.").default("JDK").fixed("ottla has its own TLS"),
     ConfigKey::new("redis.auto.reconnect.enabled", Boolean, "Whether a task reconnects.").default("true").fixed("it always does"),
-    ConfigKey::new("redis.request.queue.size", Int, "The maximum number of queued commands.")
-        .default("2147483647")
-        .fixed("at most one batch is queued"),
-    ConfigKey::new("redis.socket.tcp.no.delay.enabled", Boolean, "Whether to set TCP_NODELAY.").default("true").fixed("they always do"),
+    ConfigKey::new("redis.request.queue.size", Int, "The most commands that wait.").default("2147483647").fixed("one batch waits at most"),
+    ConfigKey::new("redis.socket.tcp.no.delay.enabled", Boolean, "Whether commands leave at once.").default("true").fixed("they always do"),
     ConfigKey::new("redis.socket.keep.alive.enabled", Boolean, "Whether TCP probes an idle connection.")
         .default("false")
         .fixed("a task notices a lost connection at its next write"),
@@ -235,7 +233,7 @@ pub(crate) fn parse_typed_config(config: &Config) -> Result<(Server, Layout), Co
     };
     let [keyspace, separator] = ["redis.keyspace", "redis.separator"].map(|key| config.string(key).to_owned());
     if kind.is_collection() && keyspace.is_empty() {
-        return Err(ConfigProblem::new("redis.keyspace", "this key is required for collection types"));
+        return Err(ConfigProblem::new("redis.keyspace", "this type needs the key of its collection here"));
     }
     Ok((
         server,

@@ -24,7 +24,7 @@ const KEYS: &[ConfigKey] = &[
     secret("salesforce.password", "The user's password."),
     secret("salesforce.password.token", "The user's security token."),
     text("salesforce.jwt.keystore.path", "The file with the RSA key for JWT_BEARER, in JKS, PKCS12 or PEM."),
-    secret("salesforce.jwt.keystore.password", "The password of the JWT keystore and its key."),
+    secret("salesforce.jwt.keystore.password", "The password of that file and of its key."),
     text("salesforce.version", "The version of the API.").default("62.0").check(|version| match version.strip_suffix(".0") {
         Some(major) if major.bytes().all(|byte| byte.is_ascii_digit()) && major.parse::<u16>().is_ok_and(|major| major >= 51) => Ok(()),
         _ => Err("expected 51.0 or a later version".to_owned()),
@@ -34,14 +34,14 @@ const KEYS: &[ConfigKey] = &[
         _ => Err("expected a day such as 2026-01-31".to_owned()),
     }),
     number("poll.interval.ms", "10000", 1, "The pause after a query that has found no more rows."),
-    number("salesforce.delay.ms", "60000", 0, "The minimum age of a change, so that open transactions are not skipped."),
+    number("salesforce.delay.ms", "60000", 0, "How old a change must be to be read, so that no open transaction is passed."),
     number("salesforce.api.usage.max.percent", "90", 1, "The share of the org's daily requests above which the connector pauses.")
         .between(1, 100),
-    number("salesforce.api.limit.backoff.ms", "600000", 1, "The pause when the API usage threshold or limit is reached."),
+    number("salesforce.api.limit.backoff.ms", "600000", 1, "The pause at that share, and at the org's limit."),
     number("batch.max.rows", "2000", 1, "The most rows in a query. Salesforce returns at most 2,000."),
-    flag("tombstones.on.delete", "false", "Whether a tombstone follows each deleted row."),
+    flag("tombstones.on.delete", "false", "Whether a record without a value follows that of a deleted row."),
     number("connection.timeout", "150000", 1, "The time limit of a request, in milliseconds."),
-    number("request.max.retries.time.ms", "900000", 0, "How long to retry while Salesforce is unavailable."),
+    number("request.max.retries.time.ms", "900000", 0, "How long a request is repeated while Salesforce is away."),
     default_only("curl.logging", "false", "requests are not logged, because they hold secrets"),
 ];
 

@@ -46,7 +46,7 @@ impl Session {
     pub(crate) fn new(config: &Config) -> ConfigResult<Session> {
         let login_url = url::parse_base(config.string("salesforce.instance")).map_err(|reason| problem("salesforce.instance", reason))?;
         let kind = config.string("salesforce.grant.type");
-        let needed = |key| config.optional(key).ok_or_else(|| problem(key, &format!("required for the OAuth grant {kind}")));
+        let needed = |key| config.optional(key).ok_or_else(|| problem(key, &format!("a login with OAuth by {kind} needs it")));
         let client_id = needed("salesforce.consumer.key")?;
         let grant = if kind == "JWT_BEARER" {
             let is_sandbox = login_url.contains(".sandbox.") || login_url.contains("//test.");

@@ -6,7 +6,7 @@ use ottla_connector_kit::keys::{choice, default_only, flag, list, number, secret
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls_keys;
 
-const NULL_VALUES: &str = "How to handle a record with a null value.";
+const NULL_VALUES: &str = "What a record without a value does.";
 const WRITE_METHOD: &str = "Whether a record replaces its document, or is merged into it.";
 const RESOURCE_KIND: &str = "The kind of the existing resources to which topics are mapped.";
 const RESOURCES: &str = "The existing resource of each topic, as TOPIC:NAME,TOPIC:NAME.";
@@ -19,20 +19,20 @@ const SHARED: &[ConfigKey] = &[
     number("connection.timeout.ms", "10000", 1, "The time limit of a connection."),
     number("read.timeout.ms", "30000", 1, "The time limit of a request."),
     number("flush.timeout.ms", "180000", 1, "The time limit of a batch with all its retries."),
-    number("max.retries", "5", 0, "The maximum number of retries."),
+    number("max.retries", "5", 0, "How often a request is repeated."),
     number("retry.backoff.ms", "100", 0, "The pause before the first retry. It doubles with each one."),
-    number("batch.size", "2000", 1, "The maximum records per request."),
-    number("bulk.size.bytes", "5242880", -1, "The maximum bytes per request, or -1."),
-    number("max.buffered.records", "20000", 1, "The maximum records buffered after version conflicts."),
-    number("max.in.flight.requests", "5", 1, "The maximum in-flight requests per task. Only one is ever used."),
-    number("linger.ms", "1", 0, "Has no effect: records never wait for a batch to fill."),
+    number("batch.size", "2000", 1, "The most records in a request."),
+    number("bulk.size.bytes", "5242880", -1, "The most bytes in a request, or -1."),
+    number("max.buffered.records", "20000", 1, "The most records that wait after a conflict of versions."),
+    number("max.in.flight.requests", "5", 1, "The most requests of a task at a time. A task never has more than one."),
+    number("linger.ms", "1", 0, "The longest that a record waits for others. It never does."),
     flag("key.ignore", "false", "Whether a document's id is TOPIC+PARTITION+OFFSET instead of the key."),
     list("topic.key.ignore", "The topics for which key.ignore is true."),
     flag("schema.ignore", "false", "Whether the server infers the mapping, even if records have a schema."),
     list("topic.schema.ignore", "The topics for which schema.ignore is true."),
     flag("compact.map.entries", "true", "Whether a map with string keys is an object, and not a list of keys and values."),
     flag("drop.invalid.message", "false", "Whether a record that cannot become a document is skipped with a warning."),
-    choice("behavior.on.malformed.documents", &["fail", "warn", "ignore", "report"], "How to handle a document that the server rejects."),
+    choice("behavior.on.malformed.documents", &["fail", "warn", "ignore", "report"], "What a document does that the server refuses."),
     Placeholder::KEY,
 ];
 
@@ -50,7 +50,7 @@ const CONFLUENT: &[ConfigKey] = &[
     choice("elastic.security.protocol", &["PLAINTEXT", "SSL"], "SSL requires URLs that begin with https://."),
     flag("connection.compression", "false", "Whether requests are compressed with gzip."),
     flag("flush.synchronously", "false", "Whether a commit must wait for the writes before it. It always does."),
-    number("max.connection.idle.time.ms", "60000", 20_000, "The maximum idle time of a reusable connection."),
+    number("max.connection.idle.time.ms", "60000", 20_000, "The longest that an idle connection is used again."),
     text("type.name", "Has no effect, as in the original, because servers have no mapping types any more."),
     list("topic.index.map", "The indexes of some topics, as TOPIC:INDEX,TOPIC:INDEX. Newer originals ignore it."),
     default_only("kerberos.user.principal", "", "Kerberos is not supported: use connection.username and connection.password"),
@@ -60,7 +60,7 @@ const AIVEN: &[ConfigKey] = &[
     choice("behavior.on.null.values", &["ignore", "delete", "fail"], NULL_VALUES),
     choice("index.write.method", &["insert", "upsert"], WRITE_METHOD),
     choice("key.ignore.id.strategy", &["topic.partition.offset", "record.key", "none"], "A document's id if key.ignore is true."),
-    text("behavior.on.version.conflict", "How to handle a record whose document has a higher version. If unset, nothing is dropped.")
+    text("behavior.on.version.conflict", "What a record does whose document has a higher version. Without it, nothing is dropped.")
         .one_of(&["fail", "warn", "ignore", "report"]),
     flag("data.stream.enabled", "false", "Whether each topic goes to a data stream."),
     text("data.stream.prefix", "The first part of a data stream's name."),

@@ -89,7 +89,7 @@ impl BackupState {
         let problem = match &part {
             _ if !has_failed => return None,
             BackupUnit::Metadata => format!("cannot back up the metadata: {reason}"),
-            BackupUnit::Positions => format!("cannot back up the partitions' start and end offsets: {reason}"),
+            BackupUnit::Positions => format!("cannot back up where the partitions start and end: {reason}"),
             BackupUnit::Log(name) | BackupUnit::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
         };
         if !has_problem(&due) {

@@ -62,7 +62,7 @@ impl BatchCursor {
 
     /// Parses the next batch header, and checks that it is valid at this position.
     pub(crate) fn header(&self, bytes: &[u8]) -> Result<BatchHeader, InvalidBatch> {
-        let header = BatchHeader::parse(bytes).map_err(|_| self.invalid_batch("there is no batch with magic 2"))?;
+        let header = BatchHeader::parse(bytes).map_err(|_| self.invalid_batch("no batch of format 2 begins"))?;
         let (first, last, size) = (header.base_offset, header.last_offset(), header.size_bytes());
         if size > MAX_BATCH_SIZE || self.position + size as u64 > self.size {
             return Err(self.invalid_batch(format!("a batch claims to have {size} bytes")));
@@ -197,7 +197,7 @@ impl SegmentVerifier {
 
     pub(crate) fn finish(&mut self) -> Result<(), InvalidBatch> {
         self.update_time_index();
-        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.invalid_batch("the last batch is truncated")) }
+        if self.walk.is_at_end() { Ok(()) } else { Err(self.walk.invalid_batch("the last batch is cut short")) }
     }
 
     /// Fails if the transaction index lacks an entry, because consumers would then see aborted

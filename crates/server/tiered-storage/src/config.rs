@@ -23,7 +23,7 @@ const DEFAULT_READ_AHEAD_BYTES: u64 = 16 << 20;
 const IGNORED_SETTINGS: [(&str, &str); 8] = [
     ("cache.thread.pool.size", "downloads need no threads of their own"),
     ("fetch.chunk.cache.path", "chunks are cached in memory"),
-    ("fetch.chunk.cache.size", "it sizes a disk cache, which ottla does not use"),
+    ("fetch.chunk.cache.size", "it is the size of a cache on disk"),
     ("metrics.", "the broker's own metrics cover tiered storage"),
     ("iceberg.", "segments are not stored as Iceberg tables"),
     ("structure.provider.", "segments are not stored as Iceberg tables"),
@@ -115,8 +115,7 @@ impl Config {
             self.keys = Some(Keys::load(settings.values)?);
         } else if active.or(ids).is_some() {
             let keys = Keys::load(settings.values);
-            let effect =
-                keys.as_ref().map_or_else(|error| format!("are not used ({error})"), |_| "are used only to read older segments".to_owned());
+            let effect = keys.as_ref().map_or_else(|error| format!("are not used ({error})"), |_| "only read older segments".to_owned());
             self.warnings.push(format!("rsm.config.encryption.enabled is false, so the keys of encryption.key.pairs {effect}"));
             self.keys = keys.ok();
         }

@@ -90,7 +90,7 @@ impl Keys {
     pub fn open(&self, name: &str, sealed: &[u8]) -> Result<Vec<u8>, RemoteError> {
         let damaged = |reason: &str| RemoteError::Damaged { object: name.to_owned(), reason: reason.to_owned() };
         let rest = sealed.strip_prefix(ENCRYPTED_OBJECT_MAGIC).ok_or_else(|| damaged("it is not encrypted"))?;
-        let end = rest.iter().take(8192).position(|byte| *byte == b'\n').ok_or_else(|| damaged("the object has no data key"))?;
+        let end = rest.iter().take(8192).position(|byte| *byte == b'\n').ok_or_else(|| damaged("it has no data key"))?;
         let key = DataKey::from_wrapped(Some(self), name, &String::from_utf8_lossy(&rest[..end]), name.as_bytes().to_vec())?;
         key.decrypt(&rest[end + 1..]).map_err(damaged)
     }
@@ -155,7 +155,7 @@ impl DataKey {
     }
 
     pub(crate) fn decrypt_into<'a>(&self, chunk: &[u8], plain: &'a mut Vec<u8>) -> Result<&'a [u8], &'static str> {
-        const TAG_MISMATCH: &str = "decryption failed: authentication tag mismatch";
+        const TAG_MISMATCH: &str = "the encrypted bytes do not match their tag";
         let (nonce, rest) = chunk.split_first_chunk::<NONCE_LEN>().ok_or(TAG_MISMATCH)?;
         plain.clear();
         plain.extend_from_slice(rest);

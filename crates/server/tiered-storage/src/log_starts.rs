@@ -60,7 +60,7 @@ impl LogStarts {
             // Skip unrelated files such as `.DS_Store`.
             let Some(start) = LogStart::parse(name) else { continue };
             if start.name(topic_id, partition) != name {
-                let reason = "the checksum in the object name is wrong".to_owned();
+                let reason = "the checksum in its name is wrong".to_owned();
                 return Err(RemoteError::Damaged { object: storage.bucket().url_of(&object.key), reason });
             }
             starts.push(start);

@@ -119,14 +119,14 @@ impl Manifest {
     /// Parses a manifest. The error describes the corruption.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Manifest, String> {
         let manifest: json::Manifest = serde_json::from_slice(bytes)
-            .map_err(|error| format!("invalid manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;
+            .map_err(|error| format!("it is not a manifest: {:.200}", error.to_string().replace(char::is_control, " ")))?;
         let described = manifest.remote_log_segment_metadata;
         // Either field enables the CRC check, so one flipped bit in a name cannot disable it.
         if described.ottla.is_some() || described.ottla_crc.is_some() {
             let (covered, rest) = bytes.split_at(bytes.len().saturating_sub(crc_trailer(&[]).len()));
             require(rest == crc_trailer(covered).as_bytes(), "its CRC is wrong")?;
         }
-        require(manifest.version == "1", "unknown manifest version")?;
+        require(manifest.version == "1", "its version is unknown")?;
         let encryption = match manifest.encryption {
             Some(key) => Some(Encryption { wrapped_key: key.data_key, aad: decode_base64(&key.aad)? }),
             None => None,
@@ -207,7 +207,7 @@ fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
     let (mut sizes, mut position) = ([0; 5], 0);
     let places = [json.offset, json.timestamp, json.producer_snapshot, json.leader_epoch].into_iter().chain(json.transaction);
     for (size, place) in sizes.iter_mut().zip(places) {
-        require(place.position == position, "the manifest's index ranges are not contiguous")?;
+        require(place.position == position, "its indexes do not follow each other")?;
         *size = place.size;
         position += u64::from(place.size);
     }
@@ -216,7 +216,7 @@ fn index_sizes(json: json::Indexes) -> Result<[u32; 5], String> {
 
 fn extensions_from_json(json: &json::Extensions, chunk_count: u64) -> Result<ManifestExtensions, String> {
     let crcs = decode_base64(&json.chunk_crcs)?;
-    require(crcs.len() as u64 == 4 * chunk_count, "the manifest must have one CRC per chunk")?;
+    require(crcs.len() as u64 == 4 * chunk_count, "it does not have one CRC for each chunk")?;
     Ok(ManifestExtensions {
         chunk_crcs: crcs.as_chunks::<4>().0.iter().copied().map(u32::from_be_bytes).collect(),
         index_crcs: json.index_crcs,

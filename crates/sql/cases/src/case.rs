@@ -123,7 +123,7 @@ impl Case {
         if configs.is_empty() {
             return Ok(runs);
         }
-        let key = varied.ok_or("the test case has 'config', but no property is set to \"{CONFIG}\"")?;
+        let key = varied.ok_or("it has 'config', but no property is \"{CONFIG}\"")?;
         let with_config = |run: &Case, config: &Json| {
             let mut run = Case { name: format!("{} - {key}={}", run.name, config.plain()), ..run.clone() };
             run.properties.insert(key.clone(), config.plain());
@@ -199,7 +199,7 @@ fn parse_window(json: &Json) -> Result<Window, String> {
     let is_session = match json.required("type")?.to_lowercase().as_str() {
         "session" => true,
         "time" => false,
-        other => return Err(format!("window type must be time or session, not {other}")),
+        other => return Err(format!("a window's type is time or session, and not {other}")),
     };
     Ok(Window { start: json.number("start")?.unwrap_or(0), end: json.number("end")?.unwrap_or(0), is_session })
 }

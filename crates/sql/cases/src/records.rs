@@ -80,7 +80,7 @@ impl Codec<'_> {
             (None, ..) | (_, None, None) => {}
             (_, Some(_), None) => return Err(format!("an input of '{}' needs a window", record.topic)),
             (_, None, Some(_)) => {
-                return Err(format!("an input record for '{}' has a window, but the source is not windowed", record.topic));
+                return Err(format!("an input of '{}' has a window, and its source has none", record.topic));
             }
         }
         Ok(TopicRecord {
@@ -110,8 +110,8 @@ impl Codec<'_> {
 
     fn bytes(self, part: Part, json: &Json) -> Result<Option<Vec<u8>>, String> {
         let (spec, columns) = self.format(part);
-        let text = || json.as_str().map(|text| text.as_bytes().to_vec()).ok_or("the value must be a string");
-        let number = || json.as_decimal().ok_or("the value must be a number");
+        let text = || json.as_str().map(|text| text.as_bytes().to_vec()).ok_or("it must be a string");
+        let number = || json.as_decimal().ok_or("it must be a number");
         Ok(Some(match (spec.format, columns.first().map(|column| &column.sql_type)) {
             _ if json.is_null() => return Ok(None),
             (Format::None, _) => return Ok(None),
@@ -128,9 +128,7 @@ impl Codec<'_> {
                 };
                 let physical = SchemaCodec::from_message_name(&stored, message_name(spec), options(spec)).map_err(text_of)?;
                 let mut bytes = if format.uses_registry() { physical.prefix().to_vec() } else { Vec::new() };
-                physical
-                    .write(&to_connect(json, physical.schema().ok_or("the registered schema has no type")?)?, &mut bytes)
-                    .map_err(text_of)?;
+                physical.write(&to_connect(json, physical.schema().ok_or("its schema has no type")?)?, &mut bytes).map_err(text_of)?;
                 bytes
             }
         }))
@@ -152,10 +150,9 @@ impl Codec<'_> {
             (Format::Kafka | Format::Delimited, _) => String::from_utf8_lossy(bytes).into_owned().into(),
             (Format::ProtobufNoSr, _) => read(&unregistered_schema(spec, &columns).map_err(text_of)?, &[0], bytes).map_err(text_of)?,
             (format, _) => {
-                let frame = Framed::read(part, &[], bytes).ok_or("the record has no schema id")?;
+                let frame = Framed::read(part, &[], bytes).ok_or("it names no schema")?;
                 let stored = self.registry.schema(frame.id, Some(&subject(&self.layout.name, part))).map_err(text_of)?;
-                let stored =
-                    stored.filter(|it| Some(it.schema.schema_type) == format.schema_type()).ok_or("the record has an invalid schema id")?;
+                let stored = stored.filter(|it| Some(it.schema.schema_type) == format.schema_type()).ok_or("it names a wrong schema")?;
                 let mut buffer = [0; _];
                 let is_protobuf = stored.schema.schema_type == SchemaType::Protobuf;
                 let (path, data) = if is_protobuf { frame.message(&mut buffer).map_err(text_of)? } else { (&[][..], frame.data()) };

@@ -32,7 +32,7 @@ pub(crate) fn run_all(jobs: Vec<Job>, limit: Duration, report: &mut dyn FnMut(&O
         let verdict = match result.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
             Ok(verdict) => verdict,
             Err(RecvTimeoutError::Timeout) => CaseStatus::Failed(format!("it has not ended after {} s", limit.as_secs())),
-            Err(RecvTimeoutError::Disconnected) => CaseStatus::Failed("failed to start the test thread".to_owned()),
+            Err(RecvTimeoutError::Disconnected) => CaseStatus::Failed("its thread could not start".to_owned()),
         };
         summary.count(&verdict);
         report(&Outcome { name, verdict });

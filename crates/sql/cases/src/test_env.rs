@@ -25,7 +25,7 @@ pub(crate) fn read_text(file: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     std::fs::File::open(file).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)).map_err(|error| error.to_string())?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
-        return Err(format!("the file is larger than {} MiB", MAX_FILE_BYTES >> 20));
+        return Err(format!("it has more than {} MiB", MAX_FILE_BYTES >> 20));
     }
     Ok(ottla_wire::common::text::decode(&bytes).into_owned())
 }
@@ -137,7 +137,7 @@ impl TestEnv {
         self.ensure_topic(create, 1);
         let statement = Statement::CreateSource(create.clone());
         self.execute(&statement, &format!("{statement};"), session).map_err(|error| error.message)?;
-        self.engine.source(&create.name.name).cloned().ok_or_else(|| format!("the statement does not create source {}", create.name.name))
+        self.engine.source(&create.name.name).cloned().ok_or_else(|| format!("the statement makes no source {}", create.name.name))
     }
 }
 

@@ -104,7 +104,7 @@ fn every_assertion_of_a_script_can_fail() {
         ("(1, 2, 5)", "(1, 3, 5)", "a.sql:6: Expected record does not match actual. In B, V is 2, not 3"),
         ("(1, 2, 5)", "(1, 2, 6)", "ROWTIME is 5, not 6"),
         ("KEY (1)", "KEY (2)", "K is 1, not 2"),
-        ("(1, 0)", "(1, 9)", "it is not a tombstone"),
+        ("(1, 0)", "(1, 9)", "it is no tombstone"),
         ("ASSERT NULL VALUES B (K) KEY", "ASSERT VALUES B (K) VALUES", "it is a tombstone"),
         ("V INT) WITH (KAFKA_TOPIC='B'", "V BIGINT) WITH (KAFKA_TOPIC='B'", "Expected schema does not match"),
         ("'B'", "'b'", "Expected kafka topic does not match"),
@@ -131,7 +131,7 @@ fn a_file_without_readable_cases_is_an_error_and_not_a_success() {
         ("a.json", r#"{"tests": []}"#, "there is no test case"),
         ("a.json", r#"{"tests": [{"name": "n", "statements": ["A;"], "outputs": [{"topic": "t"}]}]}"#, "outputs[0]: the field 'value'"),
         ("a.sql", "SHOW STREAMS;", "it has no --@test"),
-        ("a.sql", "SHOW STREAMS;\n--@test: t", "line 1 comes before"),
+        ("a.sql", "SHOW STREAMS;\n--@test: t", "line 1 stands before"),
         ("a.sql", "--@test: t\n--@expected.mesage: x", "line 2: there is no directive"),
     ];
     for (name, text, part) in files {

@@ -60,17 +60,17 @@ impl GuaranteeSelector {
         };
         let error = answers.into_values().find_map(Result::err)?;
         Some(if error.is(ErrorCode::TransactionalIdAuthorizationFailed) {
-            format!("the server's principal lacks Write on the transactional ids that begin with {}-", query.application_id)
+            format!("the server's login lacks Write on the transactional ids that begin with {}-", query.application_id)
         } else {
-            format!("the brokers rejected a transaction: {error}")
+            format!("the brokers refuse a transaction: {error}")
         })
     }
 }
 
 pub(crate) fn at_least_once_warning(id: &str, obstacle: &str) -> String {
     format!(
-        "The query {id} runs at least once, so a crash can duplicate rows. Exactly-once is unavailable because {}. Set \
-         processing.guarantee to override this.",
+        "The query {id} runs at least once, so a crash can repeat rows. It does not run exactly once because {}. \
+         Set processing.guarantee to choose yourself.",
         obstacle.trim_end_matches('.')
     )
 }

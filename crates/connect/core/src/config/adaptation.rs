@@ -207,7 +207,7 @@ impl ConfigEntry<'_> {
         let defined = definition.keys().iter().filter_map(|key| key.facts().name.strip_prefix(entry.name));
         has_driver.then(|| match find_near_miss(parameter, drivers::SUPPORTED.split_whitespace().chain(defined)) {
             Some(meant) => Diagnostic::misspelled_key(&self.written, &format!("{}{meant}", entry.name)),
-            None => Diagnostic::no_effect(&self.written, "ottla's drivers do not use that parameter"),
+            None => Diagnostic::no_effect(&self.written, "ottla's drivers do without that parameter"),
         })
     }
 
@@ -221,7 +221,7 @@ impl ConfigEntry<'_> {
                 (kind, "the client does not use that property")
             }
             KeyPolicy::ConnectionPrefix if !is_of_connection(property) => {
-                (ClientKind::Admin, "this prefix accepts only addresses and credentials")
+                (ClientKind::Admin, "its prefix takes only the address and the login")
             }
             _ => return None,
         };

@@ -47,7 +47,7 @@ impl Clients<'_> {
         let clients = Clients { worker, connector: &Properties::new() };
         let mut warnings = Vec::new();
         for kind in KINDS {
-            let context = |error| ConnectError::config(format!("invalid {} properties: {error}", client_kind_name(kind)));
+            let context = |error| ConnectError::config(format!("the properties of the {}: {error}", client_kind_name(kind)));
             let config = build(kind, &clients.merge_properties(kind, "connector", Properties::new())).map_err(context)?;
             warnings.extend(config.warnings().iter().map(|warning| format!("the {}: {warning}", client_kind_name(kind))));
         }
@@ -172,9 +172,9 @@ impl Clients<'_> {
                 return Some(format!("The '{policy}' policy does not allow '{key}' to be overridden in the connector configuration."));
             }
             _ if key.ends_with(".command") => "only the worker's properties may name a program to run",
-            _ if key.starts_with("config.providers") => "only the worker's properties may configure config providers",
+            _ if key.starts_with("config.providers") => "only the worker's properties may say where secrets come from",
             "enable.auto.commit" if !value.trim().eq_ignore_ascii_case("false") => "a sink commits only what it has written",
-            "transactional.id" => "each task has its own id",
+            "transactional.id" => "each task has an id of its own",
             _ => return None,
         };
         Some(format!("A connector cannot override {key}: {reason}."))

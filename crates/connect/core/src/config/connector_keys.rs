@@ -61,13 +61,13 @@ const COMMON_KEYS: &[(ConfigKey, UiLayout)] = &[
         UiLayout("Common", 14, "MEDIUM", "Reload Action")),
     (key("errors.retry.timeout", Long, "How many milliseconds a task tries a converter or transform again. -1 is forever.").default("0"),
         UiLayout(ERROR_GROUP, 1, "MEDIUM", "Retry Timeout for Errors")),
-    (key("errors.retry.delay.max.ms", Long, "The maximum backoff between retries.").default("60000").at_least(0),
+    (key("errors.retry.delay.max.ms", Long, "The longest pause between two such calls.").default("60000").at_least(0),
         UiLayout(ERROR_GROUP, 2, "MEDIUM", "Maximum Delay Between Retries for Errors")),
     (key("errors.tolerance", Text, "Whether a bad record fails the task (none) or is skipped (all).").default("none").one_of(&["none", "all"]),
         UiLayout(ERROR_GROUP, 3, "SHORT", "Error Tolerance")),
     (key("errors.log.enable", Boolean, "Whether the log has a line for each bad record.").default("false"),
         UiLayout(ERROR_GROUP, 4, "SHORT", "Log Errors")),
-    (key("errors.log.include.messages", Boolean, "Whether error logs include the source record or sink record position.").default("false"),
+    (key("errors.log.include.messages", Boolean, "Whether that line has a source's record, or where a sink's record is.").default("false"),
         UiLayout(ERROR_GROUP, 5, "SHORT", "Log Error Details")),
     (key("errors.restart.enable", Boolean, "Whether a failed connector or task restarts by itself. The default is the worker's."),
         UiLayout(ERROR_GROUP, 9, "SHORT", "Restart After Failures")),
@@ -83,9 +83,9 @@ const SINK_KEYS: &[(ConfigKey, UiLayout)] = &[
         UiLayout("Common", 4, "LONG", "Topics regex")),
     (key("errors.deadletterqueue.topic.name", Text, "The topic that gets bad records.").default("").check(check_optional_topic),
         UiLayout(ERROR_GROUP, 6, "MEDIUM", "Dead Letter Queue Topic Name")),
-    (key("errors.deadletterqueue.topic.replication.factor", Short, "The dead letter topic's replication factor, capped at the broker count.").default("3"),
+    (key("errors.deadletterqueue.topic.replication.factor", Short, "Its replicas, if it is new and there are so many brokers.").default("3"),
         UiLayout(ERROR_GROUP, 7, "MEDIUM", "Dead Letter Queue Topic Replication Factor")),
-    (key("errors.deadletterqueue.context.headers.enable", Boolean, "Whether dead letters get headers with their origin and the error.")
+    (key("errors.deadletterqueue.context.headers.enable", Boolean, "Whether its records get headers with their origin and the error.")
         .default("false"),
         UiLayout(ERROR_GROUP, 8, "MEDIUM", "Enable Error Context Headers")),
 ];
@@ -100,7 +100,7 @@ const SOURCE_KEYS: &[(ConfigKey, UiLayout)] = &[
     (key("transaction.boundary", Text, "When a transaction ends: after each poll, at an interval, or when the connector says.")
         .default("poll").one_of(&["poll", "interval", "connector"]),
         UiLayout(EXACTLY_ONCE, 3, "SHORT", "Transaction Boundary")),
-    (key("transaction.boundary.interval.ms", Long, "The transaction interval. Defaults to offset.flush.interval.ms.").importance(Low),
+    (key("transaction.boundary.interval.ms", Long, "That interval. The default is the worker's offset.flush.interval.ms.").importance(Low),
         UiLayout(EXACTLY_ONCE, 4, "SHORT", "Transaction boundary interval")),
     (key("offsets.storage.topic", Text, "A topic of the connector's own for its offsets.").check(topic_name::validate).importance(Low),
         UiLayout("offsets.topic", 1, "LONG", "Offsets topic")),

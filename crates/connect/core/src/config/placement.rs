@@ -128,7 +128,7 @@ pub fn check_compatibility(worker: &WorkerConfig, plugins: &Plugins, config: &Pr
         note_implicit_settings(connector.class, &config, &mut fit);
     }
     for provider in providers_in(&config) {
-        let reads = "ottla supports the env, file and directory providers";
+        let reads = "ottla reads variables, files and folders";
         if JAVA_ONLY_PROVIDERS.iter().any(|foreign| provider.to_ascii_lowercase().contains(foreign)) {
             fit.errors.push(format!("By its name, the provider {provider} needs a jar; {reads}."));
         } else {

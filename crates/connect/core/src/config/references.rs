@@ -140,7 +140,7 @@ fn resolve(providers: &Properties, names: &[String], mut properties: Properties)
             }
             // A secret used as an alias would leak through key names in validation output.
             let found = match key.as_str() {
-                "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; use a literal value")),
+                "transforms" | "predicates" => Err(format!("an alias cannot come from {reference}; write it out")),
                 _ => resolve_reference(providers, reference),
             };
             match found {

@@ -103,7 +103,7 @@ impl<'a> Validation<'a> {
     fn run(worker: &WorkerConfig, plugins: &Plugins, resolved: &ResolvedConfig, age: ConfigOrigin) -> Result<(ConfigInfos, Properties)> {
         let given = &resolved.properties;
         if given.len() > MAX_KEYS {
-            return Err(ConnectError::config(format!("Connector config has {} keys; the maximum is {MAX_KEYS}", given.len())));
+            return Err(ConnectError::config(format!("Connector config has {} keys, and may have {MAX_KEYS}", given.len())));
         }
         let plugin = find_connector_plugin(plugins, given)?;
         let AdaptedConfig { properties, remarks, old_names, .. } = AdaptedConfig::new(plugins, plugin, given);
@@ -170,7 +170,7 @@ impl<'a> Validation<'a> {
         for key in ["transforms", "predicates", "topic.creation.groups"] {
             let count = list_values(self.config, key).count();
             if count > MAX_ALIASES {
-                self.add_error(key, format!("{key} has {count} aliases; the maximum is {MAX_ALIASES}."));
+                self.add_error(key, format!("{key} has {count} aliases, and may have {MAX_ALIASES}."));
             } else if list_values(self.config, key).collect_set().len() < count {
                 self.add_error(key, format!("Invalid value {} for configuration {key}: Duplicate alias provided.", self.text(key)));
             }
@@ -277,7 +277,7 @@ impl<'a> Validation<'a> {
             if self.text(key).eq_ignore_ascii_case(&self.worker.values().boolean(key).to_string()) {
                 return;
             }
-            Diagnostic::no_effect(key, "it is a worker property")
+            Diagnostic::no_effect(key, "it is a key of the worker")
         } else if let Some(list) = of_alias.or((is_source && key.starts_with(topic_creation::PREFIX)).then_some("topic.creation.groups")) {
             Diagnostic::new(Severity::Warning, key, format!("{key} has no effect, because {list} does not list its alias."))
         } else if is_source && key.starts_with("errors.deadletterqueue.") {
@@ -343,7 +343,7 @@ impl<'a> Validation<'a> {
             if self.worker.mode() == Mode::Standalone {
                 self.add_diagnostic(Diagnostic::no_effect(topic, "a standalone worker keeps offsets in a file"));
             } else if ["config.storage.topic", "status.storage.topic"].into_iter().any(is_taken) {
-                self.add_error(topic, format!("{topic} is already used as another internal topic."));
+                self.add_error(topic, format!("{topic} names a topic in which the workers keep other things."));
             }
         }
         let (Factory::Source(make), Ok(config)) = (&plugin.factory, (plugin.config_def)().parse(self.config)) else { return };

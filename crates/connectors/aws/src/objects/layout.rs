@@ -80,7 +80,7 @@ impl Layout {
             return Err(problem("file.delim", "expected text without digits and slashes"));
         }
         if extension.contains('/') {
-            return Err(problem("format.bytearray.extension", "the value must not contain a slash"));
+            return Err(problem("format.bytearray.extension", "it must not have a slash"));
         }
         Ok(Layout {
             topics_dir: normalize_path(config.string("topics.dir")).map_err(|reason| problem("topics.dir", reason))?,

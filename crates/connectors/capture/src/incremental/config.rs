@@ -12,21 +12,23 @@ use crate::filter::signal_table;
 pub(crate) const CONSUMER_PREFIX: &str = "signal.consumer.";
 const CHANNELS: &str = "signal.enabled.channels";
 const TABLE: &str = "signal.data.collection";
-const READ_ONLY_DOC: &str = "Has no effect: a snapshot writes nothing to the database.";
+const READ_ONLY_DOC: &str = "Any value is right: a snapshot writes nothing to the database.";
 
 const fn secret(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Password, "A secret for the signal consumer.")
+    ConfigKey::new(name, Password, "A secret of the consumer of signals.")
 }
 
 pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new(TABLE, Text, "The qualified name of the table of signals, which is then captured too."),
-    ConfigKey::new(CHANNELS, List, "The signal channels: source (the signal table) and kafka.").default("source"),
-    ConfigKey::new("signal.poll.interval.ms", Long, "Has no effect: signals are handled as they arrive.").default("5000").at_least(1),
+    ConfigKey::new(CHANNELS, List, "Where signals come from: source, which is that table, and kafka.").default("source"),
+    ConfigKey::new("signal.poll.interval.ms", Long, "An upper limit that always holds: signals are taken as they come.")
+        .default("5000")
+        .at_least(1),
     ConfigKey::new("signal.kafka.topic", Text, "The topic of signals. The default is PREFIX-signal."),
-    ConfigKey::new("signal.kafka.bootstrap.servers", Text, "The signal topic's brokers. Defaults to the worker's."),
+    ConfigKey::new("signal.kafka.bootstrap.servers", Text, "That topic's cluster. The default is the worker's."),
     ConfigKey::new("signal.kafka.groupId", Text, "The group whose committed offsets say where the first task begins to read signals.")
         .default("kafka-signal"),
-    ConfigKey::new("signal.kafka.poll.timeout.ms", Int, "Has no effect: the stream never waits for signals.").default("0").at_least(0),
+    ConfigKey::new("signal.kafka.poll.timeout.ms", Int, "Any limit is right: the stream never waits for signals.").default("0").at_least(0),
     secret("signal.consumer.sasl.jaas.config"),
     secret("signal.consumer.ssl.key.password"),
     secret("signal.consumer.ssl.keystore.key"),
@@ -35,8 +37,7 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     ConfigKey::new("incremental.snapshot.chunk.size", Int, "The most rows in one query of an incremental snapshot.")
         .default("1024")
         .at_least(1),
-    ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Has no effect: schema changes are always allowed.")
-        .default("false"),
+    ConfigKey::new("incremental.snapshot.allow.schema.changes", Boolean, "Any value is right: a table may always change.").default("false"),
     ConfigKey::new("incremental.snapshot.watermarking.strategy", Text, READ_ONLY_DOC).default("insert_insert").check(|word| {
         match ["insert_insert", "insert_delete"].iter().any(|known| known.eq_ignore_ascii_case(word)) {
             true => Ok(()),
@@ -72,7 +73,7 @@ pub(crate) fn problems(config: &Config) -> Vec<ConfigProblem> {
     let known = properties(ClientKind::Consumer);
     for key in config.with_prefix(CONSUMER_PREFIX).into_keys() {
         if !known.iter().any(|(name, _)| *name == key) && !key.starts_with("sasl.") && !key.starts_with("ssl.") {
-            refuse(&format!("{CONSUMER_PREFIX}{key}"), format!("The signal consumer does not support {key}. Remove it."));
+            refuse(&format!("{CONSUMER_PREFIX}{key}"), format!("The consumer of signals does not have {key}. Remove it."));
         }
     }
     problems

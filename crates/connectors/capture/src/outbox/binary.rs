@@ -10,7 +10,7 @@ const DELEGATE: &str = "delegate.converter.type";
 const DELEGATE_PREFIX: &str = "delegate.converter.type.";
 
 pub(super) fn config_def() -> ConfigDef {
-    let doc = "The converter for non-binary data. Its settings use this key as their prefix.";
+    let doc = "The converter of all that is not bytes. Its own keys follow this one after a dot.";
     ConfigDef::new(&[ConfigKey::new(DELEGATE, ConfigType::String, doc)]).with_prefix(DELEGATE_PREFIX)
 }
 

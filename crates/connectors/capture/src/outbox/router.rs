@@ -35,20 +35,20 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new(PAYLOAD, Text, "The column for the record's value.").default("payload"),
     ConfigKey::new(TIMESTAMP, Text, "The column for the record's timestamp, in place of the time of the capture."),
     ConfigKey::new(PLACEMENT, List, "Further columns, each as COLUMN:header, envelope or partition, and optionally :ALIAS."),
-    ConfigKey::new(ON_MISSING_KEY, Text, "How to handle a missing additional column.").default("error").one_of(&["error", "ignore"]),
+    ConfigKey::new(ON_MISSING_KEY, Text, "What happens if a table lacks one of those columns.")
+        .default("error")
+        .one_of(&["error", "ignore"]),
     ConfigKey::new(LEGACY_ON_MISSING_KEY, Boolean, "The older key for missing columns.").default("true"),
     ConfigKey::new(VERSION, Text, "The column for the version of the envelope's schema."),
     ConfigKey::new(ON_UPDATE_KEY, Text, "An update is dropped, or with fatal is a bad record.")
         .default("warn")
         .one_of(&["warn", "error", "fatal"]),
     ConfigKey::new(EXPAND_JSON_KEY, Boolean, "Turns a payload of JSON text into a struct.").default("false"),
-    ConfigKey::new(NULL_BEHAVIOR_KEY, Text, "Whether expanded payloads keep null fields.")
+    ConfigKey::new(NULL_BEHAVIOR_KEY, Text, "Whether that struct keeps fields that are null.")
         .default("ignore")
         .one_of(&["ignore", "optional_bytes"]),
-    ConfigKey::new(EMPTY_ARRAYS, Text, "Whether expanded payloads keep empty arrays.")
-        .default("ignore")
-        .one_of(&["ignore", "optional_string"]),
-    ConfigKey::new("field.name.adjustment.mode", Text, "Makes payload field names valid for Avro.")
+    ConfigKey::new(EMPTY_ARRAYS, Text, "Whether it keeps empty arrays.").default("ignore").one_of(&["ignore", "optional_string"]),
+    ConfigKey::new("field.name.adjustment.mode", Text, "Makes the names of its fields fit Avro.")
         .default("none")
         .one_of(NameAdjustment::NAMES),
     ConfigKey::new(ROUTE, Text, "The column that chooses the topic.").default("aggregatetype"),

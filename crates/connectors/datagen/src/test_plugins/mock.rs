@@ -19,7 +19,7 @@ const POLL: Duration = Duration::from_millis(250);
 pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
         ConfigKey::new(MODE, ConfigType::String, "What fails. Without it, nothing does.").one_of(&[CONNECTOR_FAILURE, TASK_FAILURE]),
-        ConfigKey::new(DELAY, ConfigType::Long, "The delay before the failure, in milliseconds.").default("15000"),
+        ConfigKey::new(DELAY, ConfigType::Long, "How long after its start it fails, in milliseconds.").default("15000"),
     ])
 }
 

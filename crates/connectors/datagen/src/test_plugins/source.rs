@@ -29,8 +29,8 @@ const BATCH_RECORDS: i64 = 500;
 pub(super) fn config_def() -> ConfigDef {
     ConfigDef::new(&[
         ConfigKey::new(TOPIC, ConfigType::String, "The topic that gets the records.").required(),
-        ConfigKey::new(THROUGHPUT, ConfigType::Long, "Records per second per task. Negative means unlimited.").required(),
-        ConfigKey::new(COMPLETE_RECORD_KEY, ConfigType::Boolean, "Whether values hold all fields, or only the sequence number.")
+        ConfigKey::new(THROUGHPUT, ConfigType::Long, "The records of each task in a second. Below 0 there is no limit.").required(),
+        ConfigKey::new(COMPLETE_RECORD_KEY, ConfigType::Boolean, "Whether a value has all that is printed, or only the number.")
             .default("false"),
     ])
 }

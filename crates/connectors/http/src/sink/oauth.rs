@@ -28,7 +28,7 @@ pub(super) struct Oauth {
 
 impl Oauth {
     pub(super) fn new(config: &Config, keys: &OauthKeys) -> ConfigResult<Oauth> {
-        let needed = |key| config.optional(key).ok_or_else(|| problem(key, "required for OAuth 2 authentication"));
+        let needed = |key| config.optional(key).ok_or_else(|| problem(key, "a login with OAuth 2 needs it"));
         let (url, id, secret) = (needed(keys.url)?, needed("oauth2.client.id")?, needed("oauth2.client.secret")?);
         url::parse(url).map_err(|reason| problem(keys.url, reason))?;
         let mut headers = HeaderMap::new();

@@ -27,7 +27,7 @@ impl Template {
     pub(super) fn parse_url(text: &str) -> Result<Template, &'static str> {
         let template = Template::parse(text)?;
         if template.0.len() > 1 && !template.0[0].split_once("://").is_some_and(|(_, rest)| rest.contains(['/', '?'])) {
-            return Err("variables are allowed only in the path or the query");
+            return Err("a variable may only stand in the path or in the query");
         }
         url::parse(&template.0.join(""))?;
         Ok(template)

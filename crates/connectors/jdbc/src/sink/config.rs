@@ -74,7 +74,7 @@ impl FieldFilter {
     fn from_debezium(config: &Config) -> Result<FieldFilter, ConfigProblem> {
         let (included, excluded) = (config.list("field.include.list"), config.list("field.exclude.list"));
         if !included.is_empty() && !excluded.is_empty() {
-            return Err(ConfigProblem::new("field.exclude.list", "set either this key or field.include.list"));
+            return Err(ConfigProblem::new("field.exclude.list", "set either it or field.include.list"));
         }
         let entry = |entry: &String| match entry.split_once(':') {
             Some((topic, field)) => (Some(topic.trim().to_owned()), field.trim().to_owned()),

@@ -8,9 +8,9 @@ use ottla_wire::common::pattern::Pattern;
 use crate::database::{self, CONNECTION_KEYS};
 
 const OTTLA_KEYS: &[ConfigKey] = &[
-    ConfigKey::new("query.timeout.ms", Int, "The database response timeout.").default("60000").at_least(1),
+    ConfigKey::new("query.timeout.ms", Int, "The longest wait for an answer of the database.").default("60000").at_least(1),
     Placeholder::KEY,
-    ConfigKey::new("binary.handling.mode", Text, "How the source encoded binary values.").default("bytes").one_of(&[
+    ConfigKey::new("binary.handling.mode", Text, "How the source has written bytes.").default("bytes").one_of(&[
         "bytes",
         "base64",
         "base64-url-safe",
@@ -39,10 +39,10 @@ const CONFLUENT: &[ConfigKey] = &[
     ConfigKey::new("auto.evolve", Boolean, "Whether the sink adds a missing column.").default("false"),
     ConfigKey::new("replace.null.with.default", Boolean, "Whether a field's default replaces a null.").default("true"),
     ConfigKey::new("string.output.value.column.name", Text, "The column for a value that is one string.").default("record_value"),
-    ConfigKey::new("batch.size", Int, "The maximum rows per statement.").default("3000").at_least(0),
-    ConfigKey::new("max.retries", Int, "The maximum write retries while the database is busy or unavailable.").default("10").at_least(0),
+    ConfigKey::new("batch.size", Int, "The most rows in one statement.").default("3000").at_least(0),
+    ConfigKey::new("max.retries", Int, "How often a task repeats a write while the database is busy or away.").default("10").at_least(0),
     ConfigKey::new("retry.backoff.ms", Int, "The wait before a write is repeated.").default("3000").at_least(0),
-    ConfigKey::new("date.timezone", Text, "The time zone of dates.").default("UTC").fixed("dates are written without time zone conversion"),
+    ConfigKey::new("date.timezone", Text, "The time zone of dates.").default("UTC").fixed("a date is written as the day that it names"),
     ConfigKey::new("trim.sensitive.log", Boolean, "Whether values are removed from the database's messages.")
         .default("false")
         .fixed("messages leave out the failing row, but the database may quote one value"),
@@ -71,7 +71,7 @@ const DEBEZIUM: &[ConfigKey] = &[
     ConfigKey::new("primary.key.fields", List, "The fields of the primary key. The default is all fields of its source.").default(""),
     ConfigKey::new("delete.enabled", Boolean, "Whether a delete or a tombstone deletes the row of its key.").default("false"),
     ConfigKey::new("truncate.enabled", Boolean, "Whether a truncate empties the table.").default("false"),
-    ConfigKey::new(SINGLE_SOURCE, Text, "Regular expressions for single-source tables, which are safe to truncate.")
+    ConfigKey::new(SINGLE_SOURCE, Text, "Regular expressions for the tables that have one source each, whose truncate may empty them.")
         .check(|list| patterns(list).map(drop)),
     ConfigKey::new("schema.evolution", Text, "With basic, the sink creates missing tables and columns.")
         .default("none")
@@ -90,8 +90,8 @@ const DEBEZIUM: &[ConfigKey] = &[
     ConfigKey::new("field.exclude.list", List, "The fields that are left out, as FIELD or TOPIC:FIELD.").default(""),
     ConfigKey::new("use.time.zone", Text, "The time zone of timestamp columns that have none.").default("UTC").check(check_zone),
     ConfigKey::new("database.time_zone", Text, "The older name of use.time.zone.").check(check_zone),
-    ConfigKey::new("batch.size", Int, "The maximum rows per statement.").default("500").at_least(0),
-    ConfigKey::new("flush.max.retries", Int, "The maximum write retries while the database is busy or unavailable.")
+    ConfigKey::new("batch.size", Int, "The most rows in one statement.").default("500").at_least(0),
+    ConfigKey::new("flush.max.retries", Int, "How often a task repeats a write while the database is busy or away.")
         .default("5")
         .at_least(0),
     ConfigKey::new("flush.retry.delay.ms", Long, "The wait before a write is repeated.").default("1000").at_least(0),

@@ -17,7 +17,7 @@ const KEYS: &[ConfigKey] = &[
         "timestamp",
         "timestamp+incrementing",
     ]),
-    ConfigKey::new("topic.prefix", Text, "The topic name prefix, or the full topic name for a query.").default(""),
+    ConfigKey::new("topic.prefix", Text, "What stands before a table's name in its topic. For a query it is the topic.").default(""),
     ConfigKey::new("incrementing.column.name", Text, "A column that grows with each row. The default is the table's automatic one.")
         .default(""),
     ConfigKey::new("incrementing.column.mapping", List, "The incrementing column of each table, as REGEX:COLUMN.").default(""),
@@ -30,8 +30,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("timestamp.delay.interval.ms", Long, "How old a timestamp must be, so that earlier transactions have ended.")
         .default("0")
         .at_least(0),
-    ConfigKey::new("validate.non.null", Boolean, "Whether to reject tables with nullable incrementing or timestamp columns.")
-        .default("true"),
+    ConfigKey::new("validate.non.null", Boolean, "Whether a table is refused if the columns of the mode may be null.").default("true"),
     ConfigKey::new("query", Text, "A query to read instead of tables.").default(""),
     ConfigKey::new("query.masked", Password, "The same as query, but never shown."),
     ConfigKey::new("query.suffix", Text, "SQL to append to each query.").default(""),
@@ -45,7 +44,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("table.names.qualify", Boolean, "Whether queries and offsets name a table with its schema.").default("true"),
     ConfigKey::new("table.poll.interval.ms", Long, "How often the connector looks for new tables.").default("60000").at_least(1),
     ConfigKey::new("poll.interval.ms", Int, "The wait between two polls of a table.").default("5000").at_least(0),
-    ConfigKey::new("batch.max.rows", Int, "The maximum rows per batch.").default("1000").at_least(1),
+    ConfigKey::new("batch.max.rows", Int, "The most rows in a batch.").default("1000").at_least(1),
     ConfigKey::new("numeric.mapping", Text, "Which decimal columns become integers or floats.").one_of(&[
         "none",
         "precision_only",
@@ -149,21 +148,17 @@ impl Settings {
                 "incrementing.column.name",
                 "a query in this mode needs the name of its incrementing column",
             ),
-            (
-                query.is_some() && config.optional("topic.prefix").is_none(),
-                "topic.prefix",
-                "this key is required as the topic name for a query",
-            ),
+            (query.is_some() && config.optional("topic.prefix").is_none(), "topic.prefix", "a query needs this key as its topic"),
             (query.is_some() && lists.iter().any(|key| !config.list(key).is_empty()), "query", "set either a query or lists of tables"),
             (
                 mode == "timestamp" && limits,
                 "query.suffix",
-                "a LIMIT would lose rows that share the last row's timestamp; use mode=timestamp+incrementing",
+                "a limit would lose rows that have the timestamp of the last one; use mode=timestamp+incrementing",
             ),
             (
                 dialect == Dialect::Sqlite && timestamps.is_some() && database.zone != TimeZone::UTC,
                 "db.timezone",
-                "this mode requires UTC, because SQLite compares times in UTC",
+                "this mode needs UTC, in which SQLite compares times",
             ),
         ];
         if let Some((_, key, message)) = rules.into_iter().find(|(is_broken, ..)| *is_broken) {

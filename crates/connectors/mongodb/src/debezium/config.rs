@@ -28,7 +28,7 @@ const TIMEOUT: &str = "mongodb.socket.timeout.ms";
 const USE_PEM_HINT: &str = "name PEM files in mongodb.connection.string, as tlsCAFile and tlsCertificateKeyFile";
 const NO_SIGNALS: &str = "signals are not read; ottla connect snapshot reads a collection again";
 const NO_JAVA_REASON: &str = "Java classes do not run here";
-const HISTORY_KEY_DOC: &str = "Has no effect, as in Debezium.";
+const HISTORY_KEY_DOC: &str = "Has no effect, as in Debezium, whose examples have it.";
 
 /// Keys shared with Debezium's relational connectors.
 const SHARED_CDC_KEYS: [&str; 22] = [
@@ -60,20 +60,18 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new(URI, Password, "The servers, and optionally the login and TLS.").required(),
     ConfigKey::new("mongodb.user", Text, "The user who logs in, unless the connection string has one."),
     ConfigKey::new("mongodb.password", Password, "The user's password."),
-    ConfigKey::new("mongodb.authsource", Text, "The authentication database.").default("admin"),
+    ConfigKey::new("mongodb.authsource", Text, "The database that has the user.").default("admin"),
     ConfigKey::new("mongodb.ssl.enabled", Boolean, "Whether the connection uses TLS.").default("false"),
     ConfigKey::new("mongodb.connect.timeout.ms", Int, "How long opening a connection may take.").default("10000").at_least(0),
-    ConfigKey::new("mongodb.server.selection.timeout.ms", Int, "The server selection timeout.").default("30000").at_least(1),
+    ConfigKey::new("mongodb.server.selection.timeout.ms", Int, "How long the search for a server may take.").default("30000").at_least(1),
     ConfigKey::new("mongodb.heartbeat.frequency.ms", Int, "The time between checks of each server.").default("10000").at_least(500),
-    ConfigKey::new(TIMEOUT, Int, "The response timeout. 0 waits while the server answers pings.").default("0").at_least(0),
+    ConfigKey::new(TIMEOUT, Int, "How long an answer may take. With 0, as long as the server answers pings.").default("0").at_least(0),
     ConfigKey::new("mongodb.poll.interval.ms", Long, "Has no effect, as in Debezium.").default("30000").at_least(1),
     ConfigKey::new("database.include.list", Text, "The databases to capture."),
     ConfigKey::new("database.exclude.list", Text, "The databases to leave out."),
     ConfigKey::new("collection.include.list", Text, "The collections to capture, as DATABASE.COLLECTION."),
     ConfigKey::new("collection.exclude.list", Text, "The collections to leave out."),
-    ConfigKey::new("filters.match.mode", Text, "Whether include and exclude lists hold regexes or literals.")
-        .default("regex")
-        .one_of(&["regex", "literal"]),
+    ConfigKey::new("filters.match.mode", Text, "What those four lists hold.").default("regex").one_of(&["regex", "literal"]),
     ConfigKey::new(EXCLUDES, Text, "The fields to leave out, as DATABASE.COLLECTION.FIELD.")
         .check(|text| fields::rules(text, false).map(drop)),
     ConfigKey::new(RENAMES, Text, "The fields to rename, as DATABASE.COLLECTION.FIELD:NAME.")
@@ -91,7 +89,7 @@ const KEYS: &[ConfigKey] = &[
     ]),
     ConfigKey::new("capture.target", Text, "That database, or that DATABASE.COLLECTION."),
     ConfigKey::new(START_TIME, Long, "The timestamp at which a connector without offsets begins.").default("-1").at_least(-1),
-    ConfigKey::new(SNAPSHOT, Text, "When existing documents are snapshotted.").default("initial").one_of(&[
+    ConfigKey::new(SNAPSHOT, Text, "When the documents that exist are read.").default("initial").one_of(&[
         "initial",
         "initial_only",
         "when_needed",
@@ -100,15 +98,17 @@ const KEYS: &[ConfigKey] = &[
         "never",
     ]),
     ConfigKey::new(OVERRIDES, List, "The collections whose snapshot has a filter, in this key + .DATABASE.COLLECTION."),
-    ConfigKey::new("snapshot.fetch.size", Int, "The cursor batch size; 0 uses the server's default.").default("0").at_least(0),
-    ConfigKey::new("cursor.max.await.time.ms", Int, "The maximum wait for events, capped at 200 ms.").default("0").at_least(0),
+    ConfigKey::new("snapshot.fetch.size", Int, "The documents in an answer of the server; 0 leaves it to the server.")
+        .default("0")
+        .at_least(0),
+    ConfigKey::new("cursor.max.await.time.ms", Int, "The longest wait for events; at most 200 counts.").default("0").at_least(0),
     ConfigKey::new(PIPELINE, Text, "The stages that filter and change the events.")
         .check(|text| parse_pipeline(text).map(drop).map_err(|error| error.to_string())),
-    ConfigKey::new("cursor.pipeline.order", Text, "The order of these stages relative to the connector's own filter.")
+    ConfigKey::new("cursor.pipeline.order", Text, "Where they stand beside the connector's own filter.")
         .default("internal_first")
         .one_of(&["internal_first", "user_first", "user_only"]),
-    ConfigKey::new(OVERSIZE, Text, "How to handle an event above 16 MB.").default("fail").one_of(&["fail", "skip", "split"]),
-    ConfigKey::new(THRESHOLD, Int, "The document size in bytes above which skip mode drops the event.").default("0").at_least(0),
+    ConfigKey::new(OVERSIZE, Text, "What an event above 16 MB does.").default("fail").one_of(&["fail", "skip", "split"]),
+    ConfigKey::new(THRESHOLD, Int, "The bytes of a document above which skip leaves out its event.").default("0").at_least(0),
     ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, HISTORY_KEY_DOC),
     ConfigKey::new("database.history.kafka.bootstrap.servers", Text, HISTORY_KEY_DOC),
     ConfigKey::new("mongodb.ssl.invalid.hostname.allowed", Boolean, "Accepts a certificate for another host.")
@@ -120,7 +120,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("mongodb.ssl.truststore", Text, "The certificates to trust.").fixed(USE_PEM_HINT),
     ConfigKey::new("mongodb.ssl.truststore.password", Password, "Their password.").fixed(USE_PEM_HINT),
     ConfigKey::new("mongodb.ssl.truststore.type", Text, "Their format.").default("PKCS12").fixed(USE_PEM_HINT),
-    ConfigKey::new("mongodb.authentication.class", Text, "The authentication class.")
+    ConfigKey::new("mongodb.authentication.class", Text, "The class that logs in.")
         .default("io.debezium.connector.mongodb.connection.DefaultMongoDbAuthProvider")
         .fixed(NO_JAVA_REASON),
     ConfigKey::new("post.processors", List, "Java classes that change events.").fixed(NO_JAVA_REASON),

@@ -45,7 +45,7 @@ pub(super) fn rules(list: &str, renames: bool) -> Result<Vec<Rule>, String> {
             return Err(invalid());
         }
         if parts[2..].iter().any(|part| part.contains('*')) {
-            return Err(format!("{entry}: * is allowed only for a database or a collection"));
+            return Err(format!("{entry}: * stands only for a database or a collection"));
         }
         let rule = |field_start: usize, lacks_database: bool| -> Result<Rule, String> {
             let namespaces = parts[..field_start].join(".").split('*').map(regex::escape).collect::<Vec<_>>().join(".*");

@@ -23,11 +23,11 @@ const DELIMITER: &str = "flatten.struct.delimiter";
 const NAME_ADJUSTMENT_KEY: &str = "field.name.adjustment.mode";
 
 const KEYS: &[ConfigKey] = &[
-    ConfigKey::new("array.encoding", Text, "Whether arrays stay arrays, or become structs that can mix types.")
+    ConfigKey::new("array.encoding", Text, "Whether an array stays one, or becomes a struct that can mix types.")
         .default("array")
         .one_of(&["array", "document"]),
     ConfigKey::new("flatten.struct", Boolean, "Moves the fields of subdocuments to the top.").default("false"),
-    ConfigKey::new(DELIMITER, Text, "The delimiter in flattened field names.").default("_"),
+    ConfigKey::new(DELIMITER, Text, "Stands between the parts of their names.").default("_"),
     ConfigKey::new(REWRITE_WITH_ID_KEY, Boolean, "Whether a rewritten delete gets the key's _id.").default("false"),
     ConfigKey::new(NAME_ADJUSTMENT_KEY, Text, "Makes the names of fields fit Avro.").default("none").one_of(NameAdjustment::NAMES),
     ConfigKey::new("route.by.field", Text, "Has no effect in Debezium.").fixed("only ExtractNewRecordState routes by a field"),

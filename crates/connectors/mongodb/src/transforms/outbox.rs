@@ -31,7 +31,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new(PAYLOAD, Text, "The field for the record's value.").default("payload"),
     ConfigKey::new(TIMESTAMP, Text, "The field for the record's timestamp: a date, or milliseconds since the epoch."),
     ConfigKey::new("collection.fields.additional.placement", List, "Further fields, each as FIELD:header, envelope or partition[:ALIAS]."),
-    ConfigKey::new("collection.field.additional.missing", Text, "How to handle a missing additional field.")
+    ConfigKey::new("collection.field.additional.missing", Text, "What happens if a document lacks one of those fields.")
         .default("error")
         .one_of(&["error", "ignore"]),
     ConfigKey::new("collection.field.event.schema.version", Text, "The field for the version of the envelope's schema."),

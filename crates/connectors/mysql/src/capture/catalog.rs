@@ -13,7 +13,7 @@ use super::definition::{ColumnDefinition, ForeignKey, Kind, PRIMARY, TableDefini
 
 const NOT_IN_HISTORY: &str = "the schema history does not have it";
 /// Older releases wrongly took the table definition from a no-op CREATE TABLE IF NOT EXISTS.
-pub(super) const NOOP_CREATE_REASON: &str = "the schema history has only a no-op CREATE TABLE IF NOT EXISTS for it";
+pub(super) const NOOP_CREATE_REASON: &str = "the schema history has only a CREATE TABLE IF NOT EXISTS that found it there";
 
 /// A definition, or why it is unknown.
 pub(super) type MaybeDefinition = Parsed<Arc<TableDefinition>>;
@@ -111,8 +111,8 @@ impl Catalog {
         match (condition, self.tables.get(id)) {
             (Some(CreateOutcome::Untold), Some(Err(reason))) if reason == NOT_IN_HISTORY => return Err(NOOP_CREATE_REASON.to_owned()),
             (Some(CreateOutcome::Untold | CreateOutcome::Uncertain), Some(known)) => return known.clone(),
-            (Some(CreateOutcome::Uncertain), None) => return Err("its CREATE TABLE IF NOT EXISTS may have been a no-op".to_owned()),
-            (Some(CreateOutcome::Made), Some(Ok(_))) => return Err("it was created again without being dropped".to_owned()),
+            (Some(CreateOutcome::Uncertain), None) => return Err("its CREATE TABLE IF NOT EXISTS may have found it there".to_owned()),
+            (Some(CreateOutcome::Made), Some(Ok(_))) => return Err("a statement makes it, and none has dropped it".to_owned()),
             _ => {}
         }
         let empty = TableDefinition { charset: self.database_charset(&id.namespace).map(str::to_owned), ..TableDefinition::default() };

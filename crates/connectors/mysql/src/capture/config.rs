@@ -24,8 +24,8 @@ const TIME_MODES: &[&str] = &["adaptive_time_microseconds", "connect", "isostrin
 const FAILURE_MODES: &[&str] = &["fail", "warn", "skip", "ignore"];
 const NO_GTID_FILTER_REASON: &str = "the transactions of all servers are captured";
 const ONLY_PEM: &str = "the store must be a PEM file without a password";
-const TIME_ZONE_DOC: &str = "Has no effect: the connector reads a TIMESTAMP in UTC.";
-const HISTORY_RECOVERY_DOC: &str = "Has no effect: the history is read to its end without pauses.";
+const TIME_ZONE_DOC: &str = "Any zone is right: the connector reads a TIMESTAMP in UTC.";
+const HISTORY_RECOVERY_DOC: &str = "A limit that is never reached: the history is read to its end without pauses.";
 
 macro_rules! client_secrets {
     ($($client:literal),*) => {&[$(
@@ -38,7 +38,7 @@ macro_rules! client_secrets {
 }
 
 const fn client_secret(name: &'static str) -> ConfigKey {
-    ConfigKey::new(name, Password, "A secret for the schema history client.")
+    ConfigKey::new(name, Password, "A secret of the history's client.")
 }
 
 const CLIENT_SECRETS: &[ConfigKey] = client_secrets!("producer", "consumer");
@@ -49,7 +49,7 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("database.dbname", Text, "The database in which the connector's own queries look for tables."),
     ConfigKey::new("database.include.list", Text, "Regular expressions for the databases to capture.").check(Patterns::check),
     ConfigKey::new("database.exclude.list", Text, "Regular expressions for the databases to leave out.").check(Patterns::check),
-    ConfigKey::new("database.initial.statements", Text, "Statements to run on connect, separated by ; (;; is a literal semicolon)."),
+    ConfigKey::new("database.initial.statements", Text, "Statements that each connection runs. ; parts them, and ;; is a semicolon."),
     ConfigKey::new("database.ssl.mode", Text, "Whether TLS is used, and what it checks.").default("preferred").check(|word| {
         TlsMode::parse(word).map(drop).ok_or_else(|| "use disabled, preferred, required, verify_ca or verify_identity".to_owned())
     }),
@@ -62,30 +62,30 @@ const KEYS: &[ConfigKey] = &[
         .fixed("set database.ssl.mode=verify_identity to check the server"),
     ConfigKey::new("database.connectionTimeZone", Text, TIME_ZONE_DOC),
     ConfigKey::new("database.serverTimezone", Text, TIME_ZONE_DOC),
-    ConfigKey::new("connect.timeout.ms", Int, "The connection and login timeout.").default("30000").at_least(1),
+    ConfigKey::new("connect.timeout.ms", Int, "The limit for connecting and logging in.").default("30000").at_least(1),
     ConfigKey::new("connect.keep.alive", Boolean, "Connects again at once after a connection is lost.").default("true"),
-    ConfigKey::new("connect.keep.alive.interval.ms", Long, "The binlog inactivity timeout.").default("60000").at_least(1000),
+    ConfigKey::new("connect.keep.alive.interval.ms", Long, "How long the binlog may stay silent.").default("60000").at_least(1000),
     ConfigKey::new("binlog.net.write.timeout", Long, "The seconds that the server waits for a paused task. 0 is a year.")
         .default("0")
         .between(0, YEAR_SECONDS),
-    ConfigKey::new("binlog.buffer.size", Int, "Has no effect: rows that may be rolled back are always buffered.").default("0").at_least(0),
-    ConfigKey::new("snapshot.mode", Text, "When to take a snapshot.").default("initial").one_of(SNAPSHOT_MODES),
+    ConfigKey::new("binlog.buffer.size", Int, "Any size is right: rows that may be rolled back are always held.").default("0").at_least(0),
+    ConfigKey::new("snapshot.mode", Text, "When the tables are read.").default("initial").one_of(SNAPSHOT_MODES),
     ConfigKey::new("snapshot.locking.mode", Text, "How long a snapshot stops writers.").default("minimal").one_of(LOCKING_MODES),
     ConfigKey::new("snapshot.lock.timeout.ms", Long, "How long a snapshot waits for a lock.").default("10000").at_least(0),
-    ConfigKey::new("min.row.count.to.stream.results", Int, "Has no effect: all rows are streamed.").default("1000").at_least(0),
+    ConfigKey::new("min.row.count.to.stream.results", Int, "Any count is right: all rows are streamed.").default("1000").at_least(0),
     ConfigKey::new("time.precision.mode", Text, "The form of dates and times.").default(TIME_MODES[0]).one_of(TIME_MODES),
     ConfigKey::new("bigint.unsigned.handling.mode", Text, "The form of BIGINT UNSIGNED.").default("long").one_of(&["long", "precise"]),
     ConfigKey::new("enable.time.adjuster", Boolean, "Moves the years 0 to 99 to 1970 to 2069.").default("true"),
     ConfigKey::new("include.query", Boolean, "Puts each change's statement into its source. Only for MySQL.").default("false"),
     ConfigKey::new("include.schema.changes", Boolean, "Writes changes of tables to the topic that topic.prefix names.").default("true"),
-    ConfigKey::new("event.deserialization.failure.handling.mode", Text, "How to handle changes that are incomplete in the binlog.")
+    ConfigKey::new("event.deserialization.failure.handling.mode", Text, "What changes do that the binlog does not fully have.")
         .default("fail")
         .one_of(FAILURE_MODES),
-    ConfigKey::new("inconsistent.schema.handling.mode", Text, "How to handle rows whose columns are unknown.")
+    ConfigKey::new("inconsistent.schema.handling.mode", Text, "What rows do whose columns are unknown.")
         .default("fail")
         .one_of(FAILURE_MODES),
-    ConfigKey::new("gtid.source.includes", Text, "The GTID sources to include.").fixed(NO_GTID_FILTER_REASON),
-    ConfigKey::new("gtid.source.excludes", Text, "The GTID sources to exclude.").fixed(NO_GTID_FILTER_REASON),
+    ConfigKey::new("gtid.source.includes", Text, "The servers whose transactions count.").fixed(NO_GTID_FILTER_REASON),
+    ConfigKey::new("gtid.source.excludes", Text, "The servers whose transactions do not count.").fixed(NO_GTID_FILTER_REASON),
     ConfigKey::new("topic.naming.strategy", Class, "The class that names topics.")
         .default("io.debezium.schema.DefaultTopicNamingStrategy")
         .fixed("rename topics with a transform, such as RegexRouter"),
@@ -97,13 +97,12 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("schema.history.internal.kafka.bootstrap.servers", Text, "The history's cluster. The default is the worker's."),
     ConfigKey::new("schema.history.internal.kafka.recovery.poll.interval.ms", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
     ConfigKey::new("schema.history.internal.kafka.recovery.attempts", Int, HISTORY_RECOVERY_DOC).default("100").at_least(0),
-    ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The schema history request timeout.").at_least(1),
-    ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The timeout for creating the history topic.").at_least(1),
-    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Stores DDL only for captured tables.")
+    ConfigKey::new("schema.history.internal.kafka.query.timeout.ms", Int, "The limit for a request to that cluster.").at_least(1),
+    ConfigKey::new("schema.history.internal.kafka.create.timeout.ms", Int, "The limit for creating the topic.").at_least(1),
+    ConfigKey::new("schema.history.internal.store.only.captured.tables.ddl", Boolean, "Follows only the captured tables.").default("false"),
+    ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Follows only the captured databases.")
         .default("false"),
-    ConfigKey::new("schema.history.internal.store.only.captured.databases.ddl", Boolean, "Stores DDL only for captured databases.")
-        .default("false"),
-    ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Skips DDL statements whose table cannot be parsed.")
+    ConfigKey::new("schema.history.internal.skip.unparseable.ddl", Boolean, "Goes on after a statement that names no table readably.")
         .default("false"),
 ];
 

@@ -55,10 +55,8 @@ pub(super) fn client_problems(config: &Config) -> Vec<ConfigProblem> {
         let known = properties(kind);
         for key in config.with_prefix(prefix).into_keys() {
             if !known.iter().any(|(name, _)| *name == key) && !key.starts_with("sasl.") && !key.starts_with("ssl.") {
-                problems.push(ConfigProblem::new(
-                    format!("{prefix}{key}"),
-                    format!("The schema history client does not support {key}. Remove it."),
-                ));
+                problems
+                    .push(ConfigProblem::new(format!("{prefix}{key}"), format!("The history's client does not have {key}. Remove it.")));
             }
         }
     }

@@ -140,7 +140,7 @@ impl Converter {
         let year = if self.forms.adjusts_years { full_year(moment.year.into()) as i32 } else { moment.year.into() };
         let days = epoch_days(year, moment.month, moment.day);
         if moment.day > 28 && moment.month < 12 && days >= epoch_days(year, moment.month + 1, 1) {
-            return Err("is not a valid calendar date");
+            return Err("is a day that its month does not have");
         }
         if year != i32::from(moment.year) {
             *loss = Some(Loss::MovedYear);

@@ -24,15 +24,15 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new("database.port", Int, "The server's port.").default("5432").between(1, 65535),
     ConfigKey::new("database.dbname", Text, "The database whose changes are captured.").required(),
     ConfigKey::new("database.sslmode", Text, "Whether TLS is used, and what is checked.").default("prefer").one_of(SslMode::NAMES),
-    ConfigKey::new("database.sslrootcert", Text, "The CA certificate file."),
+    ConfigKey::new("database.sslrootcert", Text, "The file with the authorities that are trusted."),
     ConfigKey::new("database.sslcert", Text, "The file with the client's certificate."),
     ConfigKey::new("database.sslkey", Text, "The file with the client's private key."),
-    ConfigKey::new("database.sslpassword", Password, "The client key's password."),
-    ConfigKey::new("database.tcpKeepAlive", Boolean, "Enables TCP keepalive.").default("true"),
+    ConfigKey::new("database.sslpassword", Password, "The password of that key."),
+    ConfigKey::new("database.tcpKeepAlive", Boolean, "Lets the kernel probe idle connections.").default("true"),
     ConfigKey::new("plugin.name", Text, "The server's decoder.").default("pgoutput").fixed("use pgoutput, which every server has"),
     ConfigKey::new("slot.name", Text, "The replication slot. Each connector needs its own.").default("debezium").check(check_slot),
     ConfigKey::new("slot.failover", Boolean, "Makes a slot that standbys keep too, from PostgreSQL 17 on.").default("false"),
-    ConfigKey::new("slot.max.retries", Int, "The number of slot.retry.delay.ms periods to wait for a busy slot.").default("6").at_least(0),
+    ConfigKey::new("slot.max.retries", Int, "A slot in use is awaited for so many times slot.retry.delay.ms.").default("6").at_least(0),
     ConfigKey::new("slot.retry.delay.ms", Long, "See slot.max.retries.").default("1000").at_least(0),
     ConfigKey::new("slot.drop.on.stop", Boolean, "Drops the slot when the task stops.")
         .default("false")
@@ -41,7 +41,7 @@ const KEYS: &[ConfigKey] = &[
         .default("trust_offset")
         .one_of(&["trust_offset", "trust_greater_lsn", "no_validation"]),
     ConfigKey::new("publication.name", Text, "The publication.").default("dbz_publication").check(check_length),
-    ConfigKey::new("publication.autocreate.mode", Text, "Which tables an auto-created publication includes.")
+    ConfigKey::new("publication.autocreate.mode", Text, "The tables of a publication that the connector makes.")
         .default("all_tables")
         .one_of(&["all_tables", "filtered", "no_tables", "disabled"]),
     ConfigKey::new("publish.via.partition.root", Boolean, "Makes a publication that reports partitions as their table.").default("false"),
@@ -51,7 +51,7 @@ const KEYS: &[ConfigKey] = &[
     regex_list_key("schema.exclude.list", "Regular expressions for the schemas to leave out."),
     regex_list_key("message.prefix.include.list", "Regular expressions for the prefixes of the logical messages to capture."),
     regex_list_key("message.prefix.exclude.list", "Regular expressions for the prefixes to leave out."),
-    ConfigKey::new("snapshot.mode", Text, "When to take a snapshot.").default("initial").one_of(SNAPSHOT_MODES),
+    ConfigKey::new("snapshot.mode", Text, "When the rows that exist are read.").default("initial").one_of(SNAPSHOT_MODES),
     ConfigKey::new("snapshot.locking.mode", Text, "With shared, no table can be altered from the start of a snapshot.")
         .default("none")
         .one_of(&["none", "shared"]),
@@ -62,7 +62,7 @@ const KEYS: &[ConfigKey] = &[
     )
     .default("10000")
     .between(1, i32::MAX as i64),
-    ConfigKey::new("snapshot.isolation.mode", Text, "The snapshot isolation level. Both are consistent with the slot.")
+    ConfigKey::new("snapshot.isolation.mode", Text, "The isolation of a snapshot. Both see the slot's moment.")
         .default("serializable")
         .one_of(&["serializable", "repeatable_read"]),
     ConfigKey::new("hstore.handling.mode", Text, "The form of an hstore.").default("json").one_of(&["json", "map"]),
@@ -72,22 +72,20 @@ const KEYS: &[ConfigKey] = &[
     ConfigKey::new(
         "unavailable.value.placeholder",
         Text,
-        "The placeholder for unchanged TOAST values. If unset, they are read from the table.",
+        "If set, it stands for unchanged large values, which are otherwise read from the table.",
     )
     .default("__debezium_unavailable_value")
     .check(|text| Placeholder::parse(text).map(drop).ok_or_else(|| "pairs of hexadecimal digits must follow hex:".to_owned())),
-    ConfigKey::new("status.update.interval.ms", Int, "The interval between status updates and catalog checks.")
+    ConfigKey::new("status.update.interval.ms", Int, "The time between reports to the server, and looks at its catalog.")
         .default("10000")
         .at_least(1),
-    ConfigKey::new("include.schema.changes", Boolean, "Has no effect: PostgreSQL has no schema change events.").default("true"),
+    ConfigKey::new("include.schema.changes", Boolean, "As in Debezium, PostgreSQL has no events of this kind either way.").default("true"),
     ConfigKey::new("flush.lsn.source", Boolean, "Confirms the slot.").default("true").fixed(LSN_FLUSH_NOTE),
     ConfigKey::new("lsn.flush.mode", Text, "With both, the slot also moves while only other tables change.")
         .default("connector")
         .one_of(&["connector", "connector_and_driver"]),
     ConfigKey::new("xmin.fetch.interval.ms", Long, "How often xmin is read.").default("0").fixed("events have no xmin"),
-    ConfigKey::new("schema.refresh.mode", Text, "When table schemas are refreshed.")
-        .default("columns_diff")
-        .fixed("the replication stream triggers schema refreshes"),
+    ConfigKey::new("schema.refresh.mode", Text, "When a table is looked up.").default("columns_diff").fixed("the stream says when"),
 ];
 
 pub(super) fn config_def() -> ConfigDef {
@@ -95,7 +93,7 @@ pub(super) fn config_def() -> ConfigDef {
 }
 
 fn check_length(name: &str) -> Result<(), String> {
-    if (1..=63).contains(&name.len()) { Ok(()) } else { Err("a name must be 1 to 63 bytes long".to_owned()) }
+    if (1..=63).contains(&name.len()) { Ok(()) } else { Err("a name has 1 to 63 bytes".to_owned()) }
 }
 
 fn check_slot(name: &str) -> Result<(), String> {

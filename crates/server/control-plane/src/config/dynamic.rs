@@ -39,15 +39,15 @@ const CLUSTER_WIDE_LISTENER_CONFIGS: [&str; 3] = ["max.connections", "max.connec
 const LISTENER_PREFIXES: [&str; 5] = ["listener", "advertised.listeners", "ssl.", "sasl.", "principal."];
 
 const TIMESTAMP_TYPE: &str = "log.message.timestamp.type";
-const TIMESTAMP_TYPE_WARNING: &str = "; topics that do not override message.timestamp.type reject records until this config is set again";
+const TIMESTAMP_TYPE_WARNING: &str = "; topics without a message.timestamp.type of their own refuse records until it is set again";
 
 /// Thread counts that one change may at most double or halve.
 const THREAD_COUNTS: [&str; 4] = ["num.io.threads", "num.replica.fetchers", "num.recovery.threads.per.data.dir", "background.threads"];
 
 /// Dynamic configs (other than listeners') that need a restart, with their warnings.
 const RESTART_REQUIRED_CONFIGS: [(&str, &str); 2] = [
-    ("num.replica.fetchers", "takes effect only after a restart of this broker"),
-    ("num.recovery.threads.per.data.dir", "takes effect only after a restart of this broker, and only in its properties file"),
+    ("num.replica.fetchers", "counts only after a restart of this broker"),
+    ("num.recovery.threads.per.data.dir", "counts only after a restart of this broker, and only in its properties file"),
 ];
 
 /// A component that can reject a config change.
@@ -235,7 +235,7 @@ impl DynamicConfig {
                 };
                 let decides_timestamps = name == TIMESTAMP_TYPE && (value.is_ok() || is_provider_reference(text));
                 if value.is_err() && is_provider_reference(text) && self.static_config.is_broker() {
-                    let advice = "fix or delete the config before starting an Apache Kafka broker";
+                    let advice = "mend or delete it before one of them runs";
                     reading
                         .errors
                         .insert(format!("Apache Kafka's brokers may fail on {name} of {scope} too, {DROPPED_CONFIGS_WARNING}; {advice}"));

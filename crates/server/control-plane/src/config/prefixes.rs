@@ -72,9 +72,7 @@ pub(super) fn check(config: &BrokerConfig) -> Result<Vec<String>, ConfigError> {
             continue;
         };
         if may_be_meant && !["", "none"].contains(&value.trim()) && !is_stale_generated_setting(config, name) {
-            return Err(ConfigError::Config(format!(
-                "{name} would not restrict access: {problem}; correct the name, or remove the setting"
-            )));
+            return Err(ConfigError::Config(format!("{name} would keep nobody out: {problem}; correct the name, or remove the setting")));
         }
         warnings.push(format!("{name} has no effect: {problem}"));
     }
@@ -111,7 +109,7 @@ fn detect_misspelt_name(config: &BrokerConfig, name: &str) -> Option<UnusedSetti
         .filter(|near| FAIL_OPEN_CONFIGS.contains(near) && is_restriction_required(config, near))?;
     let meant = format!("{}{near}", &name[..name.len() - base.len()]);
     let is_set = config.originals().contains_key(&meant);
-    (!is_set).then(|| UnusedSetting { problem: format!("the config is unknown, and probably means {meant}"), may_be_meant: true })
+    (!is_set).then(|| UnusedSetting { problem: format!("it is unknown, and probably means {meant}"), may_be_meant: true })
 }
 
 /// Detects a setting whose prefix matches no listener that uses the config.
@@ -155,7 +153,7 @@ fn detect_wrong_prefix(config: &BrokerConfig, name: &str) -> Option<UnusedSettin
         return (is_known(name) || guard.is_some()).then_some(UnusedSetting { problem, may_be_meant: is_read });
     }
     if !base.starts_with("ssl.") && !base.starts_with("sasl.") && !PER_LISTENER_CONFIGS.contains(&base) {
-        return Some(UnusedSetting { problem: format!("{base} applies only to the whole node, without a prefix"), may_be_meant: is_read });
+        return Some(UnusedSetting { problem: format!("{base} counts only for the whole node, without a prefix"), may_be_meant: is_read });
     }
     (!protocol_uses_config(protocol, base))
         .then(|| UnusedSetting { problem: format!("that listener's protocol is {protocol}"), may_be_meant: false })

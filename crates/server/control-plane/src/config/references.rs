@@ -41,7 +41,10 @@ pub(super) fn resolve(name: &str, text: &str, configs: &Properties, node: &Broke
     if is_secret(name) || name.ends_with(".pem") || may_be_shown(name, &value) {
         return Ok(value);
     }
-    Err(reference_error(name, "needs a valid value: a config provider may only supply a secret, a number, an enum value or a file path"))
+    Err(reference_error(
+        name,
+        "needs a valid value: only a secret, a number, one of a few fixed words or a file's path can come from a provider",
+    ))
 }
 
 /// Validates only the references that a request adds. Already `stored` references stay in effect,

@@ -12,9 +12,9 @@ pub enum Refusal {
     TieredTopic { topic: String },
     #[error("feature {name} is at level {level}, which is not supported: this build reads levels {min} to {max}")]
     FeatureLevel { name: String, level: i16, min: i16, max: i16 },
-    #[error("feature {name} is at level {level}, and this build does not know the feature: it needs a newer release")]
+    #[error("feature {name} is at level {level}, and this build does not know the feature: it is of a later release")]
     UnknownFeature { name: String, level: i16 },
-    #[error("the migration from ZooKeeper has not ended (state {state}): finish or roll it back with Kafka 3.9")]
+    #[error("the migration from ZooKeeper has not ended (state {state}): end it with Kafka 3.9, or go back there")]
     ZooKeeperMigration { state: i8 },
 }
 

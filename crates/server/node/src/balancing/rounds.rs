@@ -199,7 +199,7 @@ impl BalancerLoop {
         self.last_round_at = now;
         let (round, balancer, meter) = decided.await.map_err(|_| {
             self.start_over();
-            "balancer planning failed; please report this with the controller's log"
+            "its plan has failed; please report this with the controller's log"
         })?;
         (self.balancer, self.meter) = (balancer, meter);
         Ok(round)
@@ -212,7 +212,7 @@ impl BalancerLoop {
     }
 
     async fn step(&self, step: BalancerStep) -> Result<BalancerOutcome, String> {
-        self.node.controller.balance(step).await.map_err(|code| format!("the controller returned {}", code.name()))
+        self.node.controller.balance(step).await.map_err(|code| format!("the controller answers {}", code.name()))
     }
 
     /// Sets the throttles of all moves and removes stale ones. Returns notes for the operator, and
@@ -229,7 +229,7 @@ impl BalancerLoop {
             return Ok((notes, BTreeMap::new()));
         }
         let refused = self.step(BalancerStep::Throttle(changes)).await?.unthrottled;
-        notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} cannot be throttled, because {why}")));
+        notes.extend(refused.iter().map(|(topic, why)| format!("the topic {topic} takes no throttle, because {why}")));
         Ok((notes, refused))
     }
 
@@ -256,7 +256,7 @@ impl BalancerLoop {
         let (mut refusals, mut orders) = (BTreeMap::<PartitionName, String>::new(), BTreeMap::<i32, Vec<(PartitionName, String)>>::new());
         for one in moves.iter().filter(|one| !one.copies.is_empty()) {
             match unthrottled.get(&*one.name.topic) {
-                Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic cannot be throttled: {why}")),
+                Some(why) => _ = refusals.insert(one.name.clone(), format!("the topic takes no throttle: {why}")),
                 None => {
                     for (id, path) in one.copies.iter().filter_map(|copy| Some((copy.broker, copy.directory.clone()?))) {
                         orders.entry(id).or_default().push((one.name.clone(), path));
@@ -272,7 +272,7 @@ impl BalancerLoop {
                 let code =
                     reports.get(&id).and_then(|it| it.error_codes.get(at)).map_or(ErrorCode::None, |code| ErrorCode::from_code(*code));
                 if !matches!(code, ErrorCode::None | ErrorCode::ReplicaNotAvailable) {
-                    refusals.insert(name, format!("broker {id} returned {} for {path}", code.name()));
+                    refusals.insert(name, format!("broker {id} answers {} for {path}", code.name()));
                 }
             }
         }
@@ -295,7 +295,7 @@ impl BalancerLoop {
         let mut outcome = self.step(step).await?;
         for one in begin {
             if let Some(why) = outcome.refused.remove(&one.name) {
-                self.abandon(one, format!("the controller rejected the move: {}", why.trim_end_matches('.')));
+                self.abandon(one, format!("the controller has refused it: {}", why.trim_end_matches('.')));
             } else if outcome.outdated.contains(&one.name) {
                 self.balancer.on_move_not_sent(&one.name);
             }

@@ -98,7 +98,7 @@ pub(super) fn changes(image: &MetadataImage, reports: &BTreeMap<i32, BrokerRepor
         );
         let is_in_file = name == DIRECTORY.rate && reports.get(&id).is_some_and(|it| it.has_directory_rate);
         if is_in_file || foreign.or(image.configs.value(&ConfigResource::broker_default(), name)).is_some() {
-            notes.push(format!("broker {id} has its own {name}, which overrides balancer.throttle.bytes.per.second"));
+            notes.push(format!("broker {id} has its own {name}, which counts instead of balancer.throttle.bytes.per.second"));
             changes.rates.extend(own.map(|_| ((id, name), None)));
         } else if own != Some(&wanted) {
             changes.rates.insert((id, name), Some(wanted.clone()));

@@ -66,7 +66,7 @@ impl OpenSegment {
     fn decode_block(&self, block: u64, stored: Bytes, [mut decrypted, mut decoded]: [Buffer; 2]) -> Result<Bytes, String> {
         let index = &self.manifest.chunks;
         if stored.len() as u64 != chunks::len(index.stored(index.chunks_in_block(block))) {
-            return Err("it is truncated".to_owned());
+            return Err("it is cut short".to_owned());
         }
         let mut rest = stored.clone();
         for chunk in index.chunks_in_block(block) {
@@ -119,7 +119,7 @@ impl RemoteStorage {
         let manifest = self.decode(move || Manifest::parse(&bytes)).await?.map_err(|reason| self.damaged(&key, reason))?;
         let name = |segment: &SegmentMetadata| (segment.topic_id, segment.partition, segment.id, segment.start_offset);
         if name(&manifest.segment) != name(segment) {
-            return Err(self.damaged(&key, "the manifest describes another segment"));
+            return Err(self.damaged(&key, "it describes another segment"));
         }
         Ok(manifest)
     }
@@ -190,7 +190,7 @@ impl RemoteStorage {
         // indexes written by Apache Kafka can be verified only by downloading them twice.
         let is_checked = matches!(index, IndexType::Offset | IndexType::ProducerSnapshot) || opened.manifest.additions.is_some();
         if !is_checked && opened.key.is_none() && stored != self.stored_index(&key, opened, index).await? {
-            return Err(self.damaged(&key, "two downloads of the object returned different contents"));
+            return Err(self.damaged(&key, "the store has returned two different contents"));
         }
         let opened = Arc::clone(opened);
         let check = move || -> Result<Bytes, String> {

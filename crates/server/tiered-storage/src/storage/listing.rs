@@ -88,13 +88,13 @@ impl RemoteStorage {
         let (key, manifest) = (self.key(&name, MANIFEST_SUFFIX)?, self.download_manifest(&name).await?);
         // An Aiven manifest has no CRC, so verify it by downloading it twice.
         if manifest.additions.is_none() && manifest != self.download_manifest(&name).await? {
-            return Err(self.damaged(&key, "two downloads of the object returned different contents"));
+            return Err(self.damaged(&key, "the store has returned two different contents"));
         }
         // Check the topic name, because a prefix without a trailing slash makes keys ambiguous.
         if manifest.segment.topic != listed.topic {
             let (name, topic) = (self.name(&key), manifest.segment.topic.escape_debug().to_string());
             return Err(RemoteError::Config(format!(
-                "{name} belongs to topic '{topic:.249}', so it was written with another rsm.config.key.prefix"
+                "{name} is of the topic '{topic:.249}', so it was written with another rsm.config.key.prefix"
             )));
         }
         Ok(manifest.segment)

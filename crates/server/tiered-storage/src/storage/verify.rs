@@ -28,7 +28,7 @@ impl RemoteStorage {
 
     pub(super) async fn check_object_size(&self, key: &str, expected: u64) -> Result<(), RemoteError> {
         let size = self.size_of(key).await?;
-        if size == expected { Ok(()) } else { Err(self.damaged(key, format!("the object has {size} bytes instead of {expected}"))) }
+        if size == expected { Ok(()) } else { Err(self.damaged(key, format!("it has {size} bytes instead of {expected}"))) }
     }
 
     /// Downloads a whole segment, checks each batch, and compares the indexes with the batches.
@@ -46,7 +46,7 @@ impl RemoteStorage {
         let scan = self.scan(&opened, SegmentVerifier::new(segment, offsets, times, txns)).await?;
         for (index, name, check) in [(IndexType::Offset, "offset", &scan.offset_index), (IndexType::Timestamp, "time", &scan.time_index)] {
             if !check.fits() {
-                return Err(self.damaged(&self.index_key(segment, index)?, format!("the {name} index does not match the batches")));
+                return Err(self.damaged(&self.index_key(segment, index)?, format!("the {name} index does not fit the batches")));
             }
         }
         Ok(())

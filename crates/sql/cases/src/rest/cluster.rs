@@ -27,7 +27,7 @@ fn block_on_until<T>(
     work: impl Future<Output = Result<T, Failure>>,
 ) -> Result<T, String> {
     let result = runtime.block_on(async { tokio::time::timeout_at(deadline.into(), work).await });
-    result.unwrap_or_else(|_| Err("timed out".into())).map_err(|error| format!("cannot {doing}: {error}"))
+    result.unwrap_or_else(|_| Err("the time is over".into())).map_err(|error| format!("cannot {doing}: {error}"))
 }
 
 impl Cluster {

@@ -69,9 +69,9 @@ impl Response {
             }
             Err(error) if error.kind() == ErrorKind::Interrupted => Ok(true),
             Err(error) if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) => {
-                Err(format!("incomplete response; received so far: {}", self.excerpt()))
+                Err(format!("a response has not ended; so far it is {}", self.excerpt()))
             }
-            Err(error) => Err(format!("failed to read the response ({error}) after {}", self.excerpt())),
+            Err(error) => Err(format!("a response broke off ({error}) after {}", self.excerpt())),
         }
     }
 

@@ -49,10 +49,10 @@ pub(crate) fn run(case: &Case, program: Option<&Path>) -> Result<(), String> {
     let is_query = |statement: &&String| statement.starts_with("SELECT ");
     let (others, queries) = case.statements.split_at(case.statements.iter().take_while(|statement| !is_query(statement)).count());
     if !queries.iter().all(|statement| is_query(&statement)) {
-        return Err("queries must come after all other statements".to_owned());
+        return Err("the queries must stand after all other statements".to_owned());
     }
     let (mut world, presets) = TestEnv::from_case(case)?;
-    let server = Server::start(program.ok_or("REST test cases require the ottla executable")?, deadline)?;
+    let server = Server::start(program.ok_or("a case over HTTP needs the program ottla")?, deadline)?;
     let cluster = Cluster::connect(&server.broker, deadline)?;
     cluster.create(&world.topics.all())?;
     let registry = HttpRegistry::from_url(&format!("http://{}", server.registry)).map_err(|error| error.to_string())?;
@@ -175,11 +175,11 @@ impl RestCaseRun<'_> {
                     readers.push((format!("_confluent-ksql-{}query_{id}", server::SERVICE_ID), sources));
                 }
             }
-            let behind = if is_running { self.cluster.first_lagging(&readers)? } else { Some("a query is not running".to_owned()) };
+            let behind = if is_running { self.cluster.first_lagging(&readers)? } else { Some("a query does not run".to_owned()) };
             match behind {
                 None => return Ok(()),
                 Some(reason) if Instant::now() + POLL_INTERVAL * 10 > self.sql.deadline => {
-                    return Err(format!("timed out: {reason}").into());
+                    return Err(format!("in the end {reason}").into());
                 }
                 Some(_) => std::thread::sleep(POLL_INTERVAL),
             }

@@ -39,7 +39,7 @@ pub(super) fn assert_next_record(
     };
     let actual = decode_columns(&raw, source, world)?;
     let mut differences = Vec::from_iter(match (is_tombstone, raw.value.is_none()) {
-        (true, false) => Some("it is not a tombstone".to_owned()),
+        (true, false) => Some("it is no tombstone".to_owned()),
         (false, true) => Some("it is a tombstone".to_owned()),
         _ => None,
     });

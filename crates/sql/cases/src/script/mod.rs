@@ -31,7 +31,7 @@ pub(crate) fn parse_tests(stem: &str, text: &str, file: &Path) -> Result<Vec<Job
     }
     let mut tests: Vec<(String, Vec<Step>)> = Vec::new();
     let add = |tests: &mut Vec<(String, Vec<Step>)>, step, line| {
-        tests.last_mut().map(|(_, steps)| steps.push(step)).ok_or_else(|| format!("line {line} comes before the first --@test:"))
+        tests.last_mut().map(|(_, steps)| steps.push(step)).ok_or_else(|| format!("line {line} stands before the first --@test:"))
     };
     for run_statement_text in pieces {
         for directive in run_statement_text.directives {

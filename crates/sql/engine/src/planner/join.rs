@@ -109,8 +109,9 @@ fn missing_grace_warning(kind: JoinKind) -> String {
 /// still being repartitioned.
 fn table_lag_warning(table: &Name) -> String {
     format!(
-        "The table {} goes through an internal topic because of its key format. Stream rows can overtake table updates and find no \
-         match, especially at startup. To make them wait, create the query after SET 'max.task.idle.ms'='5000';",
+        "The table {} goes through an internal topic, because of the format of its key. Rows of the stream can overtake its rows \
+         there and then find no match, above all while the query starts. To make them wait, create the query after \
+         SET 'max.task.idle.ms'='5000';",
         quoted(table)
     )
 }
@@ -123,8 +124,8 @@ const OUTER_JOIN_WARNING: &str = "Without a server, this outer join shows only t
 /// the table cannot be loaded first.
 fn shared_topic_warning(table: &Name) -> String {
     format!(
-        "The table {} has the topic of a stream in the same join, so each record is joined with the table's state at that record's \
-         time, not with its current state.",
+        "The table {} has the topic of a stream that it is joined with. So the join does not see its present rows, but those that \
+         it had when each record was written.",
         quoted(table)
     )
 }

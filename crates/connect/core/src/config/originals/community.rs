@@ -22,7 +22,7 @@ const HTTP: &[Rule] = &[
     (
         "oauth2.request.client.id.property=client_id oauth2.request.client.secret.property=client_secret \
          oauth2.request.grant.type.property=grant_type",
-        Unsupported("token requests use the standard field names. Remove it if the issuer accepts those"),
+        Unsupported("a request for a token has the standard names. Remove it if the issuer takes those"),
     ),
 ];
 
@@ -38,8 +38,8 @@ const PLAIN_REDIS: &[Rule] = &[(
 )];
 
 const MONGODB: &[Rule] = &[
-    ("mongo.errors.tolerance mongo.errors.log.enable", Ignored("only errors.tolerance and errors.log.enable apply")),
-    ("server.api.version", Ignored("no server API version is requested")),
+    ("mongo.errors.tolerance mongo.errors.log.enable", Ignored("errors.tolerance and errors.log.enable decide alone")),
+    ("server.api.version", Ignored("no version of the server's API is demanded")),
     (
         "connection.ssl.* mongo.custom.auth.mechanism.enable=false",
         Unsupported("TLS and the login come from connection.uri alone. Put them there instead"),
@@ -48,7 +48,7 @@ const MONGODB: &[Rule] = &[
 
 const MONGODB_SINK: &[Rule] = &[
     ("max.num.retries retries.defer.timeout", JAVA_TUNING),
-    ("rate.limiting.every.n=0 rate.limiting.timeout=0", Ignored("the sink does no rate limiting")),
+    ("rate.limiting.every.n=0 rate.limiting.timeout=0", Ignored("the sink makes no pauses")),
     ("bulk.write.ordered", Ignored("documents are always written in order")),
     (
         "key.projection.type=none key.projection.list value.projection.type=none value.projection.list \
@@ -64,7 +64,7 @@ const MONGODB_SINK: &[Rule] = &[
         Unsupported("a tombstone deletes the document with its _id. Remove it if that is the right one"),
     ),
     ("document.id.strategy.uuid.format=string", Unsupported("a UUID is written as a string. Remove it if the readers allow that")),
-    ("timeseries.*=false", Unsupported("the sink does not create time series or convert timestamps. Remove it if the collection exists")),
+    ("timeseries.*=false", Unsupported("the sink makes no time series and converts no times. Remove it if the collection exists")),
     ("csfle.*=false", Unsupported("fields would not be encrypted. Run this connector on a Java worker")),
 ];
 

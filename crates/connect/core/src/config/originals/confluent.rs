@@ -36,19 +36,19 @@ const REPORTER_RULES: &[Rule] = &[
 const JDBC: &[Rule] = &[
     ("max.buffer.size poll.linger.ms table.monitoring.startup.polling.limit.ms mssql.use.merge.holdlock", JAVA_TUNING),
     ("connection.ds.* connection.pool.*", NoEffect("a task has one connection")),
-    ("connection.username", NoEffect("the user name is set with connection.user")),
+    ("connection.username", NoEffect("the user's key is connection.user")),
     ("trim.sensitive.log", Ignored("messages leave out the failing row, but the database may quote one value")),
     (
         "jdbc.credentials.provider.class=io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider",
         Unsupported("Java classes do not run here. Set connection.user and connection.password instead"),
     ),
-    ("date.calendar.system=legacy", Unsupported("the calendar is not configurable. Remove it if no date is before the year 1582")),
+    ("date.calendar.system=legacy", Unsupported("there is one calendar. Remove it if no date is before the year 1582")),
     ("timestamp.fields.list", Unsupported("a field keeps its type. Convert the fields with TimestampConverter instead")),
 ];
 
 const ELASTICSEARCH: &[Rule] = &[
     ("topic.index.map", Outdated("Remove it if the records belong in the indexes that have the names of their topics")),
-    ("auto.create.indices.at.start", NoEffect("an index is created on its first record")),
+    ("auto.create.indices.at.start", NoEffect("an index is made for its first record")),
     ("max.external.resource.mappings", JAVA_TUNING),
     ("kerberos.keytab.path", Unsupported("Kerberos is not supported. Set connection.username and connection.password instead")),
 ];
@@ -62,7 +62,7 @@ const S3: &[Rule] = &[
     ("schema.generator.class hive.*", NoEffect("only the connector for HDFS writes to Hive")),
     ("schema.compatibility", Ignored("records are not projected to another schema, so a new schema begins new objects")),
     ("s3.object.tagging", Ignored("objects get no tags")),
-    ("report.null.values.to.dlq=false", Ignored("ignored tombstones are not sent to the dead letter queue")),
+    ("report.null.values.to.dlq=false", Ignored("a record without a value that is ignored gets no dead letter")),
     ("s3.sse.customer.key", Unsupported("objects would not be encrypted with it. Use s3.ssea.name=aws:kms and s3.sse.kms.key.id instead")),
     ("s3.schema.partition.affix.type=none", Unsupported("folders are not named after schemas. Remove it if their readers allow that")),
     ("allow.optional.map.keys=false", Unsupported("the keys of a map cannot be optional. Remove it if no record has such a map")),
@@ -70,7 +70,7 @@ const S3: &[Rule] = &[
 
 const DATAGEN: &[Rule] = &[(
     "kafka.topic max.interval iterations quickstart random.seed schema.filename schema.keyfield schema.string",
-    Unsupported("the generator lacks this option. Remove it if different records are acceptable"),
+    Unsupported("the generator does not have it. Remove it if other records will do"),
 )];
 
 const REGISTRY: &[Rule] = &[
@@ -86,7 +86,7 @@ const REGISTRY: &[Rule] = &[
     (
         "context.name.strategy reference.subject.name.strategy reference.lookup.only=false skip.known.types=true \
          avro.remove.java.properties=false json.oneof.for.nullables=true",
-        Unsupported("only default schema naming and registration are supported. Remove it if consumers allow that"),
+        Unsupported("schemas are named and registered only in the usual way. Remove it if their readers allow that"),
     ),
     (
         "rule.executors* rule.actions* validation.rules.execution=disabled",
@@ -96,5 +96,5 @@ const REGISTRY: &[Rule] = &[
         "bearer.auth.client.* bearer.auth.issuer.* bearer.auth.custom.* bearer.auth.uami.* request.header.*",
         Unsupported("the registry gets only a fixed token or a password. Set bearer.auth.token or basic.auth.user.info instead"),
     ),
-    ("ssl.*", NoEffect("TLS keys must start with schema.registry.ssl, as in Java")),
+    ("ssl.*", NoEffect("the keys of TLS begin with schema.registry.ssl, as in Java")),
 ];

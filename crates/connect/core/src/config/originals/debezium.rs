@@ -52,7 +52,7 @@ const COMMON_CDC_RULES: &[Rule] = &[
     ),
     ("custom.metric.tags advanced.metrics.enable statistics.metrics.enabled", NO_JMX),
     ("errors.max.retries retriable.restart.connector.wait.ms", NoEffect("the worker restarts a failed task, with its own backoff")),
-    ("snapshot.delay.ms=0 streaming.delay.ms=0", NoEffect("snapshots and streaming start without delay")),
+    ("snapshot.delay.ms=0 streaming.delay.ms=0", NoEffect("a snapshot and the stream begin at once")),
     ("event.processing.failure.handling.mode", NoEffect("a change that cannot be read always fails the task, and is never skipped")),
     ("include.schema.comments", Ignored("schemas get no comments")),
     ("notification.enabled.channels", Ignored("no notifications are sent")),
@@ -65,13 +65,13 @@ const COMMON_CDC_RULES: &[Rule] = &[
     ),
     (
         "source.struct.version=v2 sourceinfo.struct.maker transaction.metadata.factory",
-        Unsupported("only the default event format is supported. Remove it if consumers can read that"),
+        Unsupported("events have only the usual form. Remove it if their consumers can read that"),
     ),
     (
         "transaction.topic=${database.server.name}.transaction",
         Unsupported("that topic's name begins with topic.prefix and a dot. Put the rest of the name into topic.transaction instead"),
     ),
-    ("database.connection.factory.class", Unsupported("Java classes do not run here. Remove it if a host and a password are sufficient")),
+    ("database.connection.factory.class", Unsupported("Java classes do not run here. Remove it if the host and the password will do")),
     ("database.* driver.*", DebeziumDriverPrefix),
 ];
 
@@ -82,30 +82,27 @@ const POSTGRES: &[Rule] = &[
     conversion_rule("truncate.handling.mode", "skipped.operations", &[("include", "none"), ("skip", "t")]),
     conversion_rule("database.ssl", "database.sslmode", &[("true", "verify-full"), ("false", "prefer")]),
     ("snapshot.mode=exported", OldValue("initial")),
-    ("database.history database.history.* schema.history.*", NoEffect("the PostgreSQL connector keeps no schema history")),
+    ("database.history database.history.* schema.history.*", NoEffect("the connector for PostgreSQL keeps no history of schemas")),
     ("database.whitelist database.blacklist database.include.list database.exclude.list", NoEffect("only database.dbname is captured")),
     ("create.slot.command.timeout lsn.flush.timeout.* slot.seek.to.known.offset.on.start schema.refresh.mode", JAVA_TUNING),
     (
         "plugin.name=decoderbufs|wal2json|wal2json_rds|wal2json_streaming|wal2json_rds_streaming",
         Fallback("pgoutput", "only pgoutput is read, which needs a publication and a slot of its own"),
     ),
-    (
-        "snapshot.isolation.mode=read_committed|read_uncommitted",
-        Fallback("repeatable_read", "a snapshot always reads one consistent point in time"),
-    ),
+    ("snapshot.isolation.mode=read_committed|read_uncommitted", Fallback("repeatable_read", "a snapshot always sees one moment")),
     (
         "slot.drop.on.stop slot.drop_on_stop=false",
         NoEffect("each restart would lose changes. The slot outlasts the connector, and fills the disk until you drop it"),
     ),
     ("xmin.fetch.interval.ms", Ignored("events have no xmin")),
-    ("slot.stream.params", Unsupported("these may select tables. Use table.include.list instead")),
+    ("slot.stream.params", Unsupported("they may choose tables. Choose those with table.include.list instead")),
     ("database.initial.statements", Unsupported("no statements are run. Give the user those settings with ALTER ROLE instead")),
     ("topic.selection.strategy=topic_per_table", Unsupported("each table has its topic. Join topics with ByLogicalTableRouter instead")),
     (
         "database.sslfactory=org.postgresql.ssl.NonValidatingFactory|org.postgresql.ssl.LibPQFactory",
-        Unsupported("ottla uses no JDBC driver. Replace it with database.sslmode=verify-full"),
+        Unsupported("there is no JDBC driver to take it. Replace it with database.sslmode=verify-full"),
     ),
-    ("driver.ssl*", Unsupported("ottla uses no JDBC driver. Change the key's prefix from driver to database")),
+    ("driver.ssl*", Unsupported("there is no JDBC driver to take it. Begin its name with database in place of driver")),
 ];
 
 const HISTORY_CLASSES: &[(&str, &str)] = &[
@@ -132,9 +129,9 @@ const MYSQL: &[Rule] = &[
          use.nongraceful.disconnect schema.history.internal.memory.optimization schema.history.internal.kafka.buffer.batch.size",
         JAVA_TUNING,
     ),
-    ("gtid.new.channel.position=earliest", NoEffect("a new server's transactions are always read from the beginning")),
+    ("gtid.new.channel.position=earliest", NoEffect("the transactions of a new server are read from the first")),
     ("gtid.ignore.on.recovery=false", Ignored("the task continues at the GTIDs of its offset")),
-    ("snapshot.new.tables=off", Ignored("existing rows of a newly included table are read only by ottla connect snapshot")),
+    ("snapshot.new.tables=off", Ignored("the rows of a table that joins the lists are read only by ottla connect snapshot")),
     ("snapshot.mode=never", Fallback("no_data", "without an offset, the task begins at the end of the binlog and not at its start")),
     (
         "snapshot.locking.mode=minimal_percona|minimal_percona_no_table_locks",
@@ -147,7 +144,7 @@ const MYSQL: &[Rule] = &[
     ),
     (
         "database.trustCertificateKeyStoreUrl database.clientCertificateKeyStoreUrl database.serverSslCert",
-        Unsupported("ottla uses no JDBC driver. Name PEM files in database.ssl.truststore and database.ssl.keystore instead"),
+        Unsupported("there is no JDBC driver to take it. Name PEM files in database.ssl.truststore and database.ssl.keystore instead"),
     ),
 ];
 
@@ -160,7 +157,7 @@ const MONGODB: &[Rule] = &[
     rename_rule("field.blacklist", "field.exclude.list"),
     rename_rule("heartbeat.topics.prefix", "topic.heartbeat.prefix"),
     rename_rule("initial.sync.max.threads", "snapshot.max.threads"),
-    ("mongodb.hosts", Unsupported("this address format is obsolete. Put the servers in mongodb.connection.string instead")),
+    ("mongodb.hosts", Unsupported("the servers are named in another form now. Write them into mongodb.connection.string instead")),
     // A user coming from a relational connector who just removed these would capture everything.
     (
         "table.include.list table.exclude.list",

@@ -22,7 +22,7 @@ const CONNECTION_RULES: &[Rule] = &[
          idTokenFile jaasApplicationName kerberosServerName keyStore ociConfigFile password1 password2 password3 requireAuth \
          restrictedAuth serverRSAPublicKeyFile serverSslCert servicePrincipalName sslContextProvider sslhostnameverifier \
          sslpasswordcallback tlsCiphersuites tlsSocketType tlsVersions=TLSv1.2|TLSv1.2,TLSv1.3 trustCertificateKeyStoreUrl trustStore",
-        Unsupported("this security setting would not be applied. Remove it if the connector's own TLS keys are sufficient"),
+        Unsupported("the connection would be protected in another way than it says. Remove it if the connector's own keys for TLS will do"),
     ),
     (
         "localSocket pipe service socketFactory socksProxyHost targetServerType=any|primary|master",
@@ -30,7 +30,7 @@ const CONNECTION_RULES: &[Rule] = &[
     ),
     (
         "initSql options propertiesTransform queryInterceptors sessionVariables",
-        Unsupported("ottla uses no JDBC driver. Remove it if you can set the same on the database user"),
+        Unsupported("there is no JDBC driver to take it. Remove it if the user's own settings in the database can do the same"),
     ),
 ];
 
@@ -40,7 +40,7 @@ const VALUE_RULES: &[Rule] = &[(
      date_string_format forceConnectionTimeZoneToSession=false jdbcCompliantTruncation=true maxRows=-1 padCharsWithSpace=false \
      preserveInstants=true readOnly=false sendFractionalSeconds=true timezone tinyInt1isBit=true transactionIsolation \
      transformedBitIsBoolean=false uuidAsString=false yearIsDateType=true",
-    Unsupported("it changes the values that Java's driver reads or writes. Remove it if the defaults are acceptable"),
+    Unsupported("Java's driver reads or writes other values with it. Remove it if the usual ones will do"),
 )];
 
 /// Returns the rule for a driver parameter that is unsafe to ignore.

@@ -16,7 +16,7 @@ pub(super) const PLUGIN_RULES: &[JavaPluginRules] = &[
 
 pub(super) const CONNECTOR_RULES: &[Rule] = &[
     ("consumer.override.enable.auto.commit=false", Ignored("a sink commits only what it has written")),
-    ("producer.override.transactional.id", Ignored("each task has its own id")),
+    ("producer.override.transactional.id", Ignored("each task has an id of its own")),
     ("producer.override.*", ClientPrefix(Producer)),
     ("consumer.override.*", ClientPrefix(Consumer)),
     ("admin.override.*", ClientPrefix(Admin)),
@@ -33,7 +33,7 @@ const MIRROR: &[Rule] = &[
     (
         "consumer.group.id source.consumer.group.id target.consumer.group.id \
          producer.transactional.id source.producer.transactional.id target.producer.transactional.id",
-        NoEffect("the worker manages offsets and transactions"),
+        NoEffect("the worker keeps the positions and the transactions"),
     ),
     ("source.cluster.* target.cluster.*", ConnectionPrefix),
     ("consumer.* source.consumer.* target.consumer.*", ClientPrefix(Consumer)),

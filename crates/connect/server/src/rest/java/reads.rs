@@ -144,8 +144,7 @@ impl HybridRequest<'_> {
     /// Warns of a name in both groups, after an interrupted move or direct use of Java's API.
     fn warn_of_duplicate(&self, name: &str, status: &mut Value) {
         if status["connector"].is_object() && status["connector"]["trace"].is_null() {
-            status["connector"]["trace"] =
-                json!(format!("Java's workers have a connector {name} too; 'ottla connect move' removes the duplicate"));
+            status["connector"]["trace"] = json!(format!("Java's workers have a connector {name} too; 'ottla connect move' leaves one"));
         }
     }
 

@@ -13,7 +13,7 @@ use super::numbers;
 
 /// The server's own nesting limit is 100.
 const MAX_DEPTH: usize = 128;
-const BAD_PARTIAL_UPDATE: &str = "has a partial JSON update that does not apply to the old value";
+const BAD_PARTIAL_UPDATE: &str = "has a partial update of JSON that does not fit the old value";
 
 pub(super) enum Json {
     /// The scalar's JSON text.

@@ -101,7 +101,7 @@ impl Changes {
                 return Ok(changes);
             }
         }
-        Err("the statement has too many items".to_owned())
+        Err("it is too long".to_owned())
     }
 
     /// Reads columns and constraints, and the closing parenthesis.
@@ -114,7 +114,7 @@ impl Changes {
                 return tokens.expect_symbol(')');
             }
         }
-        Err("the statement has too many items".to_owned())
+        Err("it is too long".to_owned())
     }
 
     fn column(&mut self, tokens: &mut Tokens<'_>, old: Option<String>, is_conditional: bool) -> Parsed<()> {

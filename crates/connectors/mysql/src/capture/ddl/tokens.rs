@@ -206,7 +206,7 @@ impl<'a> Tokens<'a> {
             return Ok(());
         }
         Err(match &self.next {
-            Some(Token::Word(word)) => format!("unexpected token {}", word.chars().take(64).collect::<String>()),
+            Some(Token::Word(word)) => format!("{} has no known meaning there", word.chars().take(64).collect::<String>()),
             _ => "a clause has an unknown form".to_owned(),
         })
     }

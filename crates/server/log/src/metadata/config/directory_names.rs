@@ -42,13 +42,13 @@ fn syntax_problem(name: &str) -> Option<(&'static str, &'static str)> {
     let is_variable =
         |part: &str| part.strip_prefix('$').is_some_and(|rest| rest.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_'));
     if name.split_whitespace().skip(1).any(|word| word.starts_with('#')) {
-        Some(("a trailing comment is treated as part of the value", "put the comment on a line of its own"))
+        Some(("a comment behind a value is a part of the value", "put the comment on a line of its own"))
     } else if is_quoted(name) || name.starts_with(['"', '\'']) {
         Some(("quotes are a part of the value", "write it without the quotes"))
     } else if name.starts_with('~') {
-        Some(("only a shell replaces ~", "use an absolute path"))
+        Some(("only a shell replaces ~", "write the whole path"))
     } else if name.contains("${") || name.contains("$(") || name.split(['/', '-', '_', '.']).any(is_variable) {
-        Some(("the variable in the path was not expanded", "use an absolute path, use ${env:NAME} with config.providers"))
+        Some(("nothing has replaced the variable in it", "write the whole path, use ${env:NAME} with config.providers"))
     } else {
         None
     }

@@ -85,7 +85,7 @@ mod tests {
         assert_eq!(
             rejection_message("create.topic.policy.class.name", "com.example.Policy").as_deref(),
             Some(
-                "create.topic.policy.class.name=com.example.Policy: topic creation would bypass this policy, since ottla loads no Java \
+                "create.topic.policy.class.name=com.example.Policy: topics would be created without asking it, since ottla loads no Java \
                  classes (its topic.policy.* settings have the usual rules); remove the setting to go on without it"
             )
         );

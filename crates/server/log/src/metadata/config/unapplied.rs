@@ -46,16 +46,14 @@ pub fn secret_reference_warning(name: &str, text: &str, properties: &BTreeMap<St
 fn controller_warning(broker: &str, name: &str, text: &str) -> Option<String> {
     // A reference can have another value on each node, and can change without a record, so an election
     // that relied on it could lose records.
-    let unresolved = |effect: &str| {
-        Some(format!("the controller does not resolve config provider references, so it {effect}; set {name} to a plain value"))
-    };
+    let unresolved = |effect: &str| Some(format!("the controller resolves no reference, so it {effect}; set {name} to a plain value"));
     match name {
         UNCLEAN_ELECTION if !broker.is_empty() => {
-            Some(format!("{name} applies only while node {broker} is the active controller; set it for all brokers, or on the topics"))
+            Some(format!("{name} counts only while node {broker} is the active controller; set it for all brokers, or on the topics"))
         }
-        UNCLEAN_ELECTION if is_provider_reference(text) => unresolved("treats this config as false"),
+        UNCLEAN_ELECTION if is_provider_reference(text) => unresolved("takes this one for false"),
         MIN_ISR if is_provider_reference(text) => {
-            unresolved("keeps no eligible leader replicas, and an Apache Kafka controller does not replace failed leaders")
+            unresolved("keeps no eligible leader replicas, and Apache Kafka's replaces no dead leader")
         }
         _ => None,
     }
