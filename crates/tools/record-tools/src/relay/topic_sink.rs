@@ -199,10 +199,11 @@ impl TopicSink {
                     }
                 }
             }
-            if unconfirmed_count == 0 {
-                break;
-            } else if seen == before {
+            // A throttled or stalled broker returns no records, which says nothing about the target.
+            if seen == before {
                 return Err(RetriableError(format!("{name} returns no records at offset {seen}")).into());
+            } else if unconfirmed_count == 0 {
+                break;
             }
         }
         let unknown = (removed + (range.end - seen).max(0)).min(unconfirmed_count);
