@@ -11,7 +11,7 @@ use ottla::protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest, Met
 use rustix::process::Signal;
 use tempfile::TempDir;
 use test_support::broker::{Broker, command};
-use test_support::connection::{Connection, produce_request};
+use test_support::connection::{Connection, fetch_request, produce_request};
 use test_support::ports::free_address;
 use test_support::records::batch;
 use test_support::wait::wait_until;
@@ -126,6 +126,11 @@ fn a_hung_disk_blocks_no_other_work_and_later_catches_up() {
     assert_eq!(client.produce("t", sound, batch(&["sound"]), -1).error_code, 0);
     assert_eq!(client.fetch("t", sound, 0).high_watermark, 1);
     assert_eq!(client.fetch("t", hung[0], 0).error_code, 0);
+    let mut repair = fetch_request("t", hung[0], 0);
+    let topics = client.call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
+    repair.topics[0].topic_id = topics.iter().find(|topic| topic.partitions.len() == 8).expect("topic t").topic_id;
+    (repair.replica_state.replica_id, repair.replica_state.replica_epoch) = (-2, 0);
+    assert_eq!(client.call(&repair, 15).responses[0].partitions[0].error_code, ErrorCode::ReplicaNotAvailable.code());
     let (mut impatient, request) =
         (node.broker.connect(), ProduceRequest { timeout_ms: 1, ..produce_request("t", hung[0], batch(&["late"]), 1) });
     impatient.send(&request, 9);

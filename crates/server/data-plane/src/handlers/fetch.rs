@@ -394,6 +394,8 @@ pub fn read_partitions(
             let params = fetch_params(wanted, limits, pass.bytes + reserved_bytes);
             pass.cold.read(partition, params.max_bytes, || match limits.follower {
                 None if partition.is_stalled() && limits.is_client => partition.fetch_while_stalled(),
+                // A repair would take a storage error for damage on this replica.
+                None if partition.is_stalled() => Err(ErrorCode::ReplicaNotAvailable),
                 None if partition.check_not_deposed().is_err() && limits.is_client => Err(ErrorCode::NotLeaderOrFollower),
                 None if limits.reads_followers => partition.fetch_from_replica(&params),
                 None => partition.fetch(&params),
