@@ -195,6 +195,7 @@ impl Controller {
                 records.push(config_record(resource, name, new_value));
             }
         }
+        self.keep_tiering_default(resource, &mut records);
         self.validate_changes(resource, &records, false)?;
         Ok(records)
     }
@@ -209,6 +210,7 @@ impl Controller {
         let mut records: Vec<VersionedRecord> = set.map(|(name, value)| config_record(resource, name, value.clone())).collect();
         let unset = current.keys().filter(|name| !wanted.contains_key(*name));
         records.extend(unset.map(|name| config_record(resource, name, None)));
+        self.keep_tiering_default(resource, &mut records);
         self.validate_changes(resource, &records, false)?;
         Ok(records)
     }

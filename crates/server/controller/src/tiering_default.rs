@@ -1,8 +1,9 @@
-//! Enables tiered storage on new topics if `log.remote.storage.enable` is set.
+//! Enables tiered storage on new topics if `log.remote.storage.enable` is set, and keeps it on.
 
 use std::collections::BTreeMap;
 
-use ottla_log::metadata::image::ConfigResource;
+use ottla_log::metadata::image::{ConfigResource, ConfigResourceType};
+use ottla_log::metadata::record::{MetadataRecord, VersionedRecord};
 
 use super::Controller;
 use super::config_names::{CLEANUP_POLICY, REMOTE_STORAGE_ENABLE};
@@ -28,5 +29,26 @@ impl Controller {
                 }
             }
         }
+    }
+
+    /// Drops the deletions of overrides that the default would set again. Tools that manage topics
+    /// delete each override that they have not declared.
+    pub(super) fn keep_tiering_default(&self, resource: &ConfigResource, records: &mut Vec<VersionedRecord>) {
+        let current = self.configs_of(resource);
+        let is_tiered = current.get(REMOTE_STORAGE_ENABLE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
+        if resource.type_ != ConfigResourceType::Topic || !is_tiered {
+            return;
+        }
+        let mut configs = current.clone();
+        for record in records.iter() {
+            let MetadataRecord::Config(change) = &record.record else { continue };
+            match &change.value {
+                Some(value) => configs.insert(change.name.clone(), value.clone()),
+                None => configs.remove(&change.name),
+            };
+        }
+        self.maybe_tier_new_topic(&resource.name, &mut configs);
+        let is_kept = |name: &str| configs.get(name).zip(current.get(name)).is_some_and(|(new, old)| new.eq_ignore_ascii_case(old.trim()));
+        records.retain(|it| !matches!(&it.record, MetadataRecord::Config(change) if change.value.is_none() && is_kept(&change.name)));
     }
 }
