@@ -373,7 +373,7 @@ def off_and_on(day: Day) -> None:
     day.expect_no_offload()
     day.check_records()
     day.start = day.offset("earliest-local")
-    day.configure("remote.storage.enable=false,remote.log.delete.on.disable=true")
+    day.configure("remote.storage.enable=false,remote.log.delete.on.disable=true,local.retention.bytes=0")
     soon(lambda: not day.stored(), "an empty store")
     day.write()
     day.check_records()

@@ -14,14 +14,14 @@ const DELAY: &str = "remote.log.delete.delay.ms=3600000";
 const ONE_LIST: &str = "rlmm.config.remote.log.metadata.topic.num.partitions=1";
 const LIST: &str = "__remote_log_metadata-0";
 const UNCLEAN: &str = "unclean.leader.election.enable=true";
-const DISABLE_TIERING: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
+pub(super) const DISABLE_TIERING: &str = "remote.storage.enable=false,remote.log.delete.on.disable=true";
 
-fn break_store(tiered: &TieredCluster) {
+pub(super) fn break_store(tiered: &TieredCluster) {
     std::fs::rename(tiered.store(), tiered.dir.path().join("away")).expect("renamed");
     std::fs::write(tiered.store(), "").expect("written");
 }
 
-fn repair_store(tiered: &TieredCluster) {
+pub(super) fn repair_store(tiered: &TieredCluster) {
     std::fs::remove_file(tiered.store()).expect("removed");
     std::fs::rename(tiered.dir.path().join("away"), tiered.store()).expect("renamed");
 }
@@ -287,7 +287,8 @@ fn elect_before_backfill(after_switch: impl Fn(&TieredCluster)) {
     await_isr(&tiered, "t", &[1, 2]);
     assert!(tiered.local_segments(2, "t")[0] >= 30);
     stop(&mut tiered, 2);
-    tiered.alter("t", DISABLE_TIERING);
+    // The leader keeps its whole log, which is more than local retention requires of its successor.
+    tiered.alter("t", &format!("{DISABLE_TIERING},local.retention.bytes=1"));
     wait_until("the leader has decided", || tiered.log(1).contains("may still need them") || tiered.remote_segments("t").is_empty());
     after_switch(&tiered);
     stop(&mut tiered, 1);

@@ -2,6 +2,8 @@
 
 use ottla::client::producer::partition_for_key;
 use ottla::common::uuid::Uuid;
+use ottla::protocol::batch::BatchBuilder;
+use ottla::protocol::compression::Compression;
 use ottla::protocol::error_code::ErrorCode;
 use ottla_tiered_storage::SegmentMetadata;
 use ottla_tiered_storage::list::SegmentList;
@@ -54,6 +56,35 @@ fn the_topics_cannot_be_written_deleted_cut_or_repartitioned() {
         assert_eq!(tiered.leader(topic).produce(topic, 0, batch(&["a copy"]), -1).error_code, ErrorCode::InvalidTopicException.code());
     }
     tiered.alter_brokers("log.retention.ms=1000,log.retention.bytes=1000");
+}
+
+#[test]
+fn records_before_the_oldest_listed_segment_are_deleted() {
+    use SegmentState::{CopyFinished, CopyStarted, DeleteFinished, DeleteStarted};
+    let mut tiered = TieredCluster::start(2, &[ONE_PARTITION, "remote.log.sweep.interval.ms=200"]);
+    tiered.fill("expired", "1");
+    tiered.fill("oldest", "1");
+    assert_eq!(tiered.delete_records("expired", 30), ErrorCode::None);
+    tiered.await_offset(METADATA_TOPIC, -1, 18);
+    let mut writer = tiered.leader(METADATA_TOPIC);
+    writer.client_id = "__remote_log_metadata_client_7_producer";
+    let mut events = BatchBuilder::new(Compression::None);
+    for id in 0..2500 {
+        let segment = SegmentMetadata { id: Uuid::from_u128(id), leader_epochs: vec![(0, 0)], ..Default::default() };
+        for state in [CopyStarted, CopyFinished, DeleteStarted, DeleteFinished] {
+            events.append(0, None, Some(&Event::new(&segment, state).encode().expect("valid")[..]), &[]).expect("appended");
+        }
+    }
+    assert_eq!(writer.produce(METADATA_TOPIC, 0, events.finish().expect("a batch"), -1).error_code, 0);
+    tiered.fill("t", "1:2");
+    assert_eq!(tiered.offset(METADATA_TOPIC, EARLIEST), 0);
+    tiered.tool("kafka-topics --delete --topic oldest");
+    tiered.await_offset(METADATA_TOPIC, EARLIEST, 10_018);
+    // Three uploads, three deletions, and the four events of the last segment of `expired` remain.
+    tiered.await_offset(METADATA_TOPIC, -1, 10_018 + 6 + 6 + 4);
+    tiered.take(1).terminate();
+    tiered.assert_has("t", 0..35);
+    assert!([1, 2].iter().all(|&id| !tiered.log(id).contains("segments of the store")));
 }
 
 /// Returns a filled cluster whose controller, like Apache Kafka's, does not guard the topic.

@@ -14,5 +14,6 @@ mod reads;
 mod replicas;
 mod restore;
 mod serve_remote;
+mod switch_off;
 mod uploads;
 mod watching;

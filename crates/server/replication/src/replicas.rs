@@ -29,6 +29,8 @@ use tracing::{debug, error, info, warn};
 
 use self::changes::{Backlog, PartitionAction};
 #[doc(hidden)]
+pub use self::switch_off::Drain;
+#[doc(hidden)]
 pub use self::tiers::TierConfigs;
 use ottla_log::metadata::delta::MetadataDelta;
 use ottla_log::metadata::image::{ConfigResource, MetadataImage, PartitionRegistration, TopicImage, directory};
@@ -427,7 +429,7 @@ impl Replicas {
         image: &MetadataImage,
     ) -> Option<Arc<Log>> {
         let tier_config = self.tier_config(image, &topic.name);
-        if self.apply_tier_config_or_reject(topic, topic_partition, tier_config, false) {
+        if self.apply_tier_config_or_reject(topic, topic_partition, tier_config, None) {
             return None;
         }
         let assigned = assigned_directory(registration, self.host.broker_id);

@@ -11,9 +11,11 @@ mod limits;
 mod lists;
 mod log_starts;
 mod marker_searches;
+mod metadata_retention;
 mod ownership;
 mod replica;
 mod status;
+mod switch_off;
 mod tier;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -142,6 +144,7 @@ impl Tiering {
     pub async fn run(self: Arc<Self>) {
         let mut tasks = JoinSet::new();
         tasks.spawn(boxed(lists::follow_metadata_topic(Arc::clone(&self))));
+        tasks.spawn(boxed(metadata_retention::run(Arc::clone(&self))));
         tasks.spawn(boxed(deleted_topics::run(Arc::clone(&self))));
         tasks.spawn(boxed(clone_detection::track_broker_locations(Arc::clone(&self))));
         tasks.spawn(boxed(ownership::renew_while_idle(Arc::clone(&self))));

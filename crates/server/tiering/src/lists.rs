@@ -132,6 +132,11 @@ impl SegmentLists {
         if is_whole || !samples.is_empty() || image.topics.topic(METADATA_TOPIC).is_none() { Ok(samples) } else { Err(not_ready_error()) }
     }
 
+    /// Returns the offset up to which a partition of the topic is loaded.
+    pub(super) fn loaded_until(&self, index: i32) -> i64 {
+        self.shards.borrow().get(index as usize).map_or(0, |shard| shard.progress().cursor.next_offset)
+    }
+
     pub(super) fn forget(&self, topic_id: Uuid) {
         let shards = self.shards.borrow().clone();
         for shard in shards {

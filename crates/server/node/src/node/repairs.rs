@@ -6,6 +6,7 @@
 pub(super) mod backfill;
 pub(super) mod holes;
 mod peer;
+mod remote_source;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

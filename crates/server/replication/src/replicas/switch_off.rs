@@ -1,7 +1,6 @@
-//! Disables tiering for a log (KIP-950). The current leader drops its remote records at once. Other
+//! Disables tiering for a log (KIP-950). A leader whose log is all local stops at once. Other
 //! replicas *drain*: they stay tiered, without uploads or local retention, until they have
-//! backfilled the others' local records. If elected meanwhile, they serve the rest from remote
-//! storage.
+//! backfilled the records that the partition keeps. Meanwhile those are served from remote storage.
 //!
 //! Differs: in Kafka each replica keeps only its local segments, so an election can lose records.
 
@@ -27,33 +26,51 @@ pub(super) const DRAINING: TierConfig = TierConfig {
     skips_uploaded: false,
 };
 
+/// The state of a draining replica.
+#[doc(hidden)]
+#[derive(Clone, Default)]
+pub struct Drain {
+    /// The leader epoch in which tiering was disabled, if this replica was the leader.
+    pub led_in_epoch: Option<i32>,
+    /// Why the backfill keeps failing.
+    pub problem: Option<String>,
+    is_done: bool,
+}
+
 impl Replicas {
+    #[doc(hidden)]
+    pub fn drain(&self, name: &TopicPartition) -> Option<Drain> {
+        self.tiers.state().draining.get(name).cloned()
+    }
+
     #[doc(hidden)]
     pub fn is_draining(&self, name: &TopicPartition) -> bool {
         self.tiers.state().draining.contains_key(name)
     }
 
     /// Applies the topic's tiering `config` to a log, or starts draining it.
-    pub(super) fn switch_tiering(&self, log: &Log, config: Option<TierConfig>, has_followers: bool, has_led: bool) {
+    pub(super) fn switch_tiering(&self, log: &Log, config: Option<TierConfig>, has_followers: bool, led_in_epoch: Option<i32>) {
         let (name, Some(remote)) = (log.topic_partition(), self.tiers.remote.get()) else { return self.set_tier_config(log, config) };
-        let is_off = config.is_none() && has_followers && (log.was_tiered() || may_be_switched_off(&self.host.image(), &name.topic));
-        // Even a fully local log may be about to be rebuilt from remote storage.
-        let may_drain = is_off && (log.is_tiered() || log.relies_on_store());
+        let is_off = config.is_none() && (log.was_tiered() || (has_followers && may_be_switched_off(&self.host.image(), &name.topic)));
+        // Even a fully local follower may be about to be rebuilt from remote storage.
+        let may_follow = has_followers && led_in_epoch.is_none();
+        let may_drain = is_off && (log.relies_on_store() || (may_follow && log.is_tiered()));
         // Apache Kafka's logs have no tiering marker. The only hint is a log start below the local
         // start, which a stale checkpoint can also cause.
         let was_tiered = is_off || (config.is_none() && has_followers && log.relies_on_store());
         let is_shortened = was_tiered && log.local_log_start_offset() > 0;
         let has_changed = {
             let mut state = self.tiers.state();
-            let is_done = state.draining.remove(name);
-            let drains = may_drain && !is_done.unwrap_or(has_led);
+            let known = state.draining.remove(name);
+            let (has_drained, drain) = (known.is_some(), known.unwrap_or(Drain { led_in_epoch, ..Drain::default() }));
+            let drains = may_drain && !drain.is_done;
             if drains {
-                state.draining.insert(name.clone(), false);
+                state.draining.insert(name.clone(), drain);
             }
             if drains || is_shortened {
                 state.switched_off.insert(name.clone(), (0, 0));
             }
-            drains != is_done.is_some()
+            drains != has_drained
         };
         self.set_tier_config(log, config);
         if has_changed {
@@ -79,14 +96,18 @@ impl Replicas {
                 // A concurrent config change schedules another check.
                 let mut state = self.tiers.state();
                 if drains && !state.switched_off.contains_key(&name) {
-                    state.draining.entry(name.clone()).and_modify(|is_done| *is_done = true);
+                    state.draining.entry(name.clone()).and_modify(|drain| drain.is_done = true);
                     drop(state);
                     self.host.defer_partition(&name);
                 }
                 continue;
             };
             match tries % 4 {
-                3 if drains => warn!("{name}: this replica stays tiered until its disk has the oldest records of the others: {problem}"),
+                3 if drains => {
+                    let problem = format!("this replica stays tiered until its disk has the partition's oldest records: {problem}");
+                    warn!("{name}: {problem}");
+                    self.tiers.state().draining.entry(name.clone()).and_modify(|drain| drain.problem = Some(problem));
+                }
                 3 => warn!("{name}: this replica may lack its leader's oldest records, which are lost if it is elected: {problem}"),
                 _ => {}
             }

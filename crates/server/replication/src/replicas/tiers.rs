@@ -17,7 +17,7 @@ use ottla_wire::internal::sync::Mutex;
 use tokio::time::timeout;
 use tracing::{error, info, warn};
 
-use super::switch_off::DRAINING;
+use super::switch_off::{DRAINING, Drain};
 use super::{Replicas, partition_key};
 use crate::leader_session::PartitionKey;
 use crate::partition::Partition;
@@ -56,8 +56,8 @@ pub(super) struct State {
     incomplete: BTreeMap<TopicPartition, (u64, u32)>,
     /// The logs that may need backfill after tiering was disabled, with retry time and count.
     pub(super) switched_off: BTreeMap<TopicPartition, (u64, u32)>,
-    /// The logs still draining after tiering was disabled, and whether their backfill is done.
-    pub(super) draining: BTreeMap<TopicPartition, bool>,
+    /// The logs still draining after tiering was disabled.
+    pub(super) draining: BTreeMap<TopicPartition, Drain>,
 }
 
 impl Tiers {
@@ -136,17 +136,17 @@ impl Replicas {
     }
 
     /// Applies `config` to the partition's log, even if unused. Returns whether the partition must
-    /// stay offline. `has_led` means that this broker is leader both before and after the change.
+    /// stay offline. `led_in_epoch` is set if this broker leads both before and after the change.
     pub(super) fn apply_tier_config_or_reject(
         &self,
         topic: &TopicImage,
         name: &TopicPartition,
         config: Option<TierConfig>,
-        has_led: bool,
+        led_in_epoch: Option<i32>,
     ) -> bool {
         if let Some(log) = self.log_dirs.log(name).filter(|log| log.topic_id().is_none_or(|id| id == topic.id)) {
             let has_followers = topic.partition(name.partition).is_some_and(|it| it.replicas.len() > 1);
-            self.switch_tiering(&log, config, has_followers, has_led);
+            self.switch_tiering(&log, config, has_followers, led_in_epoch);
         }
         if config.is_none() || self.tiers.remote.get().is_some() {
             return false;
@@ -167,9 +167,9 @@ impl Replicas {
         // Skip deleted topics, whose missing configs must not be treated as disabling tiering.
         let Some(topic) = image.topics.topic_by_id(partition.topic_id()) else { return false };
         let (name, config) = (partition.topic_partition(), self.tier_config(image, &topic.name));
-        let has_led =
-            partition.is_leader() && topic.partition(name.partition).is_some_and(|it| it.leader_epoch == partition.leader_epoch());
-        if partition.with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, has_led)) {
+        let leader_epoch = topic.partition(name.partition).map(|it| it.leader_epoch);
+        let led_in_epoch = leader_epoch.filter(|&epoch| partition.is_leader() && epoch == partition.leader_epoch());
+        if partition.with_same_log(|| self.apply_tier_config_or_reject(topic, name, config, led_in_epoch)) {
             partition.set_offline();
             return true;
         }

@@ -225,6 +225,14 @@ impl<'a> ReplicaView<'a> {
         expiry
     }
 
+    /// Returns the first offset that `retention` keeps. Unlike expiry, this passes a hole if the
+    /// segment after it has expired.
+    pub fn first_retained_offset(self, retention: Retention, local: &[(i64, u64)], now_ms: i64) -> i64 {
+        let from = |log_start_offset: i64| ReplicaView { log_start_offset, ..self }.expiry(retention, local, now_ms).log_start_offset;
+        let past_hole = self.holes().into_iter().rev().find_map(|hole| Some(from(hole.end)).filter(|&offset| offset > hole.end));
+        past_hole.unwrap_or_else(|| from(self.log_start_offset))
+    }
+
     /// Returns whether the log start has passed a segment. Diverged segments stay until then too,
     /// because another unclean election may revive their history.
     fn is_below_log_start(self, entry: &SegmentEntry) -> bool {

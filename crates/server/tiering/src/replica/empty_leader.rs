@@ -20,7 +20,7 @@ use crate::{partition_key, text, view};
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn with_repair_hint(error: impl std::fmt::Display) -> String {
-    format!("{error}; repair the store, or give its records up by switching the topic's tiering off")
+    format!("{error}; repair the store, or give its records up by switching the topic's tiering off with local.retention.bytes=0")
 }
 
 impl TieringRound<'_> {

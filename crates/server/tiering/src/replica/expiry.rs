@@ -34,7 +34,7 @@ impl TieringRound<'_> {
     async fn retention_start_offset(&mut self) -> Result<i64, String> {
         let config = self.log.config();
         if !config.cleanup_policy.delete {
-            if config.cleanup_policy.compact {
+            if config.cleanup_policy.compact && !self.tiering.replicas.is_draining(self.log.topic_partition()) {
                 return Err("the brokers' default cleanup.policy is compact, which tiering forbids; set delete on the topic".to_owned());
             }
             return Ok(self.history.log_start_offset);

@@ -1,17 +1,23 @@
-//! After tiering is disabled, backfills old records from another replica. This replica may have
-//! skipped them because they were in remote storage. Kafka leaves them under-replicated.
+//! After tiering is disabled, backfills the old records that a replica has only in remote storage.
+//! The leader gets all within local retention, and the followers get what the leader has.
 
 use std::sync::Arc;
 
 use ottla_data_plane::context::Broker;
 use ottla_log::internal::{RepairError, Source};
+use ottla_log::storage::fs;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_wire::protocol::batch::Batches;
 use tracing::info;
 
-use super::peer::Peer;
+use super::peer::{Peer, unless_stopping};
+use super::remote_source::RemoteSource;
+
+/// The disk space that a leader's backfill leaves free, unless 5 % of the disk is less.
+const RESERVED_BYTES: u64 = 2 << 30;
+const ADVICE: &str = "fix that, switch tiering on again, or give these records up with local.retention.bytes=0";
 
 /// Backfills the partitions whose tiering was disabled. Blocks.
 pub(in crate::node) fn run(broker: &Broker) {
@@ -24,25 +30,59 @@ fn repair_error(reason: &str) -> RepairError {
 
 fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairError> {
     let log = partition.check_disk().and_then(|()| partition.log()).map_err(|_| repair_error("it is offline"))?;
-    let (name, own_start, leads) = (partition.topic_partition(), log.local_log_start_offset(), partition.is_leader());
-    let drains = broker.replicas.is_draining(name);
-    let may_lack = !leads || (drains && log.relies_on_store());
-    if !may_lack || is_tiered(&broker.image(), &name.topic) {
+    let name = partition.topic_partition();
+    match broker.replicas.drain(name) {
+        _ if is_tiered(&broker.image(), &name.topic) => Ok(()),
+        drain if !partition.is_leader() => backfill_follower(broker, partition, &log, drain.is_some()),
+        Some(drain) if log.relies_on_store() => {
+            backfill_leader(broker, partition, &log, drain.led_in_epoch == Some(partition.leader_epoch()))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// `has_led` means that no other replica has led since tiering was disabled.
+fn backfill_leader(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, has_led: bool) -> Result<(), RepairError> {
+    let Some(tiering) = &broker.tiering else { return Ok(()) };
+    let with_advice = |problem: String| RepairError::Failed(format!("{problem}; {ADVICE}"));
+    let (own_start, mut start) = (log.local_log_start_offset(), tiering.local_retention_start(partition, log).map_err(with_advice)?);
+    let peer = match peer_with_oldest_records(Peer::all(broker, partition), own_start) {
+        found if has_led || start <= log.log_start_offset() => found.unwrap_or_default(),
+        // An earlier leader may have kept more than local retention does now.
+        found => found?.inspect(|(_, its_start)| start = start.min(*its_start).max(log.log_start_offset())),
+    };
+    if start >= own_start {
         return Ok(());
     }
-    let (peers, followed) = (Peer::all(broker, partition), partition.leader_to_follow());
-    let source = match leads {
-        true => peer_with_oldest_records(peers, own_start)?,
-        false => Some(
-            peers
-                .into_iter()
-                .find(|it| followed.is_some_and(|(id, _)| id == it.id))
-                .ok_or_else(|| repair_error("the partition has no leader"))?,
-        ),
-    };
-    let Some(source) = source else { return Ok(()) };
+    // Prefer another disk, which costs no requests and works without the store.
+    if let Some((peer, _)) = peer.filter(|(_, its_start)| *its_start <= start) {
+        match copy_from(broker, partition, log, &peer, start, true) {
+            Err(RepairError::NoSource(_)) => {}
+            copied => return copied.map(|()| log_completion(partition)),
+        }
+    }
+    let spans = unless_stopping(broker, tiering.spans_before_local_log(partition, log, start));
+    let spans = spans.ok_or_else(|| repair_error("the broker stops"))?.map_err(with_advice)?;
+    if spans.is_empty() {
+        return Ok(());
+    }
+    let (total, free) = fs::space(&log.dir())?;
+    let needed = spans.iter().map(|span| span.segment.size_bytes).sum::<u64>() + log.size_bytes() + RESERVED_BYTES.min(total / 20);
+    if needed > free {
+        return Err(with_advice(format!("their download needs {needed} bytes of disk space, but only {free} are free")));
+    }
+    let source = RemoteSource { broker, storage: tiering.storage(), spans, log };
+    copy_from(broker, partition, log, &source, start, true)
+        .map(|()| log_completion(partition))
+        .map_err(|error| with_advice(error.to_string()))
+}
+
+fn backfill_follower(broker: &Broker, partition: &Arc<Partition>, log: &Arc<Log>, drains: bool) -> Result<(), RepairError> {
+    let (own_start, followed) = (log.local_log_start_offset(), partition.leader_to_follow());
+    let source = Peer::all(broker, partition).into_iter().find(|it| followed.is_some_and(|(id, _)| id == it.id));
+    let source = source.ok_or_else(|| repair_error("the partition has no leader"))?;
     let local_start = || match source.offsets().map_err(RepairError::NoSource)? {
-        offsets if offsets.relies_on_store && !leads => Err(repair_error("its leader is still tiered")),
+        offsets if offsets.relies_on_store => Err(repair_error("its leader is still tiered")),
         offsets => Ok(offsets.local_log_start_offset),
     };
     if drains && local_start()? >= own_start {
@@ -50,23 +90,14 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
     }
     let last = match source.read(own_start - 1) {
         Ok(last) => last,
-        Err(_) if source.is_out_of_range() && !leads => return Ok(()),
+        Err(_) if source.is_out_of_range() => return Ok(()),
         Err(refusal) => return Err(RepairError::NoSource(format!("{source} {refusal}"))),
     };
     let start = local_start()?.max(if drains { log.log_start_offset() } else { 0 });
-    if start >= own_start || has_expired(&log, &last, broker.replicas.host().clock.now_ms()) {
+    if start >= own_start || has_expired(log, &last, broker.replicas.host().clock.now_ms()) {
         return Ok(());
     }
-    info!("{name}: copying the offsets {start} to {} from {source}", own_start - 1);
-    let sources = [&source as &dyn Source];
-    let mut rebuild = broker.replicas.log_dirs().begin_backfill(&log, &sources, start)?;
-    rebuild.catch_up(|| broker.is_stopping())?;
-    // A non-tiered leader must not backfill, as clients have already seen its log start offset.
-    if !drains && partition.leader_to_follow().is_none() {
-        return Err(repair_error("this replica is no longer a follower"));
-    }
-    partition.replace_log(|| rebuild.finish().map(Some))?;
-    broker.replicas.register_group_commit(partition);
+    copy_from(broker, partition, log, &source, start, drains)?;
     let Ok(log) = partition.log() else { return Err(repair_error("it is offline")) };
     if !drains {
         // The records may have been deleted: the local log ignored any DeleteRecords below its own
@@ -74,13 +105,48 @@ fn backfill(broker: &Broker, partition: &Arc<Partition>) -> Result<(), RepairErr
         let has_none = source.read(own_start - 1).is_err() && source.is_out_of_range();
         log.maybe_increment_log_start_offset(if has_none { own_start } else { source.log_start_offset.get() })?;
     }
-    info!("{name}: this replica now has all records from offset {} on", log.local_log_start_offset());
+    log_completion(partition);
     Ok(())
+}
+
+/// Replaces the log with a copy that starts at `start`.
+fn copy_from(
+    broker: &Broker,
+    partition: &Arc<Partition>,
+    log: &Arc<Log>,
+    source: &dyn Source,
+    start: i64,
+    drains: bool,
+) -> Result<(), RepairError> {
+    let (name, sources) = (partition.topic_partition(), [source]);
+    info!("{name}: copying the offsets {start} to {} from {source}", log.local_log_start_offset() - 1);
+    // The copy moves the log start, so it is void once tiering or local retention changes.
+    let limits = || broker.config().tier_config(&broker.replicas.host().image(), &name.topic);
+    let first_limits = limits();
+    let is_outdated = || drains && (!broker.replicas.is_draining(name) || limits() != first_limits);
+    let mut rebuild = broker.replicas.log_dirs().begin_backfill(log, &sources, start)?;
+    let caught_up = rebuild.catch_up(|| broker.is_stopping() || is_outdated());
+    // A non-tiered leader must not backfill, as clients have already seen its log start offset.
+    if !drains && partition.leader_to_follow().is_none() {
+        return Err(repair_error("this replica is no longer a follower"));
+    }
+    partition.replace_log(|| match is_outdated() {
+        true => Err(repair_error("the topic has changed")),
+        false => caught_up.and_then(|()| rebuild.finish().map(Some)),
+    })?;
+    broker.replicas.register_group_commit(partition);
+    Ok(())
+}
+
+fn log_completion(partition: &Partition) {
+    if let Ok(log) = partition.log() {
+        info!("{}: this replica now has all records from offset {} on", log.topic_partition(), log.local_log_start_offset());
+    }
 }
 
 /// Returns the follower with the lowest local log start offset below `own_start`, if any. All peers
 /// must respond, because an offline one may be the former leader whose records must be kept.
-fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<Peer<'_>>, RepairError> {
+fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Option<(Peer<'_>, i64)>, RepairError> {
     let (mut best, mut best_start) = (None, own_start);
     for peer in peers {
         let advice = |problem| repair_error(&format!("{problem}; bring it back, or switch tiering on again while you replace it"));
@@ -92,7 +158,7 @@ fn peer_with_oldest_records(peers: Vec<Peer<'_>>, own_start: i64) -> Result<Opti
     match best {
         // An out-of-sync peer may still have records that an unclean election replaced.
         Some(peer) if !peer.is_in_sync() => Err(repair_error(&format!("{peer} is not in sync yet"))),
-        best => Ok(best),
+        best => Ok(best.map(|peer| (peer, best_start))),
     }
 }
 

@@ -59,22 +59,23 @@ impl<'a> Peer<'a> {
 
     /// Queries the replica's offsets. The error names the broker.
     pub(super) fn offsets(&self) -> Result<PeerOffsets, String> {
-        let asked = self.unless_stopping(self.broker.replicas.fetch_peer_offsets(self.id, self.partition.topic_partition()));
+        let asked = unless_stopping(self.broker, self.broker.replicas.fetch_peer_offsets(self.id, self.partition.topic_partition()));
         asked.unwrap_or_else(|| Err("the broker stops".to_owned()))
     }
+}
 
-    fn unless_stopping<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let mut shutdown = self.broker.shutdown_signal();
-        Handle::current().block_on(async {
-            tokio::select! {
-                // Check for shutdown first: after a disk stall, the runtime's timers may already be
-                // gone.
-                biased;
-                _ = shutdown.wait_for(is_stopping) => None,
-                done = work => Some(done),
-            }
-        })
-    }
+/// Blocks on `work`. Returns `None` if the broker stops first.
+pub(super) fn unless_stopping<T>(broker: &Broker, work: impl Future<Output = T>) -> Option<T> {
+    let mut shutdown = broker.shutdown_signal();
+    Handle::current().block_on(async {
+        tokio::select! {
+            // Check for shutdown first: after a disk stall, the runtime's timers may already be
+            // gone.
+            biased;
+            _ = shutdown.wait_for(is_stopping) => None,
+            done = work => Some(done),
+        }
+    })
 }
 
 impl std::fmt::Display for Peer<'_> {
@@ -93,7 +94,8 @@ impl Source for Peer<'_> {
             offset,
             FETCH_BYTES,
         );
-        let response = self.unless_stopping(async { tokio::time::timeout(FETCH_TIMEOUT, fetchers.fetch_once(self.id, &request)).await });
+        let response =
+            unless_stopping(self.broker, async { tokio::time::timeout(FETCH_TIMEOUT, fetchers.fetch_once(self.id, &request)).await });
         let response = response.and_then(|in_time| in_time.ok()?.ok()).ok_or("does not answer")?;
         let (code, log_start_offset, records) = fetched(response);
         self.last_answer.set(Some(code));
