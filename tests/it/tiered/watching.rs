@@ -6,7 +6,7 @@ use ottla::client::admin::IsolationLevel;
 use ottla::client::internal::{PeekRequest, peek};
 use ottla::client::{ClientConfig, ClientKind, Cluster};
 use ottla_object_storage::{ErrorKind, Fault, Operation};
-use serde_json::Value;
+use serde_json::{Value, json};
 use test_support::records::{batch, values};
 use test_support::wait::{eventually, wait_until};
 
@@ -78,6 +78,27 @@ fn a_backup_that_fails_shows_with_its_age() {
     wait_until("the backup ages", || node.metric("ottla_backup_age_seconds") > 10.0 * node.metric("ottla_backup_interval_seconds"));
     node.store.clear_faults();
     wait_until("all is well", || row(&node)["status"] == "ok");
+}
+
+#[test]
+fn topics_that_a_restore_would_lose_are_named_without_changing_the_exit_code() {
+    let node = Node::start_with_records(1, &[("remote.backup.enable", "true"), ("log.retention.ms", "-1")]);
+    let alter = |topic: &str, config: &str| node.tool(&format!("kafka-configs --alter --topic {topic} --add-config {config}"));
+    node.connect().create_topic("empty", 1);
+    for topic in ["old", "scratch", "table", "connected-car-config"] {
+        node.connect().create_topic(topic, 1);
+        assert_eq!(node.connect().produce(topic, 0, batch(&["a"]), -1).error_code, 0);
+    }
+    alter("scratch", "remote.storage.enable=false");
+    alter("table", "cleanup.policy=compact");
+    alter("connected-car-config", "cleanup.policy=compact");
+    alter("t", "remote.log.copy.disable=true,local.retention.bytes=-2");
+    let strict = bucket_row(node.run(&format!("{HEALTH} --fail-on-warning")).1.as_bytes());
+    let named: Value = strict["findings"].as_array().expect("a list").iter().map(|it| json!([it["severity"], it["items"]])).collect();
+    assert_eq!(named, json!([["warning", ["old"]], ["warning", ["connected-car-config"]], ["ok", ["scratch", "t"]]]));
+    alter("old", "remote.storage.enable=true");
+    alter("connected-car-config", "cleanup.policy=delete,remote.storage.enable=false");
+    assert_eq!(row(&node)["status"], "ok");
 }
 
 #[test]

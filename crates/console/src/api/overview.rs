@@ -36,7 +36,7 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
         let first_word = item.split(' ').next().unwrap_or_default();
         let link = match check {
             "partitions" => link("topic", item.rsplit_once('-').map_or(item, |(topic, _)| topic)),
-            "internal topics" => link("topic", first_word),
+            "topics" | "internal topics" => link("topic", first_word),
             "bucket" => first_word.rsplit_once('-').map_or_else(|| link("broker", first_word), |(topic, _)| link("topic", topic)),
             "nodes" => link("broker", first_word),
             "transactions" => link("transactions", ""),
@@ -52,10 +52,12 @@ fn links(check: &str, items: &[Value]) -> Vec<Value> {
 fn from_health_check(check: &Value) -> Value {
     let finding = |it: &Value| {
         let (message, advice) = (to_sentence(str_or_empty(&it["message"])), to_sentence(str_or_empty(&it["advice"])));
-        json!({"severity": it["severity"], "message": message, "advice": advice, "links": links(str_or_empty(&check["name"]), array_or_empty(&it["items"]))})
+        let lists_topics = ["topicNotTiered", "secretTopicNotBackedUp", "topicBackupPending"].contains(&str_or_empty(&it["kind"]));
+        let subject = if lists_topics { "topics" } else { str_or_empty(&check["name"]) };
+        json!({"severity": it["severity"], "message": message, "advice": advice, "links": links(subject, array_or_empty(&it["items"]))})
     };
     let mut shown = check.clone();
-    shown["findings"] = array_or_empty(&check["findings"]).iter().map(finding).collect();
+    shown["findings"] = array_or_empty(&check["findings"]).iter().filter(|it| it["severity"] != "ok").map(finding).collect();
     shown
 }
 

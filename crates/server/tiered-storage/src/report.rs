@@ -2,6 +2,8 @@
 //! tagged field of DescribeLogDirs, which Apache Kafka ignores, and covers the requested
 //! partitions.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
@@ -18,6 +20,35 @@ pub struct TierReport {
     pub problem: Option<String>,
     pub backup: Option<BackupReport>,
     pub partitions: Vec<(TopicPartition, PartitionReport)>,
+    /// The topics that the broker leads and whose records a restore would not bring back.
+    pub unrestorable: BTreeMap<String, Unrestorable>,
+}
+
+/// Why a topic's records are not in the bucket of a cluster with backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unrestorable {
+    /// The topic is neither tiered nor compacted.
+    NotTiered,
+    /// The topic counts as secret, and the backup is not encrypted.
+    Secret,
+    /// Tiering was disabled, and the backup can begin only after the backfill.
+    Draining,
+    /// The topic's own config disables tiering or uploads.
+    Excluded,
+}
+
+impl Unrestorable {
+    pub const ALL: [Unrestorable; 4] = [Self::NotTiered, Self::Secret, Self::Draining, Self::Excluded];
+
+    /// Returns the name in the report, which is also the kind of the health finding.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NotTiered => "topicNotTiered",
+            Self::Secret => "secretTopicNotBackedUp",
+            Self::Draining => "topicBackupPending",
+            Self::Excluded => "topicExcluded",
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -79,6 +110,7 @@ impl TierReport {
         let backup = self.backup.as_ref().map(|it| json!({"behindMs": it.behind_ms, "intervalMs": it.interval_ms, "problem": it.problem}));
         let mut report = json!({"refused": self.refused, "problem": self.problem, "backup": backup});
         report["partitions"] = self.partitions.iter().map(partition).collect();
+        report["unrestorable"] = self.unrestorable.iter().map(|(topic, reason)| (topic.as_str(), reason.name())).collect();
         fields.push(TaggedField { tag: REPORT_TAG, data: report.to_string().into() });
     }
 
@@ -103,7 +135,10 @@ impl TierReport {
                 problem: text(&it["problem"]),
             })
         };
+        let reason = |name: &Value| Unrestorable::ALL.into_iter().find(|it| name.as_str() == Some(it.name()));
+        let unrestorable = report["unrestorable"].as_object().into_iter().flatten();
         Some(TierReport {
+            unrestorable: unrestorable.filter_map(|(topic, name)| Some((topic.clone(), reason(name)?))).collect(),
             refused: report["refused"].as_u64()?,
             problem: text(&report["problem"]),
             backup: backup(&report["backup"]),
@@ -124,7 +159,8 @@ mod tests {
             let sizes = is_whole.then_some(TierSizes { remote_bytes, pending_bytes });
             let one = PartitionReport { sizes, stalled_ms, problem: of_partition, unreadable };
             let backup = is_whole.then_some(BackupReport { behind_ms, interval_ms, problem: of_backup });
-            let report = TierReport { refused, problem, backup, partitions: vec![(TopicPartition::new("t", partition), one)] };
+            let unrestorable = Unrestorable::ALL.map(|it| (format!("{it:?}"), it)).into();
+            let report = TierReport { refused, problem, backup, unrestorable, partitions: vec![(TopicPartition::new("t", partition), one)] };
             let mut fields = TaggedFields::default();
             report.add_to(&mut fields);
             assert_eq!(TierReport::from_fields(&fields), Some(report));

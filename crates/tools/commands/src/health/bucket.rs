@@ -1,8 +1,10 @@
 //! Checks how far tiered storage uploads and backups are behind, and why.
 
+use std::collections::BTreeSet;
+
 use indicatif::HumanBytes;
 use ottla_admin_tools::counts::{pluralize, pluralize_with_commas};
-use ottla_tiered_storage::report::PartitionReport;
+use ottla_tiered_storage::report::{PartitionReport, Unrestorable};
 
 use super::facts::{Broker, Snapshot, Upload};
 use super::report::{AffectedItems, Check, Status};
@@ -31,6 +33,7 @@ pub(super) fn evaluate(facts: &Snapshot) -> Check {
     let advice = "look for an open transaction, a slow store, or a low remote.log.manager.copy.max.bytes.per.second";
     check.list(Status::Warning, "uploadsBehind", late_uploads(facts), "behind with uploads", advice);
     let backup = check_backups(&mut check, facts);
+    list_unrestorable_topics(&mut check, facts);
     for broker in facts.brokers.values() {
         if let Broker::Running { disks, .. } = broker {
             check.skip(disks.as_ref().err());
@@ -103,4 +106,29 @@ fn check_backups(check: &mut Check, facts: &Snapshot) -> String {
     let advice = "a restore would lack the groups and compacted partitions that they lead; run ottla there with remote.backup.enable=true";
     check.list(Status::Warning, "backupMissing", without, "without backups", advice);
     oldest_s.map(|seconds| format!("; the backup is {seconds} s old")).unwrap_or_default()
+}
+
+/// Names the topics whose records a restore would not bring back.
+fn list_unrestorable_topics(check: &mut Check, facts: &Snapshot) {
+    for reason in Unrestorable::ALL {
+        let (severity, cause, advice) = match reason {
+            Unrestorable::NotTiered => {
+                (Status::Warning, "neither tiered nor compacted", "set remote.storage.enable=true on each, or false to accept the loss")
+            }
+            Unrestorable::Secret => (
+                Status::Warning,
+                "treated as secret",
+                "encrypt the bucket (rsm.config.encryption.*), or list only topics with secrets in remote.backup.secret.topics",
+            ),
+            Unrestorable::Draining => {
+                (Status::Warning, "leaving tiered storage", "the backup begins once the leader's disk has the records")
+            }
+            Unrestorable::Excluded => {
+                (Status::Ok, "excluded by topic config", "to include one, set remote.storage.enable=true and remote.log.copy.disable=false")
+            }
+        };
+        let reported = facts.tiers.values().flat_map(|report| &report.unrestorable);
+        let topics: BTreeSet<String> = reported.filter(|(_, it)| **it == reason).map(|(topic, _)| topic.clone()).collect();
+        check.advise(severity, reason.name(), Vec::from_iter(topics), &format!("that a restore would not bring back ({cause})"), advice);
+    }
 }

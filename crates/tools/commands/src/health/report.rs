@@ -53,7 +53,9 @@ impl Report {
 
     pub(super) fn count_warnings_as_problems(&mut self) {
         for finding in self.checks.iter_mut().filter(|check| check.name != BALANCE_CHECK).flat_map(|check| &mut check.findings) {
-            finding.severity = Status::Problem;
+            if !finding.is_advisory {
+                finding.severity = Status::Problem;
+            }
         }
     }
 
@@ -101,6 +103,8 @@ pub(super) struct Finding {
     pub(super) items: AffectedItems,
     /// Whether the problem would persist with all nodes up and all replicas in sync.
     is_lasting: bool,
+    /// Whether the finding leaves the exit code alone, even with `--fail-on-warning`.
+    is_advisory: bool,
 }
 
 impl Check {
@@ -131,6 +135,7 @@ impl Check {
             advice: advice.to_owned(),
             items: AffectedItems::new(""),
             is_lasting: false,
+            is_advisory: false,
         });
     }
 
@@ -138,7 +143,26 @@ impl Check {
     pub(super) fn list(&mut self, severity: Status, kind: &'static str, items: AffectedItems, state: &str, advice: &str) {
         if items.count > 0 {
             let message = format!("{} {state}: {items}", pluralize(items.count, items.noun));
-            self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items, is_lasting: false });
+            self.findings.push(Finding {
+                severity,
+                kind,
+                message,
+                advice: advice.to_owned(),
+                items,
+                is_lasting: false,
+                is_advisory: false,
+            });
+        }
+    }
+
+    /// Adds a finding about the configs of `topics`, if there are any. Its items are complete.
+    pub(super) fn advise(&mut self, severity: Status, kind: &'static str, topics: Vec<String>, state: &str, advice: &str) {
+        let (count, shown) = (topics.len(), topics.len().min(MAX_ITEMS));
+        if count > 0 {
+            let more = if count > shown { format!(" and {} more", count - shown) } else { String::new() };
+            let message = format!("{} {state}: {}{more}", pluralize(count, "topic"), topics[..shown].join(", "));
+            let items = AffectedItems { noun: "topic", count, first: topics };
+            self.findings.push(Finding { severity, kind, message, advice: advice.to_owned(), items, is_lasting: false, is_advisory: true });
         }
     }
 

@@ -82,8 +82,8 @@ fn add_check(lines: &mut Vec<String>, check: &Check, detail: &DetailLevel, room:
     for gap in check.gaps.iter().take(detail.entries.saturating_sub(check.findings.len())) {
         texts.push((Some(Status::Unknown), format!("not checked, because {}", gap.reason)));
     }
-    if texts.is_empty() {
-        texts.push((Some(check.status()), check.summary.clone()));
+    if texts.is_empty() || check.status() == Status::Ok {
+        texts.insert(0, (Some(check.status()), check.summary.clone()));
     }
     let mut name = check.name;
     for (mut status, text) in texts {
