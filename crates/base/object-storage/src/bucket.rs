@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::OnceCell;
+use tokio::time::{Instant, sleep};
 
-use crate::error::{AMBIGUOUS_CONFLICT_ERROR, Error, ErrorKind, Result, invalid};
-use crate::store::{Condition, Object, Store, Version};
+use crate::error::{Error, ErrorKind, Result, invalid};
+use crate::store::{Condition, MAX_LAG, Object, Store, Version};
 use crate::upload::Upload;
 
 /// The key prefix of the objects that probe for conditional writes. Listings omit them.
@@ -17,6 +18,18 @@ const PROBE_KEY_PREFIX: &str = ".ottla-probe-";
 const PROBE_ATTEMPTS: usize = 3;
 /// The age at which a probe object is stale. It exceeds a probe's request timeouts.
 const PROBE_LIFE_MS: i64 = 3_600_000;
+/// The size limit of an object that is read to compare its version.
+const MAX_VERSIONED_BYTES: u64 = 64 << 20;
+
+/// How a store treats conditional writes.
+#[derive(Clone, Copy, PartialEq)]
+enum ConditionSupport {
+    Standard,
+    /// `If-Match` works only without the quotes around the ETag, as on Ceph.
+    UnquotedEtags,
+    /// Some or all conditions are ignored or rejected.
+    Missing,
+}
 
 /// A handle to the objects under a prefix. Clones share connections, and requests are retried. Keys
 /// are slash-separated segments, none of which is empty, `.` or `..`.
@@ -24,12 +37,12 @@ const PROBE_LIFE_MS: i64 = 3_600_000;
 pub struct Bucket {
     store: Arc<dyn Store>,
     prefix: Arc<str>,
-    honours_conditions: Arc<OnceCell<bool>>,
+    conditions: Arc<OnceCell<ConditionSupport>>,
 }
 
 impl Bucket {
     pub(crate) fn from_store(store: impl Store + 'static) -> Bucket {
-        Bucket { store: Arc::new(store), prefix: "".into(), honours_conditions: Arc::default() }
+        Bucket { store: Arc::new(store), prefix: "".into(), conditions: Arc::default() }
     }
 
     /// Appends text to the prefix of all keys. It adds no slash.
@@ -93,18 +106,49 @@ impl Bucket {
 
     /// Writes conditionally. Some stores ignore the condition; see [`Bucket::honours_conditions`].
     pub async fn put_if(&self, key: &str, data: Bytes, condition: Condition) -> Result<Version, Error> {
+        let is_unquoted = self.conditions.get() == Some(&ConditionSupport::UnquotedEtags);
+        let condition = if is_unquoted { condition.with_unquoted_etag() } else { condition };
         self.store.put(&self.whole(key)?, data, Some(condition)).await.map_err(self.failed("write", key))
     }
 
-    /// Writes conditionally, or unconditionally if the store rejects all conditions. So the caller
-    /// must read the object back to learn who won a race.
+    /// Writes conditionally. If the store rejects conditions, checks with a read instead, which is
+    /// not atomic. A conflict is no error: read the object back to learn who won.
     pub async fn try_put(&self, key: &str, data: Bytes, condition: Condition) -> Result<(), Error> {
-        let Some(error) = self.put_if(key, data.clone(), condition).await.err().filter(|it| it.kind != ErrorKind::Conflict) else {
-            return Ok(());
+        // The second attempt uses the result of the probe.
+        for is_probed in [self.conditions.initialized(), true] {
+            let error = match self.put_if(key, data.clone(), condition.clone()).await {
+                Err(error) if error.may_reject_condition() => error,
+                written => return written.map(drop),
+            };
+            if !self.holds(key, &condition).await? {
+                break;
+            }
+            match self.honours_conditions().await? {
+                _ if !is_probed => {}
+                false => return self.put_and_await(key, data).await,
+                true if error.kind == ErrorKind::Conflict => break,
+                true => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces an object, and waits for a lagging store to return it. Another writer may win.
+    async fn put_and_await(&self, key: &str, data: Bytes) -> Result<()> {
+        self.put(key, data.clone()).await?;
+        let deadline = Instant::now() + MAX_LAG;
+        while self.get(key, MAX_VERSIONED_BYTES).await? != data && Instant::now() < deadline {
+            sleep(MAX_LAG / 20).await;
+        }
+        Ok(())
+    }
+
+    async fn holds(&self, key: &str, condition: &Condition) -> Result<bool> {
+        let holds = match condition {
+            Condition::Absent => self.head(key).await.map(|_| false),
+            Condition::Unchanged(version) => self.get_versioned(key, MAX_VERSIONED_BYTES).await.map(|found| found.1 == *version),
         };
-        let is_refused = error.answer().is_some_and(|answer| answer.status == 501);
-        let lacks_conditions = is_refused && matches!(self.honours_conditions().await, Ok(false));
-        if lacks_conditions { self.put(key, data).await } else { Err(error) }
+        holds.or_else(|error| if error.is_not_found() { Ok(matches!(condition, Condition::Absent)) } else { Err(error) })
     }
 
     pub fn upload(&self, key: &str) -> Upload {
@@ -140,25 +184,28 @@ impl Bucket {
 
     /// Returns whether [`Bucket::put_if`] works. The first call writes and deletes an object.
     pub async fn honours_conditions(&self) -> Result<bool, Error> {
-        self.honours_conditions.get_or_try_init(|| self.verdict()).await.copied()
+        Ok(*self.conditions.get_or_try_init(|| self.verdict()).await? != ConditionSupport::Missing)
     }
 
-    async fn verdict(&self) -> Result<bool> {
+    async fn verdict(&self) -> Result<ConditionSupport> {
         for _ in 0..PROBE_ATTEMPTS {
             let key = format!("{PROBE_KEY_PREFIX}{}", crate::unique_suffix());
-            let verdict = self.probe(&key).await;
+            let verdict = match self.probe(&key).await {
+                // The condition is the cause only if a plain write succeeds.
+                Err(error) if error.may_reject_condition() => self.put(&key, Bytes::new()).await.map(|()| None),
+                verdict => verdict.map(Some),
+            };
             if let (Err(error), Ok(_)) = (self.remove_probes(&key).await, &verdict) {
                 tracing::warn!("{error}");
             }
-            match verdict {
-                Err(error) if error.kind == ErrorKind::Conflict => {}
-                Err(error) if error.answer().is_some_and(|answer| answer.status == 501) => break,
-                Ok(false) => break,
-                verdict => return verdict,
+            match verdict? {
+                None => {}
+                Some(ConditionSupport::Missing) => break,
+                Some(support) => return Ok(support),
             }
         }
         tracing::warn!("{self} does not honour conditional writes, so two clusters could claim it at once; give each its own prefix");
-        Ok(false)
+        Ok(ConditionSupport::Missing)
     }
 
     /// Deletes this probe's object, and stale ones left by a crash or a delayed write.
@@ -175,17 +222,25 @@ impl Bucket {
         Ok(())
     }
 
-    async fn probe(&self, key: &str) -> Result<bool> {
-        let first = Condition::Unchanged(self.put_if(key, "1".into(), Condition::Absent).await?);
-        self.put_if(key, "2".into(), first.clone()).await?;
+    async fn probe(&self, key: &str) -> Result<ConditionSupport> {
+        self.put_if(key, "1".into(), Condition::Absent).await?;
+        // Callers get their versions from reads, whose ETag a proxy may change or drop.
+        let first = Condition::Unchanged(self.get_versioned(key, MAX_VERSIONED_BYTES).await?.1);
+        let (support, first) = match self.put_if(key, "2".into(), first.clone()).await {
+            Err(error) if error.may_reject_condition() => {
+                let unquoted = first.with_unquoted_etag();
+                self.put_if(key, "2".into(), unquoted.clone()).await?;
+                (ConditionSupport::UnquotedEtags, unquoted)
+            }
+            written => written.map(|_| (ConditionSupport::Standard, first))?,
+        };
         for outdated in [Condition::Absent, first] {
             match self.put_if(key, "3".into(), outdated).await {
-                // Accept an ambiguous conflict: the store would have rejected both attempts.
-                Err(error) if error.kind == ErrorKind::Conflict || error.reason() == AMBIGUOUS_CONFLICT_ERROR => {}
-                other => return other.map(|_| false),
+                Err(error) if error.may_reject_condition() => {}
+                other => return other.map(|_| ConditionSupport::Missing),
             }
         }
-        Ok(true)
+        Ok(support)
     }
 
     fn whole(&self, key: &str) -> Result<String> {

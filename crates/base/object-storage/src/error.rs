@@ -5,16 +5,13 @@ use ottla_wire::common::escape;
 /// The maximum number of characters quoted from a server's error text.
 const MAX_EXCERPT_CHARS: usize = 400;
 
-/// The error for a conditional write that conflicts after an attempt without a response.
-pub(crate) const AMBIGUOUS_CONFLICT_ERROR: &str = "the object has changed, perhaps by an attempt of this write whose answer was lost";
-
 pub(crate) type Result<T, E = Error> = std::result::Result<T, E>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// The store exists, but the object does not.
     NotFound,
-    /// A conditional write's precondition failed, and nothing was written.
+    /// A conditional write's precondition failed, possibly because of its own earlier attempt.
     Conflict,
     /// The object has an unexpected size.
     Corrupt,
@@ -64,6 +61,12 @@ impl Error {
     /// Returns the error message without the object's name.
     pub fn reason(&self) -> &str {
         &self.cause
+    }
+
+    /// Returns whether a write may have failed only because it was conditional.
+    pub(crate) fn may_reject_condition(&self) -> bool {
+        let is_unsupported = self.answer().is_some_and(|answer| matches!(answer.status, 400 | 405 | 409 | 501));
+        self.kind == ErrorKind::Conflict || (is_unsupported && self.kind != ErrorKind::Denied)
     }
 
     pub(crate) fn about(self, verb: &str, url: &str) -> Error {

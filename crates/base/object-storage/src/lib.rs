@@ -8,7 +8,7 @@
 //!
 //! Invariant: a missing bucket or directory is [`ErrorKind::Unavailable`], never "not found" or an
 //! empty list.
-//! Invariant: every request has a timeout, and no error contains a secret.
+//! Invariant: every request times out if it stalls, and no error contains a secret.
 //! Invariant: the instance metadata service is queried only if role credentials are enabled.
 //!
 //! This crate has no API: any release may change it.

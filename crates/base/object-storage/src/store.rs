@@ -2,12 +2,16 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use object_store::UpdateVersion;
 
 use crate::error::Result;
+
+/// A write that is still invisible after this time counts as lost.
+pub(crate) const MAX_LAG: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
@@ -34,6 +38,13 @@ pub enum Condition {
 }
 
 impl Condition {
+    pub(crate) fn with_unquoted_etag(mut self) -> Condition {
+        if let Condition::Unchanged(Version(Tag::OfServer(UpdateVersion { e_tag: Some(etag), .. }))) = &mut self {
+            *etag = etag.trim_start_matches("W/").replace('"', "");
+        }
+        self
+    }
+
     /// Evaluates the condition, for stores that use an object's content as its version.
     pub(crate) fn holds(&self, current: Option<&Bytes>) -> bool {
         match self {

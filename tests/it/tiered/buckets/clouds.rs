@@ -2,7 +2,6 @@
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use ottla_object_storage::{Condition, ErrorKind};
@@ -54,25 +53,8 @@ async fn a_list_leaves_out_the_objects_that_stand_for_folders() {
 }
 
 #[tokio::test]
-async fn an_unsupported_conditional_put_falls_back_to_a_plain_put() {
-    let mock =
-        Mock::start(
-            |request| if request.contains("if-none-match") { error_response(501, "NotImplemented") } else { response(200, EMPTY_LIST) },
-        );
-    mock.bucket(S3).try_put("plan", "1".into(), Condition::Absent).await.unwrap();
-    assert_eq!((mock.count(&["PUT /b/plan"]), mock.count(&["PUT /b/plan", "if-none-match"])), (2, 1));
-}
-
-#[tokio::test]
-async fn the_probe_recognizes_a_rejection_on_a_retry() {
-    let writes = AtomicUsize::new(0);
-    let mock = Mock::start(move |request| match request.starts_with("PUT").then(|| writes.fetch_add(1, Ordering::Relaxed)) {
-        None | Some(0 | 1) => response(200, EMPTY_LIST),
-        Some(3) => error_response(503, "SlowDown"),
-        Some(_) => error_response(412, "PreconditionFailed"),
-    });
-    assert_eq!(mock.bucket(S3).honours_conditions().await, Ok(true));
-    assert_eq!(mock.count(&["PUT", "ottla-probe"]), 5);
+async fn the_probe_fails_if_plain_writes_are_rejected_too() {
+    Mock::start(|_| error_response(400, "InvalidRequest")).bucket(S3).honours_conditions().await.unwrap_err();
 }
 
 #[tokio::test]
@@ -113,17 +95,10 @@ async fn a_body_has_a_checksum_and_a_length() {
 #[tokio::test]
 async fn an_unresponsive_server_hits_either_timeout() {
     for key in ["s3.api.call.timeout", "s3.api.call.attempt.timeout"] {
-        let error = Mock::start(|_| String::new()).bucket(&format!("{S3} {key}=50")).get("a", 1).await.unwrap_err();
-        assert!(error.to_string().contains("no response within 50 ms"), "{error}");
-    }
-}
-
-#[tokio::test]
-async fn a_retried_put_may_conflict_with_its_own_first_attempt() {
-    let mut first = Some(error_response(500, "InternalError"));
-    let bucket = Mock::start(move |_| first.take().unwrap_or_else(|| error_response(412, "PreconditionFailed"))).bucket(S3);
-    for kind in [ErrorKind::Unavailable, ErrorKind::Conflict] {
-        assert_eq!(bucket.put_if("a", "1".into(), Condition::Absent).await.unwrap_err().kind(), kind);
+        let bucket = Mock::start(|_| String::new()).bucket(&format!("{S3} {key}=50"));
+        for error in [bucket.get("a", 1).await.unwrap_err(), bucket.put("a", vec![0; 1 << 16].into()).await.unwrap_err()] {
+            assert!(error.to_string().contains("no response within 50 ms"), "{error}");
+        }
     }
 }
 

@@ -4,5 +4,6 @@ mod clouds;
 mod logins;
 mod mock;
 mod parts;
+mod quirks;
 mod settings;
 mod stores;

@@ -41,6 +41,7 @@ fn bucket(url: &str, tls: Option<ClientTls>) -> Bucket {
         way: ProxyMode::Direct,
         tls: tls.map(Arc::new),
         attempt_timeout: Duration::from_secs(60),
+        max_timeouts: 2,
         call_timeout: Duration::from_secs(120),
         retries: 1,
         first_pause: Duration::from_millis(100),

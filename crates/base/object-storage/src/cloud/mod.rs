@@ -10,6 +10,7 @@ pub(crate) mod gcs;
 mod hashes;
 mod part_crcs;
 mod parts;
+mod recent_writes;
 pub(crate) mod s3;
 mod threads;
 mod tokens;
@@ -28,6 +29,7 @@ use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, ObjectStore, PutMode, UpdateVersion};
 use ottla_wire::internal::Collect;
 
+use self::recent_writes::RecentWrites;
 use self::transport::{ExpectedResponse, Transport};
 use crate::error::{Error, Result, conflict, excerpt, invalid, not_found, unavailable};
 use crate::store::{Condition, Object, Store, Tag, Version, Writer};
@@ -49,15 +51,36 @@ pub(crate) struct Cloud {
     part_bytes: usize,
     /// The total memory held by upload parts.
     held_bytes: Arc<AtomicUsize>,
+    recent_writes: RecentWrites,
 }
 
 impl Cloud {
     fn new(url: String, api: object_store::Result<impl Api>, transport: Transport, part_bytes: u64) -> Result<Cloud> {
         let api = Box::new(api.map_err(|error| invalid(excerpt(&error.to_string())))?);
-        Ok(Cloud { url, api, transport, part_bytes: part_bytes as usize, held_bytes: Arc::default() })
+        Ok(Cloud {
+            url,
+            api,
+            transport,
+            part_bytes: part_bytes as usize,
+            held_bytes: Arc::default(),
+            recent_writes: RecentWrites::default(),
+        })
     }
 
-    async fn read(&self, key: &str, mut options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
+    async fn read(&self, key: &str, options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
+        loop {
+            let read = self.read_once(key, options.clone(), max_bytes).await;
+            let found = match &read {
+                Ok((_, meta)) => Some(version_of(meta)),
+                Err(error) if error.is_not_found() || error.answer().is_some_and(|answer| answer.status == 404) => None,
+                Err(_) => return read,
+            };
+            let Some(pause) = self.recent_writes.retry_after(key, found.as_ref()) else { return read };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    async fn read_once(&self, key: &str, mut options: GetOptions, max_bytes: u64) -> Result<(Bytes, ObjectMeta)> {
         let is_head = options.head;
         options.extensions.insert(ExpectedResponse::AtMost(max_bytes));
         match self.api.get_opts(&path(key)?, options).await {
@@ -118,7 +141,7 @@ impl Store for Cloud {
 
     async fn get(&self, key: &str, max_bytes: u64) -> Result<(Bytes, Version)> {
         let (data, meta) = self.read(key, GetOptions::default(), max_bytes).await?;
-        Ok((data, Version(Tag::OfServer(UpdateVersion { e_tag: meta.e_tag, version: meta.version }))))
+        Ok((data, version_of(&meta)))
     }
 
     async fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes> {
@@ -134,14 +157,17 @@ impl Store for Cloud {
     }
 
     async fn put(&self, key: &str, data: Bytes, condition: Option<Condition>) -> Result<Version> {
+        let replaced = if let Some(Condition::Unchanged(version)) = &condition { Some(version.clone()) } else { None };
         let mode = match condition {
             None => PutMode::Overwrite,
             Some(Condition::Absent) => PutMode::Create,
-            Some(Condition::Unchanged(Version(Tag::OfServer(version)))) => PutMode::Update(version),
+            Some(Condition::Unchanged(Version(Tag::OfServer(version)))) if version.e_tag.is_some() => PutMode::Update(version),
             Some(Condition::Unchanged(_)) => return Err(conflict()),
         };
         let written = self.api.put_opts(&path(key)?, data.into(), mode.into()).await.map_err(convert_error)?;
-        Ok(Version(Tag::OfServer(written.into())))
+        let written = Version(Tag::OfServer(written.into()));
+        self.recent_writes.record(key, replaced.filter(|replaced| *replaced != written));
+        Ok(written)
     }
 
     fn writer(self: Arc<Self>, key: String) -> Box<dyn Writer> {
@@ -171,6 +197,7 @@ impl Store for Cloud {
     }
 
     async fn delete(&self, key: &str) -> Result<()> {
+        self.recent_writes.forget(key);
         match self.transport.delete(key).await {
             Ok(()) => Ok(()),
             Err(error) => Err(self.classify_404(key, error).await),
@@ -181,6 +208,10 @@ impl Store for Cloud {
 /// Converts a key, rejecting overlong keys: no cloud accepts them, and `object_store` may panic.
 fn path(key: &str) -> Result<Path> {
     Path::parse(key).ok().filter(|_| key.len() <= 4096).ok_or_else(|| invalid("the key is too long or not valid"))
+}
+
+fn version_of(meta: &ObjectMeta) -> Version {
+    Version(Tag::OfServer(UpdateVersion { e_tag: meta.e_tag.clone(), version: meta.version.clone() }))
 }
 
 fn object(meta: ObjectMeta) -> Object {

@@ -133,6 +133,7 @@ impl Writer for MultipartWriter {
         let parts = std::mem::take(&mut self.sent).into_values().collect();
         self.cloud.api.complete_multipart(&path(&self.key)?, &id, parts).await.map_err(convert_error)?;
         self.id = None;
+        self.cloud.recent_writes.record(&self.key, None);
         Ok(())
     }
 

@@ -27,15 +27,15 @@ use tokio::time::{Instant, sleep, timeout};
 use super::part_crcs::{self, PartCrcs};
 use super::threads;
 use crate::buffers::Buffer;
-use crate::error::{
-    AMBIGUOUS_CONFLICT_ERROR, Error, ErrorKind, ErrorResponse, Result, conflict, excerpt, invalid, not_found, too_large, unavailable,
-};
+use crate::error::{Error, ErrorKind, ErrorResponse, Result, conflict, excerpt, invalid, not_found, too_large, unavailable};
 use crate::settings::Settings;
 
 /// The size limit for responses other than object data.
 const MAX_RESPONSE_BYTES: u64 = 64 << 20;
 /// The backoff cap, unless the initial backoff is longer.
 const MAX_BACKOFF: Duration = Duration::from_secs(20);
+/// GCS and R2 allow one write to a key in this time.
+const KEY_WRITE_INTERVAL: Duration = Duration::from_secs(1);
 const CONDITIONAL_HEADERS: [&str; 3] = ["if-match", "if-none-match", "x-goog-if-generation-match"];
 /// Error codes that are retriable with any status. The last four mean corruption in transit.
 const TRANSIENT_CODES: &[&str] = &[
@@ -55,7 +55,10 @@ pub struct ConnectionSettings {
     pub way: ProxyMode,
     /// `None` trusts the system's CAs.
     pub tls: Option<Arc<ClientTls>>,
+    /// How long an attempt may neither send nor receive a byte.
     pub attempt_timeout: Duration,
+    /// A request fails once this many attempts have timed out, even if retries remain.
+    pub max_timeouts: usize,
     /// The total timeout for a request, including retries.
     pub call_timeout: Duration,
     pub retries: usize,
@@ -76,7 +79,8 @@ impl ConnectionSettings {
             way,
             tls: None,
             attempt_timeout: Duration::from_secs(60),
-            call_timeout: Duration::from_secs(120),
+            max_timeouts: 2,
+            call_timeout: Duration::MAX,
             retries: 3,
             first_pause: Duration::from_millis(100),
             on_retry: Box::new(|line| tracing::debug!("{line}")),
@@ -128,6 +132,7 @@ struct Shared {
 
 enum Failure {
     Transient(Error),
+    TimedOut(Error),
     Final(Error),
 }
 
@@ -168,9 +173,9 @@ impl Shared {
             let length = HeaderValue::from(request.body().len());
             request.headers_mut().insert(CONTENT_LENGTH, length);
         }
-        let ConnectionSettings { call_timeout, retries, first_pause, .. } = self.connection;
+        let ConnectionSettings { call_timeout, max_timeouts, retries, first_pause, .. } = self.connection;
         let (began, pauses, mut failures) = (Instant::now(), Backoff::new(first_pause, MAX_BACKOFF.max(first_pause)), 0);
-        let mut with_crc = self.part_crcs.add_to(&request).await?;
+        let (mut with_crc, mut timeouts) = (self.part_crcs.add_to(&request).await?, 0);
         loop {
             let left = call_timeout.saturating_sub(began.elapsed());
             let attempt = async {
@@ -187,14 +192,20 @@ impl Shared {
                     self.part_crcs.give_up(&self.server);
                     return Err(error);
                 }
-                Err(Failure::Final(error)) if error.kind == ErrorKind::Conflict && failures > 0 => {
-                    return Err(unavailable(AMBIGUOUS_CONFLICT_ERROR));
-                }
                 Err(Failure::Final(error)) => return Err(error),
                 Err(Failure::Transient(error)) => error,
+                Err(Failure::TimedOut(error)) => {
+                    timeouts += 1;
+                    error
+                }
             };
-            let pause = pauses.spread(failures, &mut Random::from_entropy());
-            if failures as usize >= retries || began.elapsed() + pause >= call_timeout {
+            let mut pause = pauses.spread(failures, &mut Random::from_entropy());
+            // A 503 is rarely a rate limit, so only the last retry waits for one to pass.
+            let is_throttled = error.answer().is_some_and(|it| it.status == 429 || (it.status == 503 && failures as usize + 1 == retries));
+            if is_throttled && !request.method().is_safe() && pause < KEY_WRITE_INTERVAL {
+                pause += KEY_WRITE_INTERVAL;
+            }
+            if failures as usize >= retries || timeouts >= max_timeouts || began.elapsed() + pause >= call_timeout {
                 return Err(error);
             }
             (self.connection.on_retry)(format!("{error}; trying again in {} ms", pause.as_millis()));
@@ -206,7 +217,7 @@ impl Shared {
     async fn attempt_with_crc(self: &Arc<Self>, with_crc: &Request<Bytes>, usual: &Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         match self.attempt(with_crc).await {
             Ok(response) if part_crcs::is_confirmed(with_crc, &response) => Ok(response),
-            Err(failure @ Failure::Transient(_)) => Err(failure),
+            Err(failure @ (Failure::Transient(_) | Failure::TimedOut(_))) => Err(failure),
             // Disable CRCs only if the request succeeds without one, proving them the cause.
             _ => self.attempt(usual).await.inspect(|_| self.part_crcs.give_up(&self.server)),
         }
@@ -214,9 +225,8 @@ impl Shared {
 
     async fn attempt(self: &Arc<Self>, request: &Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         let signed = self.signed(request).await.map_err(Failure::Final)?;
-        let (shared, request, limit) = (Arc::clone(self), request.clone(), self.connection.attempt_timeout);
-        let exchange = threads::on_io_threads(async move { shared.exchange(&request, signed).await });
-        timeout(limit, exchange).await.map_err(|_| self.late(limit))?.map_err(Failure::Final)?
+        let (shared, request) = (Arc::clone(self), request.clone());
+        threads::on_io_threads(async move { shared.exchange(&request, signed).await }).await.map_err(Failure::Final)?
     }
 
     async fn signed(&self, request: &Request<Bytes>) -> Result<Request<Bytes>> {
@@ -228,6 +238,7 @@ impl Shared {
 
     async fn exchange(&self, request: &Request<Bytes>, signed: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
         let response = self.client.open(signed).await.map_err(|error| match error.kind.may_pass() {
+            true if error.kind == HttpErrorKind::TimedOut => self.late(self.connection.attempt_timeout),
             true => self.lost(&error.message),
             false if error.kind == HttpErrorKind::Tls => {
                 Failure::Final(unavailable(format!("{}: {error}; check the endpoint and the trusted CA certificates", self.server)))
@@ -265,7 +276,8 @@ impl Shared {
         let max_bytes =
             if let Some(ExpectedResponse::AtMost(bytes) | ExpectedResponse::First(bytes)) = expected { bytes } else { MAX_RESPONSE_BYTES };
         let mut data = Buffer::with_capacity(body.size_hint().lower().min(max_bytes).min(MAX_RESPONSE_BYTES) as usize);
-        while let Some(frame) = body.frame().await {
+        let limit = self.connection.attempt_timeout;
+        while let Some(frame) = timeout(limit, body.frame()).await.map_err(|_| self.late(limit))? {
             let piece = frame.map_err(|_| self.lost("the connection ended in the middle of the response"))?.into_data().unwrap_or_default();
             if (data.len() + piece.len()) as u64 > max_bytes {
                 if expected != Some(ExpectedResponse::First(max_bytes)) {
@@ -281,11 +293,15 @@ impl Shared {
     }
 
     fn late(&self, limit: Duration) -> Failure {
-        self.lost(&format!("no response within {} ms", limit.as_millis()))
+        Failure::TimedOut(self.network_error(&format!("no response within {} ms", limit.as_millis())))
     }
 
     fn lost(&self, cause: &str) -> Failure {
-        Failure::Transient(unavailable(format!("{}: {cause}; check the endpoint and the network", self.server)))
+        Failure::Transient(self.network_error(cause))
+    }
+
+    fn network_error(&self, cause: &str) -> Error {
+        unavailable(format!("{}: {cause}; check the endpoint and the network", self.server))
     }
 
     /// Converts an error response, keeping only code and message. The rest may echo the token.

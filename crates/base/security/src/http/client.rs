@@ -13,15 +13,17 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
 use hyper::header::{self, HeaderValue};
+use hyper::http::Extensions;
 use hyper::{Method, Request, Response, Version};
 use hyper_util::client::legacy::connect::capture_connection;
 use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use ottla_wire::internal::sync::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::connector::{Connector, PoolConnector, ProxyMode};
 use super::error::{HttpError, HttpErrorKind};
+use super::progress::SendProgress;
 use super::proxy::Proxy;
 use super::url::{authority, host_and_port};
 use crate::tls::ClientTls;
@@ -29,6 +31,8 @@ use crate::tls::ClientTls;
 const MAX_IDLE_CONNECTIONS: usize = 16;
 /// Kept below the common server idle timeout of 30 seconds, so requests do not race with a close.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The progress of smaller request bodies is not tracked.
+const LARGE_BODY_BYTES: usize = 16 << 10;
 
 /// The timeouts and the response size limit of a request.
 #[derive(Clone, Copy, Debug)]
@@ -95,11 +99,12 @@ impl HttpClient {
     }
 
     /// Like [`HttpClient::send`], but streams the body, returning as soon as the headers arrive.
-    /// Dropping the body closes the connection.
+    /// Dropping the body closes the connection. The timeout restarts while the upload progresses.
     #[inline(never)]
     pub fn open(&self, request: Request<Bytes>) -> ResponseFuture<Incoming> {
         let shared = Arc::clone(&self.0);
-        Box::pin(async move { Ok(shared.begin(request).await?.0) })
+        let tracks_progress = request.body().len() >= LARGE_BODY_BYTES;
+        Box::pin(async move { Ok(shared.begin(request, tracks_progress).await?.0) })
     }
 }
 
@@ -107,9 +112,9 @@ impl ClientInner {
     async fn send(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let Limits { response_timeout, response_bytes, .. } = self.limits;
         let again = (request.method() == Method::GET).then(|| request.clone());
-        let (response, began) = match (self.begin(request).await, again) {
+        let (response, began) = match (self.begin(request, false).await, again) {
             // The server may have just closed the pooled connection. Retry only read-only requests.
-            (Err(error), Some(again)) if error.kind == HttpErrorKind::Lost => self.begin(again).await?,
+            (Err(error), Some(again)) if error.kind == HttpErrorKind::Lost => self.begin(again, false).await?,
             (begun, _) => begun?,
         };
         let (head, body) = response.into_parts();
@@ -126,7 +131,7 @@ impl ClientInner {
     }
 
     /// Sends the request. Returns the response head, and when the connection was obtained.
-    async fn begin(&self, mut request: Request<Bytes>) -> Result<(Response<Incoming>, Instant), HttpError> {
+    async fn begin(&self, mut request: Request<Bytes>, tracks_progress: bool) -> Result<(Response<Incoming>, Instant), HttpError> {
         self.address(&mut request)?;
         // Yield so that a single-threaded runtime notices connections closed by the server.
         tokio::task::yield_now().await;
@@ -139,9 +144,23 @@ impl ClientInner {
             () = async { drop(connection.wait_for_connection_metadata().await) } => None,
         };
         let (began, limit) = (Instant::now(), self.limits.response_timeout);
+        let mut extras = Extensions::new();
+        if tracks_progress && let Some(connected) = &*connection.connection_metadata() {
+            connected.get_extras(&mut extras);
+        }
+        let expired = async {
+            match extras.get::<Arc<SendProgress>>() {
+                Some(progress) => progress.stalled(limit).await,
+                None => sleep(limit).await,
+            }
+        };
         let response = match early {
             Some(response) => response,
-            None => timeout(limit, sending).await.map_err(|_| HttpErrorKind::TimedOut.timeout_error("response", limit))?,
+            None => tokio::select! {
+                biased;
+                response = sending => response,
+                () = expired => return Err(HttpErrorKind::TimedOut.timeout_error("response", limit)),
+            },
         };
         Ok((response.map_err(|error| self.failure(&error))?, began))
     }

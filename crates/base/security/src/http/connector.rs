@@ -19,6 +19,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::error::{HttpError, HttpErrorKind};
+use super::progress::SendProgress;
 use super::proxy::{Proxy, Socks};
 use super::url::{host_and_port, is_secure};
 use crate::settings::Settings;
@@ -91,8 +92,9 @@ impl Connector {
             let timeout_error = |_| HttpErrorKind::Unreachable.timeout_error("connection", self.connect_timeout);
             let socket = timeout(self.connect_timeout, open).await.map_err(timeout_error)??;
             socket.set_nodelay(true).map_err(|error| HttpErrorKind::Unreachable.of(&error))?;
+            let progress = Arc::new(SendProgress::new(&socket));
             if !is_secure(url) {
-                return Ok(HttpConnection { stream: TokioIo::new(Box::new(socket)), is_forwarded });
+                return Ok(HttpConnection { stream: TokioIo::new(Box::new(socket)), is_forwarded, progress });
             }
             let stream = match self.handshake_timeout {
                 Some(limit) => timeout(limit, self.tls_handshake(socket, host))
@@ -102,7 +104,7 @@ impl Connector {
                     .await
                     .map_err(timeout_error),
             };
-            Ok(HttpConnection { stream: TokioIo::new(stream??), is_forwarded })
+            Ok(HttpConnection { stream: TokioIo::new(stream??), is_forwarded, progress })
         };
         Box::pin(async move {
             secured.await.map_err(|error: HttpError| match proxy {
@@ -185,11 +187,12 @@ pub(super) struct HttpConnection {
     stream: TokioIo<Box<dyn Stream>>,
     /// Whether requests go to a forward proxy, and so need absolute URLs.
     is_forwarded: bool,
+    progress: Arc<SendProgress>,
 }
 
 impl Connection for HttpConnection {
     fn connected(&self) -> Connected {
-        Connected::new().proxy(self.is_forwarded)
+        Connected::new().proxy(self.is_forwarded).extra(Arc::clone(&self.progress))
     }
 }
 
@@ -201,11 +204,11 @@ impl Read for HttpConnection {
 
 impl Write for HttpConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(context, bytes)
+        Pin::new(&mut self.stream).poll_write(context, bytes).map_ok(|written| self.progress.record(written))
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, pieces: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(context, pieces)
+        Pin::new(&mut self.stream).poll_write_vectored(context, pieces).map_ok(|written| self.progress.record(written))
     }
 
     fn is_write_vectored(&self) -> bool {

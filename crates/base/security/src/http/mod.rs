@@ -7,6 +7,7 @@ pub(crate) mod client;
 pub(crate) mod connector;
 mod endpoint;
 pub(crate) mod error;
+mod progress;
 pub(crate) mod proxy;
 mod socks;
 mod url;
