@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use ottla::protocol::error_code::ErrorCode;
 use ottla_tiered_storage::{RemoteStorage, marker};
 use test_support::files::copy_dir;
+use test_support::ports::free_address;
 use test_support::wait::wait_until;
 
 use super::elections::remote_log_starts;
@@ -97,6 +98,25 @@ fn an_in_place_clone_is_fenced_until_the_operator_confirms_the_move() {
     assert!(contents() == before);
     take_over(&tiered);
     tiered.await_remote_segments("t", &[20, 30]);
+}
+
+#[test]
+fn a_single_node_may_gain_or_lose_a_host_name_but_not_replace_one() {
+    let mut tiered = TieredCluster::start(1, &["listener.security.protocol.map=PLAINTEXT:PLAINTEXT,B:PLAINTEXT,CONTROLLER:PLAINTEXT"]);
+    tiered.fill("t", "1");
+    let (properties, first) = (std::fs::read_to_string(tiered.properties(1)).expect("read"), tiered.bootstrap());
+    let listeners = properties.lines().find(|line| line.starts_with("listeners=")).expect("set");
+    tiered.configure(1, &[&format!("{listeners},B://{}", free_address())]);
+    for (host, end) in [("a.invalid", 45), ("127.0.0.1", 55), ("b.invalid", 65), ("clone.invalid", 75)] {
+        tiered.take(1).terminate();
+        tiered.configure(1, &[&format!("advertised.listeners=PLAINTEXT://{first},B://{host}:1")]);
+        tiered.start_node(1);
+        tiered.produce("t", end - 10..end);
+        if host != "clone.invalid" {
+            tiered.await_offset("t", LATEST_TIERED, end - 6);
+        }
+    }
+    tiered.await_log(1, "takeover=moved-");
 }
 
 #[test]

@@ -36,6 +36,13 @@ fn broker_location(broker: &BrokerRegistration) -> String {
     format!("{}#{:08x}", Vec::from_iter(hosts).join(","), broker.incarnation_id.halves().1 as u32)
 }
 
+/// Returns whether the directory is the same, and hosts were only added or only removed. One common
+/// host is not enough, because a clone on another machine may also have a listener on `localhost`.
+fn is_same_location(one: &str, other: &str) -> bool {
+    let includes = |all: &str, some: &str| some.split([',', '#']).all(|part| all.split([',', '#']).any(|it| it == part));
+    includes(one, other) || includes(other, one)
+}
+
 fn broker_locations(image: &MetadataImage) -> Vec<String> {
     image.cluster.brokers.values().map(|it| broker_location(it)).collect()
 }
@@ -68,7 +75,8 @@ impl Tiering {
     }
 
     fn is_at_known_location(&self, state: &State) -> bool {
-        self.own_location().is_some_and(|own| state.notes.places.is_empty() || state.notes.places.contains(&own))
+        self.own_location()
+            .is_some_and(|own| state.notes.places.is_empty() || state.notes.places.iter().any(|known| is_same_location(known, &own)))
     }
 
     /// Fails for a broker at an unknown location, until a known broker or the operator confirms it.
