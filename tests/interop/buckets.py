@@ -1,14 +1,16 @@
-"""`ottla serve --remote` on a server of each cloud, from the first upload to the last deletion."""
+"""`ottla serve --remote` on a server of each cloud: uploads, reads, a restore and deletions."""
 
 from __future__ import annotations
 
 import json
+import shutil
 import subprocess
 from pathlib import Path
 
 from harness import Suite, sh, wait_for
 from harness.azurite import Azurite
 from harness.brokers import Broker
+from harness.ceph import Ceph
 from harness.minio import KEY_ID, SECRET, Minio
 from harness.web import Request, Response, Scripted, fetch
 
@@ -48,7 +50,7 @@ class MinioAsGcs(Minio):
         super().stop()
 
 
-def whole_life(suite: Suite, scheme: str, store: Minio | Azurite) -> None:
+def whole_life(suite: Suite, scheme: str, store: Minio | Azurite | Ceph) -> None:
     node, ottla = Broker(suite, suite.folder(f"bucket-{scheme}")), suite.tool("ottla")
     serve = [ottla, "serve", "--data", node.dir, "--listen", node.bootstrap]
     serve += [f"--override={setting}" for setting in SOON]
@@ -74,6 +76,14 @@ def whole_life(suite: Suite, scheme: str, store: Minio | Azurite) -> None:
     uploaded = sh(ottla, "consume", "--remote", url, "t", env=store.env)
     assert len(uploaded) > 9_000_000 and lines.startswith(uploaded), len(uploaded)
 
+    node.stop()
+    shutil.rmtree(node.dir)
+    sh(ottla, "restore", "--from", url, "--data", node.dir, "--yes", env=store.env)
+    node.launch([*serve, "--remote", url], store.env)
+    node.wait_until_listening()
+    count = str(uploaded.count("\n"))
+    assert tool("console-consumer", "--from-beginning", "--max-messages", count) == uploaded
+
     def objects() -> list[str]:
         return list(filter(lambda key: key.startswith("a b+ü/t-"), store.keys()))
 
@@ -86,5 +96,6 @@ def whole_life(suite: Suite, scheme: str, store: Minio | Azurite) -> None:
 
 def buckets(suite: Suite) -> None:
     suite.test("bucket-minio", lambda: whole_life(suite, "s3", Minio(suite, "s3")))
+    suite.test("bucket-ceph", lambda: whole_life(suite, "s3", Ceph(suite, "ceph")))
     suite.test("bucket-azurite", lambda: whole_life(suite, "az", Azurite(suite, "azurite")))
     suite.test("bucket-gcs-on-minio", lambda: whole_life(suite, "gs", MinioAsGcs(suite, "gcs")))
