@@ -325,6 +325,21 @@ fn a_store_that_is_slower_than_the_wait_serves_each_object_once_to_all_readers()
     assert!((3..=9).contains(&gets.len()) && gets.values().all(|count| *count == 1), "{gets:?}");
 }
 
+#[test]
+fn small_segments_are_prefetched_past_one_that_hangs_but_not_past_the_limit() {
+    let node = Node::start(&[LONG_FETCH_WAIT, ("rsm.config.fetch.chunk.cache.prefetch.max.size", "45000")]);
+    node.create(1);
+    node.produce(0, 0..125);
+    node.offload(0..1, 120);
+    let (requested, offsets) = std::sync::mpsc::channel();
+    node.store.set_faults(move |operation, key| {
+        let offset = (60..120).find(|offset| operation == Operation::Get && key.contains(&format!("/{offset:020}-")))?;
+        requested.send(offset).ok().map(|()| HANG)
+    });
+    (0..60).for_each(|offset| assert_eq!(values(&node.connect().fetch("t", 0, offset))[0].0, offset));
+    assert_eq!(BTreeSet::from_iter(offsets.iter().take(4).chain(offsets.try_iter())), [60, 70, 80, 90].into());
+}
+
 fn fetch_all(offsets: &[i64], max_bytes: i32) -> FetchRequest {
     let mut request = FetchRequest { max_bytes, ..fetch_request("t", 0, 0) };
     let wanted = |(partition, offset): (i32, &i64)| FetchPartition {

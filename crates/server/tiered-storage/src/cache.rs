@@ -151,6 +151,16 @@ impl Cache {
         }
     }
 
+    /// Returns whether an entry is cached or being downloaded.
+    pub(crate) fn contains(&self, key: Key) -> bool {
+        self.lock().entries.contains_key(&key)
+    }
+
+    /// Returns how many small downloads fit in half of the download budget.
+    pub(crate) fn max_prefetches(&self) -> usize {
+        (self.budget / 8 / MIN_RESERVATION_BYTES) as usize
+    }
+
     /// Prefetches an entry if there is spare capacity, so that it neither delays nor evicts others.
     pub(crate) fn prefetch<T: Send + Sync + 'static>(self: &Arc<Self>, key: Key, size: u64, download: impl FnOnce() -> Download<T>) {
         let state = self.lock();

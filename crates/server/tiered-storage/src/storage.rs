@@ -11,13 +11,14 @@ mod read;
 mod upload;
 mod verify;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_object_storage::{Bucket, ErrorKind};
-use ottla_wire::internal::Collect;
+use ottla_wire::common::uuid::Uuid;
+use ottla_wire::internal::{Collect, sync};
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::Instant;
 
@@ -42,6 +43,8 @@ struct Shared {
     layout: Layout,
     config: Config,
     cache: Arc<Cache>,
+    /// The segments that have a running prefetch task.
+    prefetching: sync::Mutex<BTreeSet<Uuid>>,
     /// Limits concurrent decoding, so that remote reads do not take all CPU cores.
     decoders: Arc<Semaphore>,
     /// Unusually large manifests and batches are read one at a time, which limits their memory.
@@ -143,6 +146,7 @@ impl RemoteStorage {
             cache: Cache::new(config.budget, config.limits),
             config,
             decoders: Arc::new(Semaphore::new((cores / 2).max(2))),
+            prefetching: sync::Mutex::default(),
             large_manifest: Mutex::new(()),
             large_batch: Mutex::new(()),
             next_write: Mutex::new(None),

@@ -129,6 +129,24 @@ async fn only_the_history_that_survived_an_unclean_election_is_read() {
 }
 
 #[tokio::test]
+async fn a_tail_reads_old_manifests_only_if_it_needs_them() {
+    let (log, segments) = (Partition::new(&format!("-{}", ".".repeat(39))), Vec::from_iter((0..40).map(|offset| offset..offset + 1)));
+    let (dir, storage) = bucket(Layout::Aiven, &log, &segments).await;
+    consume(&dir, "--tail 1 --key=-").prints("0-").says("the offsets 0 to 39");
+    let manifest = dir.path().join(&storage.bucket().list("t-").await.unwrap()[5].key);
+    let (intact, time) = (std::fs::read(&manifest).unwrap(), manifest.metadata().unwrap().modified().unwrap());
+    std::fs::File::create(&manifest).unwrap().set_modified(time).unwrap();
+    consume(&dir, "--tail 2").prints("38.39.").says("the offsets up to 39");
+    consume(&dir, "--tail 40").fails("rsm-manifest is damaged");
+    std::fs::write(&manifest, intact).unwrap();
+    // A new leader's segment starts early. After an unclean election it also ends early.
+    Partition::new(&format!("-{}/+", ".".repeat(39))).upload(&storage, 10..41).await;
+    consume(&dir, "--tail 2").prints("39.40+");
+    Partition::new("-..../+/+").upload(&storage, 5..7).await;
+    consume(&dir, "--tail 3").prints("4.5+6+");
+}
+
+#[tokio::test]
 async fn an_offset_gap_fails_the_command_after_printing_the_rest() {
     let (dir, _) = bucket(Layout::LocalTieredStorage, &Partition::new(".a.A...."), &[0..3, 5..8]).await;
     assert_eq!(consume(&dir, "").fails("the offsets 3 to 4 of t-0 are missing").out, "0.1a2.5.6.7.");

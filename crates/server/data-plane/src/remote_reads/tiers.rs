@@ -114,11 +114,9 @@ impl<'a> TieredLogReader<'a> {
             };
             match read.map_err(with_segment_context(&span))? {
                 Some(batches) if !batches.records.is_empty() => {
-                    if batches.is_near_end
-                        && next < self.log.local_log_start_offset()
-                        && let Ok(following) = self.span_at(next)
-                    {
-                        self.storage.prefetch(&following.segment);
+                    if batches.is_near_end {
+                        let mut at = next;
+                        self.storage.prefetch(&mut std::iter::from_fn(|| Some(self.next_span(&mut at, |_, _| true).ok()??.segment)));
                     }
                     return Ok((batches.records, Some(span)));
                 }

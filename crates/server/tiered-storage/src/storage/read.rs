@@ -22,6 +22,10 @@ const MAX_READ_SIZE: usize = 16 << 20;
 const MAX_TRACKED_READERS: usize = 64;
 /// The read-ahead per byte read sequentially, so that short reads waste few downloads.
 const READ_AHEAD_FACTOR: u64 = 2;
+/// The maximum number of segments that are prefetched for one reader.
+const MAX_SEGMENTS_AHEAD: usize = 48;
+/// A segment up to this size is usually read at once, which needs no offset index.
+const SMALL_SEGMENT_BYTES: u64 = 256 << 10;
 /// Larger copies run on a blocking thread, so that they do not delay other requests.
 const MAX_INLINE_COPY_BYTES: usize = 64 << 10;
 
@@ -33,7 +37,7 @@ pub struct VerifiedBatches {
     /// The base offset of the first batch.
     pub first_offset: i64,
     pub next_offset: i64,
-    /// Whether it is time to [prefetch](RemoteStorage::prefetch) the next segment.
+    /// Whether it is time to [prefetch](RemoteStorage::prefetch) the next segments.
     pub is_near_end: bool,
 }
 
@@ -82,18 +86,36 @@ impl RemoteStorage {
         result
     }
 
-    /// Prefetches the start of a segment. Errors are reported only when the segment is read.
-    pub fn prefetch(&self, segment: &SegmentMetadata) {
-        if self.0.config.read_ahead == 0 {
-            return;
+    /// Prefetches the start of the next segment, and those after it that fit the read-ahead. Each
+    /// call adds only a few, so that a short read wastes few requests. Errors are reported only
+    /// when a segment is read.
+    pub fn prefetch(&self, following: &mut dyn Iterator<Item = SegmentMetadata>) {
+        let (cache, limit, mut bytes, mut added) = (&self.0.cache, self.0.config.read_ahead, 0_u64, 0);
+        for (n, segment) in following.take(MAX_SEGMENTS_AHEAD).enumerate() {
+            bytes = bytes.saturating_add(segment.size_bytes);
+            let is_full = bytes > limit || added == READ_AHEAD_FACTOR || self.0.prefetching.lock().len() >= cache.max_prefetches();
+            if limit == 0 || (n > 0 && is_full) {
+                break;
+            }
+            let is_cached = cache.contains((segment.id, EntryKind::Block, 0));
+            if (n == 0 || !is_cached) && self.0.prefetching.lock().insert(segment.id) {
+                added += u64::from(!is_cached);
+                tokio::spawn(self.clone().prefetch_segment(segment));
+            }
         }
-        let (storage, segment) = (self.clone(), segment.clone());
-        tokio::spawn(async move {
-            let Ok(opened) = storage.open(&segment).await else { return };
-            track_sequential_read(&opened, segment.start_offset, segment.start_offset, storage.0.config.read_ahead);
-            storage.read_ahead(&opened, 0..storage.0.config.read_ahead);
-            let _ = storage.index(&segment, IndexType::Offset).await;
-        });
+    }
+
+    async fn prefetch_segment(self, segment: SegmentMetadata) {
+        if let Ok(opened) = self.open(&segment).await {
+            track_sequential_read(&opened, segment.start_offset, segment.start_offset, self.0.config.read_ahead);
+            self.read_ahead(&opened, 0..self.0.config.read_ahead);
+            if segment.size_bytes > SMALL_SEGMENT_BYTES {
+                let _ = self.index(&segment, IndexType::Offset).await;
+            } else {
+                let _ = self.txn_index(&segment).await;
+            }
+        }
+        self.0.prefetching.lock().remove(&segment.id);
     }
 
     fn read_ahead(&self, opened: &Arc<OpenSegment>, positions: Range<u64>) {

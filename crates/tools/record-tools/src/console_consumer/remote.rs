@@ -26,6 +26,7 @@ use super::{close_output, report_outcome};
 use crate::remote_options::{RemoteOptions, to_user_error};
 use crate::to_print::PrintableRecord;
 use cursor::{Cursor, SegmentRun};
+use find::FoundPartition;
 
 impl From<RemoteError> for EndReason {
     fn from(error: RemoteError) -> EndReason {
@@ -74,19 +75,28 @@ async fn read(
 ) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
     let (mut holes, mut newest) = (0, Vec::new());
-    for history in find::load_partition_histories(session, request, &storage).await? {
+    for FoundPartition { mut history, mut unread } in find::load_partition_histories(session, request, &storage).await? {
         if printer.has_reached_limit() {
             break;
         }
-        let partition = Partition::new(request, &storage, &history).await?;
+        let mut partition = Partition::new(request, &storage, &history).await?;
         let wanted = partition.wanted(&history).await?;
         let covered = if let StartPosition::Tail(count) = request.start {
-            partition.collect_tail(printer, wanted, count as usize, &mut newest).await?
+            let (count, mut last) = (count as usize, VecDeque::new());
+            let mut start = partition.extend_tail(printer, wanted.clone(), count, &mut last).await?;
+            if let Some(listed) = unread.take_if(|_| last.len() < count)
+                && let Some(whole) = find::load_histories(session, &storage, &listed).await?.pop()
+            {
+                (partition, history) = (Partition::new(request, &storage, &whole).await?, whole);
+                start = partition.extend_tail(printer, history.start_offset()..wanted.start, count, &mut last).await?;
+            }
+            merge_tail(last, count, &mut newest);
+            start..wanted.end
         } else {
             partition.print(session, printer, writer, wanted).await?
         };
         printer.progress.hide();
-        holes += partition.report(session, &history, &covered);
+        holes += partition.report(session, &history, &covered, unread.is_some());
     }
     // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);
@@ -102,6 +112,17 @@ async fn read(
 
 /// A record with its `--tail` sort key: the maximum timestamp so far in its partition.
 type TimestampedRecord = (i64, ConsumerRecord);
+
+/// Merges a partition's last records into the `count` newest of all partitions.
+fn merge_tail(last: VecDeque<ConsumerRecord>, count: usize, newest: &mut Vec<TimestampedRecord>) {
+    let mut time = i64::MIN;
+    for record in last {
+        time = time.max(record.timestamp);
+        newest.push((time, record));
+    }
+    newest.shared_sort_by_key(|(time, record)| (*time, record.partition, record.offset));
+    newest.drain(..newest.len().saturating_sub(count));
+}
 
 struct Partition<'a> {
     request: &'a ConsumerArgs,
@@ -193,18 +214,18 @@ impl<'a> Partition<'a> {
         Ok(wanted)
     }
 
-    /// Merges this partition's last `count` records into `newest`. Returns the range covered.
-    async fn collect_tail(
+    /// Prepends the last `wanted` records to `last`, up to `count`. Returns the first offset covered.
+    async fn extend_tail(
         &self,
         printer: &mut Printer<'_>,
         wanted: Range<i64>,
         count: usize,
-        newest: &mut Vec<TimestampedRecord>,
-    ) -> Result<Range<i64>, EndReason> {
+        last: &mut VecDeque<ConsumerRecord>,
+    ) -> Result<i64, EndReason> {
         let (decoding, search, progress) = (printer.decoding.as_deref_mut(), &mut printer.search, &mut printer.progress);
         let mut sieve = TailFilter { filter: &self.request.filter, decoding, search, progress, skips_errors: self.request.skip_errors };
         let mut end = self.runs.last().map_or(0, |run| run.offsets.end).min(wanted.end);
-        let (mut window, mut last) = (count as i64, VecDeque::<ConsumerRecord>::new());
+        let mut window = count as i64;
         while last.len() < count && end > wanted.start {
             let start = end.saturating_sub(window).max(wanted.start);
             let (mut cursor, mut earlier) = (self.cursor(start..end), VecDeque::new());
@@ -220,27 +241,20 @@ impl<'a> Partition<'a> {
                 }
                 sieve.progress.add(0, 0);
             }
-            earlier.append(&mut last);
-            (last, end, window) = (earlier, start, window.saturating_mul(GROWTH_FACTOR));
+            earlier.append(last);
+            (*last, end, window) = (earlier, start, window.saturating_mul(GROWTH_FACTOR));
         }
-        let start = last.front().filter(|_| last.len() == count).map_or(end, |record| record.offset).max(wanted.start);
-        let mut time = i64::MIN;
-        for record in last {
-            time = time.max(record.timestamp);
-            newest.push((time, record));
-        }
-        newest.shared_sort_by_key(|(time, record)| (*time, record.partition, record.offset));
-        newest.drain(..newest.len().saturating_sub(count));
-        Ok(start..wanted.end)
+        Ok(last.front().filter(|_| last.len() == count).map_or(end, |record| record.offset).max(wanted.start))
     }
 
     /// Reports the offsets in `covered` that were not read, and returns the number of gaps.
-    fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>) -> usize {
+    fn report(&self, session: &mut Session, history: &History, covered: &Range<i64>, is_tail_only: bool) -> usize {
         let name = format!("{}-{}", history.topic, history.partition);
         let matters = |offsets: &Range<i64>| offsets.start.max(covered.start) < offsets.end.min(covered.end);
         let (start, end) = (history.start_offset(), history.end_offset());
         if covered.start < start || covered.start > end || (covered.end > end && !session.quiet()) {
-            session.warn(format_args!("the bucket has the offsets {start} to {} of {name}", end - 1));
+            let range = if is_tail_only { format!("up to {}", end - 1) } else { format!("{start} to {}", end - 1) };
+            session.warn(format_args!("the bucket has the offsets {range} of {name}"));
         }
         for withheld in self.runs.iter().map(|run| run.offsets.end..run.history.end_offset()).filter(matters) {
             session.warn(format_args!(

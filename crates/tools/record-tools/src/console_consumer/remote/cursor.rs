@@ -64,8 +64,9 @@ impl<'a> Cursor<'a> {
         }
         let read = self.storage.read(segment, wanted.start, wanted.end, READ_SIZE, true).await?;
         let Some(read) = read.filter(|read| !read.records.is_empty()) else { return Ok(false) };
-        if let Some(next) = history.segments.get(self.segment + 1).filter(|next| read.is_near_end && next.start_offset < self.offsets.end) {
-            self.storage.prefetch(next);
+        if read.is_near_end {
+            let following = history.segments[self.segment + 1..].iter().take_while(|next| next.start_offset < self.offsets.end);
+            self.storage.prefetch(&mut following.cloned());
         }
         for batch in Batches::new(&read.records).flatten().filter(|batch| !batch.header().is_control()) {
             if !self.is_hidden(history, batch.header()).await? {

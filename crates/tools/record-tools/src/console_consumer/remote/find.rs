@@ -7,17 +7,26 @@ use ottla_cli::session::Session;
 use ottla_cli::time;
 use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::Collect;
+use ottla_wire::internal::{Collect, SharedSort};
 
-use crate::console_consumer::options::ConsumerArgs;
+use crate::console_consumer::options::{ConsumerArgs, StartPosition};
 use crate::console_consumer::partitions::{PartitionChoice, PartitionFinder, Source};
 use crate::remote_options::{no_segments_error, to_user_error};
+
+/// `--tail` reads this many extra manifests, because some offsets are markers or aborted records.
+const EXTRA_TAIL_SEGMENTS: usize = 8;
+
+pub(super) struct FoundPartition {
+    pub(super) history: History,
+    /// All segments of the partition, if the history has only the last ones.
+    pub(super) unread: Option<Vec<ListedSegment>>,
+}
 
 pub(super) async fn load_partition_histories(
     session: &mut Session,
     request: &ConsumerArgs,
     storage: &RemoteStorage,
-) -> anyhow::Result<Vec<History>> {
+) -> anyhow::Result<Vec<FoundPartition>> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
@@ -39,7 +48,65 @@ pub(super) async fn load_partition_histories(
     if chosen.is_empty() {
         return Err(no_segments_error(storage, " of these partitions"));
     }
-    let histories = session.with_progress("Reading the manifests", storage.histories(&chosen)).await.map_err(to_user_error)?;
+    let mut found = match request.start {
+        StartPosition::Tail(count) if request.end_offset.is_none() && request.to.is_none() => {
+            load_tails(session, storage, &chosen, count).await?
+        }
+        _ => Vec::new(),
+    };
+    let loaded: BTreeSet<(Uuid, i32)> = found.iter().map(|it| (it.history.topic_id, it.history.partition)).collect_set();
+    chosen.retain(|segment| !loaded.contains(&(segment.topic_id, segment.partition)));
+    found.extend(load_histories(session, storage, &chosen).await?.into_iter().map(|history| FoundPartition { history, unread: None }));
+    found.shared_sort_by_cached_key(|it| (it.history.topic.clone(), it.history.partition));
+    Ok(found)
+}
+
+/// Loads only the end of each long partition. Omits those whose end has a gap or has been replaced.
+async fn load_tails(
+    session: &mut Session,
+    storage: &RemoteStorage,
+    listed: &[ListedSegment],
+    count: i64,
+) -> anyhow::Result<Vec<FoundPartition>> {
+    let (mut sample, mut partitions) = (Vec::new(), BTreeMap::new());
+    for all in listed.chunk_by(|one, other| (one.topic_id, one.partition) == (other.topic_id, other.partition)) {
+        let last = &all[all.len() - 1];
+        let first =
+            all.partition_point(|it| it.start_offset <= last.start_offset.saturating_sub(count)).saturating_sub(EXTRA_TAIL_SEGMENTS);
+        if first == 0 {
+            continue;
+        }
+        // A new leader's segment can start before those that it replaces. It is then newer than
+        // they are. In a copy, which has other times, it is usually larger or shares a start offset.
+        let mut largest = 0;
+        for (n, segment) in all.iter().enumerate().rev() {
+            let shares_start =
+                [n.wrapping_sub(1), n + 1].iter().any(|&at| all.get(at).is_some_and(|it| it.start_offset == segment.start_offset));
+            if n >= first || shares_start || segment.stored_bytes > largest || segment.modified_ms > last.modified_ms {
+                sample.push(segment.clone());
+            }
+            largest = largest.max(segment.stored_bytes);
+        }
+        partitions.insert((last.topic_id, last.partition), (all, all[first].start_offset));
+    }
+    let tails = load_histories(session, storage, &sample).await?.into_iter().filter_map(|mut history| {
+        let &(all, start) = partitions.get(&(history.topic_id, history.partition))?;
+        history.segments.retain(|segment| segment.end_offset >= start);
+        let is_usable = history.end_offset() > all.last()?.start_offset && history.holes().is_empty();
+        is_usable.then(|| FoundPartition { history, unread: Some(all.to_vec()) })
+    });
+    Ok(tails.collect())
+}
+
+pub(super) async fn load_histories(
+    session: &mut Session,
+    storage: &RemoteStorage,
+    listed: &[ListedSegment],
+) -> anyhow::Result<Vec<History>> {
+    if listed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let histories = session.with_progress("Reading the manifests", storage.histories(listed)).await.map_err(to_user_error)?;
     session.with_progress("Reading the log starts", storage.without_deleted_records(histories)).await.map_err(to_user_error)
 }
 
