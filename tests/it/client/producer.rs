@@ -161,6 +161,26 @@ fn numbers(count: usize) -> Vec<String> {
 }
 
 #[tokio::test]
+async fn a_producer_that_was_denied_an_id_works_after_the_grant() {
+    let code = Arc::new(Mutex::new(ErrorCode::ClusterAuthorizationFailed));
+    let (answered, log) = (Arc::clone(&code), Arc::new(Mutex::new(FakeLog::default())));
+    let mut none: RejectFn = Box::new(|_, _| None);
+    let broker = with_metadata(FakeBrokerBuilder::new().await, &[1])
+        .on::<InitProducerIdRequest>(move |_, _| {
+            let error_code = answered.lock().expect("no panic").code();
+            Action::Answer(InitProducerIdResponse { error_code, producer_id: 7, ..Default::default() })
+        })
+        .on::<ProduceRequest>(move |request, _| Action::Answer(produce(&log, &request, &mut none)))
+        .start();
+    let producer = producer(&broker.servers(), &[]).await;
+    assert!(send(&producer, "denied").await.wait().await.is_err_and(|error| error.is(ErrorCode::ClusterAuthorizationFailed)));
+    *code.lock().expect("no panic") = ErrorCode::None;
+    // One denial may still be in flight.
+    let _ = send(&producer, "either").await.wait().await;
+    send(&producer, "granted").await.wait().await.expect("delivered");
+}
+
+#[tokio::test]
 async fn records_get_offsets_and_batches_share_them() {
     let fixture = broker(&[1], Box::new(|_, _| None)).await;
     let producer = producer(&fixture.broker.servers(), &[("linger.ms", "60000"), ("delivery.timeout.ms", "120000")]).await;

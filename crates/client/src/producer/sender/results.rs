@@ -164,6 +164,9 @@ impl Sender {
             accumulator.requeue(batch);
             return;
         }
+        if matches!(code, ErrorCode::ClusterAuthorizationFailed | ErrorCode::ProducerFenced | ErrorCode::UnsupportedVersion) {
+            self.shared.accumulator().fatal.get_or_insert_with(|| error.clone());
+        }
         let record_errors = answer.record_errors.into_iter().map(|it| (it.batch_index, it.batch_index_error_message)).collect();
         self.fail(batch, error, record_errors);
     }
@@ -176,7 +179,6 @@ impl Sender {
     }
 
     pub(super) fn fail(&mut self, batch: Batch, error: ClientError, record_errors: Vec<(i32, Option<String>)>) {
-        let code = error.code();
         {
             let mut accumulator = self.shared.accumulator();
             if let Some(transactions) = &mut accumulator.transactions {
@@ -189,18 +191,16 @@ impl Sender {
                 Some(sequences) => sequences.given_up(batch.id),
                 None => {}
             }
-            if matches!(code, Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::ProducerFenced | ErrorCode::UnsupportedVersion)) {
-                accumulator.fatal.get_or_insert_with(|| error.clone());
-            }
             accumulator.finish(batch, Outcome::Failed { error, record_errors }, &mut self.due);
         }
         self.report();
     }
 
+    /// Fails the queued batches. As in Java, a denied producer id is not fatal: an ACL may follow.
     pub(super) fn fail_all(&mut self, error: &ClientError) {
         let batches = {
             let mut accumulator = self.shared.accumulator();
-            if matches!(error.code(), Some(ErrorCode::ClusterAuthorizationFailed)) || error.is_unsupported_version() {
+            if error.is_unsupported_version() {
                 accumulator.fatal = Some(error.clone());
             }
             accumulator.take_all()
