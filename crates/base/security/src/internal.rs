@@ -33,6 +33,11 @@ pub mod http_client {
     pub use crate::http::connector::ProxyMode;
     pub use crate::http::error::{HttpError, HttpErrorKind};
     pub use crate::http::proxy::{Proxy, Socks};
+
+    /// Parses the date of a header such as `Retry-After`.
+    pub fn parse_date(text: &str) -> Option<std::time::SystemTime> {
+        jiff::fmt::rfc2822::parse(text).ok().map(|date| date.timestamp().into())
+    }
 }
 
 /// Returns the CAs that have a CRL, if the listener verifies clients with `ssl.crl.partial=true`.

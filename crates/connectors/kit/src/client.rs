@@ -1,7 +1,7 @@
 //! An HTTP client that classifies failures as Connect error kinds.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hyper::header::{HeaderValue, RETRY_AFTER, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, StatusCode};
 use ottla_connect_api::{ConnectError, Result};
-use ottla_security::internal::http_client::{HttpClient, Limits, Proxy};
+use ottla_security::internal::http_client::{HttpClient, Limits, Proxy, parse_date};
 use ottla_security::tls::ClientTls;
 use ottla_wire::common::escape;
 use serde_json::Value;
@@ -67,7 +67,10 @@ impl Reply {
     }
 
     pub fn retry_after(&self) -> Option<Duration> {
-        self.header(RETRY_AFTER.as_str())?.parse().ok().map(Duration::from_secs)
+        let text = self.header(RETRY_AFTER.as_str())?;
+        // Prefer the server's clock, because the worker's may differ.
+        let now = self.header("date").and_then(parse_date).unwrap_or_else(SystemTime::now);
+        text.parse().ok().map(Duration::from_secs).or_else(|| parse_date(text)?.duration_since(now).ok())
     }
 
     /// Describes the response for an error message. `detail` is the server's explanation.
