@@ -5,7 +5,7 @@ pub use crate::aws::profiles::parse_aws_profiles;
 pub use crate::aws::provider::ServerCredentials;
 pub use crate::aws::region::region_of_host;
 pub use crate::aws::signature::{SignedRequest, Signer};
-pub use crate::aws::source::AwsSource;
+pub use crate::aws::source::{AwsSource, Role as AwsRole};
 pub use crate::aws::sts::{sts_url, xml_text};
 pub use crate::command::runner::wrap_commands;
 pub use crate::command::words::split_command;

@@ -14,7 +14,7 @@ use ottla_connector_kit::{json, time_slice, tls_keys};
 use ottla_security::internal::ServerCredentials;
 use serde_json::Value;
 
-use crate::service::{self, AwsRequest, CREDENTIALS_HINT, Service};
+use crate::service::{self, AwsRequest, CREDENTIALS_HINT, ProviderKeys, Service};
 
 /// Lambda's payload limits, less a margin. If the actual limit is lower, the batch is halved.
 const MAX_SYNC_BYTES: usize = 6_000_000;
@@ -31,14 +31,21 @@ const KEYS: &[ConfigKey] = &[
     number("max.retries", "5", 0, "How often a call is repeated while Lambda is away or busy."),
     number("retry.backoff.ms", "500", 0, "The pause before the first retry. It doubles with each one."),
     choice("behavior.on.error", &["fail", "log", "ignore"], "What a record does at which the function fails."),
-    service::provider_key("aws.credentials.provider.class"),
 ];
 
+const PROVIDER: ProviderKeys = ProviderKeys {
+    class: "aws.credentials.provider.class",
+    role: "aws.credentials.provider.sts.role.arn",
+    session: "aws.credentials.provider.sts.role.session.name",
+    external_id: "aws.credentials.provider.sts.role.external.id",
+};
 const PROXY: ProxyKeys =
     ProxyKeys { address: "aws.lambda.proxy.url", port: None, user: "aws.lambda.proxy.user", password: "aws.lambda.proxy.password" };
 
 pub(crate) fn keys() -> ConfigDef {
-    with_confluent_keys(ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(service::KEYS).with_keys(tls_keys!("aws.")))
+    with_confluent_keys(
+        ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(&PROVIDER.keys()).with_keys(service::KEYS).with_keys(tls_keys!("aws.")),
+    )
 }
 
 pub(crate) struct LambdaSink;
@@ -90,6 +97,7 @@ impl Function {
             service: Service::new(
                 config,
                 &PROXY,
+                PROVIDER.read(config)?,
                 "lambda",
                 &region,
                 ("aws.lambda.endpoint.url", &endpoint),

@@ -11,11 +11,11 @@ use ottla_connector_kit::keys::{ConfigResult, default_only, flag, number, proble
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::{tls_keys, url};
-use ottla_object_storage::{AwsLogin, Bucket, ConnectionSettings, Error, ErrorKind, S3Options};
+use ottla_object_storage::{Bucket, ConnectionSettings, Error, ErrorKind, S3Options};
 use ottla_security::internal::http_client::ProxyMode;
 
 use crate::objects::{self, Content, Store, run_blocking};
-use crate::service::{self, CREDENTIALS_HINT};
+use crate::service::{self, CREDENTIALS_HINT, ProviderKeys};
 
 const READ_CHUNK_BYTES: usize = 256 << 10;
 
@@ -44,16 +44,26 @@ const KEYS: &[ConfigKey] = &[
     text("s3.sse.kms.key.id", "The key, for aws:kms."),
     flag("s3.send.digest", "false", "Whether uploads have Content-MD5, as Object Lock requires."),
     flag("s3.elastic.buffer.enable", "false", "Whether buffers may grow as needed. They always do."),
-    service::provider_key("s3.credentials.provider.class"),
     default_only("storage.class", "io.confluent.connect.s3.storage.S3Storage", "DirectorySinkConnector writes to a directory"),
     default_only("s3.object.tagging", "false", "objects get no tags"),
     default_only("s3.wan.mode", "false", "set store.url to the accelerated endpoint"),
 ];
 
+const PROVIDER: ProviderKeys = ProviderKeys {
+    class: "s3.credentials.provider.class",
+    role: "s3.credentials.provider.sts.role.arn",
+    session: "s3.credentials.provider.sts.role.session.name",
+    external_id: "s3.credentials.provider.sts.role.external.id",
+};
 const PROXY: ProxyKeys = ProxyKeys { address: "s3.proxy.url", port: None, user: "s3.proxy.user", password: "s3.proxy.password" };
 
 pub(crate) fn keys() -> ConfigDef {
-    ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(objects::KEYS).with_keys(service::KEYS).with_keys(tls_keys!("aws."))
+    ConfigDef::new(KEYS)
+        .with_keys(&PROXY.keys())
+        .with_keys(&PROVIDER.keys())
+        .with_keys(objects::KEYS)
+        .with_keys(service::KEYS)
+        .with_keys(tls_keys!("aws."))
 }
 
 struct S3 {
@@ -83,7 +93,7 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
         region: region.to_owned(),
         endpoint: config.optional("store.url").map(url::parse_base).transpose().map_err(|reason| problem("store.url", reason))?,
         is_path_style: config.boolean("s3.path.style.access.enabled"),
-        login: AwsLogin::new(service::access_key(config)?),
+        login: PROVIDER.read(config)?,
         headers: headers.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).collect(),
         sends_md5: config.boolean("s3.send.digest"),
         part_bytes: config.count("s3.part.size") as u64,
@@ -107,7 +117,7 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
 /// The bucket client has exhausted its retries, and the caller adds the object name.
 fn to_connect_error(error: Error) -> ConnectError {
     match (error.kind(), error.answer()) {
-        (ErrorKind::Denied, None) => ConnectError::failed(format!("No aws.access.key.id, and {}", error.reason())),
+        (ErrorKind::Denied, None) => ConnectError::failed(format!("Cannot log in to AWS: {}", error.reason())),
         (ErrorKind::Invalid, _) => ConnectError::config(error.reason()),
         _ => ConnectError::failed(error.reason()),
     }

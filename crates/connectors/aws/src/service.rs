@@ -1,7 +1,7 @@
 //! Loads AWS credentials, and signs and sends requests to services other than S3.
 //!
-//! Invariant: credentials come only from the config, the environment, a profile or a web identity.
-//! No credential process is run, and the instance metadata service is never contacted.
+//! Invariant: no credential process is run. A metadata service is contacted only if the config or
+//! the worker's environment names it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,8 @@ use ottla_connector_kit::keys::{ConfigResult, problem, secret, text};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::tls::client_tls;
 use ottla_connector_kit::url;
-use ottla_security::internal::{AwsCredentials, ServerCredentials, SignedRequest, Signer, sts_url};
+use ottla_object_storage::AwsLogin;
+use ottla_security::internal::{AwsCredentials, AwsRole, SignedRequest, Signer, sts_url};
 use ottla_security::secret::Secret;
 
 pub(crate) const CREDENTIALS_HINT: &str = "aws.access.key.id and aws.secret.access.key, or the worker's AWS credentials";
@@ -28,12 +29,44 @@ pub(crate) const KEYS: &[ConfigKey] = &[
     secret("aws.session.token", "The token of a temporary access key."),
 ];
 
-/// Returns a key such as `s3.credentials.provider.class`.
-pub(crate) const fn provider_key(name: &'static str) -> ConfigKey {
-    text(name, "Only the default chain is supported.").check(|class| match class.rsplit('.').next() {
-        Some("DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider") => Ok(()),
-        _ => Err("remove it, and set aws.access.key.id, or the worker's AWS_PROFILE or AWS_WEB_IDENTITY_TOKEN_FILE".to_owned()),
-    })
+/// The names of a connector's keys for its credentials provider.
+pub(crate) struct ProviderKeys {
+    pub(crate) class: &'static str,
+    pub(crate) role: &'static str,
+    pub(crate) session: &'static str,
+    pub(crate) external_id: &'static str,
+}
+
+impl ProviderKeys {
+    pub(crate) fn keys(&self) -> [ConfigKey; 4] {
+        [
+            text(self.class, "The AWS SDK's default, container or instance provider, or Confluent's AwsAssumeRoleCredentialsProvider."),
+            text(self.role, "The ARN of a role to assume."),
+            text(self.session, "The name of that role's session.").default("ottla"),
+            secret(self.external_id, "The external id that the role requires."),
+        ]
+    }
+
+    pub(crate) fn read(&self, config: &Config) -> ConfigResult<AwsLogin> {
+        let role = config.optional(self.role).map(|arn| AwsRole {
+            arn: arn.to_owned(),
+            session_name: config.string(self.session).to_owned(),
+            external_id: config.optional(self.external_id).map(str::to_owned),
+            duration_seconds: None,
+        });
+        let class = config.string(self.class);
+        let of_worker = match class.rsplit('.').next().unwrap_or_default() {
+            "" | "DefaultAWSCredentialsProviderChain" | "DefaultCredentialsProvider" => AwsLogin::from_environment(),
+            "AwsAssumeRoleCredentialsProvider" if class.starts_with("io.confluent.") || !class.contains('.') => {
+                role.as_ref().map(|_| AwsLogin::from_environment()).ok_or_else(|| problem(self.role, "the provider needs a role's ARN"))?
+            }
+            "ContainerCredentialsProvider" => AwsLogin::from_container_role(),
+            "InstanceProfileCredentialsProvider" => AwsLogin::from_instance_role(),
+            "EC2ContainerCredentialsProviderWrapper" => AwsLogin::from_host_role(),
+            _ => return Err(problem(self.class, &format!("the class is not supported; remove it, and set {CREDENTIALS_HINT}"))),
+        };
+        Ok(access_key(config)?.map_or(of_worker, |keys| AwsLogin::new(Some(keys))).with_role(role))
+    }
 }
 
 /// Returns AWS's own endpoint. The region must have passed [`check_region`].
@@ -47,7 +80,7 @@ pub(crate) fn check_region(region: &str) -> Result<(), String> {
     if is_valid { Ok(()) } else { Err("expected a region such as eu-west-1".to_owned()) }
 }
 
-pub(crate) fn access_key(config: &Config) -> ConfigResult<Option<AwsCredentials>> {
+fn access_key(config: &Config) -> ConfigResult<Option<AwsCredentials>> {
     Ok(match ["aws.access.key.id", "aws.secret.access.key", "aws.session.token"].map(|key| config.optional(key)) {
         [Some(id), Some(secret), token] => Some(AwsCredentials {
             access_key_id: id.to_owned(),
@@ -71,8 +104,7 @@ pub(crate) struct AwsRequest {
 
 pub(crate) struct Service {
     client: Client,
-    keys: Option<AwsCredentials>,
-    of_worker: ServerCredentials,
+    login: AwsLogin,
     scope: Arc<SigningScope>,
 }
 
@@ -89,18 +121,17 @@ impl Service {
     pub(crate) fn new(
         config: &Config,
         proxy: &ProxyKeys,
+        login: AwsLogin,
         name: &'static str,
         region: &str,
         (key, endpoint): (&str, &str),
         timeout: Duration,
     ) -> ConfigResult<Service> {
         let endpoint = url::parse_base(endpoint).and_then(|base| url::parse(&base)).map_err(|reason| problem(key, reason))?;
-        let keys = access_key(config)?;
         let prefix = endpoint.path().trim_end_matches('/').to_owned();
         Ok(Service {
             client: Client::new(proxy.read(config)?, client_tls(config, "aws.", &[])?, CONNECT_TIMEOUT, timeout),
-            keys,
-            of_worker: ServerCredentials::from_default_chain(),
+            login,
             scope: Arc::new(SigningScope { name, region: region.to_owned(), server: url::server(&endpoint), prefix }),
         })
     }
@@ -108,12 +139,8 @@ impl Service {
     /// Sends a request once.
     pub(crate) async fn send(&self, call: AwsRequest) -> Result<Reply> {
         let now_ms = Timestamp::now().as_millisecond();
-        let credentials = match &self.keys {
-            Some(keys) => keys.clone(),
-            None => {
-                self.of_worker.get(now_ms).await.map_err(|problem| ConnectError::failed(format!("No aws.access.key.id, and {problem}")))?
-            }
-        };
+        let credentials = self.login.get().await.map_err(|error| ConnectError::failed(error).context("Cannot log in to AWS"))?;
+        let credentials = credentials.expect("a connector's login is never anonymous");
         let (scope, body) = (Arc::clone(&self.scope), call.body.clone());
         // Sign on a blocking thread, because hashing a large body takes tens of milliseconds.
         let signed = tokio::task::spawn_blocking(move || scope.sign(call, &credentials, now_ms));

@@ -4,7 +4,7 @@
 use std::net::IpAddr;
 
 use hyper::{Request, Uri};
-use ottla_security::internal::{AwsCredentials, AwsSource, Lease, RenewingCache, ServerCredentials, variable};
+use ottla_security::internal::{AwsCredentials, AwsRole, AwsSource, Lease, RenewingCache, ServerCredentials, variable};
 use ottla_security::secret::Secret;
 use ottla_wire::common::properties;
 
@@ -17,11 +17,14 @@ const CLASS: &str = "aws.credentials.provider.class";
 const FILE: &str = "aws.credentials.file";
 const RELATIVE_URI: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
 const FULL_URI: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
+const METADATA_ENDPOINT: &str = "AWS_EC2_METADATA_SERVICE_ENDPOINT";
 /// The credential endpoints of ECS and EKS Pod Identity.
 const CONTAINER_AGENT_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "fd00:ec2::23"];
 
 pub struct AwsLogin {
     source: Source,
+    /// The role to assume with the source's credentials.
+    role: Option<AwsRole>,
     held: RenewingCache<Option<AwsCredentials>>,
 }
 
@@ -41,8 +44,42 @@ impl AwsLogin {
         AwsLogin::from_source(keys.map_or_else(|| Source::Process(Box::new(ServerCredentials::from_default_chain())), Source::Keys))
     }
 
+    /// Uses the role of the container if it has one, or else that of the instance.
+    pub fn from_host_role() -> AwsLogin {
+        if variable(RELATIVE_URI).or(variable(FULL_URI)).is_some() {
+            AwsLogin::from_container_role()
+        } else {
+            AwsLogin::from_instance_role()
+        }
+    }
+
+    pub fn from_container_role() -> AwsLogin {
+        AwsLogin::from_source(Source::Container)
+    }
+
+    pub fn from_instance_role() -> AwsLogin {
+        AwsLogin::from_source(Source::Instance(None))
+    }
+
+    /// Uses the default chain. If that is empty, uses a role whose endpoint the environment names.
+    pub fn from_environment() -> AwsLogin {
+        if [RELATIVE_URI, FULL_URI, METADATA_ENDPOINT].into_iter().any(|name| variable(name).is_some())
+            && ServerCredentials::has_default_source() == Ok(false)
+        {
+            return AwsLogin::from_host_role();
+        }
+        let chain = &[AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
+        let lack = "there are no AWS credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; \
+                    on EC2, set the credentials provider class to InstanceProfileCredentialsProvider";
+        AwsLogin::from_source(Source::Process(Box::new(ServerCredentials::from_sources(chain, lack.to_owned()))))
+    }
+
+    pub fn with_role(self, role: Option<AwsRole>) -> AwsLogin {
+        AwsLogin { role, ..self }
+    }
+
     fn from_source(source: Source) -> AwsLogin {
-        AwsLogin { source, held: RenewingCache::new("key for S3") }
+        AwsLogin { source, role: None, held: RenewingCache::new("key for S3") }
     }
 
     pub(super) fn read(settings: &mut Settings) -> Result<AwsLogin> {
@@ -86,14 +123,14 @@ impl AwsLogin {
     }
 
     /// Returns `None` if requests are not to be signed.
-    pub(super) async fn get(&self) -> Result<Option<AwsCredentials>> {
+    pub async fn get(&self) -> Result<Option<AwsCredentials>> {
         let now_ms = crate::now_ms();
         self.held.get(now_ms, Box::pin(self.fetch(now_ms))).await.map_err(denied)
     }
 
     async fn fetch(&self, now_ms: i64) -> Result<Lease<Option<AwsCredentials>>, String> {
         let no_role = |owner: &str, problem: String| format!("cannot get the role of this {owner}: {problem}; check that it has one");
-        let keys = match &self.source {
+        let mut keys = match &self.source {
             Source::Anonymous => return Ok(lease(None, None, now_ms)),
             Source::Keys(keys) => keys.clone(),
             Source::File(path) => read_credentials_file(path)?,
@@ -103,6 +140,9 @@ impl AwsLogin {
                 fetch_instance_credentials(service.clone()).await.map_err(|problem| no_role("instance", problem))?
             }
         };
+        if let Some(role) = &self.role {
+            keys = ServerCredentials::from_role(role.clone(), keys).get(now_ms).await?;
+        }
         let expires_at_ms = keys.expires_at_ms;
         Ok(lease(Some(keys), expires_at_ms, now_ms))
     }
@@ -143,7 +183,7 @@ async fn fetch_instance_credentials(named: Option<String>) -> Result<AwsCredenti
     if named.is_none() && variable("AWS_EC2_METADATA_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
         return Err("AWS_EC2_METADATA_DISABLED is true".to_owned());
     }
-    let service = named.or(variable("AWS_EC2_METADATA_SERVICE_ENDPOINT")).unwrap_or_else(|| METADATA_SERVICE.to_owned());
+    let service = named.or(variable(METADATA_ENDPOINT)).unwrap_or_else(|| METADATA_SERVICE.to_owned());
     let service = service.trim_end_matches('/');
     let session = Request::put(format!("{service}/latest/api/token")).header("x-aws-ec2-metadata-token-ttl-seconds", "60");
     let token = send_without_proxy(session.header("content-length", "0")).await?;

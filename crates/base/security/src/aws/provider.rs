@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::credentials::AwsCredentials;
 use super::profiles::Profiles;
-use super::source::{AwsSource, BaseSource, Role, Source};
+use super::source::{AwsSource, BaseSource, DEFAULT_CHAIN, Role, Source};
 use super::sts::{Sts, StsOptions};
 use crate::command::runner::{self, Runner};
 use crate::renewal::{FetchFuture, Lease, RenewingCache};
@@ -49,6 +49,16 @@ impl ServerCredentials {
     /// Uses only these credential sources. `lack` is the error if none is configured.
     pub fn from_sources(places: &'static [AwsSource], lack: String) -> ServerCredentials {
         ServerCredentials(Provider { identity: Identity::Among(places, lack), ..ServerCredentials::from_default_chain().0 })
+    }
+
+    /// Assumes a role with `keys`.
+    pub fn from_role(role: Role, keys: AwsCredentials) -> ServerCredentials {
+        ServerCredentials(Provider { identity: Identity::Role { role, keys: Some(keys) }, ..ServerCredentials::from_default_chain().0 })
+    }
+
+    /// Returns whether any source of the default chain is configured.
+    pub fn has_default_source() -> Result<bool, String> {
+        Ok(Source::first_configured(&DEFAULT_CHAIN, &Profiles::load()?)?.is_some())
     }
 
     /// Returns the first of `variables` that is set, or else `key` of the active profile.

@@ -13,6 +13,7 @@ use crate::environment::variable;
 use crate::java_properties;
 use crate::quote::quote;
 
+pub(super) const DEFAULT_CHAIN: [AwsSource; 4] = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
 const MAX_PROFILE_CHAIN: usize = 16;
 /// Constant across renewals, because a server may treat a new session name as another principal.
 const SESSION_NAME: &str = "ottla";
@@ -30,12 +31,13 @@ pub(crate) enum BaseSource {
     WebIdentity { role: Role, token_file: PathBuf },
 }
 
+/// An IAM role to assume.
 #[derive(Clone)]
-pub(crate) struct Role {
-    pub(crate) arn: String,
-    pub(crate) session_name: String,
-    pub(crate) external_id: Option<String>,
-    pub(crate) duration_seconds: Option<String>,
+pub struct Role {
+    pub arn: String,
+    pub session_name: String,
+    pub external_id: Option<String>,
+    pub duration_seconds: Option<String>,
 }
 
 impl From<BaseSource> for Source {
@@ -82,8 +84,7 @@ impl Source {
     }
 
     pub(crate) fn from_default_chain(profiles: &Profiles) -> Result<Source, String> {
-        let all = [AwsSource::Variables, AwsSource::JavaOptions, AwsSource::WebIdentity, AwsSource::Profile];
-        if let Some(source) = Source::first_configured(&all, profiles)? {
+        if let Some(source) = Source::first_configured(&DEFAULT_CHAIN, profiles)? {
             return Ok(source);
         }
         let of_container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
