@@ -251,6 +251,21 @@ fn a_secret_appears_in_neither_a_trace_nor_a_tasks_config() {
 }
 
 #[test]
+fn a_task_with_rejected_credentials_restarts_when_its_secret_changes() {
+    let stage = Harness::new(&[("config.providers", "d"), ("config.providers.d.class", "DirectoryConfigProvider")]);
+    std::fs::write(stage.dir.path().join("pin"), "old").expect("written");
+    stage.script().judge = Some(Box::new(|_| Err(ConnectError::failed("denied").permanent().context("login"))));
+    stage.broker.produce("in", &["a"]);
+    stage.create(json!({"topics": "in", "pin": format!("${{d:{}:pin}}", stage.dir.path().display())}));
+    assert!(stage.trace().contains("it does not restart by itself"));
+    stage.broker.produce("in", &["b"]);
+    assert_eq!(stage.script().starts, 1);
+    stage.script().judge = None;
+    std::fs::write(stage.dir.path().join("pin"), "new").expect("written");
+    wait_for_commit(&stage, 2);
+}
+
+#[test]
 fn records_are_redelivered_after_a_failed_commit() {
     let stage = Harness::new(&[("errors.restart.enable", "false")]);
     stage.script().failing_commits = 2;

@@ -11,6 +11,8 @@ use super::run::{JobContext, RunHistory};
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
 /// Multiplies the maximum backoff for a source that writes duplicates on each restart.
 const DUPLICATE_BACKOFF_FACTOR: u32 = 60;
+pub(super) const PERMANENT_ERROR_HINT: &str =
+    "it does not restart by itself, because waiting cannot fix this; change its config or its secret, or restart it";
 
 pub(super) struct RestartPolicy {
     pub(super) is_enabled: bool,
@@ -50,6 +52,9 @@ impl RestartPolicy {
         }
         if history.repeats_records && error.kind() == ErrorKind::Data {
             return Err("it does not restart by itself, because each try would write the same records again");
+        }
+        if error.is_permanent() {
+            return Err(PERMANENT_ERROR_HINT);
         }
         if lasted > self.max_delay && !history.repeats_records {
             self.failures = 0;

@@ -455,6 +455,7 @@ impl Sink<'_> {
         } else if is_new {
             self.history.bad_records.push(origin);
         }
-        Ok(refusal)
+        // The destination may accept the record later, but a converter or transform will not.
+        Ok(refusal.map(|error| if failure.stage != TASK_PUT || failure.error.is_permanent() { error.permanent() } else { error }))
     }
 }

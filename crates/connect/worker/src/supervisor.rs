@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout};
 use super::admission::admit;
 use super::control::Command;
 use super::reporter::JobId;
-use super::restarts::RestartPolicy;
+use super::restarts::{PERMANENT_ERROR_HINT, RestartPolicy};
 use super::run::{JobContext, RunHistory};
 use super::{connector, sink, source};
 
@@ -24,6 +24,7 @@ pub(super) async fn supervise(run: JobContext) {
         let Some(slot) = admit(&run).await else { continue };
         let began = Instant::now();
         history.repeats_records = false;
+        let secrets = secrets_fingerprint(&run).await;
         let outcome = catch_panic(run_once(&run, &mut history)).await;
         drop(slot);
         let Err(error) = outcome else { continue };
@@ -46,12 +47,23 @@ pub(super) async fn supervise(run: JobContext) {
         while let Command::SetState(target) = order
             && (target != TargetState::Stopped || matches!(run.reporter.subject, JobId::Task(_)))
         {
-            order = run.control.wait_for_change(order).await;
+            match timeout(restarts.pause(), run.control.wait_for_change(order)).await {
+                Ok(changed) => order = changed,
+                Err(_) if next == Err(PERMANENT_ERROR_HINT) && secrets_fingerprint(&run).await.is_some_and(|now| Some(now) != secrets) => {
+                    break;
+                }
+                Err(_) => {}
+            }
         }
         if matches!(order, Command::End(_)) {
             return;
         }
     }
+}
+
+/// Returns `None` while a secret cannot be read.
+async fn secrets_fingerprint(run: &JobContext) -> Option<u64> {
+    Some(ResolvedConfig::new(&run.shared.config, &run.connector_config).await.ok()?.complete().ok()?.fingerprint())
 }
 
 async fn run_once(run: &JobContext, history: &mut RunHistory) -> Result<()> {

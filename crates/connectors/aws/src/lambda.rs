@@ -131,6 +131,10 @@ fn check_invoke_response(reply: &Reply) -> Result<()> {
     Err(match reply.status.as_u16() {
         413 => ConnectError::data(reply.describe(&detail)),
         400 if kind == "InvalidRequestContentException" => ConnectError::data(reply.describe(&detail)),
+        403 if kind == "UnrecognizedClientException" || (kind == "InvalidSignatureException" && !message.starts_with("Signature ")) => {
+            // "Signature expired" and "Signature not yet current" are caused by the clock.
+            reply.error(&detail, CREDENTIALS_HINT).permanent()
+        }
         // The function is being created or updated.
         409 => ConnectError::retriable(reply.describe(&detail)),
         _ => reply.error(&detail, CREDENTIALS_HINT),

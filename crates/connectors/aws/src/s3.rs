@@ -118,6 +118,9 @@ pub(crate) fn open(config: &Config, context: Context) -> ConfigResult<Box<dyn St
 fn to_connect_error(error: Error) -> ConnectError {
     match (error.kind(), error.answer()) {
         (ErrorKind::Denied, None) => ConnectError::failed(format!("Cannot log in to AWS: {}", error.reason())),
+        (_, Some(answer)) if matches!(answer.code.as_str(), "InvalidAccessKeyId" | "SignatureDoesNotMatch") => {
+            ConnectError::failed(error.reason()).permanent()
+        }
         (ErrorKind::Invalid, _) => ConnectError::config(error.reason()),
         _ => ConnectError::failed(error.reason()),
     }

@@ -88,7 +88,8 @@ impl Reply {
         let message = self.describe(detail);
         match self.status.as_u16() {
             status if is_transient(status) => ConnectError::retriable(message),
-            401 => ConnectError::failed(format!("{message}; check {login}")),
+            401 => ConnectError::failed(format!("{message}; check {login}")).permanent(),
+            407 => ConnectError::failed(format!("{message}; check the proxy's user and password")).permanent(),
             403 => ConnectError::failed(format!("{message}; check {login}, and the rights of that login")),
             _ => ConnectError::failed(message),
         }

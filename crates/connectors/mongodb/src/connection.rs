@@ -102,7 +102,9 @@ pub(crate) async fn validate(config: &Config) -> Vec<ConfigProblem> {
 /// Converts to a fatal error, because the driver has already done all safe retries.
 fn failure(error: &Error, login: &str) -> ConnectError {
     ConnectError::failed(match &*error.kind {
-        ErrorKind::Authentication { message, .. } => format!("MongoDB has refused the login in {login}: {message}"),
+        ErrorKind::Authentication { message, .. } => {
+            return ConnectError::failed(format!("MongoDB has refused the login in {login}: {message}")).permanent();
+        }
         ErrorKind::Command(refusal) => format!("MongoDB has refused with {} ({}): {}", refusal.code_name, refusal.code, refusal.message),
         other => format!("MongoDB communication failed: {other}"),
     })

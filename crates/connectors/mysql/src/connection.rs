@@ -171,7 +171,7 @@ pub(crate) fn classify(error: &Error) -> ConnectError {
         Error::Server(server) => {
             let message = format!("{} (error {})", server.message, server.code);
             match server.code {
-                1045 | 1698 => ConnectError::config(format!("{message}: check the user and the password")),
+                1045 | 1698 => ConnectError::config(format!("{message}: check the user and the password")).permanent(),
                 1044 | 1142 | 1143 | 1227 => ConnectError::config(format!("{message}: grant the user that privilege")),
                 // Unknown database, host not allowed, expired password, locked account, or TLS
                 // required.

@@ -108,7 +108,7 @@ pub(crate) fn server_error(error: &ServerError) -> ConnectError {
     let message = format!("{} {}", error.code(), details.trim_end_matches('.'));
     match error.code() {
         "LOADING" | "BUSY" | "OOM" | "READONLY" | "MASTERDOWN" | "MISCONF" | "NOREPLICAS" | "TRYAGAIN" => ConnectError::retriable(message),
-        "NOAUTH" | "WRONGPASS" => ConnectError::config(format!("{message}; check redis.username and redis.password")),
+        "NOAUTH" | "WRONGPASS" => ConnectError::config(format!("{message}; check redis.username and redis.password")).permanent(),
         "MOVED" | "ASK" | "CLUSTERDOWN" => ConnectError::config(format!("{message}; the sink cannot write to a Redis Cluster")),
         _ if details.contains("JSON.SET") && details.contains("unknown command") => {
             ConnectError::config(format!("{message}; redis.type=JSON needs Redis 8 or the module RedisJSON"))

@@ -135,7 +135,7 @@ impl Session {
         let detail = format!("{} {}", text("error"), text("error_description"));
         match reply.status.as_u16() {
             200 => {}
-            400 | 401 => return Err(ConnectError::config(format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail)))),
+            400 | 401 => return Err(ConnectError::config(format!("{}; check {CREDENTIALS_HINT}", reply.describe(&detail))).permanent()),
             _ => return Err(reply.error(&detail, CREDENTIALS_HINT)),
         }
         let is_safe = |org: &String| org.starts_with("https://") || self.login_url.starts_with("http://");

@@ -27,6 +27,7 @@ pub enum ErrorKind {
 pub struct ConnectError {
     kind: ErrorKind,
     message: String,
+    is_permanent: bool,
 }
 
 impl ConnectError {
@@ -47,16 +48,26 @@ impl ConnectError {
     }
 
     fn new(kind: ErrorKind, message: &dyn Display) -> ConnectError {
-        ConnectError { kind, message: message.to_string() }
+        ConnectError { kind, message: message.to_string(), is_permanent: false }
     }
 
     pub fn kind(&self) -> ErrorKind {
         self.kind
     }
 
+    /// Marks an error that waiting cannot fix, such as rejected credentials. A task that fails with
+    /// it is restarted automatically only when one of its secrets changes.
+    pub fn permanent(self) -> ConnectError {
+        ConnectError { is_permanent: true, ..self }
+    }
+
+    pub fn is_permanent(&self) -> bool {
+        self.is_permanent
+    }
+
     /// Prefixes the message with the operation that failed.
     pub fn context(self, doing: impl Display) -> ConnectError {
-        ConnectError { kind: self.kind, message: format!("{doing}: {}", self.message) }
+        ConnectError { message: format!("{doing}: {}", self.message), ..self }
     }
 
     /// Returns the Java exception class, for the task status and dead-letter record headers.

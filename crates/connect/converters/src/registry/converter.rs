@@ -95,7 +95,11 @@ impl WriterSchema {
 type CodecsByMessage = Cache<Vec<i32>, Result<Arc<dyn ValueCodec>>>;
 
 fn from_registry_error(error: &SerdesError) -> ConnectError {
-    if error.is_retriable() { ConnectError::retriable(error) } else { ConnectError::failed(error) }
+    match error {
+        SerdesError::Registry { status: 401, .. } => ConnectError::failed(error).permanent(),
+        _ if error.is_retriable() => ConnectError::retriable(error),
+        _ => ConnectError::failed(error),
+    }
 }
 
 impl RegistryConverter {

@@ -179,7 +179,8 @@ impl ObjectTask {
         for (folder, first_offset, content) in spool.into_objects() {
             let name = self.layout.name(&folder, partition, first_offset);
             let written = self.write(&name, &schema, content).await;
-            written.map_err(|error| ConnectError::failed(format!("Cannot write {}: {error}", self.store.describe(&name))))?;
+            let fatal = |error: ConnectError| if error.is_permanent() { error } else { ConnectError::failed(error) };
+            written.map_err(|error| fatal(error).context(format!("Cannot write {}", self.store.describe(&name))))?;
         }
         Ok(())
     }

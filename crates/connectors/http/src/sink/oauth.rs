@@ -56,7 +56,8 @@ impl Oauth {
         let json = reply.json();
         if !reply.status.is_success() {
             // Report only `error`, because the rest of the body may echo the client secret.
-            return Err(reply.error(json["error"].as_str().unwrap_or_default(), "oauth2.client.id and oauth2.client.secret"));
+            let error = reply.error(json["error"].as_str().unwrap_or_default(), "oauth2.client.id and oauth2.client.secret");
+            return Err(if matches!(reply.status.as_u16(), 400 | 403) { error.permanent() } else { error });
         }
         let missing = || ConnectError::failed(format!("the response of {} has no string {}", reply.server, self.property));
         let token = bearer(json[&self.property].as_str().ok_or_else(missing)?)?;

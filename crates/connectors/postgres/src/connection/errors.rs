@@ -22,11 +22,14 @@ pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint
     }
     let text = escape::line(&text);
     match (code.get(..2).unwrap_or_default(), code) {
+        // PgBouncer reports a wrong password as a protocol violation.
+        (_, "08P01") if message.contains("authentication failed") => ConnectError::failed(text).permanent(),
         (_, "08P01") => ConnectError::failed(text),
         // Transient errors: connection failure, deadlock or serialization conflict, resource
         // shortage, shutdown, lock timeout, object in use, or read-only after failover.
         ("08" | "40" | "53" | "57", _) | (_, "55P03" | "55006" | "25006") => ConnectError::retriable(text),
-        ("28" | "3D", _) => ConnectError::config(text),
+        ("28", _) => ConnectError::config(text).permanent(),
+        ("3D", _) => ConnectError::config(text),
         _ => ConnectError::failed(text),
     }
 }
