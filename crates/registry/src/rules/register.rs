@@ -100,7 +100,9 @@ impl Registration {
         }
 
         let store = schemas.read();
-        let id = id.or_else(|| store.context_of(subject).map_or(0, |context| context.highest_id).checked_add(1));
+        // `ottla restore` marks the ids that may be lost in the context `*`.
+        let highest = [store.context_of(subject), store.context("*")].into_iter().flatten().map(|context| context.highest_id).max();
+        let id = id.or_else(|| highest.unwrap_or(0).checked_add(1));
         let version = Version {
             subject: subject.into(),
             number,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::MutexGuard;
 use std::time::Duration;
 
+use ottla_tiered_storage::backup::tails::LogTails;
 use ottla_tiered_storage::backup::topic::{PrepareLogsRequest, PrepareLogsResponse};
 use ottla_tiered_storage::report::BackupReport;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -22,7 +23,7 @@ const OFFSETS_BACKUP_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum BackupUnit {
     Metadata,
-    Positions,
+    Checkpoint,
     Log(TopicPartition),
     /// The tail of a log, whose backup is blocked by the open transaction at this offset.
     Unstable(TopicPartition, i64),
@@ -41,7 +42,8 @@ pub struct BackupState {
     pub positions_requested: watch::Sender<u64>,
     /// The request count that the last attempt covered, and whether it succeeded.
     pub positions_answered: watch::Sender<(u64, bool)>,
-    /// The leader epoch and end offset of each log that the last round backed up fully.
+    pub tails: LogTails,
+    /// The leader epoch and end offset of each log whose index and tail are current.
     stored_logs: Mutex<BTreeMap<(Uuid, i32), (i32, i64)>>,
     /// The latest restore request and its progress, by the id of the deleted topic.
     prepared: Mutex<BTreeMap<Uuid, (PrepareLogsRequest, PrepareLogsResponse)>>,
@@ -55,6 +57,7 @@ impl BackupState {
             due: Mutex::default(),
             positions_requested: watch::Sender::new(0),
             positions_answered: watch::Sender::new((0, true)),
+            tails: LogTails::default(),
             stored_logs: Mutex::default(),
             prepared: Mutex::default(),
         })
@@ -89,7 +92,7 @@ impl BackupState {
         let problem = match &part {
             _ if !has_failed => return None,
             BackupUnit::Metadata => format!("cannot back up the metadata: {reason}"),
-            BackupUnit::Positions => format!("cannot back up where the partitions start and end: {reason}"),
+            BackupUnit::Checkpoint => format!("cannot back up the partitions' offsets and newest records: {reason}"),
             BackupUnit::Log(name) | BackupUnit::Unstable(name, _) => format!("cannot back up {name}: {reason}"),
         };
         if !has_problem(&due) {

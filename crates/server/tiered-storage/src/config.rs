@@ -40,6 +40,7 @@ pub(crate) struct Config {
     /// Whether to skip compression for a segment whose first batch is already compressed.
     pub(crate) skips_compressed: bool,
     pub(crate) encrypts: bool,
+    pub(crate) has_encryption_setting: bool,
     /// The encryption keys. If `encrypts` is false, they only decrypt older segments.
     pub(crate) keys: Option<Keys>,
     pub(crate) custom_fields: [bool; 3],
@@ -107,6 +108,7 @@ impl Config {
 
     fn read_keys(&mut self, settings: &mut SettingsReader<'_>) -> Result<(), String> {
         self.encrypts = settings.flag("encryption.enabled", false)?;
+        self.has_encryption_setting = settings.text("encryption.enabled").is_some();
         let (active, ids) = (settings.text("encryption.key.pair.id"), settings.text("encryption.key.pairs"));
         for id in ids.unwrap_or_default().split(',').map(str::trim) {
             settings.known.extend(["public", "private"].map(|half| format!("encryption.key.pairs.{id}.{half}.key.file")));

@@ -28,6 +28,6 @@ pub use error::RemoteError;
 pub use examine::examine;
 pub use history::{History, OpenTxn};
 pub use layout::Layout;
-pub use log_starts::LogStarts;
+pub use log_starts::{LogStartBatches, LogStarts};
 pub use segment::{AbortedTxn, IndexType, ListedSegment, SegmentData, SegmentMetadata};
 pub use storage::{AIVEN_CLASS, FoundRecord, LOCAL_CLASS, RemoteStorage, VerifiedBatches};

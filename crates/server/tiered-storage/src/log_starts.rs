@@ -3,11 +3,15 @@
 //!
 //! Each offset is encoded in an object name under `ottla/log-starts/`, which Apache Kafka ignores.
 //! Names are unique, so a delayed write cannot undo a newer one, even without conditional writes.
+//! Offsets that change together share one object instead; see [`LogStartBatches`].
+
+mod batches;
 
 use std::collections::BTreeSet;
 
 use ottla_wire::common::uuid::Uuid;
 
+pub use self::batches::LogStartBatches;
 use crate::error::RemoteError;
 use crate::segment::SegmentMetadata;
 use crate::storage::RemoteStorage;
@@ -46,6 +50,7 @@ pub struct LogStarts {
     topic_id: Uuid,
     partition: i32,
     starts: Vec<LogStart>,
+    batched: Vec<LogStart>,
 }
 
 fn topic_folder(storage: &RemoteStorage, topic_id: Uuid) -> String {
@@ -54,6 +59,16 @@ fn topic_folder(storage: &RemoteStorage, topic_id: Uuid) -> String {
 
 impl LogStarts {
     pub async fn read(storage: &RemoteStorage, topic_id: Uuid, partition: i32) -> Result<LogStarts, RemoteError> {
+        LogStarts::read_with(storage, &LogStartBatches::read(storage).await?, topic_id, partition).await
+    }
+
+    /// Reads the partition's own objects, and adds its entries in `batches`.
+    pub async fn read_with(
+        storage: &RemoteStorage,
+        batches: &LogStartBatches,
+        topic_id: Uuid,
+        partition: i32,
+    ) -> Result<LogStarts, RemoteError> {
         let (folder, mut starts) = (format!("{}{partition}/", topic_folder(storage, topic_id)), Vec::new());
         for object in storage.bucket().list(&folder).await? {
             let name = object.key.strip_prefix(&folder).unwrap_or_default();
@@ -65,24 +80,28 @@ impl LogStarts {
             }
             starts.push(start);
         }
-        Ok(LogStarts { topic_id, partition, starts })
+        Ok(LogStarts { topic_id, partition, starts, batched: batches.starts.get(&(topic_id, partition)).cloned().unwrap_or_default() })
+    }
+
+    fn all(&self) -> impl Iterator<Item = &LogStart> {
+        self.starts.iter().chain(&self.batched)
     }
 
     /// Returns the minimum log start offset for a log with these epochs. It may exceed the log end.
     pub fn of(&self, epochs: &[(i32, i64)]) -> i64 {
         let within = |start: &LogStart| epochs.iter().find(|it| it.0 > start.epoch).map_or(start.offset, |it| it.1.min(start.offset));
-        self.starts.iter().map(within).max().unwrap_or(0)
+        self.all().map(within).max().unwrap_or(0)
     }
 
     /// Returns whether the bucket already records the log start `offset` for `epoch`.
     pub fn has(&self, epoch: i32, offset: i64) -> bool {
-        self.starts.iter().any(|known| known.supersedes(LogStart { epoch, offset }))
+        self.all().any(|known| known.supersedes(LogStart { epoch, offset }))
     }
 
     /// Returns whether the segment's tail has diverged: a later epoch resumed within or before it.
     pub fn is_segment_superseded(&self, segment: &SegmentMetadata) -> bool {
         let last_epoch = segment.leader_epochs.last().map_or(i32::MAX, |(epoch, _)| *epoch);
-        self.starts.iter().any(|start| start.epoch > last_epoch && start.offset <= segment.end_offset)
+        self.all().any(|start| start.epoch > last_epoch && start.offset <= segment.end_offset)
     }
 
     fn key(&self, storage: &RemoteStorage, start: LogStart) -> String {
@@ -109,7 +128,7 @@ impl LogStarts {
         Ok(())
     }
 
-    /// Replaces all stored log start offsets, for a cluster that takes over the bucket.
+    /// Replaces the partition's own objects, for a cluster that takes over the bucket.
     pub async fn replace(self, storage: &RemoteStorage, epoch: i32, offset: i64) -> Result<(), RemoteError> {
         let new = LogStart { epoch, offset };
         if offset > 0 && !self.starts.contains(&new) {
@@ -123,22 +142,31 @@ impl LogStarts {
 
     /// Returns the URL of the folder with the log start offsets, for messages.
     pub fn url(&self, storage: &RemoteStorage) -> String {
-        storage.bucket().url_of(&format!("{}{}/", topic_folder(storage, self.topic_id), self.partition))
+        let own = format!("{}{}/", topic_folder(storage, self.topic_id), self.partition);
+        storage.bucket().url_of(&if self.starts.is_empty() { batches::folder(storage) } else { own })
     }
 
     /// Returns the (topic id, partition) pairs that have a stored log start offset.
-    pub async fn partitions(storage: &RemoteStorage) -> Result<BTreeSet<(Uuid, i32)>, RemoteError> {
+    pub async fn partitions(storage: &RemoteStorage, batches: &LogStartBatches) -> Result<BTreeSet<(Uuid, i32)>, RemoteError> {
         let root = storage.auxiliary_object_key(FOLDER);
         let partition_in = |key: &str| {
             let mut parts = key.strip_prefix(&root)?.split('/');
             Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
         };
-        Ok(storage.bucket().list(&root).await?.iter().filter_map(|object| partition_in(&object.key)).collect())
+        Ok(storage
+            .bucket()
+            .list(&root)
+            .await?
+            .iter()
+            .filter_map(|object| partition_in(&object.key))
+            .chain(batches.starts.keys().copied())
+            .collect())
     }
 
     /// Returns whether any partition of a topic has a stored log start offset.
     pub async fn exist_for_topic(storage: &RemoteStorage, topic_id: Uuid) -> Result<bool, RemoteError> {
-        Ok(!storage.bucket().list(&topic_folder(storage, topic_id)).await?.is_empty())
+        Ok(LogStartBatches::read(storage).await?.has_topic(topic_id)
+            || !storage.bucket().list(&topic_folder(storage, topic_id)).await?.is_empty())
     }
 
     /// Deletes all stored log start offsets of a deleted topic.
@@ -146,6 +174,6 @@ impl LogStarts {
         for object in storage.bucket().list(&topic_folder(storage, topic_id)).await? {
             storage.bucket().delete(&object.key).await?;
         }
-        Ok(())
+        LogStartBatches::read(storage).await?.delete_topic(storage, topic_id).await
     }
 }

@@ -84,6 +84,8 @@ pub struct ListedSegment {
     /// Whether the upload completed, as shown by the presence of its last object.
     pub is_whole: bool,
     pub stored_bytes: u64,
+    /// The size of the objects other than the manifest.
+    pub(crate) data_bytes: u64,
     /// The latest modification time of the segment's objects.
     pub modified_ms: i64,
 }

@@ -181,6 +181,11 @@ impl RemoteStorage {
         self.0.config.keys.as_ref().filter(|_| self.0.config.encrypts)
     }
 
+    /// Returns whether encryption is explicitly enabled or disabled.
+    pub(crate) fn has_encryption_setting(&self) -> bool {
+        self.0.config.has_encryption_setting
+    }
+
     /// Applies `remote.log.index.file.cache.total.size.bytes`.
     pub fn limit_index_cache(&self, bytes: u64) {
         let configured = self.0.config.limits[EntryKind::Index as usize].max_bytes;

@@ -1,17 +1,27 @@
 //! Persists log start offsets in the store ([`LogStarts`]), for replicas that lose their disk,
 //! restores and direct readers of the bucket. Kafka keeps them only on the replicas.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ottla_replication::partition::Partition;
-use ottla_tiered_storage::LogStarts;
+use ottla_tiered_storage::{LogStartBatches, LogStarts};
+use ottla_wire::internal::sync::Mutex;
 use ottla_wire::protocol::error_code::ErrorCode;
 use tokio::time::timeout;
 
-use super::{Tiering, partition_key, text};
+use super::{Key, Tiering, partition_key, text};
 
 /// The timeout for storing a log start offset. Below the clients' default 30 s request timeout.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Collects the log starts that are stored at the same time, each as an epoch and an offset.
+#[derive(Default)]
+pub(super) struct StartQueue {
+    waiting: Mutex<BTreeMap<Key, (i32, i64)>>,
+    /// What this broker's batches have stored. It is locked while one is written.
+    stored: tokio::sync::Mutex<BTreeMap<Key, (i32, i64)>>,
+}
 
 impl Tiering {
     /// Stores the new log start, so DeleteRecords cannot succeed while its records could reappear.
@@ -40,17 +50,48 @@ impl Tiering {
         // The first retained record's epoch is an upper bound on the epochs of the deleted records.
         let first = epochs.iter().rfind(|(_, start)| *start <= offset).or(epochs.first());
         let epoch = first.map_or_else(|| partition.leader_epoch(), |(epoch, _)| *epoch);
-        let stored = async {
-            self.create_store_if_unused().await?;
-            let starts = self.log_starts(partition).await?;
-            if starts.has(epoch, offset) {
+        let stored = Box::pin(self.store_with_others(partition_key(partition), epoch, offset));
+        timeout(STORE_TIMEOUT, stored).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+    }
+
+    /// Stores a log start together with all that are waiting. If it is alone or that fails, it
+    /// gets an object of its own.
+    async fn store_with_others(&self, key: Key, epoch: i32, offset: i64) -> Result<(), String> {
+        let (queue, storage) = (&self.start_queue, self.storage());
+        queue.waiting.lock().insert(key, (epoch, offset));
+        // Let the other partitions of a request join.
+        tokio::task::yield_now().await;
+        let mut stored = queue.stored.lock().await;
+        queue.waiting.lock().remove(&key);
+        if stored.get(&key).is_some_and(|known| known.0 >= epoch && known.1 >= offset) {
+            return Ok(());
+        }
+        let mut batch = std::mem::take(&mut *queue.waiting.lock());
+        if !batch.is_empty() {
+            batch.insert(key, (epoch, offset));
+            if self.store_batch(&batch).await.is_ok() {
+                let image = self.replicas.image();
+                stored.append(&mut batch);
+                stored.retain(|(topic_id, _), _| image.topics.topic_by_id(*topic_id).is_some());
                 return Ok(());
             }
-            // Check ownership first: a cloned cluster's log start offset would delete the
-            // original's records.
-            self.owns_bucket().await?;
-            starts.add(self.storage(), epoch, offset).await.map_err(text)
-        };
-        timeout(STORE_TIMEOUT, stored).await.unwrap_or_else(|_| Err("the store does not answer".to_owned()))
+        }
+        drop(stored);
+        self.create_store_if_unused().await?;
+        let starts = LogStarts::read_with(storage, &LogStartBatches::default(), key.0, key.1).await.map_err(text)?;
+        if starts.has(epoch, offset) {
+            return Ok(());
+        }
+        // Check ownership first: a cloned cluster's log start offset would delete the original's
+        // records.
+        self.owns_bucket().await?;
+        starts.add(storage, epoch, offset).await.map_err(text)
+    }
+
+    async fn store_batch(&self, batch: &BTreeMap<Key, (i32, i64)>) -> Result<(), String> {
+        self.owns_bucket().await?;
+        let mut batches = LogStartBatches::read(self.storage()).await.map_err(text)?;
+        batch.iter().for_each(|(key, (epoch, offset))| batches.add(*key, *epoch, *offset));
+        batches.save(self.storage()).await.map_err(text)
     }
 }

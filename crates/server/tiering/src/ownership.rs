@@ -43,6 +43,7 @@ pub(super) struct Ownership {
 #[derive(Default)]
 struct State {
     notes: OwnerLog,
+    has_checked_keys: bool,
     /// The id of the owner topic that was read, and the read position.
     read: Option<(Uuid, Cursor)>,
     /// The sequence number and result of the last read-only check and of the last claiming check.
@@ -179,9 +180,9 @@ impl Tiering {
                 },
                 verdict => verdict,
             };
-            // A restore has handed the bucket over, and no broker has claimed it yet.
-            if verdict == OwnerStatus::Free && found != MarkerState::Nothing {
+            if !state.has_checked_keys && !matches!(verdict, OwnerStatus::Foreign { .. }) && is_restored(&self.replicas.image()) {
                 check_encryption_keys(&Store::new(self.storage().clone()), &ownership.cluster_id).await.map_err(text)?;
+                state.has_checked_keys = true;
             }
             if claims && !matches!(verdict, OwnerStatus::Foreign { .. }) {
                 self.check_not_a_clone(state).await?;

@@ -103,10 +103,9 @@ fn a_dry_run_counts_the_segments_that_the_bucket_has_lost() {
             .for_each(|path| std::fs::remove_file(path).expect("removed"));
     }
     let report = restore(&tiered, "--dry-run");
-    assert_eq!(reported_loss(&report, "t"), (35, false));
-    for offsets in ["0 to 9", "20 to 29", "30 to 39"] {
+    assert_eq!((reported_range(&report, "t"), reported_loss(&report, "t")), (10..20, (45, false)));
+    for offsets in ["0 to 9", "20 to 39"] {
         assert!(report["warnings"].to_string().contains(&format!("t-0 lacks the offsets {offsets}")), "{report}");
     }
-    // A restore does not check every segment, so it must report that more may be lost.
-    assert!(reported_loss(&restore(&tiered, &format!("--data {}", tiered.data(9).display())), "t").1);
+    assert_eq!(restore(&tiered, &format!("--data {}", tiered.data(9).display()))["partitions"], report["partitions"]);
 }

@@ -184,7 +184,8 @@ pub(super) fn reported_loss(report: &Value, topic: &str) -> (i64, bool) {
     (row["lostOffsets"].as_i64().expect("a count"), row["mayHaveLostMore"].as_bool().expect("a flag"))
 }
 
-/// Makes the leader of `state` rewrite its whole backup. Returns the record that triggers it.
+/// Makes the leader of `state` rewrite its whole backup. Returns the records that trigger it, which
+/// are too many for the checkpoint.
 pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i64, i64> {
     let report = await_backup(tiered, "", |it| reported_range(it, "state").end > 0);
     let folder =
@@ -192,7 +193,7 @@ pub(super) fn rewrite_backup(tiered: &TieredCluster, number: i64) -> BTreeMap<i6
     let pieces: Vec<PathBuf> = files(&folder).into_iter().filter(|path| path.to_string_lossy().contains("-piece-")).collect();
     assert!(!pieces.is_empty());
     pieces.iter().for_each(|path| std::fs::remove_file(path).expect("removed"));
-    let written = Clients::new(tiered.bootstrap()).write("state", number..number + 1, true);
-    await_backup(tiered, "", |it| reported_range(it, "state").end == reported_range(&report, "state").end + 2);
+    let written = Clients::new(tiered.bootstrap()).write("state", number..number + 70, true);
+    await_backup(tiered, "", |it| reported_range(it, "state").end == reported_range(&report, "state").end + 71);
     written
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use ottla_object_storage::Memory;
-use ottla_tiered_storage::backup::partition::ScanDepth;
+use ottla_tiered_storage::backup::partition::check_backups;
 use ottla_tiered_storage::backup::plan::{RestorePlan, RestoreRequest};
 use ottla_tiered_storage::backup::{Store, install};
 use ottla_tiered_storage::{Layout, RemoteStorage};
@@ -43,13 +43,12 @@ fn put(memory: &Memory, objects: &Objects) {
     objects.iter().for_each(|(key, bytes)| memory.insert(key, bytes.clone().into()));
 }
 
-fn request(reading: ScanDepth) -> RestoreRequest {
+fn request() -> RestoreRequest {
     let (cluster_id, brokers) = (new_id().to_string(), Some([1, 2].into()));
     RestoreRequest {
         cluster_id,
         of_cluster: None,
         brokers,
-        reading,
         keeps_expired: false,
         has_properties: false,
         added_topics: Vec::new(),
@@ -84,7 +83,8 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
                 None
             });
             let fresh = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
-            let plan = RestorePlan::build(&fresh, &request(ScanDepth::All)).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
+            let plan = RestorePlan::build(&fresh, &request()).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
+            check_backups(&fresh, &plan.partitions).await.unwrap_or_else(|error| panic!("request {at}: {error}"));
             assert!(plan.warnings.is_empty() && plan.unknown_topics.is_empty(), "request {at}: {:?}", plan.warnings);
             if memory.objects().keys().eq(first.keys()) {
                 break;
@@ -94,14 +94,14 @@ fn no_object_that_is_replaced_meanwhile_fails_a_restore() {
         // The bucket changes between plan and download, as it can during the confirmation prompt.
         for is_copy in [true, false] {
             put(&memory, &first);
-            let mut plan = RestorePlan::build(&store, &request(ScanDepth::Least)).await.expect("a plan");
+            let mut plan = RestorePlan::build(&store, &request()).await.expect("a plan");
             put(&memory, &second);
             if !is_copy {
                 plan = plan.save(&store).await.expect("saved").claim_bucket(&store, 1).await.expect("taken");
                 assert!(RestorePlan::load(&store, &plan.cluster_id).await.expect("read") == Some(plan.clone()), "other nodes get the same");
                 assert_eq!(plan.partitions.iter().find(|it| it.topic == "t").expect("planned").log_start_offset, 10);
             }
-            assert_eq!(install(&store, plan, is_copy).await, 73);
+            assert_eq!(install(&store, plan, is_copy).await, 142);
         }
     });
 }

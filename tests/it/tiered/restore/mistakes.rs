@@ -18,7 +18,7 @@ fn a_wrong_command_changes_nothing_and_an_interrupted_one_runs_again() {
     tiered.create("state", "1", &COMPACTED);
     let mut written = Clients::new(tiered.bootstrap()).write("state", 0..70, true);
     await_backup(&tiered, "", |it| reported_range(it, "state").end == 71);
-    // This record is stored in the backup's index, so only the download reads the data object.
+    // This record is stored in the checkpoint, so only the download reads the data object.
     written.extend(Clients::new(tiered.bootstrap()).write("state", 70..71, true));
     let report = await_backup(&tiered, "", |it| reported_range(it, "state").end == 73);
     tiered.take(1).kill();

@@ -6,6 +6,7 @@ use std::path::Path;
 use ottla::client::config::ClientKind;
 use ottla::client::{Producer, ProducerRecord};
 use serde_json::{Value, json};
+use test_support::wait::wait_until;
 
 use super::fixture::{
     BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, content, lose_disks, new_id, reported_range, restore,
@@ -81,7 +82,7 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
     restore(&tiered, &format!("{config} --cluster-id {}", new_id()));
     let (before, with_keys) = (content(&tiered.store()), std::fs::read_to_string(tiered.properties(1)).expect("read"));
     let without_keys = Vec::from_iter(with_keys.lines().filter(|line| !line.contains("encryption"))).join("\n");
-    std::fs::write(tiered.properties(1), without_keys).expect("written");
+    std::fs::write(tiered.properties(1), &without_keys).expect("written");
     tiered.start_node(1);
     tiered.create("new", "1", &[]);
     tiered.produce("new", 0..25);
@@ -93,6 +94,12 @@ fn a_restored_broker_without_the_keys_uploads_nothing() {
     tiered.start_node(1);
     tiered.await_remote_segments("new", &[0, 10]);
     assert!(!any_file_contains(&tiered.store(), &value(7)));
+
+    // The keys are still required after another start has claimed the bucket.
+    tiered.take(1).terminate();
+    std::fs::write(tiered.properties(1), without_keys).expect("written");
+    tiered.start_node(1);
+    wait_until("the refusal", || String::from_utf8_lossy(&tiered.try_tool("ottla health").stdout).contains("from an encrypted bucket"));
 }
 
 #[test]

@@ -33,6 +33,13 @@ async fn records_have_confluents_bytes() {
     assert_eq!(registry.topic.lines(), expected);
 }
 
+#[tokio::test]
+async fn the_marker_of_a_restore_applies_to_every_context() {
+    let registry = Registry::start(Topic::from_records(&[(r#"{"keytype":"NOOP","magic":0,"highestIdOf":"*"}"#, Some(r#"{"id":70}"#))]));
+    assert_eq!(registry.ask(r#"POST /subjects/:.c:s/versions {"schema":"\"int\""}"#).await["id"], 71);
+    assert_eq!(registry.ask("GET /contexts").await, json!([".", ".c"]));
+}
+
 const KEY: &str = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
 const VALUE: &str = r#"{"subject":"s","version":1,"id":21,"schema":"\"int\""}"#;
 

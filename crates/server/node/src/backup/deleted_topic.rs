@@ -8,7 +8,6 @@ use ottla_data_plane::context::Broker;
 use ottla_log::storage::log::Log;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
 use ottla_tiered_storage::backup::cluster::Backup;
-use ottla_tiered_storage::backup::partition::ScanDepth;
 use ottla_tiered_storage::backup::topic::{self, PrepareLogsRequest, PrepareLogsResponse};
 use ottla_tiered_storage::backup::{Store, replicas};
 use ottla_wire::common::uuid::Uuid;
@@ -84,7 +83,7 @@ async fn build_logs(broker: &Broker, request: &PrepareLogsRequest) -> anyhow::Re
     let are_valid = indexes.is_sorted_by(|a, b| a < b) && indexes.iter().all(|index| (0..count).contains(index));
     ensure!(are_valid, "the topic has no such partitions");
     let dirs = Arc::clone(broker.replicas.log_dirs());
-    let mut partitions = topic::plan_deleted_partitions(&store, &backup, topic, &indexes, ScanDepth::Least).await?;
+    let mut partitions = topic::plan_deleted_partitions(&store, &backup, topic, &indexes).await?;
     for (partition, (_, end_offset)) in partitions.iter_mut().zip(&request.partitions) {
         let is_expected = partition.end_offset == *end_offset && partition.leader_epoch <= request.leader_epoch;
         ensure!(is_expected, "in its bucket {} ends at {}; check the URL, and try again", partition.name(), partition.end_offset);

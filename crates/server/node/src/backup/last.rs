@@ -12,8 +12,8 @@ use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_server_common::tasks::spawn_blocking;
+use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{self, ReplicaOffsets, is_tiering_metadata_topic};
-use ottla_tiered_storage::backup::{Store, logs};
 use ottla_tiered_storage::{RemoteStorage, marker};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -84,7 +84,9 @@ impl ShutdownBackup {
         if owner.as_ref() != Some(&self.rounds.broker.cluster_id) {
             return Err("the bucket no longer belongs to this cluster".to_owned());
         }
-        let (ends, logs) = tokio::join!(self.store_metadata_and_positions(), self.store_logs());
+        self.rounds.load_tails().await?;
+        let due = self.extend_tails().await;
+        let (ends, logs) = tokio::join!(self.store_metadata_and_checkpoint(), self.store_logs(due));
         let (now_ms, broker) = (ends?, &self.rounds.broker);
         logs?;
         cluster::write_shutdown_marker(&self.rounds.store, &broker.cluster_id, broker.node_id(), now_ms)
@@ -92,8 +94,8 @@ impl ShutdownBackup {
             .map_err(|error| error.to_string())
     }
 
-    /// Backs up the cluster metadata and log positions, and returns the backup's timestamp.
-    async fn store_metadata_and_positions(&self) -> Result<i64, String> {
+    /// Backs up the cluster metadata and the checkpoint, and returns the backup's timestamp.
+    async fn store_metadata_and_checkpoint(&self) -> Result<i64, String> {
         let (rounds, broker) = (&self.rounds, &self.rounds.broker);
         let (id, now_ms) = (broker.node_id(), broker.clock.now_ms());
         // Records above the high watermark may be acknowledged too, and the next start commits them.
@@ -104,10 +106,9 @@ impl ShutdownBackup {
         let assigned =
             image.topics.iter().filter(|topic| !is_tiering_metadata_topic(&topic.name)).flat_map(|topic| topic.partitions.values());
         let is_whole = assigned.filter(|partition| partition.replicas.contains(&id)).count() == present.len();
-        let positions = rounds.positions_of(present, now_ms).save(&rounds.store, &broker.cluster_id, id, rounds.grace_ms());
-        let (metadata, positions) = tokio::join!(rounds.try_upload_metadata(), positions);
-        metadata?;
-        positions.map_err(|error| error.to_string())?;
+        let checkpoint = rounds.save_checkpoint(present, rounds.backups.tails.unflushed(), now_ms);
+        let (metadata, checkpoint) = tokio::join!(rounds.try_upload_metadata(), checkpoint);
+        metadata.and(checkpoint)?;
         if !is_whole {
             return Err("cannot determine the end offsets, because some logs are offline".to_owned());
         }
@@ -124,18 +125,29 @@ impl ShutdownBackup {
         (now.leader == id || was_last).then_some(now.leader_epoch)
     }
 
-    /// Backs up all logs, continuing after failures. Returns the first error.
-    async fn store_logs(&self) -> Result<(), String> {
-        let (mut tasks, mut outcome) = (JoinSet::new(), Ok(()));
-        let mut due = self.rounds.map_logs(changed_log).await.into_iter();
+    /// Adds small changes to the checkpoint, and returns the logs that need objects of their own.
+    async fn extend_tails(&self) -> Vec<(Arc<Partition>, Arc<Log>)> {
+        let (tails, now_ms, mut due) = (&self.rounds.backups.tails, self.rounds.broker.clock.now_ms(), Vec::new());
+        for (partition, log) in self.rounds.map_logs(changed_log).await {
+            if !tails.extend(&log, partition.topic_id(), log.latest_epoch().unwrap_or(-1), now_ms).await {
+                due.push((partition, log));
+            }
+        }
+        due
+    }
+
+    /// Backs up these logs, continuing after failures. Returns the first error.
+    async fn store_logs(&self, due: Vec<(Arc<Partition>, Arc<Log>)>) -> Result<(), String> {
+        let (mut tasks, mut outcome, mut due) = (JoinSet::new(), Ok(()), due.into_iter());
         loop {
             while tasks.len() < MAX_CONCURRENT_LOGS
                 && let Some((partition, log)) = due.next()
             {
                 let Some(leader_epoch) = self.epoch_of(&partition) else { continue };
-                let (store, now_ms) = (self.rounds.store.clone(), self.rounds.broker.clock.now_ms());
+                let (rounds, now_ms) = (Arc::clone(&self.rounds), self.rounds.broker.clock.now_ms());
                 tasks.spawn(async move {
-                    let stored = logs::back_up(&store, &log, partition.topic_id(), leader_epoch, now_ms, &|| true).await;
+                    let stored =
+                        rounds.backups.tails.back_up(&rounds.store, &log, partition.topic_id(), leader_epoch, now_ms, &|| true).await;
                     stored.map_err(|error| format!("cannot back up {}: {error}", partition.topic_partition()))
                 });
             }

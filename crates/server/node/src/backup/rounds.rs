@@ -1,5 +1,5 @@
-//! The periodic backup loop, which stores changes every `remote.backup.interval.ms`. Metadata, log
-//! positions and each log are backed up independently, so a large log delays nothing else.
+//! The periodic backup loop, which stores changes every `remote.backup.interval.ms`. The metadata,
+//! the checkpoint and each large change of a log are stored independently, so none delays the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +15,10 @@ use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
 use ottla_replication::tier::is_tiered;
 use ottla_server_common::tasks::{boxed, spawn_blocking};
-use ottla_tiered_storage::backup::cluster::{BrokerOffsets, MetadataBackup, ReplicaOffsets, is_tiering_metadata_topic};
-use ottla_tiered_storage::backup::{Store, logs, retention};
+use ottla_tiered_storage::backup::cluster::{Checkpoint, MetadataBackup, ReplicaOffsets, is_tiering_metadata_topic};
+use ottla_tiered_storage::backup::logs::LogTail;
+use ottla_tiered_storage::backup::tails::Key;
+use ottla_tiered_storage::backup::{Store, retention};
 use ottla_tiering::Tiering;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -25,14 +27,19 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::ConfigRecord;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 /// The minimum interval between metadata backups while topics are created or deleted.
 const MIN_METADATA_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum delay before a failed backup is retried.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The maximum number of concurrent log backups, for user and coordinator topics each.
-const MAX_CONCURRENT_LOGS: usize = 4;
+const MAX_CONCURRENT_LOGS: usize = 32;
+/// A backup counts once more for each MiB of its log, up to this many times.
+const MAX_LOG_WEIGHT: u64 = 8;
+const MAX_TAIL_READERS: usize = 8;
+/// How long a checkpoint waits for the backups of logs. Slower ones continue in the background.
+const MAX_CHECKPOINT_DELAY: Duration = Duration::from_secs(2);
 
 pub(super) struct BackupLoop {
     pub(super) broker: Arc<Broker>,
@@ -41,6 +48,23 @@ pub(super) struct BackupLoop {
     pub(super) store: Store,
     of_users: Semaphore,
     of_coordinators: Semaphore,
+    tail_readers: Semaphore,
+}
+
+/// The backups of this broker's compacted logs.
+#[derive(Default)]
+struct LogBackups {
+    /// The logs whose index and tail are current.
+    stored: BTreeMap<Key, LogFingerprint>,
+    running: BTreeSet<Key>,
+    tasks: JoinSet<(Key, Option<LogFingerprint>)>,
+}
+
+impl LogBackups {
+    fn finish(&mut self, (key, mark): (Key, Option<LogFingerprint>)) {
+        self.running.remove(&key);
+        self.stored.extend(mark.map(|mark| (key, mark)));
+    }
 }
 
 /// A log's state for change detection. The size reveals a compaction.
@@ -56,7 +80,7 @@ struct LogFingerprint {
 /// Runs periodic backups until the future is dropped.
 pub(crate) async fn run(broker: Arc<Broker>) {
     let Some(rounds) = BackupLoop::from_broker(&broker) else { return };
-    tokio::join!(rounds.metadata(), rounds.positions(), rounds.logs());
+    tokio::join!(rounds.metadata(), rounds.checkpoints());
 }
 
 fn is_secret(config: &ConfigRecord) -> bool {
@@ -78,10 +102,18 @@ impl BackupLoop {
         let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
         let (of_users, of_coordinators) = (Semaphore::new(MAX_CONCURRENT_LOGS), Semaphore::new(MAX_CONCURRENT_LOGS));
         let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
-        Some(Arc::new(BackupLoop { broker, backups, tiering, store, of_users, of_coordinators }))
+        Some(Arc::new(BackupLoop {
+            broker,
+            backups,
+            tiering,
+            store,
+            of_users,
+            of_coordinators,
+            tail_readers: Semaphore::new(MAX_TAIL_READERS),
+        }))
     }
 
-    pub(super) fn grace_ms(&self) -> i64 {
+    fn grace_ms(&self) -> i64 {
         self.broker.config().long("remote.log.deleted.topic.retention.ms")
     }
 
@@ -168,29 +200,61 @@ impl BackupLoop {
         seen.await.unwrap_or_default()
     }
 
-    async fn positions(self: &Arc<Self>) {
-        let (mut stored, mut requests) = (None, self.backups.positions_requested.subscribe());
-        let mut checked_at = Instant::now();
+    async fn checkpoints(self: &Arc<Self>) {
+        let (mut stored, mut requests, tails) = (None, self.backups.positions_requested.subscribe(), &self.backups.tails);
+        let (mut logs, mut checked_at, mut failures) = (LogBackups::default(), Instant::now(), 0_u32);
         loop {
-            let (requested, now_ms) = (*requests.borrow_and_update(), self.broker.clock.now_ms());
+            let (requested, now_ms, schemas_end) = (*requests.borrow_and_update(), self.broker.clock.now_ms(), self.schemas_end());
+            // After repeated failures, another cluster may have used the bucket.
+            if self.is_check_due(&mut checked_at) || failures == 2 {
+                stored = None;
+                self.request_indexes(&mut logs, tails.keys());
+            }
             let mut present = self.map_logs(|_, partition, log| Some(position(partition, log))).await;
             present.sort_unstable_by_key(|position| (position.topic_id, position.partition));
-            if self.is_check_due(&mut checked_at) || stored.as_ref() != Some(&present) {
-                let positions = self.positions_of(present.clone(), now_ms);
-                stored = self.backups.attempt(BackupUnit::Positions, self.save_positions(positions)).await.map(|()| present);
+            let load = async {
+                self.tiering.owns_bucket().await?;
+                self.load_tails().await
+            };
+            let mut has_schemas = true;
+            if tails.is_loaded() || self.backups.attempt(BackupUnit::Checkpoint, load).await.is_some() {
+                has_schemas = self.back_up_logs(&mut logs).await;
+                let content = (present, tails.unflushed());
+                if stored.as_ref() != Some(&content) {
+                    let save = async {
+                        self.tiering.owns_bucket().await?;
+                        self.save_checkpoint(content.0.clone(), content.1.clone(), now_ms).await
+                    };
+                    stored = self.backups.attempt(BackupUnit::Checkpoint, save).await.map(|()| content);
+                    self.request_indexes(&mut logs, tails.count_upload());
+                }
             }
+            failures = if stored.is_some() { 0 } else { failures.saturating_add(1) };
             self.backups.positions_answered.send_replace((requested, stored.is_some()));
-            let _ = timeout(self.next_delay(stored.is_some()), requests.changed()).await;
+            tokio::select! {
+                biased;
+                _ = timeout(self.next_delay(stored.is_some()), requests.changed()) => {}
+                () = self.wait_for_new_schema(schemas_end.filter(|_| has_schemas)) => {}
+            }
         }
     }
 
-    pub(super) fn positions_of(&self, present: Vec<ReplicaOffsets>, now_ms: i64) -> BrokerOffsets {
-        BrokerOffsets::new(present, retention::configs_to_back_up(self.broker.dynamic_config.static_config().originals()), now_ms)
+    /// Makes the next round check these partitions' objects, and move their tails to indexes.
+    fn request_indexes(&self, logs: &mut LogBackups, keys: Vec<Key>) {
+        for key in keys {
+            self.backups.tails.close(key);
+            logs.stored.remove(&key);
+        }
     }
 
-    async fn save_positions(&self, positions: BrokerOffsets) -> Result<(), String> {
-        self.tiering.owns_bucket().await?;
-        positions
+    pub(super) async fn load_tails(&self) -> Result<(), String> {
+        self.backups.tails.load(&self.store, &self.broker.cluster_id, self.broker.node_id()).await.map_err(|error| error.to_string())
+    }
+
+    pub(super) async fn save_checkpoint(&self, present: Vec<ReplicaOffsets>, tails: Vec<LogTail>, now_ms: i64) -> Result<(), String> {
+        let configs = retention::configs_to_back_up(self.broker.dynamic_config.static_config().originals());
+        let checkpoint = Checkpoint::new(present, tails, configs, now_ms);
+        checkpoint
             .save(&self.store, &self.broker.cluster_id, self.broker.node_id(), self.grace_ms())
             .await
             .map_err(|error| error.to_string())
@@ -210,43 +274,50 @@ impl BackupLoop {
         })
     }
 
-    async fn logs(self: &Arc<Self>) {
-        let mut stored: BTreeMap<TopicPartition, LogFingerprint> = BTreeMap::new();
-        let mut running: BTreeSet<TopicPartition> = BTreeSet::new();
-        let mut tasks: JoinSet<(TopicPartition, Option<LogFingerprint>)> = JoinSet::new();
-        let mut checked_at = Instant::now();
-        loop {
-            if self.is_check_due(&mut checked_at) {
-                stored.clear();
-            }
-            for (name, mark) in std::iter::from_fn(|| tasks.try_join_next()).flatten() {
-                running.remove(&name);
-                stored.extend(mark.map(|mark| (name, mark)));
-            }
-            // Ignore the schema topic's end offset while its backup runs, as that may miss the
-            // newest schemas.
-            let schemas_end = self.schemas_end().filter(|_| running.iter().all(|name| name.topic != SCHEMAS_TOPIC));
-            let led = self.map_logs(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
-            let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
-            stored.retain(|name, old| led.get(name).is_some_and(|(_, mark)| *mark == *old));
-            *self.backups.stored_logs() =
-                stored.iter().map(|(name, it)| ((it.topic_id, name.partition), (it.leader_epoch, it.last_stable_offset))).collect();
-            self.backups.due().retain(|part, _| !matches!(part, BackupUnit::Log(name) if !led.contains_key(name)));
-            let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, LogFingerprint))| {
-                (mark.last_stable_offset < mark.high_watermark).then(|| BackupUnit::Unstable(name.clone(), mark.last_stable_offset))
-            };
-            self.backups.set_waiting_for_txn(led.iter().filter_map(unstable).collect());
-            for (name, (partition, mark)) in led {
-                if !stored.contains_key(&name) && running.insert(name.clone()) {
-                    let this = Arc::clone(self);
-                    tasks.spawn(boxed(async move {
-                        let done = this.backups.attempt(BackupUnit::Log(name.clone()), this.save_log(&partition, mark)).await;
-                        (name, done.map(|()| mark))
-                    }));
-                }
-            }
-            let _ = timeout(self.backups.config.interval, self.wait_for_new_schema(schemas_end)).await;
+    /// Starts the backups of changed logs, and waits briefly for them. Returns false if the next
+    /// checkpoint may lack the newest schemas.
+    async fn back_up_logs(self: &Arc<Self>, logs: &mut LogBackups) -> bool {
+        while let Some(Ok(done)) = logs.tasks.try_join_next() {
+            logs.finish(done);
         }
+        let led = self.map_logs(|this, partition, log| this.mark(partition, log).map(|mark| (Arc::clone(partition), mark))).await;
+        let led: BTreeMap<_, _> = led.into_iter().map(|it| (it.0.topic_partition().clone(), it)).collect_map();
+        let marks: BTreeMap<Key, _> = led.iter().map(|(name, (_, mark))| ((mark.topic_id, name.partition), *mark)).collect_map();
+        let schemas = led.get(&TopicPartition::new(SCHEMAS_TOPIC, 0)).map(|(_, mark)| (mark.topic_id, 0));
+        let was_running = schemas.is_some_and(|key| logs.running.contains(&key));
+        logs.stored.retain(|key, old| marks.get(key) == Some(&*old));
+        self.backups.due().retain(|part, _| !matches!(part, BackupUnit::Log(name) if !led.contains_key(name)));
+        let unstable = |(name, (_, mark)): (&TopicPartition, &(Arc<Partition>, LogFingerprint))| {
+            (mark.last_stable_offset < mark.high_watermark).then(|| BackupUnit::Unstable(name.clone(), mark.last_stable_offset))
+        };
+        self.backups.set_waiting_for_txn(led.iter().filter_map(unstable).collect());
+        for (name, (partition, mark)) in led {
+            let (this, key) = (Arc::clone(self), (mark.topic_id, name.partition));
+            if !logs.stored.contains_key(&key) && logs.running.insert(key) {
+                logs.tasks.spawn(boxed(async move {
+                    (key, this.backups.attempt(BackupUnit::Log(name), this.save_log(&partition, mark)).await.map(|()| mark))
+                }));
+            }
+        }
+        for key in self.backups.tails.keys() {
+            if !marks.contains_key(&key) && logs.running.insert(key) {
+                let this = Arc::clone(self);
+                logs.tasks.spawn(boxed(async move {
+                    let _turn = this.of_users.acquire().await;
+                    // After a failure the tail stays in the checkpoint, and the next round retries.
+                    if this.tiering.owns_bucket().await.is_ok() {
+                        let _ = this.backups.tails.release(&this.store, key).await;
+                    }
+                    (key, None)
+                }));
+            }
+        }
+        let deadline = Instant::now() + MAX_CHECKPOINT_DELAY.min(self.backups.config.interval);
+        while let Ok(Some(Ok(done))) = timeout_at(deadline, logs.tasks.join_next()).await {
+            logs.finish(done);
+        }
+        *self.backups.stored_logs() = logs.stored.iter().map(|(key, it)| (*key, (it.leader_epoch, it.last_stable_offset))).collect();
+        !was_running && schemas.is_none_or(|key| !logs.running.contains(&key))
     }
 
     fn schemas_end(&self) -> Option<i64> {
@@ -254,8 +325,8 @@ impl BackupLoop {
         partition.log().ok().map(|log| log.high_watermark())
     }
 
-    /// Waits for a new schema, so that it is backed up immediately. Otherwise a restored registry
-    /// could reuse a schema id that restored records already refer to.
+    /// Waits for a new schema, so that it is backed up immediately. Restored records cannot be
+    /// decoded without it.
     async fn wait_for_new_schema(&self, known_end: Option<i64>) {
         sleep(MIN_METADATA_INTERVAL).await;
         while self.schemas_end() == known_end {
@@ -264,12 +335,20 @@ impl BackupLoop {
     }
 
     async fn save_log(&self, partition: &Partition, mark: LogFingerprint) -> Result<(), String> {
-        let turns = if topic_name::is_internal(&partition.topic_partition().topic) { &self.of_coordinators } else { &self.of_users };
-        let _turn = turns.acquire().await;
+        let (topic, tails) = (&partition.topic_partition().topic, &self.backups.tails);
+        let reader = self.tail_readers.acquire().await;
+        let Ok(log) = partition.leader_log(mark.leader_epoch) else { return Ok(()) };
+        if tails.extend(&log, mark.topic_id, mark.leader_epoch, self.broker.clock.now_ms()).await {
+            return Ok(());
+        }
+        drop(reader);
+        let turns = if topic_name::is_internal(topic) { &self.of_coordinators } else { &self.of_users };
+        let weight = (1 + (mark.size_bytes >> 20)).min(MAX_LOG_WEIGHT) as u32;
+        let _turn = if topic == SCHEMAS_TOPIC { None } else { Some(turns.acquire_many(weight).await) };
         self.tiering.owns_bucket().await?;
         let Ok(log) = partition.leader_log(mark.leader_epoch) else { return Ok(()) };
         let is_leader = || partition.leader_log(mark.leader_epoch).is_ok();
-        match logs::back_up(&self.store, &log, mark.topic_id, mark.leader_epoch, self.broker.clock.now_ms(), &is_leader).await {
+        match tails.back_up(&self.store, &log, mark.topic_id, mark.leader_epoch, self.broker.clock.now_ms(), &is_leader).await {
             Err(error) if is_leader() => Err(error.to_string()),
             _ => Ok(()),
         }

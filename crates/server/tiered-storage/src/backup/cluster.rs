@@ -1,4 +1,4 @@
-//! The backup of a cluster's metadata, and of the offsets at which its partitions start and end.
+//! The backup of a cluster's metadata, and its brokers' checkpoints.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use ottla_wire::internal::Collect;
 use ottla_wire::protocol::messages::ConfigRecord;
 
 use super::format::stored;
-use super::logs;
+use super::logs::{self, LogTail, TailsByIndex};
 use super::store::{BackupError, Result, Store, backup_error, last_version_number, next_version_number, retry_if_replaced};
 use crate::RemoteError;
 use crate::records::{METADATA_TOPIC, OWNER_TOPIC};
@@ -23,6 +23,8 @@ pub type Configs = Vec<(String, String)>;
 
 /// The placeholder broker id for the replica offsets that a restore writes.
 pub(super) const NO_BROKER: i32 = -1;
+/// How many earlier checkpoints are searched for tails, in case the bucket lacks the newest indexes.
+const EARLIER_CHECKPOINTS: usize = 4;
 
 /// Returns whether a topic is tiering metadata, which a restored cluster recreates.
 pub fn is_tiering_metadata_topic(topic: &str) -> bool {
@@ -203,27 +205,28 @@ pub struct ReplicaOffsets {
 }
 stored!(ReplicaOffsets: topic_id, partition, leader_epoch, log_start_offset, high_watermark, is_compacted);
 
-/// The backed-up offsets of one broker's replicas.
+/// The one object that a broker writes in each backup interval in which something has changed.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct BrokerOffsets {
+pub struct Checkpoint {
     pub(super) time_ms: i64,
     pub(super) present: Vec<ReplicaOffsets>,
     /// Removed replicas with their removal times, needed to restore a deleted topic.
     pub(super) gone: Vec<(i64, ReplicaOffsets)>,
     /// The broker's static retention configs. Empty in backups from earlier releases.
     pub(super) configs: Configs,
+    pub(super) tails: Vec<LogTail>,
 }
-stored!(BrokerOffsets: time_ms, present, gone; 0 => configs);
+stored!(Checkpoint: time_ms, present, gone; 0 => configs, 1 => tails);
 
-impl BrokerOffsets {
-    pub fn new(present: Vec<ReplicaOffsets>, configs: Configs, time_ms: i64) -> BrokerOffsets {
-        BrokerOffsets { time_ms, present, gone: Vec::new(), configs }
+impl Checkpoint {
+    pub fn new(present: Vec<ReplicaOffsets>, tails: Vec<LogTail>, configs: Configs, time_ms: i64) -> Checkpoint {
+        Checkpoint { time_ms, present, gone: Vec::new(), configs, tails }
     }
 
     pub async fn save(mut self, store: &Store, cluster_id: &str, broker_id: i32, grace_ms: i64) -> Result<()> {
         let folder = positions_folder(cluster_id, broker_id);
         let mut versions = store.list(&folder).await?;
-        let (previous_name, previous) = store.newest::<BrokerOffsets>(&versions).await?.sound.unwrap_or_default();
+        let (previous_name, previous) = store.newest::<Checkpoint>(&versions).await?.sound.unwrap_or_default();
         let present: BTreeSet<_> = self.present.iter().map(|it| (it.topic_id, it.partition)).collect_set();
         let now_ms = self.time_ms;
         self.gone.extend(previous.gone.into_iter().chain(previous.present.into_iter().map(|position| (now_ms, position))));
@@ -234,7 +237,8 @@ impl BrokerOffsets {
     }
 }
 
-/// A cluster's backup, without its logs.
+/// A cluster's metadata and checkpoints.
+#[derive(Default)]
 pub struct Backup {
     pub cluster_id: String,
     pub metadata: MetadataBackup,
@@ -242,6 +246,7 @@ pub struct Backup {
     pub(super) positions: BTreeMap<(Uuid, i32), (i64, ReplicaOffsets)>,
     /// Each broker's static retention configs.
     pub(super) configs: BTreeMap<i32, Configs>,
+    pub(super) tails: TailsByIndex,
     /// Whether all brokers shut down cleanly, so that the offsets of existing topics are final.
     pub(super) is_final: bool,
     pub warnings: Vec<String>,
@@ -262,15 +267,14 @@ impl Backup {
                 missing_backup_advice(store).await?
             )));
         };
-        let (positions, configs) = (BTreeMap::new(), BTreeMap::new());
-        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, positions, configs, is_final: false, warnings };
+        let mut backup = Backup { cluster_id: cluster_id.to_owned(), metadata, warnings, ..Backup::default() };
         let mut by_broker: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for name in store.list(&format!("clusters/{cluster_id}/positions/")).await? {
             by_broker.entry(name.rsplit('/').nth(1).unwrap_or_default().to_owned()).or_default().push(name);
         }
         let mut stopped = BTreeSet::new();
         for (broker, versions) in by_broker {
-            let positions: BrokerOffsets = store.newest(&versions).await?.into_result(&mut backup.warnings)?.unwrap_or_default();
+            let positions: Checkpoint = store.newest(&versions).await?.into_result(&mut backup.warnings)?.unwrap_or_default();
             match store.get::<i64>(&shutdown_marker_name(cluster_id, &broker)).await {
                 Ok(time_ms) if time_ms == positions.time_ms => stopped.extend(broker.parse::<i32>().ok()),
                 Ok(_) | Err(BackupError::Remote(RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => {}
@@ -278,15 +282,22 @@ impl Backup {
             }
             backup.configs.extend(broker.parse().ok().map(|id| (id, positions.configs.clone())));
             backup.merge(positions);
+            for name in versions.iter().rev().skip(1).take(EARLIER_CHECKPOINTS) {
+                match store.get::<Checkpoint>(name).await {
+                    Err(error) if error.is_unavailable() => return Err(error),
+                    earlier => logs::add_tails(&mut backup.tails, earlier.unwrap_or_default().tails),
+                }
+            }
         }
         backup.is_final = !stopped.is_empty() && backup.warnings.is_empty() && brokers_of(&backup.metadata.image()?).is_subset(&stopped);
         Ok(backup)
     }
 
     /// Merges a broker's offsets, keeping the most advanced replica's end and the highest start.
-    fn merge(&mut self, positions: BrokerOffsets) {
+    fn merge(&mut self, positions: Checkpoint) {
         let rank = |(time_ms, position): (i64, ReplicaOffsets)| (position.leader_epoch, position.high_watermark, time_ms);
         let time_ms = positions.time_ms;
+        logs::add_tails(&mut self.tails, positions.tails);
         for new in positions.gone.into_iter().chain(positions.present.into_iter().map(|position| (time_ms, position))) {
             let known = self.positions.entry((new.1.topic_id, new.1.partition)).or_insert(new);
             let log_start_offset = known.1.log_start_offset.max(new.1.log_start_offset);

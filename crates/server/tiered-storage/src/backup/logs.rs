@@ -1,4 +1,5 @@
-//! The backup of a compacted partition: an index that lists *pieces* (objects with batches).
+//! The backup of a compacted partition: an index that lists *pieces* (objects with batches), and
+//! a [`LogTail`] in the leader's checkpoint.
 //!
 //! The backup is incremental, and is rewritten when the log shrinks. It contains only committed
 //! records: no aborted batches, and nothing at or above the last stable offset.
@@ -16,13 +17,14 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 use ottla_wire::protocol::batch::{BatchHeader, BatchView, Batches, Record};
 
+use super::cluster::{Backup, cluster_ids};
 use super::format::stored;
-use super::store::{BackupError, Result, Store, backup_error, last_version_number, next_version_number, run_blocking};
+use super::store::{Result, Store, backup_error, last_version_number, next_version_number, run_blocking};
 
 const READ_BYTES: usize = 1 << 20;
 const TARGET_OBJECT_BYTES: usize = 4 << 20;
 /// A tail below this size is stored in the index, to avoid a tiny object per round.
-const MAX_INLINE_TAIL_BYTES: usize = 64 << 10;
+pub(super) const MAX_INLINE_TAIL_BYTES: usize = 64 << 10;
 /// A producer is dropped from the index after being idle for this long while others wrote.
 const PRODUCER_EXPIRY_MS: i64 = 24 * 3_600_000;
 
@@ -57,7 +59,76 @@ pub(super) struct BackupIndex {
 }
 stored!(BackupIndex: time_ms, is_encrypted, log_start_offset, end_offset, last_epoch, max_timestamp, size_bytes, producers, pieces, tail);
 
+/// The changes to a partition's backup since its last index.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct LogTail {
+    /// The topic id and the partition.
+    pub(super) key: (Uuid, i32),
+    /// The name of that index.
+    pub(super) base: String,
+    /// Whether the batches are the whole log, because compaction has made the index obsolete.
+    is_whole_log: bool,
+    /// The state at the end of the tail. It has only the new batches, and no pieces.
+    pub(super) index: BackupIndex,
+}
+stored!(LogTail: key, base, is_whole_log, index);
+
+/// Tails by the name of the index that they continue.
+pub type TailsByIndex = BTreeMap<String, LogTail>;
+
+impl LogTail {
+    fn after(key: (Uuid, i32), base: String, index: BackupIndex) -> LogTail {
+        LogTail { key, base, is_whole_log: false, index: BackupIndex { pieces: Vec::new(), tail: Bytes::new(), ..index } }
+    }
+
+    pub(super) fn size_bytes(&self) -> usize {
+        self.index.tail.len()
+    }
+
+    pub(super) fn has_changes(&self) -> bool {
+        self.is_whole_log || !self.index.tail.is_empty()
+    }
+
+    /// Returns this tail up to the log's last stable offset, unless that takes `max_bytes` or more.
+    pub(super) fn extended(self, log: &Log, max_bytes: usize, time_ms: i64) -> Result<Option<LogTail>> {
+        let (log_start_offset, end_offset, is_encrypted) = (log.log_start_offset(), log.last_stable_offset(), self.index.is_encrypted);
+        let mut continues = self.index.fits(log);
+        let mut growing = if continues { IndexBuilder::from(self.index.clone()) } else { IndexBuilder::starting_at(log_start_offset) };
+        while growing.next_offset < end_offset && growing.tail.len() < max_bytes {
+            growing.read(log, end_offset)?;
+            if continues && growing.has_gap {
+                (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
+            }
+        }
+        let index = BackupIndex { time_ms, is_encrypted, log_start_offset, ..growing.into_index() };
+        let is_small = index.tail.len() < max_bytes;
+        Ok(is_small.then_some(LogTail { is_whole_log: self.is_whole_log || !continues, index, ..self }))
+    }
+
+    /// Stores the tail as the version right after its index, unless that index is superseded.
+    pub(super) async fn flush(&self, store: &Store) -> Result<()> {
+        let folder = folder(self.key.0, self.key.1);
+        let newest = store.newest::<BackupIndex>(&filter_index_names(&store.list(&folder).await?)).await?.sound;
+        let Some((name, base)) = newest.filter(|(name, _)| *name == self.base) else { return Ok(()) };
+        let mut index = base.with_tail(Some(self));
+        // The pieces keep their key, so the next leader must still rewrite them.
+        index.is_encrypted &= !store.uses_old_encryption_key(&name).await?;
+        let epoch = writer_epoch(&name).unwrap_or(0);
+        store.put(&index_name(&folder, epoch, next_version_number(&[name], 0)), &index).await
+    }
+}
+
 impl BackupIndex {
+    fn with_tail(self, tail: Option<&LogTail>) -> BackupIndex {
+        match tail {
+            None => self,
+            Some(LogTail { is_whole_log: true, index, .. }) => index.clone(),
+            Some(LogTail { index, .. }) => {
+                BackupIndex { pieces: self.pieces, tail: [&self.tail[..], &index.tail[..]].concat().into(), ..index.clone() }
+            }
+        }
+    }
+
     pub(super) fn from_inline_batches(batches: &[Bytes]) -> Result<BackupIndex> {
         let mut growing = IndexBuilder::from(BackupIndex::default());
         for batch in batches {
@@ -66,15 +137,38 @@ impl BackupIndex {
         Ok(growing.into_index())
     }
 
-    pub(super) async fn load(store: &Store, topic_id: Uuid, partition: i32, warnings: &mut Vec<String>) -> Result<Option<BackupIndex>> {
+    /// Loads the newest version whose pieces all exist, or else the batches before the first missing
+    /// piece. Warns if that is not the newest version.
+    pub(super) async fn load(
+        store: &Store,
+        tails: &TailsByIndex,
+        topic_id: Uuid,
+        partition: i32,
+        warnings: &mut Vec<String>,
+    ) -> Result<Option<BackupIndex>> {
         let names = store.list(&folder(topic_id, partition)).await?;
-        let index: Option<BackupIndex> = store.newest(&filter_index_names(&names)).await?.into_result(warnings)?;
-        match index.as_ref().and_then(|index| index.missing_piece(&names)) {
-            Some(piece) => Err(BackupError::Gone(format!(
-                "the backup lacks its object {piece}; put it back, or remove its folder to go on without it"
-            ))),
-            None => Ok(index),
+        let (mut versions, mut incomplete) = (filter_index_names(&names), None);
+        loop {
+            let newest = store.newest::<BackupIndex>(&versions).await?;
+            let name = newest.sound.as_ref().map(|(name, _)| name.clone()).unwrap_or_default();
+            let Some(index) = newest.into_result(warnings)? else { break };
+            let index = index.with_tail(tails.get(&name));
+            let Some(piece) = index.missing_piece(&names) else { return Ok(Some(index)) };
+            if incomplete.is_none() {
+                warnings.push(format!("the backup lacks its object {piece}, so that partition ends earlier"));
+                incomplete = Some(index);
+            }
+            versions.retain(|version| *version < name);
         }
+        let Some(index) = incomplete else { return Ok(None) };
+        let mut growing = IndexBuilder::starting_at(index.log_start_offset);
+        for piece in index.pieces.iter().take_while(|piece| names.binary_search(piece).is_ok()) {
+            let part: Bytes = store.get(piece).await?;
+            Batches::new(&part).try_for_each(|batch| batch.map(|batch| growing.add(&batch))).map_err(backup_error)?;
+            growing.tail.clear();
+            growing.index.pieces.push(piece.clone());
+        }
+        Ok(Some(BackupIndex { log_start_offset: index.log_start_offset, ..growing.into_index() }))
     }
 
     /// Stores the first index of a partition.
@@ -261,27 +355,37 @@ fn index_name(folder: &str, leader_epoch: i32, number: i64) -> String {
     format!("{folder}{leader_epoch:010}-index-{number:020}")
 }
 
+/// Returns the leader epoch in the name of an index or a piece.
+pub(super) fn writer_epoch(name: &str) -> Option<i32> {
+    name.rsplit('/').next()?.split('-').next()?.parse().ok()
+}
+
 fn filter_index_names(names: &[String]) -> Vec<String> {
     names.iter().filter(|name| name.rsplit('-').nth(1) == Some("index")).cloned().collect()
 }
 
-/// Backs up a leader's log to its last stable offset. `is_leader` checks whether the broker still
-/// leads in `leader_epoch`.
-pub async fn back_up(
+/// Backs up a leader's log to its last stable offset, including the broker's `known` tail. Returns
+/// the empty tail after the index, or `None` if the index is not current.
+pub(super) async fn back_up(
     store: &Store,
     log: &Arc<Log>,
     topic_id: Uuid,
     leader_epoch: i32,
     now_ms: i64,
+    known: Option<&LogTail>,
     is_leader: &(dyn Fn() -> bool + Sync),
-) -> Result<()> {
-    let folder = folder(topic_id, log.topic_partition().partition);
+) -> Result<Option<LogTail>> {
+    let key = (topic_id, log.topic_partition().partition);
+    let folder = folder(topic_id, key.1);
     let mut names = store.list(&folder).await?;
     if names.last().is_some_and(|last| *last >= format!("{folder}{:010}", i64::from(leader_epoch) + 1)) {
         return Err(backup_error("a newer leader has written to this partition's backup"));
     }
     let indexes = filter_index_names(&names);
     let (previous_name, previous) = store.newest::<BackupIndex>(&indexes).await?.sound.unwrap_or_default();
+    let kept: BTreeSet<String> = previous.pieces.iter().chain([&previous_name]).cloned().collect_set();
+    let known = known.filter(|tail| tail.base == previous_name && tail.has_changes());
+    let previous = previous.with_tail(known);
     // Internal topics are exempt, because new coordinator records supersede the old ones.
     if previous.has_records_lost_by(log) && !topic_name::is_internal(&log.topic_partition().topic) {
         return Err(backup_error(format!(
@@ -296,29 +400,58 @@ pub async fn back_up(
     // retired key would go unnoticed until a restore.
     let mut continues = is_usable && previous.fits(log) && !store.uses_old_encryption_key(&previous_name).await?;
     // A new leader may not know yet how much is committed, and must not write a shorter backup.
-    let is_behind = end_offset < previous.end_offset.min(log.log_end_offset());
-    if is_behind || (continues && end_offset == previous.end_offset) {
-        return Ok(());
+    if end_offset < previous.end_offset.min(log.log_end_offset()) {
+        return Ok(None);
     }
-    let mut growing = if continues { IndexBuilder::from(previous.clone()) } else { IndexBuilder::starting_at(log_start_offset) };
+    if continues && end_offset == previous.end_offset && known.is_none() {
+        return Ok(Some(LogTail::after(key, previous_name, previous)));
+    }
+    let mut growing = if continues { IndexBuilder::from(previous) } else { IndexBuilder::starting_at(log_start_offset) };
     while growing.next_offset < end_offset && is_leader() {
         let log = Arc::clone(log);
         growing = run_blocking(move || growing.read(&log, end_offset).map(|()| growing)).await?;
         if continues && growing.has_gap {
             // The gap may have held a tombstone for a record that the backup still has.
             (continues, growing) = (false, IndexBuilder::starting_at(log_start_offset));
-        } else if growing.tail.len() >= if growing.next_offset < end_offset { TARGET_OBJECT_BYTES } else { MAX_INLINE_TAIL_BYTES } {
+        } else if growing.tail.len() >= TARGET_OBJECT_BYTES {
             growing.store_tail(store, &folder, leader_epoch).await?;
         }
     }
+    if growing.tail.len() >= MAX_INLINE_TAIL_BYTES && is_leader() {
+        growing.store_tail(store, &folder, leader_epoch).await?;
+    }
     if !is_leader() {
-        return Ok(());
+        return Ok(None);
     }
     let index = BackupIndex { time_ms: now_ms, is_encrypted, log_start_offset, ..growing.into_index() };
-    store.put(&index_name(&folder, leader_epoch, next_version_number(&indexes, now_ms)), &index).await?;
-    let kept: BTreeSet<&String> = previous.pieces.iter().chain([&previous_name]).collect_set();
+    let name = index_name(&folder, leader_epoch, next_version_number(&indexes, now_ms));
+    store.put(&name, &index).await?;
     names.retain(|name| !kept.contains(name));
-    store.delete(&names).await
+    store.delete(&names).await?;
+    Ok(Some(LogTail::after(key, name, index)))
+}
+
+/// Returns the tails of every cluster that has used the bucket.
+pub async fn tails_of_all_clusters(store: &Store) -> Result<TailsByIndex> {
+    let mut tails = TailsByIndex::new();
+    for id in cluster_ids(store).await? {
+        match Backup::load(store, &id).await {
+            Ok(backup) => add_tails(&mut tails, backup.tails.into_values()),
+            Err(error) if error.is_unavailable() => return Err(error),
+            // The key of an earlier cluster may be retired.
+            Err(_) => {}
+        }
+    }
+    Ok(tails)
+}
+
+/// Keeps the longest tail of each index.
+pub(super) fn add_tails(tails: &mut TailsByIndex, more: impl IntoIterator<Item = LogTail>) {
+    for tail in more {
+        if tails.get(&tail.base).is_none_or(|known| known.index.end_offset < tail.index.end_offset) {
+            tails.insert(tail.base.clone(), tail);
+        }
+    }
 }
 
 /// Returns the partitions backed up by a broker. Index number 0, written by a restore, is ignored.
@@ -343,15 +476,15 @@ pub struct BackupEnd {
 }
 
 impl BackupEnd {
-    pub async fn load(store: &Store, topic_id: Uuid, partition: i32) -> Result<BackupEnd> {
+    pub async fn load(store: &Store, tails: &TailsByIndex, topic_id: Uuid, partition: i32) -> Result<BackupEnd> {
         let folder = folder(topic_id, partition);
         let names = store.list(&folder).await?;
-        let epoch_in = |name: &String| name.strip_prefix(&folder)?.split('-').next()?.parse().ok();
-        let (_, index) = store.newest::<BackupIndex>(&filter_index_names(&names)).await?.sound.unwrap_or_default();
+        let (name, index) = store.newest::<BackupIndex>(&filter_index_names(&names)).await?.sound.unwrap_or_default();
+        let index = index.with_tail(tails.get(&name));
         let last_part = index.part(store, index.pieces.len().saturating_sub(usize::from(index.tail.is_empty()))).await?;
         let last_batch = Batches::new(&last_part).map_while(|batch| batch.ok()).last().map(|batch| *batch.header());
         Ok(BackupEnd {
-            writer_epoch: names.iter().filter_map(epoch_in).max().unwrap_or(-1),
+            writer_epoch: names.iter().filter_map(|name| writer_epoch(name)).max().unwrap_or(-1),
             folder: store.url(&folder),
             offset: index.end_offset,
             last_batch,

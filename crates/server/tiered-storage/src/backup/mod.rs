@@ -3,9 +3,9 @@
 //! | Below `ottla/backup/` | Holds | Written by |
 //! |---|---|---|
 //! | `clusters/ID/metadata/OFFSET` | The metadata, and the topics that were deleted lately | The first broker that sees a change |
-//! | `clusters/ID/positions/BROKER/NUMBER` | Where that broker's replicas start and end, and its retention settings | That broker |
-//! | `clusters/ID/stopped/BROKER` | That its last positions are those of a clean stop | That broker |
-//! | `logs/TOPICID/PARTITION/` | The committed batches of a compacted partition | Its leader |
+//! | `clusters/ID/positions/BROKER/NUMBER` | That broker's checkpoint: its replicas' offsets, its retention settings, and the newest batches of its compacted partitions | That broker |
+//! | `clusters/ID/stopped/BROKER` | That its last checkpoint is that of a clean stop | That broker |
+//! | `logs/TOPICID/PARTITION/` | The earlier batches of a compacted partition | Its leader |
 //! | `clusters/ID/plan` | The state with which a restored cluster begins | `ottla restore` |
 //! | `clusters/ID/plan-settled` | The same, once the old cluster can no longer change the bucket | `ottla restore` |
 //!
@@ -23,8 +23,10 @@ pub mod partition;
 pub mod plan;
 pub mod replicas;
 pub mod retention;
+mod schemas;
 pub mod sources;
 mod store;
+pub mod tails;
 pub mod topic;
 pub mod unknown;
 
@@ -36,7 +38,7 @@ pub fn parse_all(bytes: &[u8]) {
     let _ = format::unframe("name", &bytes);
     let _ = format::decode::<plan::RestorePlan>(bytes.clone()).map(|plan| plan.metadata.image());
     let _ = format::decode::<cluster::MetadataBackup>(bytes.clone()).map(|metadata| metadata.image());
-    let _ = format::decode::<cluster::BrokerOffsets>(bytes.clone());
+    let _ = format::decode::<cluster::Checkpoint>(bytes.clone());
     let _ = format::decode::<logs::BackupIndex>(bytes.clone());
     let _ = topic::CommitRestoreRequest::parse(&String::from_utf8_lossy(&bytes));
     let _ = format::decode::<topic::PrepareLogsRequest>(bytes);

@@ -1,4 +1,7 @@
 //! Determines a restored partition's start and end from the bucket's content.
+//!
+//! Invariant: the result depends only on which objects exist and on what they contain. A copy of a
+//! bucket keeps neither their modification times nor the order in which they appeared.
 
 use std::ops::Range;
 
@@ -8,28 +11,22 @@ use ottla_log::storage::inspect::snapshot_producers;
 use ottla_wire::common::topic_name;
 use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
-use ottla_wire::internal::SharedSort;
 
 use super::cluster::{Backup, ReplicaOffsets};
 use super::format::stored;
-use super::logs::{BackupIndex, TxnProducerState};
+use super::logs::{BackupIndex, TailsByIndex, TxnProducerState};
+use super::schemas;
 use super::store::{Result, Store, backup_error, retry_if_replaced, run_concurrently};
-use crate::{History, IndexType, ListedSegment, LogStarts, RemoteError, SegmentMetadata};
+use crate::{History, IndexType, LogStartBatches, LogStarts, RemoteError, SegmentMetadata};
 
 /// The leader epoch bump of a restore. It exceeds any elections since the last backup.
-const LEADER_EPOCH_BUMP: i32 = 1_000_000;
+pub const LEADER_EPOCH_BUMP: i32 = 1_000_000;
 /// The leader epochs with which a restored partition may begin.
 pub(super) const VALID_LEADER_EPOCHS: Range<i32> = 0..i32::MAX - LEADER_EPOCH_BUMP;
 const OFFSET_GAP_WARNING: &str = "readers wait there until they are moved past them";
-
-/// How much of the bucket is read to plan a restore.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ScanDepth {
-    /// Read every backup object, and each segment's manifest and object sizes.
-    All,
-    /// Only the last few manifests, unless they leave the end offset uncertain.
-    Least,
-}
+/// A partition ends before a gap in the uploads of this last period, as a lagging replica of the
+/// bucket has them. Ending before an older gap would give up too many records.
+const MAX_REPLICATION_LAG_MS: i64 = 3_600_000;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RestoredPartition {
@@ -58,11 +55,13 @@ pub struct RestoredPartition {
     pub(super) has_source_offsets: bool,
     /// The records that the restore adds, each as its timestamp, key and value.
     pub(super) corrections: Vec<(i64, (Bytes, Bytes))>,
+    /// Whether objects are missing or damaged. The first warning then says which.
+    pub has_missing_objects: bool,
     pub warnings: Vec<String>,
 }
 stored!(
     RestoredPartition: topic, topic_id, partition, leader_epoch, log_start_offset, end_offset, lost_offsets, complete_until_ms, producers,
-    tiered, index, is_only_local, warnings; 0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections
+    tiered, index, is_only_local, warnings; 0 => is_loss_exact, 1 => has_source_offsets, 2 => corrections, 3 => has_missing_objects
 );
 
 /// A partition to restore, as described by the metadata.
@@ -80,20 +79,25 @@ pub(super) fn is_tiered(topic: &str, configs: &[(String, String)]) -> bool {
         && configs.iter().any(|(name, value)| name == "remote.storage.enable" && value.trim().eq_ignore_ascii_case("true"))
 }
 
-pub(super) async fn plan_partitions(
-    store: &Store,
-    backup: &Backup,
-    wanted: Vec<PartitionSpec>,
-    reading: ScanDepth,
-) -> Result<Vec<RestoredPartition>> {
+pub(super) async fn plan_partitions(store: &Store, backup: &Backup, wanted: Vec<PartitionSpec>) -> Result<Vec<RestoredPartition>> {
+    let batches = &LogStartBatches::read(&store.storage).await?;
     let mut parts = Vec::new();
     for wanted in &wanted {
-        parts.push(retry_if_replaced(move || plan_partition(store, backup, wanted, reading)).boxed());
+        parts.push(retry_if_replaced(move || plan_partition(store, backup, batches, wanted)).boxed());
     }
-    run_concurrently(if reading == ScanDepth::All { 8 } else { 32 }, parts).await
+    run_concurrently(32, parts).await
 }
 
-async fn plan_partition(store: &Store, backup: &Backup, wanted: &PartitionSpec, reading: ScanDepth) -> Result<RestoredPartition> {
+/// Reads everything that a restore of these partitions would download.
+pub async fn check_backups(store: &Store, partitions: &[RestoredPartition]) -> Result<()> {
+    let mut parts = Vec::new();
+    for partition in partitions {
+        parts.push(retry_if_replaced(move || partition.check(store)).boxed());
+    }
+    run_concurrently(8, parts).await.map(drop)
+}
+
+async fn plan_partition(store: &Store, backup: &Backup, batches: &LogStartBatches, wanted: &PartitionSpec) -> Result<RestoredPartition> {
     let (topic_id, partition) = (wanted.topic_id, wanted.name.partition);
     let known = backup.positions.get(&(topic_id, partition)).copied();
     let (position_ms, position) = known.unwrap_or_default();
@@ -108,15 +112,13 @@ async fn plan_partition(store: &Store, backup: &Backup, wanted: &PartitionSpec, 
         ..RestoredPartition::default()
     };
     if wanted.is_tiered {
-        restored.use_remote_segments(store, position, reading).await?;
+        restored.use_remote_segments(store, batches, position, position_ms.max(backup.metadata.time_ms)).await?;
     } else if !restored.is_only_local
-        && let Some(index) = BackupIndex::load(store, topic_id, partition, &mut restored.warnings).await?
+        && let Some(index) = BackupIndex::load(store, &backup.tails, topic_id, partition, &mut restored.warnings).await?
     {
-        if reading == ScanDepth::All {
-            index.check(store, topic_id, partition).await?;
-        }
         restored.use_backup_index(index);
     }
+    restored.has_missing_objects = !restored.warnings.is_empty();
     if known.is_none() && restored.end_offset == 0 {
         restored
             .warnings
@@ -136,6 +138,7 @@ async fn plan_partition(store: &Store, backup: &Backup, wanted: &PartitionSpec, 
     }
     let leader_epoch = restored.leader_epoch.checked_add(LEADER_EPOCH_BUMP).filter(|epoch| VALID_LEADER_EPOCHS.contains(epoch));
     restored.leader_epoch = leader_epoch.ok_or_else(|| backup_error(format!("{} has used up its leader epochs", restored.name())))?;
+    schemas::skip_lost_ids(store, &mut restored, backup.metadata.time_ms).await?;
     Ok(restored)
 }
 
@@ -153,6 +156,12 @@ impl RestoredPartition {
         }
     }
 
+    /// Returns the batches in one part of a compacted partition's backup, or `None` after the last.
+    pub async fn read_part(&self, store: &Store, number: usize) -> Result<Option<Bytes>> {
+        let Some(index) = self.index.as_ref().filter(|index| number < index.part_count()) else { return Ok(None) };
+        index.part(store, number).await.map(Some)
+    }
+
     /// Maps a group's committed offset to the restored log.
     pub(super) fn translate_offset(&self, offset: i64) -> i64 {
         if offset >= 0 && self.log_start_offset == self.end_offset { self.end_offset } else { offset.min(self.end_offset) }
@@ -160,7 +169,11 @@ impl RestoredPartition {
 
     /// Returns this partition with the newer backup that a running cluster has written.
     pub(super) async fn with_newer_backup(&self, store: &Store) -> Result<Option<RestoredPartition>> {
-        let load = || async move { BackupIndex::load(store, self.topic_id, self.partition, &mut Vec::new()).await };
+        let load = || async move {
+            let mut warnings = Vec::new();
+            let index = BackupIndex::load(store, &TailsByIndex::new(), self.topic_id, self.partition, &mut warnings).await?;
+            Ok(index.filter(|_| warnings.is_empty()))
+        };
         let Some(index) = retry_if_replaced(load).await? else { return Ok(None) };
         let mut new = RestoredPartition { is_loss_exact: false, ..self.clone() };
         new.use_backup_index(index);
@@ -172,7 +185,7 @@ impl RestoredPartition {
     }
 
     /// Verifies that all objects needed to restore this partition are readable.
-    pub(super) async fn check(&self, store: &Store) -> Result<()> {
+    async fn check(&self, store: &Store) -> Result<()> {
         let Some(index) = &self.index else { return Ok(()) };
         match index.check(store, self.topic_id, self.partition).await {
             Err(error) if error.is_gone() => {
@@ -191,31 +204,70 @@ impl RestoredPartition {
         }
     }
 
-    /// Records the segments that have a manifest but are missing other objects.
-    async fn confirm(&mut self, store: &Store, history: &History) -> Result<()> {
-        let mut parts = Vec::new();
-        for segment in &history.segments {
-            parts.push(find_segment_error(store, segment).boxed());
-        }
-        let flaws = run_concurrently(16, parts).await?;
-        if flaws.iter().all(Option::is_none) {
-            return Ok(());
-        }
-        let listed = store.storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
-        let mut counted_until = self.log_start_offset;
-        for (segment, flaw) in history.segments.iter().zip(flaws) {
-            let offsets = history.offsets_of(segment);
-            match flaw {
-                // The segment expired concurrently.
-                Some(flaw) if !listed.iter().any(|it| it.id == segment.id && it.is_whole) => return Err(flaw.into()),
-                Some(flaw) => {
-                    self.record_lost_offsets(offsets.start.max(counted_until)..offsets.end, &format!("{flaw}, so {OFFSET_GAP_WARNING}"))
+    /// Returns the segments whose objects all exist with the right sizes, and warns of the others.
+    async fn complete_segments(&mut self, store: &Store) -> Result<Vec<SegmentMetadata>> {
+        let storage = &store.storage;
+        let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
+        listed.retain(|segment| segment.is_whole);
+        let (mut parts, mut segments, mut flaws) = (Vec::new(), Vec::new(), Vec::new());
+        for segment in &listed {
+            parts.push(
+                async move {
+                    match storage.describe_complete(segment).await {
+                        Err(flaw @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => Ok(Err((segment.id, flaw))),
+                        described => Ok(Ok(described?)),
+                    }
                 }
-                None => {}
-            }
-            counted_until = counted_until.max(offsets.end);
+                .boxed(),
+            );
         }
-        Ok(())
+        for described in run_concurrently(16, parts).await? {
+            match described {
+                Ok(segment) => segments.push(segment),
+                Err(flaw) => flaws.push(flaw),
+            }
+        }
+        if !flaws.is_empty() {
+            // A running cluster may have deleted or replaced the segment, so the caller reads again.
+            let now = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
+            for (id, flaw) in flaws {
+                if !now.iter().any(|it| it.id == id && it.is_whole) {
+                    return Err(flaw.into());
+                }
+                self.warnings.push(format!("{flaw}, so its segment is left out"));
+            }
+        }
+        Ok(segments)
+    }
+
+    /// Ends `history` before its first gap that lies among the uploads since `since_ms`, and records
+    /// the earlier gaps.
+    fn end_before_recent_gap(&mut self, history: &mut History, position: ReplicaOffsets, since_ms: i64) {
+        for at in 1..history.segments.len() {
+            let next = &history.segments[at];
+            let gap = history.offsets_of(&history.segments[at - 1]).end..history.offsets_of(next).start;
+            if gap.is_empty() || gap.end <= self.log_start_offset {
+                continue;
+            }
+            // An earlier restore has ended the partition here.
+            let is_abandoned = position.leader_epoch > last_epoch(history) && position.high_watermark == gap.start;
+            if next.event_timestamp_ms < since_ms && !is_abandoned {
+                self.record_lost_offsets(gap.start.max(self.log_start_offset)..gap.end, OFFSET_GAP_WARNING);
+                continue;
+            }
+            self.warnings.push(format!(
+                "{} lacks the offsets {} to {}, so it ends before them; 'ottla consume --remote' reads the later records until the new \
+                 cluster uploads",
+                self.name(),
+                gap.start,
+                gap.end - 1
+            ));
+            // The caller counts the offsets up to the high watermark.
+            let uncounted = history.end_offset().saturating_sub(position.high_watermark.max(gap.start)).max(0);
+            self.lost_offsets = self.lost_offsets.saturating_add(uncounted);
+            history.segments.truncate(at);
+            return;
+        }
     }
 
     fn use_backup_index(&mut self, mut index: BackupIndex) {
@@ -227,43 +279,30 @@ impl RestoredPartition {
         self.index = Some(index);
     }
 
-    async fn use_remote_segments(&mut self, store: &Store, position: ReplicaOffsets, reading: ScanDepth) -> Result<()> {
+    async fn use_remote_segments(
+        &mut self,
+        store: &Store,
+        batches: &LogStartBatches,
+        position: ReplicaOffsets,
+        backup_ms: i64,
+    ) -> Result<()> {
         let storage = &store.storage;
-        let mut listed = storage.list_partition(&self.topic, self.topic_id, self.partition).await?;
-        listed.retain(|segment| segment.is_whole);
-        let starts = LogStarts::read(storage, self.topic_id, self.partition).await?;
-        let Some(first) = listed.first() else {
+        let history = storage.history(self.complete_segments(store).await?).await?;
+        let starts = LogStarts::read_with(storage, batches, self.topic_id, self.partition).await?;
+        // If the last segment is superseded, earlier records are deleted, and later ones have diverged.
+        let Some(mut history) = history.filter(|it| it.segments.last().is_some_and(|last| !starts.is_segment_superseded(last))) else {
             self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
             return Ok(());
         };
+        let start = self.log_start_offset.max(starts.of(&history.leader_epochs));
+        let retained = history.segments.iter().chain(&history.others).filter(|segment| segment.end_offset >= start);
+        self.log_start_offset = retained.map(|segment| segment.start_offset).min().unwrap_or(start).max(start);
         self.record_lost_offsets(
-            self.log_start_offset..first.start_offset.min(position.high_watermark),
+            start..self.log_start_offset.min(position.high_watermark),
             "they have expired since the backup, or are lost",
         );
-        self.log_start_offset = self.log_start_offset.max(first.start_offset);
-        let (last_few, mut history) = (newest_segments(&listed), None);
-        if reading == ScanDepth::Least && last_few.len() < listed.len() {
-            history = storage.histories(&last_few).await?.pop().filter(|history| has_no_divergence(history, &listed, position));
-        }
-        self.is_loss_exact &= reading == ScanDepth::All;
-        if history.is_none() {
-            history = storage.histories(&listed).await?.pop();
-            for hole in history.iter().flat_map(History::holes) {
-                self.record_lost_offsets(hole.start.max(self.log_start_offset)..hole.end, OFFSET_GAP_WARNING);
-            }
-        }
-        let unreadable =
-            || backup_error(format!("the segments of {}-{} changed during the restore; try again", first.topic, first.partition));
-        let history = history.ok_or_else(unreadable)?;
-        let last = history.segments.last().ok_or_else(unreadable)?;
-        if starts.is_segment_superseded(last) {
-            // Earlier records are deleted, and later ones belong to a diverged history.
-            self.log_start_offset = self.log_start_offset.max(starts.of(&[]));
-            return Ok(());
-        }
-        if reading == ScanDepth::All {
-            self.confirm(store, &history).await?;
-        }
+        self.end_before_recent_gap(&mut history, position, backup_ms.saturating_sub(MAX_REPLICATION_LAG_MS));
+        let last = history.segments.last().expect("a history has segments");
         let epochs = storage.index(last, IndexType::LeaderEpoch).await?;
         let snapshot = storage.index(last, IndexType::ProducerSnapshot).await?;
         let open = storage.open_txns(&history).await?;
@@ -279,7 +318,6 @@ impl RestoredPartition {
             });
         }
         self.leader_epoch = self.leader_epoch.max(last_epoch(&history));
-        self.log_start_offset = self.log_start_offset.max(starts.of(&history.leader_epochs));
         self.end_offset = history.end_offset();
         self.complete_until_ms = last.max_timestamp_ms.min(last.event_timestamp_ms);
         self.tiered = Some((epochs, snapshot));
@@ -287,29 +325,6 @@ impl RestoredPartition {
     }
 }
 
-async fn find_segment_error(store: &Store, segment: &SegmentMetadata) -> Result<Option<RemoteError>> {
-    match store.storage.confirm(segment).await {
-        Ok(()) => Ok(None),
-        Err(flaw @ (RemoteError::Missing { .. } | RemoteError::Damaged { .. })) => Ok(Some(flaw)),
-        Err(error) => Err(error.into()),
-    }
-}
-
 fn last_epoch(history: &History) -> i32 {
     history.leader_epochs.last().map_or(0, |(epoch, _)| *epoch)
-}
-
-/// Returns the segments with the highest offsets, and those that were uploaded last.
-fn newest_segments(listed: &[ListedSegment]) -> Vec<ListedSegment> {
-    const SAMPLE_COUNT: usize = 4;
-    let mut by_time: Vec<usize> = (0..listed.len()).collect();
-    by_time.shared_sort_by_key(|&at| listed[at].modified_ms);
-    let from = listed.len().saturating_sub(SAMPLE_COUNT);
-    (0..listed.len()).filter(|at| *at >= from || by_time[from..].contains(at)).map(|at| listed[at].clone()).collect()
-}
-
-/// Returns whether there is no sign that a later leader resumed from a lower offset.
-fn has_no_divergence(history: &History, listed: &[ListedSegment], position: ReplicaOffsets) -> bool {
-    let is_last = history.segments.last().map(|last| last.id) == listed.last().map(|last| last.id);
-    is_last && (position.leader_epoch <= last_epoch(history) || position.high_watermark >= history.end_offset())
 }

@@ -23,14 +23,14 @@ use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::Collect;
 
 use super::cluster::{
-    self, Backup, BrokerOffsets, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of, config_record, is_tiering_metadata_topic,
+    self, Backup, Checkpoint, Configs, MetadataBackup, NO_BROKER, ReplicaOffsets, brokers_of, config_record, is_tiering_metadata_topic,
     target_replicas, topic_configs,
 };
 use super::format::stored;
 use super::groups;
-use super::logs::BackupIndex;
+use super::logs::{BackupIndex, TailsByIndex};
 use super::partial_txns::{self, PartialTxn};
-use super::partition::{self, PartitionSpec, RestoredPartition, ScanDepth};
+use super::partition::{self, PartitionSpec, RestoredPartition};
 use super::retention::{self, RequiredRetention};
 use super::sources::{self, AffectedConnector};
 use super::store::{Result, Store, backup_error, last_version_number, retry_if_replaced, run_concurrently};
@@ -63,7 +63,7 @@ pub struct RestorePlan {
     pub groups: Vec<(String, Vec<String>)>,
     pub torn: Vec<PartialTxn>,
     pub warnings: Vec<String>,
-    pub(super) positions: BrokerOffsets,
+    pub(super) positions: Checkpoint,
     /// Whether the last backup was taken at a clean shutdown of all the old brokers.
     pub has_stopped: bool,
     /// Topics in the bucket that the metadata lacks. They are not restored.
@@ -86,7 +86,6 @@ pub struct RestoreRequest {
     pub of_cluster: Option<String>,
     /// The new cluster's brokers, or `None` to keep those of the old cluster.
     pub brokers: Option<BTreeSet<i32>>,
-    pub reading: ScanDepth,
     /// Whether the topics with restored records get `retention.ms=-1`.
     pub keeps_expired: bool,
     /// Whether the user has given the properties with which the node will start.
@@ -155,11 +154,11 @@ impl RestorePlan {
         let (image, unknown_topics) = unknown::complete_image(store, &mut backup, image, &request.added_topics).await?;
         // Plan coordinator topics last: their backups change often and are read right afterwards.
         let of_users = partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && !topic_name::is_internal(topic));
-        let mut partitions = partition::plan_partitions(store, &backup, of_users, request.reading).await?;
+        let mut partitions = partition::plan_partitions(store, &backup, of_users).await?;
         let connectors = sources::rewind_source_offsets(store, &mut partitions, &unknown_topics).await?;
         let of_coordinators =
             partitions_in(&image, backup.is_final, |topic| !is_tiering_metadata_topic(topic) && topic_name::is_internal(topic));
-        let mut internal = partition::plan_partitions(store, &backup, of_coordinators, request.reading).await?;
+        let mut internal = partition::plan_partitions(store, &backup, of_coordinators).await?;
         let states: Vec<_> = internal.extract_if(.., |partition| partition.topic == TRANSACTION_STATE).collect();
         let torn = partial_txns::find_partial_txns(store, &partitions, &states).await?;
         let groups = groups::adjust_group_state(store, &mut internal, &partitions, request.now_ms).await?;
@@ -269,11 +268,6 @@ impl RestorePlan {
         run_concurrently(16, parts).await.map(drop)
     }
 
-    /// Verifies that all objects needed by a previously stored plan are readable.
-    pub async fn check_backups(&self, store: &Store) -> Result<()> {
-        run_concurrently(8, self.partitions.iter().map(|partition| partition.check(store).boxed()).collect()).await.map(drop)
-    }
-
     /// Fails if applying the plan would roll back what this node has done since.
     pub async fn check_is_current(&self, store: &Store, node_id: i32) -> Result<()> {
         let id = &self.cluster_id;
@@ -315,7 +309,7 @@ impl RestorePlan {
             let Some(planned) = it.index.as_ref().filter(|index| index.part_count() > 1) else { continue };
             parts.push(
                 retry_if_replaced(move || async move {
-                    let newest = BackupIndex::load(store, it.topic_id, it.partition, &mut Vec::new()).await?;
+                    let newest = BackupIndex::load(store, &TailsByIndex::new(), it.topic_id, it.partition, &mut Vec::new()).await?;
                     Ok(newest.is_some_and(|newest| newest.keeps_pieces_of(planned)))
                 })
                 .boxed(),
@@ -330,7 +324,6 @@ impl RestorePlan {
             cluster_id: self.cluster_id.clone(),
             of_cluster: Some(self.old_cluster_id.clone()),
             brokers: Some(self.brokers.iter().copied().collect()),
-            reading: ScanDepth::Least,
             keeps_expired: self.keeps_expired,
             has_properties: self.retention.as_ref().is_some_and(|it| it.has_properties),
             added_topics: self.added_topics.clone(),
@@ -404,9 +397,9 @@ pub fn awaits_restore(image: &MetadataImage, broker_id: i32, previous_broker_epo
 }
 
 /// Fails if this cluster was restored with encryption keys but `store` has none, because the broker
-/// would then upload plaintext.
+/// would then upload plaintext. An explicit `encryption.enabled=false` allows that.
 pub async fn check_encryption_keys(store: &Store, cluster_id: &str) -> Result<()> {
-    if !store.is_encrypted() && store.is_sealed(&offsets_object_name(cluster_id, 0)).await? {
+    if !store.storage.has_encryption_setting() && store.is_sealed(&offsets_object_name(cluster_id, 0)).await? {
         return Err(backup_error(
             "this cluster was restored from an encrypted bucket, and this broker has no keys; restart it with the cluster's \
              rsm.config.encryption.*",
@@ -435,7 +428,7 @@ fn stopped_partition(replicas: Vec<i32>, leader_epoch: i32, has_elr: bool) -> Pa
 
 /// Returns the new cluster's initial replica offsets. They are stored as removed replicas, because
 /// only those entries have a timestamp for how far each log is complete.
-fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> BrokerOffsets {
+fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: Configs) -> Checkpoint {
     let time_ms = backup.time_ms();
     let restored = partitions.iter().map(|it| {
         let position = ReplicaOffsets {
@@ -450,5 +443,11 @@ fn initial_offsets(backup: &Backup, partitions: &[RestoredPartition], configs: C
     });
     let deleted: BTreeSet<Uuid> = backup.metadata.deleted.iter().map(|topic| topic.id).collect_set();
     let gone = backup.positions.values().filter(|(_, position)| deleted.contains(&position.topic_id)).copied();
-    BrokerOffsets { time_ms, present: Vec::new(), gone: restored.chain(gone).collect(), configs }
+    Checkpoint {
+        time_ms,
+        present: Vec::new(),
+        gone: restored.chain(gone).collect(),
+        configs,
+        tails: backup.tails.values().cloned().collect(),
+    }
 }

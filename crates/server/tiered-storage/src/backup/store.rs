@@ -19,16 +19,17 @@ pub(super) const MAX_READ_RETRIES: usize = 20;
 pub enum BackupError {
     #[error(transparent)]
     Remote(#[from] RemoteError),
-    /// An object referenced by a listing or an index no longer exists.
-    #[error("{0}")]
-    Gone(String),
     #[error("{0}")]
     Failed(String),
 }
 
 impl BackupError {
     pub(super) fn is_gone(&self) -> bool {
-        matches!(self, BackupError::Gone(_) | BackupError::Remote(RemoteError::Missing { .. }))
+        matches!(self, BackupError::Remote(RemoteError::Missing { .. }))
+    }
+
+    pub(super) fn is_unavailable(&self) -> bool {
+        matches!(self, BackupError::Remote(RemoteError::Unavailable(_)))
     }
 }
 

@@ -12,9 +12,10 @@ use ottla_wire::protocol::compression::Compression;
 use proptest::prelude::{any, proptest};
 
 use super::format::{self, FrameError};
-use super::logs::{self, BackupIndex};
+use super::logs::BackupIndex;
 use super::partition::RestoredPartition;
 use super::plan::RestorePlan;
+use super::tails::LogTails;
 use super::{Store, parse_all};
 use crate::{Layout, RemoteStorage};
 
@@ -53,6 +54,7 @@ struct Leader {
     log: Arc<Log>,
     memory: Memory,
     store: Store,
+    tails: LogTails,
     _dir: tempfile::TempDir,
 }
 
@@ -61,7 +63,7 @@ impl Leader {
         let dir = tempfile::tempdir().expect("a directory");
         let options = LogOptions::new(dir.path().join("t-0"), TopicPartition::new("t", 0), Arc::default(), SystemClock::shared());
         let store = Store::new(RemoteStorage::with_bucket(memory.bucket(), Layout::Aiven, &BTreeMap::new()).expect("a store"));
-        Leader { log: Arc::new(Log::open(options).expect("a log")), memory: memory.clone(), store, _dir: dir }
+        Leader { log: Arc::new(Log::open(options).expect("a log")), memory: memory.clone(), store, tails: LogTails::default(), _dir: dir }
     }
 
     fn append(&self, batch: BatchBuilder) {
@@ -76,12 +78,13 @@ impl Leader {
     }
 
     async fn back_up(&self, epoch: i32) -> bool {
-        logs::back_up(&self.store, &self.log, TOPIC_ID, epoch, self.log.log_end_offset(), &|| true).await.is_ok()
+        self.tails.back_up(&self.store, &self.log, TOPIC_ID, epoch, self.log.log_end_offset(), &|| true).await.is_ok()
     }
 
     async fn stored(&self) -> Vec<i64> {
         self.memory.clear_faults();
-        let index = BackupIndex::load(&self.store, TOPIC_ID, 0, &mut Vec::new()).await.expect("sound").expect("a backup");
+        let tails = self.tails.unflushed().into_iter().map(|tail| (tail.base.clone(), tail)).collect();
+        let index = BackupIndex::load(&self.store, &tails, TOPIC_ID, 0, &mut Vec::new()).await.expect("sound").expect("a backup");
         let mut offsets = Vec::new();
         let mut note = |record: ottla_wire::protocol::batch::Record| {
             offsets.push(record.offset);
@@ -103,7 +106,7 @@ async fn a_failed_request_never_loses_a_backup() {
             let leader = Leader::with_store(&Memory::new());
             for offset in 0..3 {
                 leader.write(batch_at(offset, 0));
-                assert!(leader.back_up(0).await);
+                assert!((offset == 2 && leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await) || leader.back_up(0).await);
             }
             leader.write(batch_at(3, 0));
             let mut requests = 0..;
@@ -114,6 +117,21 @@ async fn a_failed_request_never_loses_a_backup() {
             assert_eq!(leader.stored().await, [0, 1, 2, 3], "{fault:?} at request {faulty}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_tail_replaces_the_backup_of_a_log_that_has_shrunk() {
+    let leader = Leader::with_store(&Memory::new());
+    (0..2).for_each(|offset| leader.write(batch_at(offset, 0)));
+    assert!(leader.back_up(0).await);
+    leader.log.truncate_fully_and_start_at(5).expect("emptied");
+    leader.write(batch_at(5, 0));
+    assert!(!leader.tails.extend(&leader.log, TOPIC_ID, 1, 0).await, "another epoch needs its own index");
+    assert!(leader.tails.extend(&leader.log, TOPIC_ID, 0, 0).await);
+    assert_eq!(leader.stored().await, [5]);
+    assert_eq!((1..100).find(|_| !leader.tails.count_upload().is_empty()), Some(27), "the uploads of 40 kB that make a MiB");
+    leader.tails.release(&leader.store, (TOPIC_ID, 0)).await.expect("flushed");
+    assert_eq!((leader.stored().await, leader.tails.keys()), (vec![5], Vec::new()));
 }
 
 #[tokio::test]

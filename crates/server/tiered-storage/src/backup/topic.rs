@@ -11,12 +11,13 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::protocol::codec::{TaggedField, TaggedFields};
 
-use super::cluster::{Backup, DeletedTopic};
+use super::cluster::{Backup, DeletedTopic, metadata_folder};
 use super::format::{self, BackupCodec, stored};
 use super::partial_txns::{self, PartialTxn};
-use super::partition::{self, PartitionSpec, RestoredPartition, ScanDepth};
+use super::partition::{self, PartitionSpec, RestoredPartition};
 use super::store::{Result, Store, backup_error, retry_if_replaced};
 use super::{groups, plan, unknown};
+use crate::marker;
 
 /// The tagged field of AlterReplicaLogDirs that carries [`PrepareLogsRequest`] and [`PrepareLogsResponse`].
 const RESTORE_TAG: u32 = 10_010;
@@ -50,34 +51,48 @@ pub async fn plan_deleted_partitions(
     backup: &Backup,
     topic: &DeletedTopic,
     indexes: &[i32],
-    reading: ScanDepth,
 ) -> Result<Vec<RestoredPartition>> {
     topic_name::validate(&topic.name).map_err(backup_error)?;
-    let (topic_id, leader_epoch, is_tiered) = (topic.id, topic.leader_epoch, partition::is_tiered(&topic.name, &topic.configs));
-    let wanted = indexes
-        .iter()
-        .map(|&index| PartitionSpec {
-            name: TopicPartition::new(topic.name.clone(), index),
-            topic_id,
-            leader_epoch,
-            is_tiered,
-            is_final: false,
-        })
-        .collect();
-    partition::plan_partitions(store, backup, wanted, reading).await
+    partition::plan_partitions(store, backup, indexes.iter().map(|&index| deleted_partition(topic, index)).collect()).await
+}
+
+fn deleted_partition(topic: &DeletedTopic, index: i32) -> PartitionSpec {
+    let (name, is_tiered) = (TopicPartition::new(topic.name.clone(), index), partition::is_tiered(&topic.name, &topic.configs));
+    PartitionSpec { name, topic_id: topic.id, leader_epoch: topic.leader_epoch, is_tiered, is_final: false }
+}
+
+/// Returns the compacted partitions that the bucket's owner has backed up, of the topics whose name
+/// and id are wanted. Of several topics with one name, that is the newest.
+pub async fn find_compacted(store: &Store, is_wanted: &dyn Fn(&str, Uuid) -> bool) -> Result<Vec<RestoredPartition>> {
+    let Some(owner) = marker::owner(&store.storage).await? else { return Ok(Vec::new()) };
+    if store.list(&metadata_folder(&owner)).await?.is_empty() {
+        return Ok(Vec::new());
+    }
+    let backup = Backup::load(store, &owner).await?;
+    let mut wanted = plan::partitions_in(&backup.metadata.image()?, false, |_| true);
+    wanted.retain(|it| is_wanted(&it.name.topic, it.topic_id));
+    for topic in backup.metadata.deleted.iter().rev() {
+        if is_wanted(&topic.name, topic.id) && wanted.iter().all(|it| it.name.topic != topic.name) {
+            wanted.extend((0..topic.partitions).map(|index| deleted_partition(topic, index)));
+        }
+    }
+    wanted.retain(|it| !it.is_tiered);
+    let mut found = partition::plan_partitions(store, &backup, wanted).await?;
+    found.retain(|it| it.index.is_some() || it.has_missing_objects);
+    Ok(found)
 }
 
 impl TopicPlan {
-    pub async fn build(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
-        retry_if_replaced(|| TopicPlan::read(store, backup, topic, reading)).await
+    pub async fn build(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<TopicPlan> {
+        retry_if_replaced(|| TopicPlan::read(store, backup, topic)).await
     }
 
-    async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic, reading: ScanDepth) -> Result<TopicPlan> {
+    async fn read(store: &Store, backup: &Backup, topic: &DeletedTopic) -> Result<TopicPlan> {
         let indexes = Vec::from_iter(0..partition_count(store, backup, topic).await?);
-        let partitions = plan_deleted_partitions(store, backup, topic, &indexes, reading).await?;
+        let partitions = plan_deleted_partitions(store, backup, topic, &indexes).await?;
         let internal =
             plan::partitions_in(&backup.metadata.image()?, false, |name| [CONSUMER_OFFSETS, topic_name::TRANSACTION_STATE].contains(&name));
-        let mut states = partition::plan_partitions(store, backup, internal, ScanDepth::Least).await?;
+        let mut states = partition::plan_partitions(store, backup, internal).await?;
         let of_groups: Vec<_> = states.extract_if(.., |partition| partition.topic == CONSUMER_OFFSETS).collect();
         let mut plan =
             TopicPlan { torn: partial_txns::find_partial_txns(store, &partitions, &states).await?, partitions, offsets: BTreeMap::new() };

@@ -14,7 +14,7 @@ use crate::error::RemoteError;
 use crate::history::{History, OpenTxn};
 use crate::indexes;
 use crate::layout::{LOG_SUFFIX, Layout, MANIFEST_SUFFIX};
-use crate::log_starts::LogStarts;
+use crate::log_starts::{LogStartBatches, LogStarts};
 use crate::segment::{AbortedTxn, IndexType, ListedSegment, SegmentMetadata};
 
 const CONCURRENT_REQUESTS: usize = 64;
@@ -68,10 +68,12 @@ impl RemoteStorage {
                     id,
                     is_whole: false,
                     stored_bytes: 0,
+                    data_bytes: 0,
                     modified_ms: 0,
                 });
                 listed.is_whole |= suffix == layout.suffixes()[0];
                 listed.stored_bytes = listed.stored_bytes.saturating_add(object.size);
+                listed.data_bytes = listed.data_bytes.saturating_add(if suffix == MANIFEST_SUFFIX { 0 } else { object.size });
                 listed.modified_ms = listed.modified_ms.max(object.modified_ms);
             }
             segments.into_values().collect()
@@ -98,6 +100,20 @@ impl RemoteStorage {
             )));
         }
         Ok(manifest.segment)
+    }
+
+    /// Reads a segment's metadata, and fails unless all its objects exist with the right sizes.
+    pub async fn describe_complete(&self, listed: &ListedSegment) -> Result<SegmentMetadata, RemoteError> {
+        if self.0.layout == Layout::Aiven {
+            let manifest = self.download_manifest(&metadata_from_listing(listed)).await?;
+            let has_all = manifest.chunks.stored_size().checked_add(manifest.indexes_size()) == Some(listed.data_bytes);
+            if has_all && manifest.additions.is_some() && manifest.segment.topic == listed.topic {
+                return Ok(manifest.segment);
+            }
+        }
+        let segment = self.describe(listed).await?;
+        self.confirm(&segment).await?;
+        Ok(segment)
     }
 
     /// Derives the metadata from the indexes and the last batches.
@@ -150,7 +166,9 @@ impl RemoteStorage {
 
     /// Removes deleted and replaced records from `histories`, and drops the empty ones.
     pub async fn without_deleted_records(&self, histories: Vec<History>) -> Result<Vec<History>, RemoteError> {
-        let read = |n: usize| -> BoxFuture<'_, _> { Box::pin(LogStarts::read(self, histories[n].topic_id, histories[n].partition)) };
+        let batches = &LogStartBatches::read(self).await?;
+        let read =
+            |n: usize| -> BoxFuture<'_, _> { Box::pin(LogStarts::read_with(self, batches, histories[n].topic_id, histories[n].partition)) };
         let starts = run_concurrently(histories.len(), read).await?;
         let cut = |(history, starts): (History, LogStarts)| {
             history.segments.last().filter(|last| !starts.is_segment_superseded(last))?;

@@ -9,7 +9,7 @@ use ottla_tiered_storage::backup::{Store, logs};
 use ottla_tiered_storage::list::SegmentList;
 use ottla_tiered_storage::marker::{self, MarkerState, OwnerLog};
 use ottla_tiered_storage::records::OWNER_TOPIC;
-use ottla_tiered_storage::{LogStarts, RemoteError};
+use ottla_tiered_storage::{LogStartBatches, LogStarts, RemoteError};
 use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::SharedSort;
@@ -77,11 +77,12 @@ impl Tiering {
     /// Another cluster's coordinator topic backups are exempt, as any running cluster extends them.
     async fn check_backups_are_not_ahead(&self, image: &MetadataImage, has_lost_notes: bool) -> Result<(), String> {
         let (topics, store) = (&self.ownership.topics, Store::new(self.storage().clone()));
+        let tails = logs::tails_of_all_clusters(&store).await.map_err(text)?;
         for (topic_id, partition) in logs::backed_up_partitions(&store).await.map_err(text)? {
             let counts = |name: &str| !is_tiered(image, name) && (has_lost_notes || !topic_name::is_internal(name));
             let known = partition_in(image, topic_id, partition).filter(|(topic, _)| counts(&topic.name));
             let Some((topic, leader_epoch)) = known else { continue };
-            let backup = logs::BackupEnd::load(&store, topic_id, partition).await.map_err(text)?;
+            let backup = logs::BackupEnd::load(&store, &tails, topic_id, partition).await.map_err(text)?;
             let end = topics.offset(topic, partition, LATEST_TIMESTAMP).await.map_err(waiting_message)?;
             let mut is_foreign = backup.offset > end || backup.writer_epoch > leader_epoch;
             if !is_foreign && backup.offset > 0 {
@@ -98,13 +99,14 @@ impl Tiering {
     /// Overwrites another cluster's log starts, which would delete records after the takeover.
     async fn store_own_log_starts(&self, image: &MetadataImage, found: &MarkerState) -> Result<(), String> {
         let storage = self.storage();
-        for (topic_id, partition) in LogStarts::partitions(storage).await.map_err(text)? {
+        let batches = LogStartBatches::read(storage).await.map_err(text)?;
+        for (topic_id, partition) in LogStarts::partitions(storage, &batches).await.map_err(text)? {
             let Some((topic, _)) = partition_in(image, topic_id, partition) else { continue };
-            let starts = LogStarts::read(storage, topic_id, partition).await.map_err(text)?;
+            let starts = LogStarts::read_with(storage, &batches, topic_id, partition).await.map_err(text)?;
             // If another broker finished the takeover first, leaders may already be storing newer
             // start offsets.
             if marker::read(storage).await.map_err(text)?.0 != *found {
-                break;
+                return Ok(());
             }
             let (epoch, offset) = self.ownership.topics.epoch_and_offset(topic, partition, EARLIEST_TIMESTAMP).await.map_err(|cause| {
                 format!("{}, or remove {}, which brings its deleted records back", waiting_message(cause), starts.url(storage))
@@ -119,7 +121,7 @@ impl Tiering {
             }
             starts.replace(storage, epoch.max(0), offset).await.map_err(text)?;
         }
-        Ok(())
+        batches.delete(storage).await.map_err(text)
     }
 }
 

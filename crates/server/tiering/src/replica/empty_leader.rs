@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ottla_replication::partition::RemoteLogState;
+use ottla_tiered_storage::backup::partition::LEADER_EPOCH_BUMP;
 use ottla_tiered_storage::list::ReplicaView;
 use ottla_tiered_storage::records::SegmentState;
 use ottla_tiered_storage::{LogStarts, SegmentMetadata};
@@ -84,7 +85,8 @@ impl TieringRound<'_> {
             return Ok(false);
         }
         let end = self.history.log_end_offset;
-        let own_epoch = self.log.epoch_of(end - 1);
+        // Segments that a restore has left out do not continue the log.
+        let own_epoch = self.log.epoch_of(end - 1).max(Some(leader_epoch - LEADER_EPOCH_BUMP + 1));
         let (last, deletion_end_offset) =
             self.view(|view| (view.resume_point_for_empty_log(leader_epoch, &[]), view.list.deletion_end_offset()))?;
         let goes_on = |last: &SegmentMetadata| last.end_offset >= end && last.leader_epochs.last().map(|it| it.0) >= own_epoch;
@@ -117,7 +119,7 @@ impl TieringRound<'_> {
             return Ok((Vec::new(), starts));
         }
         let _turn = tiering.limits.searches.permit(MAX_SEARCHES).await;
-        let (unlisted, unreadable) = self.read_manifests(&listed).await;
+        let (unlisted, unreadable) = self.read_manifests(&listed, false).await;
         unreadable.map_or(Ok((unlisted, starts)), |error| Err(with_repair_hint(error)))
     }
 

@@ -24,7 +24,7 @@ impl TieringRound<'_> {
         let mut listed = self.list_store().await?;
         listed.retain(|it| it.is_whole && it.start_offset < last.end);
         self.view(|view| listed.retain(|it| view.list.state(it.id) != Some(SegmentState::CopyFinished)))?;
-        let (stored, unreadable) = self.read_manifests(&listed).await;
+        let (stored, unreadable) = self.read_manifests(&listed, true).await;
         drop(permit);
         let events = self.trusted(|view| view.repair_events(&stored))?;
         let count = events.iter().filter(|event| event.state == SegmentState::CopyFinished).count();
@@ -52,12 +52,20 @@ impl TieringRound<'_> {
         }))
     }
 
-    /// Returns the segments whose manifests can be read, and the last failure.
-    pub(super) async fn read_manifests(&self, listed: &[ListedSegment]) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
-        let tiering = self.tiering;
+    /// Returns the segments whose manifests can be read, and the last failure. With `only_complete`,
+    /// their other objects must exist too.
+    pub(super) async fn read_manifests(
+        &self,
+        listed: &[ListedSegment],
+        only_complete: bool,
+    ) -> (Vec<SegmentMetadata>, Option<RemoteError>) {
+        let storage = self.tiering.storage();
         let (mut stored, mut unreadable) = (Vec::new(), None);
         for some in listed.chunks(MAX_SEGMENTS_PER_BATCH) {
-            for result in run_concurrently((0..some.len()).collect(), |at: usize| tiering.storage().describe(&some[at])).await {
+            let describe = |at: usize| async move {
+                if only_complete { storage.describe_complete(&some[at]).await } else { storage.describe(&some[at]).await }
+            };
+            for result in run_concurrently((0..some.len()).collect(), describe).await {
                 match result {
                     Ok(segment) => stored.push(segment),
                     Err(error) => unreadable = Some(error),

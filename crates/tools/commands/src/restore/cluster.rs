@@ -11,6 +11,7 @@ use ottla_cli::time::utc_text;
 use ottla_log::metadata::record::VersionedRecord;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::install::{self, RestoreLock, RestoreState};
+use ottla_tiered_storage::backup::partition::check_backups;
 use ottla_tiered_storage::backup::plan::{RestorePlan, RestoreRequest};
 use ottla_tiered_storage::backup::unknown::AddedTopic;
 use ottla_wire::common::clock::SystemClock;
@@ -44,7 +45,6 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         cluster_id: cluster_id.to_string(),
         of_cluster: options.value("of-cluster")?.map(str::to_owned),
         brokers: target.brokers.clone(),
-        reading: super::scan_depth(options),
         keeps_expired: options.has("keep-expired"),
         has_properties: options.has("config"),
         added_topics: options.values("add-topic").into_iter().map(parse_added_topic).collect::<Result<_, _>>()?,
@@ -68,9 +68,7 @@ pub(super) async fn run(session: &mut Session, options: &Options, store: &Store,
         session.warn("the backup is more than a day old, and the cluster will delete what has expired since; --keep-expired prevents that");
     }
     if is_dry {
-        if !is_new {
-            session.with_progress("Reading the bucket", plan.check_backups(store)).await?;
-        }
+        session.with_progress("Reading the backups", check_backups(store, &plan.partitions)).await?;
         return Report::from_cluster_plan(&plan, true).print(session);
     }
     if is_new && !is_copy && !session.confirm(&confirmation_prompt(&plan), true)? {
@@ -166,7 +164,11 @@ fn confirmation_prompt(plan: &RestorePlan) -> String {
         0 => String::new(),
         count => format!(", without the {} that --dry-run lists", pluralize(count, "unknown topic")),
     };
-    format!("Restore the backup of {time}{without}? If the cluster {owner} still runs, it can no longer upload or delete.")
+    let incomplete = match plan.partitions.iter().filter(|it| it.has_missing_objects).count() {
+        0 => String::new(),
+        count => format!(" The bucket lacks objects of {}, which --dry-run names.", pluralize(count, "partition")),
+    };
+    format!("Restore the backup of {time}{without}?{incomplete} If the cluster {owner} still runs, it can no longer upload or delete.")
 }
 
 fn next_step(options: &Options, target: &Target, plan: &RestorePlan) -> Result<String, Usage> {

@@ -12,13 +12,12 @@ use std::path::Path;
 
 use clap::{Command, ValueHint};
 use ottla_admin_tools::storage::config::read_properties;
-use ottla_cli::args::{self, Options, connection_args, file, flag, value};
+use ottla_cli::args::{self, connection_args, file, flag, value};
 use ottla_cli::connect;
 use ottla_cli::exit::{Exit, Usage};
 use ottla_cli::session::{Session, runtime};
 use ottla_record_tools::remote_options::RemoteOptions;
 use ottla_tiered_storage::backup::Store;
-use ottla_tiered_storage::backup::partition::ScanDepth;
 
 /// The flags that apply only to a full cluster restore.
 const CLUSTER_FLAGS: [&str; 11] = [
@@ -106,9 +105,4 @@ pub(super) fn run(session: &mut Session, words: &[OsString]) -> anyhow::Result<E
         let store = Store::new(remote.open(session).await?);
         cluster::run(session, &options, &store, &target).await
     })
-}
-
-/// Dry runs scan everything. Real restores do not, so that tiered data size does not slow them.
-fn scan_depth(options: &Options) -> ScanDepth {
-    if options.has("dry-run") { ScanDepth::All } else { ScanDepth::Least }
 }

@@ -11,6 +11,7 @@ use ottla_cli::time::utc_text;
 use ottla_client::admin::{Admin, NewTopic, OffsetAndMetadata};
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{Backup, DeletedTopic};
+use ottla_tiered_storage::backup::partition::check_backups;
 use ottla_tiered_storage::backup::topic::{CommitRestoreRequest, PrepareLogsRequest, PrepareLogsResponse, TopicPlan};
 use ottla_wire::common::clock::SystemClock;
 use ottla_wire::common::placement::{UsableBroker, place};
@@ -34,7 +35,10 @@ pub(super) async fn run(session: &mut Session, options: &Options, admin: &Admin,
     let mut cluster = admin.describe_cluster(false).await?;
     let backup = Backup::load(store, cluster.cluster_id.as_deref().context("the cluster has no id")?).await?;
     let topic = find_deleted_topic(&backup, name, options.value("topic-id")?)?;
-    let plan = session.with_progress("Reading the bucket", TopicPlan::build(store, &backup, topic, super::scan_depth(options))).await?;
+    let plan = session.with_progress("Reading the bucket", TopicPlan::build(store, &backup, topic)).await?;
+    if options.has("dry-run") {
+        session.with_progress("Reading the backups", check_backups(store, &plan.partitions)).await?;
+    }
     if plan.partitions.iter().all(|partition| partition.is_only_local) {
         return Err(Failure::new(format!("{name} was neither tiered nor compacted, so the bucket has none of its records")).into());
     }

@@ -5,7 +5,7 @@ use ottla_log::metadata::image::BrokerRegistration;
 use ottla_log::metadata::record::MetadataRecord;
 
 use super::*;
-use crate::backup::cluster::{DeletedTopic, MetadataBackup};
+use crate::backup::cluster::DeletedTopic;
 use crate::backup::logs::BackupIndex;
 
 fn properties(text: &str) -> Properties {
@@ -39,8 +39,7 @@ impl OldCluster {
             image.cluster.brokers.insert(id, Arc::new(BrokerRegistration { id, fenced: false, ..Default::default() }));
             configs.insert(id, own.map(|text| configs_to_back_up(&properties(text))).unwrap_or_default());
         }
-        let (cluster_id, metadata) = (String::new(), MetadataBackup::default());
-        let backup = Backup { cluster_id, metadata, positions: BTreeMap::new(), configs, is_final: false, warnings: Vec::new() };
+        let backup = Backup { configs, ..Backup::default() };
         OldCluster { backup, image, partition: RestoredPartition { topic: "t".to_owned(), end_offset: 1, ..Default::default() } }
     }
 
