@@ -3,6 +3,7 @@
 //! Invariant: every skipped offset range is reported on standard error. Missing segments also make
 //! the tool fail, after it has printed the other records.
 
+mod compacted;
 mod cursor;
 mod find;
 
@@ -13,6 +14,7 @@ use std::ops::Range;
 use ottla_cli::exit::{Exit, Failure};
 use ottla_cli::session::Session;
 use ottla_client::consumer::ConsumerRecord;
+use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::{History, RemoteError, RemoteStorage};
 use ottla_wire::internal::SharedSort;
 
@@ -75,7 +77,8 @@ async fn read(
 ) -> Result<(), EndReason> {
     let storage = remote.open(session).await?;
     let (mut holes, mut newest) = (0, Vec::new());
-    for FoundPartition { mut history, mut unread } in find::load_partition_histories(session, request, &storage).await? {
+    let (tiered, backups) = find::load_partitions(session, request, &storage).await?;
+    for FoundPartition { mut history, mut unread } in tiered {
         if printer.has_reached_limit() {
             break;
         }
@@ -97,6 +100,16 @@ async fn read(
         };
         printer.progress.hide();
         holes += partition.report(session, &history, &covered, unread.is_some());
+    }
+    for backup in &backups {
+        if printer.has_reached_limit() {
+            break;
+        }
+        let last = compacted::read(session, request, &Store::new(storage.clone()), backup, printer, writer).await?;
+        if let StartPosition::Tail(count) = request.start {
+            merge_tail(last, count as usize, &mut newest);
+        }
+        holes += usize::from(backup.has_missing_objects);
     }
     // Report and reset the counters now, since printing filters the tail again.
     printer.search.conclude(session);

@@ -30,10 +30,11 @@ pub(super) struct Cursor<'a> {
 }
 
 pub(super) struct Batch<'a> {
-    history: &'a History,
-    bytes: Bytes,
+    pub(super) topic: &'a str,
+    pub(super) partition: i32,
+    pub(super) bytes: Bytes,
     /// The requested offsets. The batch may extend beyond them at both ends.
-    wanted: Range<i64>,
+    pub(super) wanted: Range<i64>,
 }
 
 impl<'a> Cursor<'a> {
@@ -70,7 +71,8 @@ impl<'a> Cursor<'a> {
         }
         for batch in Batches::new(&read.records).flatten().filter(|batch| !batch.header().is_control()) {
             if !self.is_hidden(history, batch.header()).await? {
-                self.batches.push_back(Batch { history, bytes: read.records.slice_ref(batch.bytes()), wanted: wanted.clone() });
+                let bytes = read.records.slice_ref(batch.bytes());
+                self.batches.push_back(Batch { topic: &history.topic, partition: history.partition, bytes, wanted: wanted.clone() });
             }
         }
         self.offsets.start = read.next_offset.min(wanted.end);
@@ -95,8 +97,8 @@ impl Batch<'_> {
     /// Decompresses the wanted records one by one.
     pub(super) fn records(&self) -> impl Iterator<Item = anyhow::Result<ConsumerRecord>> {
         let view = BatchView::parse(&self.bytes).expect("the cursor has parsed the batch");
-        let (header, partition) = (*view.header(), self.history.partition);
-        let topic: Arc<str> = self.history.topic.as_str().into();
+        let (header, partition) = (*view.header(), self.partition);
+        let topic: Arc<str> = self.topic.into();
         let records = view.records().filter(|record| !record.as_ref().is_ok_and(|record| !self.wanted.contains(&record.offset)));
         records.map(move |record| match record {
             Ok(record) => Ok(ConsumerRecord {

@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use ottla_cli::exit::Failure;
 use ottla_cli::session::Session;
 use ottla_cli::time;
+use ottla_tiered_storage::backup::Store;
+use ottla_tiered_storage::backup::partition::RestoredPartition;
+use ottla_tiered_storage::backup::topic::find_compacted;
 use ottla_tiered_storage::{History, ListedSegment, RemoteStorage};
+use ottla_wire::common::topic_name;
 use ottla_wire::common::uuid::Uuid;
 use ottla_wire::internal::{Collect, SharedSort};
 
@@ -22,21 +26,34 @@ pub(super) struct FoundPartition {
     pub(super) unread: Option<Vec<ListedSegment>>,
 }
 
-pub(super) async fn load_partition_histories(
+/// Returns the tiered partitions, and the backups of the compacted ones.
+pub(super) async fn load_partitions(
     session: &mut Session,
     request: &ConsumerArgs,
     storage: &RemoteStorage,
-) -> anyhow::Result<Vec<FoundPartition>> {
+) -> anyhow::Result<(Vec<FoundPartition>, Vec<RestoredPartition>)> {
     let finder = PartitionFinder::new(&request.source, PartitionChoice::All, false)?;
     let searches: Vec<(Option<&str>, String)> = match &request.source {
         Source::Topics(topics) => topics.iter().map(|topic| (Some(topic.as_str()), format!("the topic '{topic}'"))).collect(),
         Source::Include(pattern) => vec![(None, format!("a topic that matches '{pattern}'"))],
     };
-    let mut chosen = Vec::new();
+    let (mut chosen, mut backups) = (Vec::new(), Vec::<RestoredPartition>::new());
     for (topic, name) in searches {
         let mut listed = session.with_progress("Listing the segments", storage.list(topic)).await.map_err(to_user_error)?;
         listed.retain(|segment| finder.matches(&segment.topic) && request.topic_id.is_none_or(|id| id == segment.topic_id));
-        if !listed.iter().any(|segment| segment.is_whole) {
+        let tiered: BTreeSet<&str> = listed.iter().filter(|segment| segment.is_whole).map(|segment| segment.topic.as_str()).collect_set();
+        let count_before = backups.len();
+        if topic.is_none() || tiered.is_empty() {
+            let is_wanted = |name: &str, id: Uuid| {
+                let is_named = topic.map_or_else(|| finder.matches(name) && !topic_name::is_internal(name), |topic| topic == name);
+                is_named && !tiered.contains(name) && request.topic_id.is_none_or(|wanted| wanted == id)
+            };
+            match session.with_progress("Reading the backup", find_compacted(&Store::new(storage.clone()), &is_wanted)).await {
+                Err(error) if !tiered.is_empty() => session.warn(format_args!("compacted topics are left out: {error}")),
+                found => backups.extend(found?),
+            }
+        }
+        if tiered.is_empty() && backups.len() == count_before {
             let id = request.topic_id.map(|id| format!(" with the id {id}")).unwrap_or_default();
             return Err(no_segments_error(storage, &format!(" of {name}{id}")));
         }
@@ -45,7 +62,10 @@ pub(super) async fn load_partition_histories(
             chosen.extend(choose_partitions(session, &request.partitions, of_topic));
         }
     }
-    if chosen.is_empty() {
+    if let PartitionChoice::Listed(ranges) = &request.partitions {
+        backups.retain(|backup| ranges.iter().any(|range| range.contains(&backup.partition)));
+    }
+    if chosen.is_empty() && backups.is_empty() {
         return Err(no_segments_error(storage, " of these partitions"));
     }
     let mut found = match request.start {
@@ -58,7 +78,7 @@ pub(super) async fn load_partition_histories(
     chosen.retain(|segment| !loaded.contains(&(segment.topic_id, segment.partition)));
     found.extend(load_histories(session, storage, &chosen).await?.into_iter().map(|history| FoundPartition { history, unread: None }));
     found.shared_sort_by_cached_key(|it| (it.history.topic.clone(), it.history.partition));
-    Ok(found)
+    Ok((found, backups))
 }
 
 /// Loads only the end of each long partition. Omits those whose end has a gap or has been replaced.
