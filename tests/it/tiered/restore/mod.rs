@@ -1,7 +1,9 @@
 //! Tests of backups, and of `ottla restore` for lost disks and deleted topics.
 
 mod backups;
+mod checkpoints;
 mod cluster;
+mod copies;
 mod deleted_topics;
 pub(super) mod fixture;
 mod formatted;
