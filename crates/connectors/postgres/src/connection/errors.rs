@@ -10,8 +10,12 @@ use ottla_wire::common::escape;
 
 /// Converts a server error. `detail` may contain row values.
 pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint: Option<&str>) -> ConnectError {
+    // PgBouncer reports all its own errors as protocol violations.
+    let is_from_pooler = |signs: &[&str]| code == "08P01" && signs.iter().any(|sign| message.contains(sign));
+    let is_wrong_password = code == "28P01" || is_from_pooler(&["authentication failed"]);
     let advice = match code {
-        "28P01" => Some("Check the user and the password."),
+        _ if is_wrong_password => Some("Check the user and the password."),
+        _ if is_from_pooler(&["unsupported startup parameter"]) => Some("Connect directly to PostgreSQL, not through a pooler."),
         "3D000" => Some("Check the name of the database."),
         _ => hint,
     };
@@ -22,8 +26,10 @@ pub(crate) fn server_error(code: &str, message: &str, detail: Option<&str>, hint
     }
     let text = escape::line(&text);
     match (code.get(..2).unwrap_or_default(), code) {
-        // PgBouncer reports a wrong password as a protocol violation.
-        (_, "08P01") if message.contains("authentication failed") => ConnectError::failed(text).permanent(),
+        _ if is_wrong_password => ConnectError::config(text).permanent(),
+        _ if is_from_pooler(&["server conn crashed", "_timeout", "cannot connect", "server_login_retry", "no more connections"]) => {
+            ConnectError::retriable(text)
+        }
         (_, "08P01") => ConnectError::failed(text),
         // Transient errors: connection failure, deadlock or serialization conflict, resource
         // shortage, shutdown, lock timeout, object in use, or read-only after failover.
