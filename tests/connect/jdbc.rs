@@ -78,6 +78,21 @@ fn only_invalid_rows_are_skipped_and_a_missing_table_loses_nothing() {
 }
 
 #[test]
+fn a_replay_passes_a_unique_index_and_no_offset_passes_a_duplicate() {
+    let (broker, worker, database) =
+        start("CREATE TABLE seats (id INTEGER PRIMARY KEY, n UNIQUE); INSERT INTO seats VALUES (1, 8), (2, 7)");
+    broker.produce("seats", &[r#"{"id":1,"n":7}"#, r#"{"id":1,"n":8}"#, r#"{"id":2,"n":7}"#, r#"{"id":3,"n":7}"#, r#"{"id":4,"n":9}"#]);
+    let keys = json!({
+        "topics": "seats", "value.converter": "org.apache.kafka.connect.json.JsonConverter", "value.converter.schemas.enable": false,
+        "insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id", "unique.conflict.timeout.ms": 1000,
+    });
+    worker.put("out", &config("Sink", keys));
+    assert!(worker.wait_for_failure("out").contains("UNIQUE constraint failed"));
+    wait_for_rows(&database, "SELECT * FROM seats ORDER BY id", &["1|8", "2|7", "4|9"]);
+    assert_eq!(worker.get("/connectors/out/offsets")["offsets"][0]["offset"]["kafka_offset"], 3);
+}
+
+#[test]
 fn the_debezium_sink_reads_envelopes_and_the_short_class_name_is_confluents() {
     let (broker, worker, database) = start("CREATE TABLE a_pages (id INTEGER PRIMARY KEY, body TEXT, size AS (length(body)))");
     let event = |op: &str, after: Value| {

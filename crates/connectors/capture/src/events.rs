@@ -198,7 +198,7 @@ impl Events {
 
     /// Returns the repair advice for rows deleted without an event, which no snapshot removes.
     pub fn refill_advice(&self, table: &TableId) -> String {
-        format!("empty its copy, and {}", self.read_again(table))
+        format!("empty its copy without cascading deletes, and {}", self.read_again(table))
     }
 
     /// Warns of a problem that does not affect the data, once per task and message.

@@ -30,6 +30,7 @@ pub use extract::{DeleteMode, FieldReference, KEYS as EXTRACT_KEYS};
 pub use filter::{Filter, IncludeExcludeList, Patterns, TableId};
 pub use names::{NameAdjustment, sanitize_topic as legal_topic};
 use ottla_connect_api::{ConfigDef, Plugin};
+pub use ottla_connector_datum::is_placeholder_default;
 pub use outbox::recent::RecentSchemas;
 pub use reselect::{Reselect, Reselectors};
 pub use table::{Column, Table};

@@ -6,6 +6,7 @@ use bigdecimal::BigDecimal;
 use bigdecimal::num_bigint::BigInt;
 use jiff::SignedDuration;
 use jiff::civil::Date;
+use jiff::tz::TimeZone;
 use ottla_connect_api::{Schema, Value};
 
 use crate::time::{EPOCH, INFINITY, MINUS_INFINITY, Moment, date_of, parse_extended_year, to_units};
@@ -33,6 +34,19 @@ pub enum Datum<'a> {
 /// Returns a schema name without its `io.debezium.` prefix, such as `time.MicroTimestamp`.
 pub fn debezium_name(schema: &Schema) -> Option<&str> {
     schema.name.as_deref()?.strip_prefix("io.debezium.")
+}
+
+/// Returns whether a schema's default is the epoch or the nil UUID, which Debezium reports for
+/// functions such as `now()`. When a column is added, sinks give existing rows any other default.
+pub fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
+    match Datum::from_value(Some(schema), default) {
+        Some(Datum::Date(date)) => date == EPOCH.date(),
+        Some(Datum::Moment(moment)) => moment.instant(&TimeZone::UTC).is_zero(),
+        Some(Datum::Text(text)) if matches!(debezium_name(schema), Some("time.ZonedTimestamp" | "data.Uuid")) => {
+            text.trim_start_matches("1970-01-01").chars().all(|it| "0.:-TZ".contains(it))
+        }
+        _ => false,
+    }
 }
 
 impl<'a> Datum<'a> {

@@ -8,7 +8,7 @@ pub mod hex;
 mod placeholder;
 pub mod time;
 
-pub use crate::datum::{Datum, bit_text, debezium_name};
+pub use crate::datum::{Datum, bit_text, debezium_name, is_placeholder_default};
 pub use crate::placeholder::Placeholder;
 
 /// Marks a record that has all fields of its document, so that a missing field means removed.

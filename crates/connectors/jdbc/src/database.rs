@@ -10,7 +10,7 @@ use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectErro
 use ottla_connector_datum::time;
 
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Column, ConnectOptions, Driver, Row, Session, Statement, Table, TableEntry, TableKind};
+use crate::driver::{Cell, Column, ConnectOptions, Driver, Row, Session, Statement, Table, TableEntry, TableKind};
 use crate::url::Url;
 
 pub(crate) type Drivers = &'static [&'static dyn Driver];
@@ -171,6 +171,20 @@ impl Connection {
 
     pub(crate) async fn next_row(&mut self) -> Result<Option<Row>> {
         run_with_timeout(self.limit, self.session.next_row()).await
+    }
+
+    /// Returns one column of a catalog query. Values other than strings are empty.
+    pub(crate) async fn texts(&mut self, sql: &str, column: usize) -> Result<Vec<String>> {
+        self.query(sql).await.map_err(to_fatal_error)?;
+        let mut texts = Vec::new();
+        while let Some(row) = self.next_row().await.map_err(to_fatal_error)? {
+            texts.push(row.get(column).and_then(Cell::as_text).unwrap_or_default().to_owned());
+        }
+        Ok(texts)
+    }
+
+    pub(crate) async fn set_isolation(&mut self, level: &str) -> Result<()> {
+        run_with_timeout(self.limit, self.session.set_isolation(level)).await
     }
 
     pub(crate) async fn tables(&mut self) -> Result<Vec<TableEntry>> {

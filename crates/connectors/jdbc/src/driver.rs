@@ -51,6 +51,11 @@ pub trait Session: Send {
 
     async fn describe(&mut self, id: &TableId) -> Result<Option<Table>>;
 
+    /// Sets the isolation level of later queries. SQLite's are always serializable.
+    async fn set_isolation(&mut self, _level: &str) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns whether the open database was deleted or replaced, as can happen to a file.
     async fn is_replaced(&mut self) -> bool {
         false
@@ -187,12 +192,26 @@ pub struct Column {
     pub is_computed: bool,
     /// Whether it is `GENERATED ALWAYS AS IDENTITY`, so that only an insert can give it a value.
     pub is_identity: bool,
+    /// Whether different strings can compare as equal, as in a case-insensitive collation.
+    pub has_loose_collation: bool,
+    /// The lowest and highest value of an integer column with fewer than 64 bits.
+    pub range: Option<(i64, i64)>,
 }
 
 impl Column {
     /// Creates a column with only a name and type, as in a query result.
     pub fn new(name: impl Into<String>, ty: SqlType) -> Column {
-        Column { name: name.into(), ty, nullable: true, has_default: false, auto_increment: false, is_computed: false, is_identity: false }
+        Column {
+            name: name.into(),
+            ty,
+            nullable: true,
+            has_default: false,
+            auto_increment: false,
+            is_computed: false,
+            is_identity: false,
+            has_loose_collation: false,
+            range: None,
+        }
     }
 }
 
@@ -242,6 +261,8 @@ pub struct Table {
     pub columns: Vec<Column>,
     /// Whether the storage engine supports rollback. MyISAM, for example, does not.
     pub has_transactions: bool,
+    /// False if the table is known to have no triggers, and no foreign keys from or to it.
+    pub may_have_rules: bool,
     /// The columns of each unique index, if the dialect's upsert has no conflict target.
     pub unique_keys: Option<Vec<Vec<String>>>,
 }

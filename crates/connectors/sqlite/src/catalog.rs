@@ -25,16 +25,30 @@ pub(crate) fn describe(connection: &Connection, id: &TableId) -> Result<Option<T
     let Some(word) = word else { return Ok(None) };
     let mut statement = connection.prepare(
         "SELECT name, type, `notnull`, dflt_value IS NOT NULL OR hidden > 0, pk > 0 AND max(pk) OVER () = 1 AND upper(type) = 'INTEGER',
-             hidden > 1
+             hidden > 1,
+             cid IN (SELECT x.cid FROM pragma_index_list(?1) l, pragma_index_xinfo(l.name) x WHERE l.`unique` AND upper(x.coll) <> 'BINARY')
          FROM pragma_table_xinfo(?1) ORDER BY cid",
     )?;
     let columns = statement.query_map([id.name()], |row| {
         let (declared, is_required, is_rowid): (String, bool, bool) = (row.get(1)?, row.get(2)?, row.get(4)?);
         let nullable = !is_required && !is_rowid;
         let column = Column::new(row.get::<_, String>(0)?, sql_type(&declared));
-        Ok(Column { nullable, has_default: row.get(3)?, auto_increment: is_rowid, is_computed: row.get(5)?, ..column })
+        Ok(Column {
+            nullable,
+            has_default: row.get(3)?,
+            auto_increment: is_rowid,
+            is_computed: row.get(5)?,
+            has_loose_collation: row.get(6)?,
+            ..column
+        })
     })?;
-    Ok(Some(Table { kind: kind(&word), columns: columns.collect::<Result<_>>()?, has_transactions: true, unique_keys: None }))
+    Ok(Some(Table {
+        kind: kind(&word),
+        columns: columns.collect::<Result<_>>()?,
+        has_transactions: true,
+        may_have_rules: true,
+        unique_keys: None,
+    }))
 }
 
 /// Applies SQLite's type affinity rules, then conventional names for other types.

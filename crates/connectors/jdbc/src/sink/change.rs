@@ -37,6 +37,8 @@ pub(super) struct Change<'a> {
     pub(super) entries: Vec<Entry<'a>>,
     pub(super) key_count: usize,
     pub(super) is_captured: bool,
+    /// Also true for CDC rows that only their headers identify, such as those without a schema.
+    pub(super) is_from_cdc: bool,
     /// Whether the row is a whole document, so that columns without a field must be cleared.
     pub(super) is_whole: bool,
     /// Whether the document's own `id` field is shadowed by the key's `id` column.
@@ -47,8 +49,18 @@ pub(super) struct Change<'a> {
 impl<'a> Change<'a> {
     pub(super) fn from_record(sunk: &'a SinkRecord, event: &Event<'a>, settings: &'a Settings) -> Result<Change<'a>> {
         let is_whole = sunk.record.headers.iter().any(|header| header.key == WHOLE_DOCUMENT);
+        let is_from_cdc = event.is_captured || sunk.record.headers.iter().any(|header| header.key.starts_with("__debezium."));
         let change = |operation, entries, key_count| {
-            Ok(Change { operation, entries, key_count, is_captured: event.is_captured, is_whole, hides_id: false, origin: &sunk.origin })
+            Ok(Change {
+                operation,
+                entries,
+                key_count,
+                is_captured: event.is_captured,
+                is_from_cdc,
+                is_whole,
+                hides_id: false,
+                origin: &sunk.origin,
+            })
         };
         if event.kind == Kind::Truncate {
             return change(Operation::Truncate, Vec::new(), 0);

@@ -64,6 +64,13 @@ pub(super) enum PkMode {
     RecordHeader,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ReplicaMode {
+    Auto,
+    Always,
+    Never,
+}
+
 pub(super) struct FieldFilter {
     /// The listed fields, each with a topic if the entry applies only to that topic.
     listed: Vec<(Option<String>, String)>,
@@ -124,6 +131,10 @@ pub(super) struct Settings {
     pub(super) naming: Naming,
     pub(super) placeholder: Placeholder,
     pub(super) encoding: Option<Encoding>,
+    pub(super) replica_mode: ReplicaMode,
+    pub(super) has_several_topics: bool,
+    pub(super) conflict_timeout: Duration,
+    pub(super) adjusts_values: bool,
 }
 
 pub(super) fn read(drivers: Drivers, config: &Config, original: Flavor) -> Result<(Database, Settings), ConfigProblem> {
@@ -182,6 +193,10 @@ impl Settings {
             naming: Naming::new(config.string("table.name.format"), rule, dialect, quotes),
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
+            replica_mode: replica_mode(config),
+            has_several_topics: has_several_topics(config),
+            conflict_timeout: config.millis("unique.conflict.timeout.ms"),
+            adjusts_values: config.string("inexact.value.handling.mode") == "adjust",
         })
     }
 
@@ -214,8 +229,24 @@ impl Settings {
             naming: Naming::new(format, Rule::Debezium { keeps_dots }, dialect, config.boolean("quote.identifiers")),
             placeholder: Placeholder::new(config),
             encoding: Encoding::from_config(config),
+            replica_mode: replica_mode(config),
+            has_several_topics: has_several_topics(config),
+            conflict_timeout: config.millis("unique.conflict.timeout.ms"),
+            adjusts_values: config.string("inexact.value.handling.mode") == "adjust",
         })
     }
+}
+
+fn replica_mode(config: &Config) -> ReplicaMode {
+    match config.string("replica.mode") {
+        "always" => ReplicaMode::Always,
+        "never" => ReplicaMode::Never,
+        _ => ReplicaMode::Auto,
+    }
+}
+
+fn has_several_topics(config: &Config) -> bool {
+    config.originals().get("topics").is_none_or(|list| list.trim().is_empty() || list.contains(','))
 }
 
 /// Returns how a row is written, where its key comes from, and the key's fields.

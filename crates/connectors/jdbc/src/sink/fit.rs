@@ -20,7 +20,7 @@ use super::change::Entry;
 use super::encoding::Encoding;
 use super::loss::Loss;
 use crate::dialect::Dialect;
-use crate::driver::{Cell, Column, SqlType};
+use crate::driver::{Cell, Column, SqlType, Unit};
 
 /// The maximum digit count and exponent. Arithmetic on larger numbers is too slow.
 const MAX_DIGITS: usize = 20_000;
@@ -38,6 +38,19 @@ const TOO_MANY_DIGITS: ConvertError = ConvertError::Value("has more digits than 
 const NOT_A_NUMBER: ConvertError = ConvertError::Value("is not a number");
 const TIME_PART_LOST: ConvertError = ConvertError::Value("has a time of day, which the column does not keep");
 const SUBSECONDS_LOST: ConvertError = ConvertError::Value("has a finer fraction of a second than the column keeps");
+const TOO_LONG: ConvertError = ConvertError::Value("is longer than the column");
+const LEADING_CHARACTERS_LOST: ConvertError = ConvertError::Value("is a string that would change as a number, as 01067 becomes 1067");
+
+impl ConvertError {
+    /// Returns whether a larger column of the same kind may hold the value.
+    pub(super) fn is_about_size(&self) -> bool {
+        [OUT_OF_RANGE, TOO_MANY_DIGITS, SUBSECONDS_LOST, TOO_LONG].contains(self)
+    }
+
+    pub(super) fn is_adjustable(&self) -> bool {
+        [SUBSECONDS_LOST, LEADING_CHARACTERS_LOST].contains(self)
+    }
+}
 
 pub(super) struct ValueConverter<'a> {
     pub(super) dialect: Dialect,
@@ -46,6 +59,43 @@ pub(super) struct ValueConverter<'a> {
 }
 
 impl ValueConverter<'_> {
+    /// Like [`Self::fit`], for `inexact.value.handling.mode=adjust`.
+    pub(super) fn adjust(
+        &self,
+        entry: &Entry,
+        column: &Column,
+        is_captured: bool,
+        is_in_utc: bool,
+    ) -> Result<(Cell, Option<Loss>), ConvertError> {
+        match self.fit(entry, column, is_captured, is_in_utc) {
+            Ok((Cell::Text(text), loss)) if self.dialect == Dialect::Postgres => {
+                let stripped = match column.ty {
+                    SqlType::Json => text.split(r"\\").map(|part| part.replace(r"\u0000", "")).collect::<Vec<_>>().join(r"\\"),
+                    _ => text.replace('\0', ""),
+                };
+                let loss = (stripped.len() < text.len()).then_some(Loss::RemovedNul).or(loss);
+                Ok((Cell::Text(stripped), loss))
+            }
+            Err(SUBSECONDS_LOST) => {
+                let mut finest = column.clone();
+                let kept = match &mut finest.ty {
+                    SqlType::Time(digits)
+                    | SqlType::ZonedTime(digits)
+                    | SqlType::Interval(Unit::Second(digits))
+                    | SqlType::Timestamp(digits)
+                    | SqlType::ZonedTimestamp(digits)
+                    | SqlType::SessionTimestamp { digits, .. } => usize::from(std::mem::replace(digits, 9)),
+                    _ => return Err(SUBSECONDS_LOST),
+                };
+                let (cell, _) = self.fit(entry, &finest, is_captured, is_in_utc)?;
+                let (whole, rest) = cell.as_text().and_then(|text| text.rsplit_once('.')).ok_or(SUBSECONDS_LOST)?;
+                let suffix = rest.trim_start_matches(|it: char| it.is_ascii_digit());
+                Ok((Cell::Text(format!("{whole}.{rest:.kept$}0{suffix}")), Some(Loss::CutFraction)))
+            }
+            fitted => fitted,
+        }
+    }
+
     /// Converts a field to a cell, with any loss. `is_in_utc` describes MySQL's session zone.
     pub(super) fn fit(
         &self,
@@ -73,6 +123,14 @@ impl ValueConverter<'_> {
         };
         let has_encoded_text = || is_captured && self.encoding.is_none() && holds_text(schema);
         let loss = match (&column.ty, &cell) {
+            (_, Cell::Integer(number)) if column.range.is_some_and(|(low, high)| !(low..=high).contains(number)) => {
+                return Err(OUT_OF_RANGE);
+            }
+            (SqlType::Decimal(Some((precision, scale))), Cell::Text(text))
+                if whole_digits(text) > precision.saturating_add_signed(-scale) as usize =>
+            {
+                return Err(OUT_OF_RANGE);
+            }
             (SqlType::Bytes | SqlType::PaddedBytes(_), _) if has_encoded_text() => Some(Loss::TextAsBytes),
             (SqlType::Array(element), _) if **element == SqlType::Bytes && has_encoded_text() => Some(Loss::TextAsBytes),
             (SqlType::PaddedBytes(length), Cell::Bytes(bytes)) if bytes.len() < *length => Some(Loss::PaddedBytes),
@@ -111,9 +169,7 @@ impl ValueConverter<'_> {
             SqlType::Float32 | SqlType::Float64 => self.float(&datum, *ty == SqlType::Float32),
             SqlType::Decimal(limits) => self.decimal(&datum, *limits),
             SqlType::Text(most) => match self.text(schema, &datum)? {
-                text if most.is_some_and(|most| text.len() > most && text.chars().count() > most) => {
-                    Err(ConvertError::Value("is longer than the column"))
-                }
+                text if most.is_some_and(|most| text.len() > most && text.chars().count() > most) => Err(TOO_LONG),
                 text => Ok(Cell::Text(text)),
             },
             SqlType::Json => match datum {
@@ -358,6 +414,23 @@ impl ValueConverter<'_> {
         let delimiter = if *element == SqlType::Rectangle { ";" } else { "," };
         Ok(format!("{{{}}}", items.iter().map(part).collect::<Result<Vec<_>, _>>()?.join(delimiter)))
     }
+}
+
+fn whole_digits(number: &str) -> usize {
+    number.trim_start_matches(['-', '0']).bytes().take_while(u8::is_ascii_digit).count()
+}
+
+/// Rejects a CDC string that a numeric column would change. `decimal.handling.mode=string` writes
+/// no such string, so the source's column is not a number.
+pub(super) fn check_numeric_text(value: &Value, ty: &SqlType) -> Result<(), ConvertError> {
+    let (Value::String(text), SqlType::Integer(_) | SqlType::Unsigned | SqlType::Decimal(_) | SqlType::Float32 | SqlType::Float64) =
+        (value, ty)
+    else {
+        return Ok(());
+    };
+    let digits = text.trim_start_matches('-').as_bytes();
+    let is_plain = digits.iter().all(|byte| byte.is_ascii_digit() || *byte == b'.') && !matches!(digits, [b'0', b'0'..=b'9', ..]);
+    if is_plain || !is_number(text) { Ok(()) } else { Err(LEADING_CHARACTERS_LOST) }
 }
 
 fn inner_schema(schema: Option<&Schema>) -> Option<&Schema> {

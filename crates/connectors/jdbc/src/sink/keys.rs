@@ -10,6 +10,19 @@ use crate::database::{self, CONNECTION_KEYS};
 const OTTLA_KEYS: &[ConfigKey] = &[
     ConfigKey::new("query.timeout.ms", Int, "The longest wait for an answer of the database.").default("60000").at_least(1),
     Placeholder::KEY,
+    ConfigKey::new(
+        "replica.mode",
+        Text,
+        "When writes bypass foreign keys and PostgreSQL's triggers. Auto is for CDC rows with foreign keys.",
+    )
+    .default("auto")
+    .one_of(&["auto", "always", "never"]),
+    ConfigKey::new("unique.conflict.timeout.ms", Int, "How long a row that violates a unique index waits for later records.")
+        .default("30000")
+        .at_least(0),
+    ConfigKey::new("inexact.value.handling.mode", Text, "With adjust, a value may lose fractions of a second, NULs or leading zeros.")
+        .default("fail")
+        .one_of(&["fail", "adjust"]),
     ConfigKey::new("binary.handling.mode", Text, "How the source has written bytes.").default("bytes").one_of(&[
         "bytes",
         "base64",

@@ -16,10 +16,9 @@ const REPLAY_HINT: &str = "and move the offsets back to upsert those records aga
 pub(super) enum Loss {
     NullReplaced,
     Unavailable,
-    /// Rows that predate an added column hold null, or the schema's default.
-    OldRows {
-        have_default: bool,
-    },
+    CutFraction,
+    RemovedNul,
+    MergedKeys,
     NegativeUnsigned,
     TextAsBytes,
     PaddedBytes,
@@ -29,7 +28,6 @@ pub(super) enum Loss {
     HiddenId,
     RespelledText,
     ConvertedKey,
-    KeptColumn,
     UpdateWithoutRow,
     UpdateInserted,
     DeleteSkipped,
@@ -55,15 +53,20 @@ impl Loss {
                 "an event lacks a large value and no row has it, so the new row has null, or else a default or the placeholder",
                 Placeholder::FIX_HINT.to_owned(),
             ),
-            Loss::OldRows { have_default: false } => (
-                "unknown-old-values",
-                "the rows from before this column have null in it, and no event says what the source has",
-                RESNAPSHOT_HINT.to_owned(),
+            Loss::CutFraction => (
+                "cut-fraction",
+                "a time has lost the fraction of a second that its column does not keep",
+                format!("give the column more digits, as in DATETIME(6), {REPLAY_HINT}"),
             ),
-            Loss::OldRows { have_default: true } => (
-                "unknown-old-values",
-                "the rows from before this column have its default, and no event says what the source has",
-                RESNAPSHOT_HINT.to_owned(),
+            Loss::RemovedNul => (
+                "removed-nul",
+                "a string has lost its NUL characters, which PostgreSQL cannot store",
+                "remove them in the source too".to_owned(),
+            ),
+            Loss::MergedKeys => (
+                "merged-keys",
+                "different keys share a row, because the key's collation treats them as equal",
+                format!("give the key a binary collation, {REPLAY_HINT}"),
             ),
             Loss::NegativeUnsigned => (
                 "negative-unsigned",
@@ -100,21 +103,13 @@ impl Loss {
             ),
             Loss::RespelledText => (
                 "converted-text",
-                "a document's string has become a number or a boolean that reads otherwise, as 01067 becomes 1067",
+                "a string has become a number or a boolean that reads otherwise, as 01067 becomes 1067",
                 format!("give the column the type TEXT, and {RESNAPSHOT_HINT}"),
             ),
             Loss::ConvertedKey => (
                 "converted-key",
                 "a document's _id has another type than its column, so two such as \"1\" and 1 would share a row",
                 format!("give every _id of the collection and the column one type, empty the table, and {RESNAPSHOT_HINT}"),
-            ),
-            Loss::KeptColumn => (
-                "kept-column",
-                "a row has kept a value that its document lacks, because no document since the task's start has had that column",
-                format!(
-                    "if the column is your own, leave it out with {}; otherwise empty the table, and {RESNAPSHOT_HINT}",
-                    settings.words.field_list
-                ),
             ),
             Loss::UpdateWithoutRow => {
                 ("update-without-row", "a record was skipped, because no row has its key", format!("set insert.mode=upsert, {REPLAY_HINT}"))

@@ -7,6 +7,7 @@
 
 mod change;
 mod config;
+mod conflicts;
 mod documents;
 mod encoding;
 mod event;
@@ -14,35 +15,38 @@ mod fit;
 mod keys;
 mod loss;
 mod naming;
+mod plan;
+mod replica;
+mod retype;
 mod run;
 mod sql;
 mod structure;
 mod truncates;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Properties, Rejection, Result, SinkConnector, SinkRecord, SinkTask,
-    TopicPartition,
+    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Properties, Rejection, Result, SinkConnector, SinkOffsets,
+    SinkRecord, SinkTask, TopicPartition,
 };
+use tokio::time::Instant;
 
 use self::change::Change;
 pub(crate) use self::config::Flavor;
 use self::config::{Operation, Settings};
-use self::documents::DocumentColumns;
+use self::conflicts::{Conflicts, EQUAL_KEYS, is_conflict, row_key};
 use self::event::{Event, Kind};
 use self::fit::ValueConverter;
 pub(crate) use self::keys::{confluent_keys, debezium_keys};
-use self::loss::{Loss, Losses};
-use self::run::ChangeRun;
-use self::structure::SchemaEvolver;
-use self::truncates::{Truncates, has_cascade, may_be_merged};
+use self::loss::Loss;
+use self::plan::{TableHistory, TransactionPlan, add_table_context};
+use self::replica::Replica;
+use self::structure::collation_advice;
+use self::truncates::{Truncates, may_be_merged};
 use crate::database::{Connection, Database, Drivers, config_error};
-use crate::dialect::{Dialect, TableId};
-use crate::driver::Table;
+use crate::dialect::TableId;
 
 pub(crate) struct JdbcSink {
     pub(crate) drivers: Drivers,
@@ -66,8 +70,9 @@ impl SinkConnector for JdbcSink {
         let (database, settings) = config::read(self.drivers, config, self.original).map_err(config_error)?;
         // Connect now, so that a wrong password fails at startup.
         let connection = Some(database.connect(&context).await?);
-        let (truncates, documents) = (Truncates::new(config), DocumentColumns::default());
-        Ok(Box::new(Task { database, settings, context, connection, truncates, documents, after_delete: BTreeSet::new() }))
+        let tolerates_errors = config.originals().get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+        let (truncates, (tables, conflicts, after_delete)) = (Truncates::new(config), Default::default());
+        Ok(Box::new(Task { database, settings, context, connection, truncates, tables, conflicts, tolerates_errors, after_delete }))
     }
 }
 
@@ -77,21 +82,71 @@ struct Task {
     context: Context,
     connection: Option<Connection>,
     truncates: Truncates,
-    documents: DocumentColumns,
+    tables: TableHistory,
+    conflicts: Conflicts,
+    tolerates_errors: bool,
     /// Partitions whose last record was a delete. Used only if table names come from the events.
     after_delete: BTreeSet<Arc<TopicPartition>>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// Writes a deferred record.
+    Retry,
+    /// Deletes the rows of deferred records first, because they may hold each other's unique values.
+    Replace,
 }
 
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        self.retry_deferred(records.is_empty()).await?;
+        self.transact(records, Attempt::First).await.map(|()| Vec::new())
+    }
+
+    async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {
+        self.conflicts.safe_offsets(current)
+    }
+
+    fn awaits_commit(&self) -> bool {
+        self.conflicts.needs_redelivery
+    }
+
+    async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
+        self.conflicts.forget(partitions);
+        Ok(())
+    }
+
+    fn keeps_earlier_puts(&self) -> bool {
+        true
+    }
+
+    async fn stop(&mut self) {
+        self.connection = None;
+    }
+}
+
+impl Task {
+    /// Writes records in one transaction, and repeats it while the database is unavailable.
+    async fn transact(&mut self, records: &[SinkRecord], attempt: Attempt) -> Result<()> {
         let mut retries = 0;
         while !records.is_empty() {
             let mut connection = match Connection::reuse(&mut self.connection).await {
                 Some(connection) => connection,
-                None => self.database.connect(&self.context).await?,
+                None => {
+                    self.tables.replica = Replica::default();
+                    self.database.connect(&self.context).await?
+                }
             };
-            let Err(error) = self.write(&mut connection, records).await else {
+            let written = match (self.write(&mut connection, records, attempt).await, records) {
+                // The worker splits a rejected batch until the conflicting record is alone.
+                (Err(error), [sunk]) if attempt == Attempt::First && is_conflict(&error) => {
+                    self.handle_conflict(&mut connection, sunk, error).await
+                }
+                (written, _) => written,
+            };
+            let Err(error) = written else {
                 self.connection = Some(connection);
                 break;
             };
@@ -110,35 +165,64 @@ impl SinkTask for Task {
             self.context.warn(&format!("{error} (retry {retries} of {})", self.settings.retries));
             tokio::time::sleep(self.settings.backoff).await;
         }
-        Ok(Vec::new())
+        Ok(())
     }
 
-    fn keeps_earlier_puts(&self) -> bool {
-        true
+    async fn handle_conflict(&mut self, connection: &mut Connection, sunk: &SinkRecord, error: ConnectError) -> Result<()> {
+        connection.command("ROLLBACK").await?;
+        let (settings, event) = (&self.settings, Event::from_record(sunk, self.settings.original)?);
+        let (id, mut change) = (settings.naming.table_of(&sunk.record.topic, event.source)?, Change::from_record(sunk, &event, settings)?);
+        let has_equal_keys = error.to_string().contains(EQUAL_KEYS);
+        if has_equal_keys && !change.is_from_cdc {
+            // An application may rely on this, as for email addresses.
+            self.context.record(&Loss::MergedKeys.discrepancy(&id, None, settings), &sunk.origin);
+            self.tables.merging_keys.insert(id);
+            return self.write(connection, std::slice::from_ref(sunk), Attempt::First).await;
+        }
+        let error = match has_equal_keys {
+            true => ConnectError::failed(format!("{error}; {}", collation_advice(connection, &id, &change, settings.dialect).await?)),
+            false => error,
+        };
+        // Plain records may well be duplicates, and if those are tolerated, a replay passes anyway.
+        let may_wait = matches!(change.operation, Operation::Upsert | Operation::Update) && (change.is_from_cdc || !self.tolerates_errors);
+        let key = row_key(&id, &change);
+        self.conflicts.complete(&key, &mut change, &settings.placeholder);
+        if !may_wait || settings.conflict_timeout.is_zero() || !self.conflicts.defer(key, sunk, &change) {
+            return Err(error);
+        } else if has_equal_keys {
+            self.context.warn(&error.to_string());
+        }
+        Ok(())
     }
 
-    async fn stop(&mut self) {
-        self.connection = None;
+    async fn retry_deferred(&mut self, is_idle: bool) -> Result<()> {
+        let (began, tables) = (Instant::now(), self.conflicts.due());
+        if tables.is_empty() {
+            return Ok(());
+        }
+        let ignore_rejection = |error: ConnectError| if error.kind() == ErrorKind::Data { Ok(()) } else { Err(error) };
+        for sunk in tables.into_iter().flatten().collect::<Vec<_>>() {
+            self.transact(&[sunk], Attempt::Retry).await.or_else(ignore_rejection)?;
+        }
+        for records in self.conflicts.due() {
+            if records.len() > 1 && self.settings.deletes && self.settings.operation == Operation::Upsert {
+                self.transact(&records, Attempt::Replace).await.or_else(ignore_rejection)?;
+            }
+        }
+        self.conflicts.finish_retries(began, self.settings.conflict_timeout, is_idle);
+        Ok(())
     }
-}
 
-impl Task {
     /// Runs DDL before the transaction begins, because DDL commits implicitly in MySQL.
-    async fn write(&mut self, connection: &mut Connection, records: &[SinkRecord]) -> Result<()> {
-        let Task { database, settings, context, truncates, documents, after_delete, .. } = self;
+    async fn write(&mut self, connection: &mut Connection, records: &[SinkRecord], attempt: Attempt) -> Result<()> {
+        self.tables.replica.decisions.clear();
+        let Task { database, settings, context, truncates, tables: history, conflicts, after_delete, .. } = self;
         let (settings, context) = (&*settings, &*context);
         let fitter = &ValueConverter { dialect: settings.dialect, zone: &database.zone, encoding: settings.encoding };
-        let mut plan = TransactionPlan {
-            settings,
-            context,
-            fitter,
-            documents,
-            tables: BTreeMap::new(),
-            runs: Vec::new(),
-            losses: Losses::new(settings),
-        };
+        let mut plan = TransactionPlan::new(settings, context, fitter, history);
         let mut named: Option<(&str, TableId)> = None;
         let mut deleting = after_delete.clone();
+        let (mut written_keys, mut replacements) = (BTreeSet::new(), Vec::new());
         for sunk in records {
             let (topic, origin, event) = (&*sunk.record.topic, &sunk.origin, Event::from_record(sunk, settings.original)?);
             if settings.naming.uses_source {
@@ -165,7 +249,7 @@ impl Task {
                 Kind::Delete | Kind::Tombstone if !settings.deletes && settings.original == Flavor::Debezium => Some(Loss::DeleteSkipped),
                 Kind::Truncate if !settings.truncates => Some(Loss::TruncateSkipped),
                 Kind::Truncate => {
-                    let cascades = has_cascade(connection, id, settings.dialect).await?;
+                    let cascades = plan.cascades(connection, id).await?;
                     let is_in_doubt = may_be_merged(connection, id, &sunk.record).await?;
                     truncates
                         .skip_reason(id, &settings.naming, origin, event.source, is_in_doubt, context)
@@ -183,60 +267,27 @@ impl Task {
             } else if event.kind == Kind::Update && settings.operation == Operation::Insert {
                 plan.losses.add(Loss::UpdateInserted, id, None, origin);
             }
-            let change = Change::from_record(sunk, &event, settings)?;
+            let mut change = Change::from_record(sunk, &event, settings)?;
+            if !conflicts.is_empty() && written_keys.insert(row_key(id, &change)) {
+                conflicts.complete(&row_key(id, &change), &mut change, &settings.placeholder);
+            }
+            if attempt == Attempt::Replace {
+                if plan.can_replace(connection, id, &change).await? {
+                    plan.add(connection, topic, id, &Change::from_record(sunk, &Event { kind: Kind::Delete, ..event }, settings)?).await?;
+                }
+                replacements.push((topic, id.clone(), change));
+                continue;
+            }
             plan.add(connection, topic, id, &change).await.map_err(|error| add_table_context(id, error))?;
         }
+        for (topic, id, change) in &replacements {
+            plan.add(connection, topic, id, change).await?;
+        }
         plan.commit(connection).await?;
-        *after_delete = deleting;
+        written_keys.iter().for_each(|key| conflicts.resolve(key));
+        if attempt == Attempt::First {
+            *after_delete = deleting;
+        }
         Ok(())
     }
-}
-
-struct TransactionPlan<'a> {
-    settings: &'a Settings,
-    context: &'a Context,
-    fitter: &'a ValueConverter<'a>,
-    documents: &'a mut DocumentColumns,
-    tables: BTreeMap<TableId, Option<Table>>,
-    runs: Vec<ChangeRun<'a>>,
-    losses: Losses<'a>,
-}
-
-impl<'a> TransactionPlan<'a> {
-    async fn add(&mut self, connection: &mut Connection, topic: &str, id: &TableId, change: &Change<'a>) -> Result<()> {
-        let TransactionPlan { settings, context, fitter, .. } = *self;
-        if !self.runs.last().is_some_and(|run| run.takes(id, change)) {
-            let (table, awaits_rows) = match self.tables.entry(id.clone()) {
-                Entry::Occupied(known) => (known.into_mut(), true),
-                Entry::Vacant(place) => (place.insert(connection.describe(id).await?), false),
-            };
-            let prepared = SchemaEvolver { connection, id, settings, fitter, context, awaits_rows }.prepare(table, change).await;
-            if let Err(error) = prepared {
-                let has_dots =
-                    table.is_none() && error.kind() == ErrorKind::Failed && topic.contains('.') && id.to_string().contains(topic);
-                return Err(if has_dots { ConnectError::failed(format!("{error}.{}", settings.naming.advice_for_dots())) } else { error });
-            }
-            let Some(table) = table else { return Ok(()) };
-            if change.is_whole {
-                self.documents.see(id, table, change);
-            }
-            self.runs.push(ChangeRun::new(topic, id, table, change, self.documents, settings)?);
-        }
-        self.runs.last_mut().map_or(Ok(()), |run| run.push(change, fitter, &mut self.losses))
-    }
-
-    async fn commit(mut self, connection: &mut Connection) -> Result<()> {
-        // SQLite waits for other writers only if the write lock is taken at `BEGIN`.
-        connection.command(if self.settings.dialect == Dialect::Sqlite { "BEGIN IMMEDIATE" } else { "BEGIN" }).await?;
-        for run in &mut self.runs {
-            run.write(connection, &mut self.losses).await.map_err(|error| add_table_context(run.table(), error))?;
-        }
-        connection.command("COMMIT").await?;
-        self.losses.record(self.context);
-        Ok(())
-    }
-}
-
-fn add_table_context(id: &TableId, error: ConnectError) -> ConnectError {
-    error.context(format_args!("cannot write to {id}"))
 }

@@ -8,16 +8,17 @@ use ottla_connector_datum::time::Moment;
 
 use super::change::{Change, Entry};
 use super::config::{Operation, Settings};
+use super::conflicts::{EQUAL_KEYS, OTHER_KEY, is_conflict};
 use super::documents::{self, DocumentColumns};
-use super::fit::{ConvertError, ValueConverter};
+use super::fit::{ConvertError, ValueConverter, check_numeric_text};
 use super::loss::{Loss, Losses};
+use super::replica::ForeignKeys;
 use super::sql::{ColumnRole, StatementLayout, TargetColumn};
 use crate::database::{Connection, to_fatal_error};
-use crate::dialect::TableId;
+use crate::dialect::{Dialect, TableId};
 use crate::driver::{Cell, Column, Row, SqlType, Statement, Table, TableKind, find_column};
 
 const MAX_PIPELINED_STATEMENTS: usize = 100;
-const WIDEN_COLUMN_HINT: &str = "; documents differ in their types, so use a wider column type, such as DOUBLE PRECISION or TEXT";
 
 pub(super) struct ChangeRun<'a> {
     settings: &'a Settings,
@@ -30,8 +31,8 @@ pub(super) struct ChangeRun<'a> {
     is_whole: bool,
     /// Required columns that have no field in the records' schema.
     unfilled: Vec<String>,
-    /// Columns missing from the documents that are left unchanged, as they may be user-managed.
-    kept: Vec<String>,
+    is_from_cdc: bool,
+    pub(super) foreign_keys: ForeignKeys,
     rows: Vec<Row>,
     origins: Vec<&'a Origin>,
 }
@@ -44,6 +45,7 @@ impl<'a> ChangeRun<'a> {
         table: &Table,
         change: &Change<'a>,
         known: &DocumentColumns,
+        keeps_keys_apart: bool,
         settings: &'a Settings,
     ) -> Result<ChangeRun<'a>> {
         let target = |(at, entry): (usize, &Entry<'a>)| {
@@ -67,7 +69,7 @@ impl<'a> ChangeRun<'a> {
             is_absent && column.nullable && !is_filled(column) && settings.fields.includes_column(topic, &column.name)
         };
         let left = table.columns.iter().filter(is_left).map(|column| column.name.clone());
-        let (cleared, kept): (Vec<String>, Vec<String>) = left.partition(|name| settings.fields.has_include_list() || known.has(id, name));
+        let cleared = left.filter(|name| settings.fields.has_include_list() || known.has(id, name)).collect();
         Ok(ChangeRun {
             settings,
             operation: change.operation,
@@ -75,8 +77,16 @@ impl<'a> ChangeRun<'a> {
             is_view: table.kind == TableKind::View,
             is_whole: change.is_whole,
             unfilled: unfilled.map(|column| column.name.clone()).collect(),
-            layout: StatementLayout { dialect: settings.dialect, table: id.clone(), targets, key_count: change.key_count, cleared },
-            kept,
+            layout: StatementLayout {
+                dialect: settings.dialect,
+                table: id.clone(),
+                targets,
+                key_count: change.key_count,
+                cleared,
+                keeps_keys_apart,
+            },
+            is_from_cdc: change.is_from_cdc,
+            foreign_keys: ForeignKeys::Unchanged,
             rows: Vec::new(),
             origins: Vec::new(),
         })
@@ -93,32 +103,36 @@ impl<'a> ChangeRun<'a> {
         };
         (self.table(), self.operation, *key_count, targets.len()) == (table, change.operation, change.key_count, change.entries.len())
             && targets.iter().enumerate().all(is_same)
-            && self.is_whole == change.is_whole
+            && (self.is_whole, self.is_from_cdc) == (change.is_whole, change.is_from_cdc)
             && self.is_in_utc == has_instant(targets, change)
     }
 
-    pub(super) fn push(&mut self, change: &Change<'a>, fitter: &ValueConverter, losses: &mut Losses<'a>) -> Result<()> {
+    /// Adds a row. The error has the index of the entry that does not fit its column.
+    pub(super) fn push(
+        &mut self,
+        change: &Change<'a>,
+        fitter: &ValueConverter,
+        losses: &mut Losses<'a>,
+    ) -> Result<(), (usize, ConvertError)> {
         let mut row = Vec::with_capacity(self.layout.targets.len());
         for (at, (TargetColumn { column, role, .. }, entry)) in self.layout.targets.iter().zip(&change.entries).enumerate() {
+            // Adjusting a key could merge rows.
+            let adjusts = self.settings.adjusts_values && at >= change.key_count;
             let fitted = match role {
                 ColumnRole::Unavailable => Ok((self.unavailable(entry, column, fitter), None)),
                 // The first enum label is a temporary value until the row is written.
                 ColumnRole::NoLabel => Ok((Cell::Integer(1), None)),
                 ColumnRole::Given if column.is_computed && at >= change.key_count => Ok((Cell::Null, None)),
+                ColumnRole::Given if adjusts => fitter.adjust(entry, column, change.is_captured, self.is_in_utc),
                 ColumnRole::Given => fitter.fit(entry, column, change.is_captured, self.is_in_utc),
             };
-            let advice = if change.is_whole { WIDEN_COLUMN_HINT } else { "" };
-            let (cell, mut loss) = fitted.map_err(|misfit| match misfit {
-                ConvertError::Value(reason) => ConnectError::data(format!("the value for the column {} {reason}{advice}", column.name)),
-                ConvertError::Type(noun) => {
-                    let message = format!("the type of the column {} cannot hold {noun}{advice}", column.name);
-                    // Fatal if there is a schema, as later records will have the same type.
-                    // Documents can vary.
-                    if entry.schema.is_some() && !change.is_whole { ConnectError::failed(message) } else { ConnectError::data(message) }
-                }
-            })?;
+            let (cell, mut loss) = fitted.map_err(|misfit| (at, misfit))?;
             if change.is_whole && *role == ColumnRole::Given {
                 loss = loss.or_else(|| documents::detect_loss(&entry.value, &column.ty, at < change.key_count));
+            } else if change.is_captured
+                && let Err(misfit) = check_numeric_text(&entry.value, &column.ty)
+            {
+                loss = Some(adjusts.then_some(Loss::RespelledText).ok_or((at, misfit))?);
             }
             if let Some(loss) = entry.was_null.then_some(Loss::NullReplaced).or(loss) {
                 losses.add(loss, self.table(), Some(&column.name), change.origin);
@@ -165,7 +179,6 @@ impl<'a> ChangeRun<'a> {
         if self.operation == Operation::Truncate {
             return execute(connection, vec![layout.truncate()]).await.map(drop).map_err(to_fatal_error);
         }
-        self.record_stale_values(&rows, connection, losses).await?;
         let with_role = |role| layout.targets.iter().filter(move |it| it.role == role);
         let updates = |rows: &[Row], clears_labels| rows.iter().map(|row| layout.update(row, clears_labels)).collect::<Vec<_>>();
         let clearing = if with_role(ColumnRole::NoLabel).next().is_some() { updates(&rows, true) } else { Vec::new() };
@@ -189,27 +202,16 @@ impl<'a> ChangeRun<'a> {
         execute(connection, clearing).await.map(drop)
     }
 
-    /// Records a loss for each row that has a value in a `kept` column.
-    async fn record_stale_values(&self, rows: &[Row], connection: &mut Connection, losses: &mut Losses<'a>) -> Result<()> {
-        if self.kept.is_empty() || !matches!(self.operation, Operation::Upsert | Operation::Update) {
-            return Ok(());
-        }
-        let counts = execute(connection, rows.iter().map(|row| self.layout.find_values(row, &self.kept)).collect()).await?;
-        let column = self.kept.first().filter(|_| self.kept.len() == 1).map(String::as_str);
-        for (origin, _) in self.origins.iter().copied().zip(counts).filter(|(_, count)| *count > 0) {
-            losses.add(Loss::KeptColumn, self.table(), column, origin);
-        }
-        Ok(())
-    }
-
     async fn write_batches(&self, rows: Vec<Row>, connection: &mut Connection) -> Result<()> {
         let expected = rows.len() as u64;
         let written: u64 = execute(connection, self.layout.batches(self.operation, rows, self.settings.batch_rows)).await?.iter().sum();
+        let has_skipped = self.operation == Operation::Upsert && self.settings.dialect != Dialect::Mysql && written < expected;
         match self.layout.immutable_columns().next() {
-            Some(column) if self.operation == Operation::Upsert && self.layout.can_update() && written < expected => {
+            Some(column) if has_skipped && self.layout.can_update() => {
                 let name = &column.name;
                 Err(ConnectError::data(format!("the row has another value in the identity column {name}; make it GENERATED BY DEFAULT")))
             }
+            _ if has_skipped && self.layout.loose_keys().next().is_some() => Err(ConnectError::data(EQUAL_KEYS)),
             _ => Ok(()),
         }
     }
@@ -221,11 +223,28 @@ impl<'a> ChangeRun<'a> {
         if error.kind() != ErrorKind::Data {
             error
         } else if self.operation == Operation::Upsert && message.contains('~') && message.ends_with("(error 1690)") {
-            ConnectError::data("a row with another key has the same value in a unique index")
+            ConnectError::data(OTHER_KEY)
+        } else if self.operation == Operation::Upsert && message.contains("'exp(") && message.ends_with("(error 1690)") {
+            ConnectError::data(EQUAL_KEYS)
+        } else if is_conflict(&error) {
+            let advice = if self.operation == Operation::Insert {
+                "; if records are repeated, as after a crash, set insert.mode=upsert"
+            } else {
+                ""
+            };
+            ConnectError::data(format!("{message}{advice}"))
+        } else if let ForeignKeys::Enforced(advice) = &self.foreign_keys
+            && (message.contains("(SQLSTATE 23503)") || message.contains("FOREIGN KEY"))
+        {
+            ConnectError::failed(format!("{message}, as rows of different tables arrive out of order; {advice}"))
+        } else if message.contains("0x00 (SQLSTATE 22021)") || message.contains("escape sequence (SQLSTATE 22P05)") {
+            ConnectError::data(format!("{message}; to remove NUL characters outside the key, set inexact.value.handling.mode=adjust"))
         } else if let Some(name) = self.unfilled.iter().find(is_named) {
             ConnectError::failed(format!("the column {name} needs a value, and the records have no such field; give the column a default"))
         } else if let Some(kept) = self.layout.targets.iter().find(|it| it.role == ColumnRole::Unavailable && !it.column.nullable) {
             ConnectError::data(format!("{message}; the event lacks the value of {}, so let that column be null", kept.column.name))
+        } else if self.is_from_cdc && !message.contains(';') {
+            ConnectError::data(format!("{message}; if the source's table was altered, alter this one in the same way"))
         } else {
             error
         }

@@ -48,6 +48,8 @@ pub(super) struct StatementLayout<'a> {
     pub(super) key_count: usize,
     /// Further columns, which are set to null in an existing row.
     pub(super) cleared: Vec<String>,
+    /// Whether keys that only their collation makes equal must not change each other's rows.
+    pub(super) keeps_keys_apart: bool,
 }
 
 impl StatementLayout<'_> {
@@ -85,19 +87,19 @@ impl StatementLayout<'_> {
         Statement { sql: format!("DELETE FROM {}", self.table.quoted(self.dialect)), parameters: Vec::new() }
     }
 
-    /// Returns a no-op write that matches the row if any of `columns` is non-null. Drivers accept
-    /// parameters only for writes.
-    pub(super) fn find_values(&self, row: &Row, columns: &[String]) -> Statement {
-        let first = self.dialect.quote(columns.first().map_or("", String::as_str));
-        let mut sql = self.sql(format!("UPDATE {} SET {first}={first} WHERE ", self.table.quoted(self.dialect)));
-        sql.each(self.keys(), " AND ", |sql, key| sql.equals(&key.column));
-        // SQLite allows 1,000 terms in a condition, but counts the depth of a CASE as one.
-        sql.add(" AND CASE");
-        for name in columns {
-            sql.add(&format!(" WHEN {} IS NOT NULL THEN 1", self.dialect.quote(name)));
+    /// Returns the key columns that need an exact comparison besides their own, with their indexes.
+    pub(super) fn loose_keys(&self) -> impl Iterator<Item = (usize, &Column)> {
+        let columns = self.keys().iter().map(|it| &it.column).enumerate();
+        columns.filter(|(_, column)| self.keeps_keys_apart && column.has_loose_collation && !column.is_computed)
+    }
+
+    /// Returns what goes before and after a string to compare it byte by byte.
+    fn exactly(&self) -> (&'static str, &'static str) {
+        match self.dialect {
+            Dialect::Postgres => ("(", ")::text COLLATE \"C\""),
+            Dialect::Mysql => ("CAST(CONVERT(", " USING utf8mb4) AS BINARY)"),
+            Dialect::Sqlite => ("(", ") COLLATE BINARY"),
         }
-        sql.add(" END=1");
-        Statement { sql: sql.text, parameters: row[..self.key_count].to_vec() }
     }
 
     /// Returns the statements that insert, upsert or delete rows in their order.
@@ -126,14 +128,26 @@ impl StatementLayout<'_> {
         statements
     }
 
-    fn delete(&self, rows: Vec<Row>) -> Statement {
+    fn delete(&self, mut rows: Vec<Row>) -> Statement {
         let mut sql = self.sql(format!("DELETE FROM {} WHERE ", self.table.quoted(self.dialect)));
-        if let [key] = &self.targets[..] {
+        if let ([key], None) = (&self.targets[..], self.loose_keys().next()) {
             sql.add(&format!("{} IN (", self.name(key)));
             sql.each(0..rows.len(), ",", |sql, _| sql.push_comparison_param(&key.column));
             sql.add(")");
         } else {
-            sql.each(0..rows.len(), " OR ", |sql, _| sql.each(&self.targets, " AND ", |sql, key| sql.equals(&key.column)));
+            sql.each(0..rows.len(), " OR ", |sql, _| {
+                sql.each(&self.targets, " AND ", |sql, key| sql.equals(&key.column));
+                for (_, key) in self.loose_keys() {
+                    // A CHAR column does not keep trailing spaces.
+                    let (open, close) = self.exactly();
+                    sql.add(&format!(" AND {open}RTRIM({}){close}={open}RTRIM(", self.dialect.quote(&key.name)));
+                    sql.parameter();
+                    sql.add(&format!("){close}"));
+                }
+            });
+            for (at, _) in self.loose_keys() {
+                rows.iter_mut().for_each(|row| row.push(row[at].clone()));
+            }
         }
         Statement { sql: sql.text, parameters: rows.into_iter().flatten().collect() }
     }
@@ -152,25 +166,35 @@ impl StatementLayout<'_> {
     }
 
     fn on_conflict(&self) -> String {
+        let ((open, close), loose_keys) = (self.exactly(), || self.loose_keys().map(|(_, key)| self.dialect.quote(&key.name)));
         let changed = self.non_key_columns().iter().filter(|it| it.is_assigned()).map(|it| self.name(it));
         if self.dialect == Dialect::Mysql {
             // MySQL's upsert also overwrites a different row that collides on any unique index. No
             // SQL function raises an error, so force an integer overflow in that case.
             let keys = self.keys().iter().filter(|it| !it.column.is_computed).map(|it| self.name(it));
             let guards = keys.map(|key| format!("{key}=IF(~0+(({key}<=>VALUES({key}))=0),{key},{key})"));
+            // A floating-point overflow marks keys that only the collation makes equal.
+            let exact = |key| format!("{key}=IF(EXP(1000*({open}{key}{close}<>{open}VALUES({key}){close})),{key},{key})");
+            let guards = guards.chain(loose_keys().map(exact));
             let assignments: Vec<String> =
                 guards.chain(changed.map(|name| format!("{name}=VALUES({name})"))).chain(self.clear_assignments()).collect();
             return format!(" ON DUPLICATE KEY UPDATE {}", assignments.join(","));
         }
         let keys: Vec<String> = self.keys().iter().map(|it| self.name(it)).collect();
-        let assignments: Vec<String> = changed.map(|name| format!("{name}=EXCLUDED.{name}")).chain(self.clear_assignments()).collect();
+        let assignments: Vec<String> = changed
+            .chain(loose_keys().filter(|_| !self.can_update()))
+            .map(|name| format!("{name}=EXCLUDED.{name}"))
+            .chain(self.clear_assignments())
+            .collect();
         if assignments.is_empty() {
             return format!(" ON CONFLICT ({}) DO NOTHING", keys.join(","));
         }
         let mut text = format!(" ON CONFLICT ({}) DO UPDATE SET {}", keys.join(","), assignments.join(","));
-        for (at, column) in self.immutable_columns().enumerate() {
-            let (table, name) = (self.dialect.quote(self.table.name()), self.dialect.quote(&column.name));
-            let _ = write!(text, " {} {table}.{name}=EXCLUDED.{name}", if at == 0 { "WHERE" } else { "AND" });
+        let table = self.dialect.quote(self.table.name());
+        let unchanged = self.immutable_columns().map(|column| format!("{table}.{0}=EXCLUDED.{0}", self.dialect.quote(&column.name)));
+        let exact = loose_keys().map(|key| format!("{open}{table}.{key}{close}={open}EXCLUDED.{key}{close}"));
+        for (at, condition) in unchanged.chain(exact).enumerate() {
+            let _ = write!(text, " {} {condition}", if at == 0 { "WHERE" } else { "AND" });
         }
         text
     }
@@ -257,6 +281,7 @@ mod tests {
             targets: ["id", "a\"`", "b"].into_iter().take(width).map(target).collect(),
             key_count: 1,
             cleared: Vec::new(),
+            keeps_keys_apart: true,
         }
     }
 

@@ -5,28 +5,26 @@
 //! Differs: columns for CDC rows are nullable and have no default. Debezium's schemas report a
 //! function default as zero, and no event signals a dropped constraint.
 
-use bigdecimal::Zero;
-use jiff::tz::TimeZone;
-use ottla_connect_api::{ConnectError, Context, ErrorKind, Logical, Result, Schema, Type, Value};
-use ottla_connector_datum::time::EPOCH;
-use ottla_connector_datum::{Datum, debezium_name, hex};
+use ottla_connect_api::{ConnectError, ErrorKind, Logical, Result, Schema, Type};
+use ottla_connector_datum::{debezium_name, hex, is_placeholder_default};
 
 use super::change::{Change, Entry};
 use super::config::{KeyNames, Operation, Settings};
-use super::fit::ValueConverter;
-use super::loss::Loss;
+use super::fit::{ConvertError, ValueConverter};
+use super::retype::{Alteration, alter_sql, wider_type};
 use crate::database::{Connection, to_fatal_error};
 use crate::dialect::{Dialect, TableId};
-use crate::driver::{Cell, SqlType, Table, find_column};
+use crate::driver::{Cell, Column, SqlType, Table, TableKind, find_column};
+
+/// InnoDB's limit for all columns of a key.
+const MAX_KEY_BYTES: usize = 3072;
+const WIDEN_COLUMN_HINT: &str = "; documents differ in their types, so use a wider column type, such as DOUBLE PRECISION or TEXT";
 
 pub(super) struct SchemaEvolver<'a> {
     pub(super) connection: &'a mut Connection,
     pub(super) id: &'a TableId,
     pub(super) settings: &'a Settings,
     pub(super) fitter: &'a ValueConverter<'a>,
-    pub(super) context: &'a Context,
-    /// Whether the transaction has earlier changes for this table, which are not written yet.
-    pub(super) awaits_rows: bool,
 }
 
 impl SchemaEvolver<'_> {
@@ -64,23 +62,64 @@ impl SchemaEvolver<'_> {
         Ok(())
     }
 
+    /// Widens the column of an entry that does not fit, or returns the error for its record. Waiting
+    /// for such a value avoids rewriting a table whose narrower column is deliberate.
+    pub(super) async fn widen(mut self, table: &mut Table, change: &Change<'_>, at: usize, misfit: ConvertError) -> Result<()> {
+        let (entry, dialect, is_key) = (&change.entries[at], self.settings.dialect, at < change.key_count);
+        let column = find_column(&table.columns, entry.name).cloned().ok_or_else(|| ConnectError::retriable("a column was dropped"))?;
+        let mut message = match misfit {
+            ConvertError::Value(reason) => format!("the value for the column {} {reason}", column.name),
+            ConvertError::Type(noun) => format!("the type of the column {} cannot hold {noun}", column.name),
+        };
+        let can_alter = dialect != Dialect::Sqlite && table.kind != TableKind::View && entry.schema.is_some();
+        if change.is_whole {
+            message += WIDEN_COLUMN_HINT;
+        } else if let Some(ty) = wider_type(entry, &column, dialect).filter(|_| can_alter && misfit.is_about_size()) {
+            let sql = alter_sql(self.connection, self.id, &column.name, Alteration::Widen(&ty), dialect).await?;
+            if self.settings.evolves && change.is_captured {
+                match self.alter(&sql, |table| find_column(&table.columns, entry.name) != Some(&column)).await {
+                    Ok(altered) => {
+                        *table = altered;
+                        return Ok(());
+                    }
+                    Err(error) if error.kind() == ErrorKind::Retriable => return Err(error),
+                    Err(error) => message += &format!(", and widening it failed: {error}"),
+                }
+            }
+            message += &format!("; run: {sql}");
+        } else if can_alter
+            && change.is_captured
+            && let Some(ty) = other_type(entry, &column, is_key, dialect)
+        {
+            let sql = alter_sql(self.connection, self.id, &column.name, Alteration::Convert(&ty), dialect).await?;
+            message += &format!("; if its type has changed in the source, run: {sql}");
+        }
+        if misfit.is_adjustable() && !is_key && !self.settings.adjusts_values {
+            message += "; to accept the loss, set inexact.value.handling.mode=adjust";
+        }
+        // With a schema, later records have the same type. Documents can vary.
+        let is_fatal = matches!(misfit, ConvertError::Type(_)) && entry.schema.is_some() && !change.is_whole;
+        Err(if is_fatal { ConnectError::failed(message) } else { ConnectError::data(message) })
+    }
+
     async fn create(&mut self, change: &Change<'_>) -> Result<Table> {
         let dialect = self.settings.dialect;
         let collation = key_collation(self.connection, dialect).await?;
         let (keys, others) = change.entries.split_at(change.key_count);
         let mut parts = Vec::new();
+        let key_bytes = bytes_per_key_column(keys);
         for key in keys {
-            let (ty, column) = self.column(key, true)?;
+            let (ty, column) = self.column(key, Some(key_bytes)).await?;
             parts.push(format!("{column}{} NOT NULL", if matches!(ty, SqlType::Text(_)) { collation.as_str() } else { "" }));
         }
         for entry in others {
-            parts.push(self.definition(entry, !change.is_captured, !change.is_captured)?);
+            parts.push(self.definition(entry, !change.is_captured, !change.is_captured).await?);
         }
         if !keys.is_empty() {
             parts.push(format!("PRIMARY KEY ({})", keys.iter().map(|key| self.quoted(key)).collect::<Vec<_>>().join(", ")));
         }
         let options = if dialect == Dialect::Mysql { " DEFAULT CHARSET=utf8mb4" } else { "" };
-        self.alter(&format!("CREATE TABLE {} ({}){options}", self.id.quoted(dialect), parts.join(", ")), None).await
+        self.alter(&format!("CREATE TABLE {} ({}){options}", self.id.quoted(dialect), parts.join(", ")), |_| true).await
     }
 
     async fn add_column(&mut self, entry: &Entry<'_>, is_key: bool, change: &Change<'_>) -> Result<Table> {
@@ -95,38 +134,15 @@ impl SchemaEvolver<'_> {
             }
             Some(schema) => schema,
         };
-        // If the row itself holds the zero value, the default is real and not a function
-        // placeholder.
-        let is_real = |default: &Value| {
-            !change.is_captured || !is_placeholder_default(schema, default) || !entry.was_null && *entry.value == *default
-        };
-        let has_default = schema.default.as_ref().is_some_and(is_real);
-        let definition = self.definition(entry, !change.is_captured, has_default)?;
-        // Record the loss first, because a retry would not find the column missing.
-        if change.is_captured && self.has_rows().await? {
-            let (loss, column) = (Loss::OldRows { have_default: has_default }, self.settings.naming.fold_case(entry.name));
-            self.context.record(&loss.discrepancy(self.id, Some(&column), self.settings), change.origin);
-        }
-        self.alter(&format!("ALTER TABLE {} ADD {definition}", self.id.quoted(self.settings.dialect)), Some(entry.name)).await
+        // The source's ledger has an entry if its existing rows got any other value.
+        let has_default = schema.default.as_ref().is_some_and(|default| !change.is_captured || !is_placeholder_default(schema, default));
+        let definition = self.definition(entry, !change.is_captured, has_default).await?;
+        let sql = format!("ALTER TABLE {} ADD {definition}", self.id.quoted(self.settings.dialect));
+        self.alter(&sql, |table| find_column(&table.columns, entry.name).is_some()).await
     }
 
-    async fn has_rows(&mut self) -> Result<bool> {
-        let mut has_rows = self.awaits_rows;
-        match self.connection.query(&format!("SELECT 1 FROM {} LIMIT 1", self.id.quoted(self.settings.dialect))).await {
-            Ok(_) => {
-                while self.connection.next_row().await?.is_some() {
-                    has_rows = true;
-                }
-                Ok(has_rows)
-            }
-            Err(error) if error.kind() == ErrorKind::Retriable => Err(error),
-            // The user may write the table without being allowed to read it.
-            Err(_) => self.connection.command("ROLLBACK").await.map(|()| true),
-        }
-    }
-
-    /// Runs DDL that creates the table or a column. Another task may win the race to create it.
-    async fn alter(&mut self, sql: &str, column: Option<&str>) -> Result<Table> {
+    /// Runs DDL. It may fail if the table `is_done` anyway, because another task can win the race.
+    async fn alter(&mut self, sql: &str, is_done: impl Fn(&Table) -> bool) -> Result<Table> {
         tracing::info!("running {sql}");
         let result = self.connection.command(sql).await.map_err(to_fatal_error);
         if let Err(error) = &result
@@ -134,8 +150,7 @@ impl SchemaEvolver<'_> {
         {
             return Err(error.clone());
         }
-        let has_column = |table: &Table| column.is_none_or(|name| find_column(&table.columns, name).is_some());
-        let table = self.connection.describe(self.id).await?.filter(has_column);
+        let table = self.connection.describe(self.id).await?.filter(is_done);
         table.ok_or_else(|| result.err().unwrap_or_else(|| ConnectError::failed(format!("the user cannot see the result of {sql}"))))
     }
 
@@ -144,19 +159,27 @@ impl SchemaEvolver<'_> {
     }
 
     /// Returns a new column's type, and its `name type` SQL fragment.
-    fn column(&self, entry: &Entry, is_key: bool) -> Result<(SqlType, String)> {
+    async fn column(&mut self, entry: &Entry<'_>, key_bytes: Option<usize>) -> Result<(SqlType, String)> {
         let Some(schema) = entry.schema else {
             let reason = format!("{} takes the types of columns from a schema, and the record has none", self.settings.words.create);
             return Err(ConnectError::failed(format!("{reason}; create the table yourself, or use a converter with schemas")));
         };
         self.settings.dialect.check_name(entry.name).map_err(ConnectError::failed)?;
-        let (ty, type_name) = column_type(schema, is_key, self.settings.dialect);
+        let (mut ty, mut type_name) = column_type(schema, key_bytes, self.settings.dialect);
+        let spatial = debezium_name(schema).and_then(|name| name.strip_prefix("data.geometry."));
+        if let (Dialect::Postgres, Some(name @ ("Geometry" | "Geography"))) = (self.settings.dialect, spatial) {
+            // PostGIS may be missing, or outside the search path.
+            let query = format!("SELECT format_type(oid, NULL) FROM pg_type WHERE typname = lower('{name}') AND typtype = 'b'");
+            if let Some(found) = self.connection.texts(&query, 0).await?.pop() {
+                (ty, type_name) = (SqlType::Geometry, found);
+            }
+        }
         Ok((ty, format!("{} {type_name}", self.quoted(entry))))
     }
 
     /// Defines a non-key column. The flags choose whether it inherits `NOT NULL` and the default.
-    fn definition(&self, entry: &Entry, takes_not_null: bool, takes_default: bool) -> Result<String> {
-        let (dialect, (ty, mut sql)) = (self.settings.dialect, self.column(entry, false)?);
+    async fn definition(&mut self, entry: &Entry<'_>, takes_not_null: bool, takes_default: bool) -> Result<String> {
+        let (dialect, (ty, mut sql)) = (self.settings.dialect, self.column(entry, None).await?);
         if takes_not_null && entry.schema.is_some_and(|schema| !schema.optional) {
             sql.push_str(" NOT NULL");
         }
@@ -177,24 +200,38 @@ impl SchemaEvolver<'_> {
     }
 }
 
-/// Returns whether a default is the zero value that Debezium reports for function defaults.
-fn is_placeholder_default(schema: &Schema, default: &Value) -> bool {
-    match Datum::from_value(Some(schema), default) {
-        Some(Datum::Boolean(value)) => !value,
-        Some(Datum::Integer(number)) => number == 0,
-        Some(Datum::Float(number, _)) => number == 0.0,
-        Some(Datum::Decimal(number)) => number.is_zero(),
-        Some(Datum::Bytes(bytes) | Datum::Bits(bytes, _)) => bytes.iter().all(|byte| *byte == 0),
-        Some(Datum::Date(date)) => date == EPOCH.date(),
-        Some(Datum::Time(time)) => time.is_zero(),
-        Some(Datum::Moment(moment)) => moment.instant(&TimeZone::UTC).is_zero(),
-        // This covers numbers, times, UUIDs and intervals as strings.
-        Some(Datum::Text(text)) => {
-            let rest = text.strip_prefix("1970-01-01").unwrap_or(text);
-            ["", "{}", "P0Y0M0DT0H0M0S"].contains(&rest) || rest.contains('0') && rest.chars().all(|it| "0.:-TZ".contains(it))
+/// Returns the type that a new column for the entry would get, if `column` has another kind.
+fn other_type(entry: &Entry, column: &Column, is_key: bool, dialect: Dialect) -> Option<String> {
+    let (ty, name) = column_type(entry.schema?, is_key.then_some(MAX_KEY_BYTES / 3), dialect);
+    (std::mem::discriminant(&ty) != std::mem::discriminant(&column.ty) && !entry.value.is_null()).then_some(name)
+}
+
+/// Divides MySQL's key length among the key's strings and byte arrays.
+fn bytes_per_key_column(keys: &[Entry]) -> usize {
+    let (mut left, mut count) = (MAX_KEY_BYTES, 0_usize);
+    for schema in keys.iter().filter_map(|key| key.schema) {
+        match column_type(schema, None, Dialect::Mysql).0 {
+            SqlType::Text(_) | SqlType::Bytes => count += 1,
+            // At most a CHAR(36), or else a DECIMAL(65).
+            ty => left = left.saturating_sub(if ty == SqlType::Other { 144 } else { 32 }),
         }
-        Some(Datum::Far(_) | Datum::Nested(_)) | None => false,
     }
+    (left / count.max(1)).min(MAX_KEY_BYTES / 3)
+}
+
+/// Returns how to make a table's key compare exactly.
+pub(super) async fn collation_advice(connection: &mut Connection, id: &TableId, change: &Change<'_>, dialect: Dialect) -> Result<String> {
+    if dialect == Dialect::Sqlite {
+        return Ok("create the table without COLLATE on its key".to_owned());
+    }
+    let (collation, mut statements) = (key_collation(connection, dialect).await?, Vec::new());
+    let columns = connection.describe(id).await?.map(|table| table.columns).unwrap_or_default();
+    for key in &change.entries[..change.key_count] {
+        if let Some(Column { name, has_loose_collation: true, .. }) = find_column(&columns, key.name) {
+            statements.push(alter_sql(connection, id, name, Alteration::Collate(&collation), dialect).await?);
+        }
+    }
+    Ok(format!("run: {}", statements.join("; ")))
 }
 
 /// Returns the collation clause for a string key. MySQL's default would merge the keys "a" and "A",
@@ -203,18 +240,16 @@ async fn key_collation(connection: &mut Connection, dialect: Dialect) -> Result<
     if dialect != Dialect::Mysql {
         return Ok(String::new());
     }
-    let mut name = "utf8mb4_bin";
-    connection.query("SELECT collation_name FROM information_schema.collations WHERE collation_name LIKE 'utf8mb4%bin'").await?;
-    while let Some(row) = connection.next_row().await? {
-        let is_named = |exact: &&str| row.first().and_then(Cell::as_text) == Some(*exact);
-        name = ["utf8mb4_nopad_bin", "utf8mb4_0900_bin"].into_iter().find(is_named).unwrap_or(name);
-    }
+    let query =
+        "SELECT collation_name FROM information_schema.collations WHERE collation_name IN ('utf8mb4_nopad_bin', 'utf8mb4_0900_bin')";
+    let name = connection.texts(query, 0).await?.pop().unwrap_or_else(|| "utf8mb4_bin".to_owned());
     Ok(format!(" COLLATE {name}"))
 }
 
-/// Returns a new column's type and its SQL type name.
-fn column_type(schema: &Schema, is_key: bool, dialect: Dialect) -> (SqlType, String) {
+/// Returns a new column's type and its SQL type name. `key_bytes` is the size of a key column.
+fn column_type(schema: &Schema, key_bytes: Option<usize>, dialect: Dialect) -> (SqlType, String) {
     let is_mysql = dialect == Dialect::Mysql;
+    let (key_text, key_binary) = key_bytes.map(|bytes| (format!("VARCHAR({})", bytes / 4), format!("VARBINARY({bytes})"))).unzip();
     let (ty, [postgres, mysql, sqlite]) = match (schema.logical(), debezium_name(schema).unwrap_or_default(), &schema.ty) {
         (Some(Logical::Decimal), ..) | (_, "data.VariableScaleDecimal", _) if is_mysql => {
             let scale = schema.scale().unwrap_or(30).clamp(0, 30);
@@ -233,7 +268,7 @@ fn column_type(schema: &Schema, is_key: bool, dialect: Dialect) -> (SqlType, Str
         (_, "time.MicroDuration" | "time.Interval", _) if dialect == Dialect::Postgres => (SqlType::Other, ["INTERVAL"; 3]),
         (_, "data.Uuid", _) => (SqlType::Other, ["UUID", "CHAR(36)", "TEXT"]),
         (_, _, Type::Array(element)) if dialect == Dialect::Postgres && !matches!(element.ty, Type::Map(..) | Type::Struct(_)) => {
-            let (inner, name) = column_type(element, false, dialect);
+            let (inner, name) = column_type(element, None, dialect);
             return (if matches!(inner, SqlType::Array(_)) { inner } else { SqlType::Array(Box::new(inner)) }, format!("{name}[]"));
         }
         (_, "data.Json", _) | (_, _, Type::Array(_) | Type::Map(..) | Type::Struct(_)) => (SqlType::Json, ["JSONB", "JSON", "TEXT"]),
@@ -244,9 +279,8 @@ fn column_type(schema: &Schema, is_key: bool, dialect: Dialect) -> (SqlType, Str
         (_, _, Type::Int64) => (SqlType::Integer(64), ["BIGINT", "BIGINT", "INTEGER"]),
         (_, _, Type::Float32) => (SqlType::Float64, ["REAL", "FLOAT", "REAL"]),
         (_, _, Type::Float64) => (SqlType::Float64, ["DOUBLE PRECISION", "DOUBLE", "REAL"]),
-        (_, _, Type::String) if is_key => (SqlType::Text(None), ["TEXT", "VARCHAR(256)", "TEXT"]),
-        (_, _, Type::String) => (SqlType::Text(None), ["TEXT", "LONGTEXT", "TEXT"]),
-        (_, _, Type::Bytes) => (SqlType::Bytes, ["BYTEA", if is_key { "VARBINARY(1024)" } else { "LONGBLOB" }, "BLOB"]),
+        (_, _, Type::String) => (SqlType::Text(None), ["TEXT", key_text.as_deref().unwrap_or("LONGTEXT"), "TEXT"]),
+        (_, _, Type::Bytes) => (SqlType::Bytes, ["BYTEA", key_binary.as_deref().unwrap_or("LONGBLOB"), "BLOB"]),
     };
     let name = match dialect {
         Dialect::Postgres => postgres,

@@ -19,7 +19,7 @@ use ottla_wire::common::pattern::Pattern;
 use super::keys::{SINGLE_SOURCE, patterns};
 use super::loss::Loss;
 use super::naming::Naming;
-use crate::database::{Connection, to_fatal_error};
+use crate::database::Connection;
 use crate::dialect::{Dialect, TableId};
 use crate::driver::find_column;
 
@@ -119,15 +119,29 @@ impl Truncates {
         may_be_merged: bool,
     ) -> Option<Loss> {
         let name = table.to_string();
-        let topics_name_tables = !self.has_transforms && !naming.uses_source;
-        let leads_here = |other: &String| naming.table_of(other, None).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name));
+        let [topic, connector, database, schema, source_table] = feed;
+        // If this source does not route, the names of its other topics give their `source` fields.
+        let source_of = |other: &str| {
+            let (namespace, table) = other.strip_prefix(connector)?.strip_prefix('.')?.split_once('.')?;
+            let fields = [
+                ("name", connector),
+                ("db", if schema.is_empty() { namespace } else { database }),
+                ("schema", namespace),
+                ("table", table),
+            ];
+            (!table.contains('.')).then(|| Value::Map(fields.into_iter().map(|(name, text)| (name.into(), text.into())).collect()))
+        };
+        let table_of = |other: &String| naming.table_of(other, source_of(other).as_ref());
+        // The topic with the source's own name has only schema changes.
+        let topics_name_tables =
+            !self.has_transforms && (!naming.uses_source || others.iter().all(|other| other == connector || table_of(other).is_ok()));
+        let leads_here = |other: &String| table_of(other).is_ok_and(|it| it.to_string().eq_ignore_ascii_case(&name));
         let has_several_feeds = self.seen.get(table).is_some_and(|seen| seen.feed.is_none());
         if has_several_feeds || (topics_name_tables && others.iter().any(leads_here)) {
             return Some(Loss::TruncateOfSharedTable);
         } else if self.single_source.iter().any(|pattern| pattern.is_match(&name).unwrap_or(false)) {
             return None;
         }
-        let [topic, connector, database, schema, source_table] = feed;
         let is_own_topic = topic == [connector, if schema.is_empty() { database } else { schema }, source_table].join(".");
         let is_alone = is_own_topic && !may_be_merged && (others.is_empty() || topics_name_tables);
         (!is_alone).then_some(Loss::TruncateOfUnknownSources)
@@ -162,12 +176,7 @@ pub(super) async fn has_cascade(connection: &mut Connection, table: &TableId, di
                AND k.on_delete IN {actions}"
         ),
     };
-    connection.query(&query).await.map_err(to_fatal_error)?;
-    let mut is_found = false;
-    while connection.next_row().await.map_err(to_fatal_error)?.is_some() {
-        is_found = true;
-    }
-    Ok(is_found)
+    Ok(!connection.texts(&query, 0).await?.is_empty())
 }
 
 #[cfg(test)]
@@ -196,6 +205,9 @@ mod tests {
             ("${topic}", "", "orders", "", unknown),
             ("${topic}", "", "shop.a.orders_all", "", unknown),
             ("${topic}", "transforms", "shop.a.orders", "shop.a.items", unknown),
+            ("${source.table}", "", "shop.a.orders", "shop,shop.a.items", None),
+            ("${source.table}", "", "shop.a.orders", "shop.b.orders", shared),
+            ("${source.table}", "", "shop.a.orders", "other.a.items", unknown),
             ("${source.table}", "", "shop.a.orders", "old_orders", unknown),
             ("${source.table}", "single=items", "shop.a.orders", "old_orders", unknown),
             ("${source.table}", "single=items, ord.*", "orders", "old_orders", None),

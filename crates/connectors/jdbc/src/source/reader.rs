@@ -17,7 +17,7 @@ use super::position::{self, Position};
 use super::query::{self, Query};
 use super::rows::RowReader;
 use crate::database::{Connection, Database, to_fatal_error};
-use crate::dialect::{Dialect, TableId};
+use crate::dialect::TableId;
 use crate::driver::Cell;
 
 /// How long a query stays open while the task is not polled. It holds locks and row versions.
@@ -92,13 +92,8 @@ impl Reader {
 
     async fn connect(&self) -> Result<Connection> {
         let mut connection = self.database.connect(&self.context).await?;
-        match (&self.settings.isolation, self.settings.dialect) {
-            (Some(level), Dialect::Postgres) => {
-                connection.command(&format!("SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL {level}")).await?;
-            }
-            (Some(level), Dialect::Mysql) => connection.command(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}")).await?,
-            // SQLite's transactions are always serializable.
-            _ => {}
+        if let Some(level) = &self.settings.isolation {
+            connection.set_isolation(level).await?;
         }
         Ok(connection)
     }

@@ -261,7 +261,7 @@ impl DiscrepancyCollector<'_> {
         let is_told = match new.default {
             _ if new.is_generated || new.is_auto_increment => false,
             None => new.is_optional && !(new.kind == Kind::Timestamp && self.unseen.has_implicit_defaults),
-            Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config)).exact_default().is_some(),
+            Some(_) => Converter::new(new.clone(), ValueModes::new(&self.unseen.settings.config)).has_usable_default(),
         };
         (!is_told).then_some(COLUMN_BACKFILLED)
     }

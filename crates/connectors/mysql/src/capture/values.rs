@@ -10,10 +10,10 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use ottla_connect_api::{Bytes, Config, Schema, SchemaRef, Struct, Type, Value};
-use ottla_connector_capture::Modes;
 use ottla_connector_capture::types::{
     self, ConversionResult, DAY_MICROS, DecimalMode, TimeMode, epoch_days, logical_schema, zoned_timestamp,
 };
+use ottla_connector_capture::{Modes, is_placeholder_default};
 
 use super::binlog::{Cell, Moment, uuid};
 use super::charset::Charset;
@@ -231,6 +231,11 @@ impl Converter {
             }
             _ => return Err(TYPE_MISMATCH),
         })
+    }
+
+    /// Returns whether a sink that adds this column gives existing rows the right value.
+    pub(super) fn has_usable_default(&self) -> bool {
+        self.exact_default().is_some_and(|default| !is_placeholder_default(&self.schema, &default))
     }
 
     /// Returns the column's default, if it is a constant that converts losslessly.

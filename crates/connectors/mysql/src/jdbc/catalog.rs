@@ -39,7 +39,7 @@ pub(super) fn describe_queries(id: &TableId) -> [String; 3] {
         format!(
             "SELECT column_name, data_type, character_maximum_length, numeric_precision, numeric_scale, datetime_precision,
                  is_nullable, column_default IS NOT NULL AND (is_nullable = 'NO' OR column_default <> 'NULL'),
-                 extra, column_type, TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW())
+                 extra, column_type, TIMESTAMPDIFF(SECOND, UTC_TIMESTAMP(), NOW()), collation_name
              FROM information_schema.columns WHERE {condition} ORDER BY ordinal_position"
         ),
         format!(
@@ -57,6 +57,7 @@ pub(super) fn table([tables, columns, indexes]: [Vec<TextRow>; 3]) -> Option<Tab
         kind,
         columns: columns.iter().map(column).collect(),
         has_transactions: field(table, 1) != "NO",
+        may_have_rules: true,
         unique_keys: (kind == TableKind::Table).then_some(unique_keys),
     })
 }
@@ -89,6 +90,12 @@ fn column(row: &TextRow) -> Column {
         _ => SqlType::Other,
     };
     let extra = field(row, 8);
+    let bits = [("tinyint", 8), ("smallint", 16), ("mediumint", 24), ("int", 32)].into_iter().find(|(name, _)| *name == field(row, 1));
+    let range = bits
+        .map(|(_, bits)| 1_i64 << bits)
+        .map(|count| if field(row, 9).contains("unsigned") { (0, count - 1) } else { (-count / 2, count / 2 - 1) });
+    let has_loose_collation =
+        matches!(ty, SqlType::Text(_)) && !["_nopad_bin", "_0900_bin"].iter().any(|end| field(row, 11).ends_with(end));
     Column {
         name: field(row, 0).to_owned(),
         ty,
@@ -97,6 +104,8 @@ fn column(row: &TextRow) -> Column {
         auto_increment: extra.contains("auto_increment"),
         is_computed: extra.contains("VIRTUAL GENERATED") || extra.contains("STORED GENERATED"),
         is_identity: false,
+        has_loose_collation,
+        range,
     }
 }
 

@@ -36,7 +36,7 @@ impl Driver for MysqlDriver {
         // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let seconds = (login.limit.as_secs() * 9 / 10).max(1);
         let limits = format!("SET autocommit = 1, lock_wait_timeout = {seconds}, innodb_lock_wait_timeout = {seconds}");
-        options.init = vec![SQL_MODE.to_owned(), limits];
+        options.init.extend([SQL_MODE.to_owned(), limits]);
         Ok(Box::new(MysqlSession { connection: options.connect().await?, nulls_zero_dates, columns: Vec::new() }))
     }
 }
@@ -108,6 +108,10 @@ impl Session for MysqlSession {
     async fn next_row(&mut self) -> Result<Option<Row>> {
         let row = QueryResult::<BinaryProtocol>::new(&mut self.connection).next().await.map_err(to_connect_error)?;
         Ok(row.map(|row| row.unwrap().into_iter().zip(&self.columns).map(|(value, column)| self.cell(value, column)).collect()))
+    }
+
+    async fn set_isolation(&mut self, level: &str) -> Result<()> {
+        self.command(&format!("SET SESSION TRANSACTION ISOLATION LEVEL {level}")).await
     }
 
     async fn tables(&mut self) -> Result<Vec<TableEntry>> {

@@ -53,6 +53,9 @@ pub(super) fn options(url: &Url) -> Result<(Options, bool), String> {
     };
     options.truststore = path(["trustCertificateKeyStoreUrl", "serverSslCert"]);
     options.keystore = path(["clientCertificateKeyStoreUrl", "keyStore"]);
+    // Other variables, such as the time zone, could change values without the connector knowing.
+    let checks = [("foreign_key_checks=0", 0), ("foreign_key_checks=OFF", 0), ("foreign_key_checks=1", 1)];
+    options.init.extend(parameters.choice("sessionVariables", &checks)?.map(|value| format!("SET foreign_key_checks = {value}")));
     parameters.choice("characterEncoding", &[("UTF-8", ()), ("utf8", ()), ("utf8mb4", ())])?;
     let zero_dates = [("CONVERT_TO_NULL", true), ("convertToNull", true), ("EXCEPTION", false)];
     let nulls_zero_dates = parameters.choice("zeroDateTimeBehavior", &zero_dates)?.unwrap_or(url.is_mariadb);

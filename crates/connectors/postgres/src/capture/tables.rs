@@ -3,7 +3,7 @@
 use ottla_connect_api::internal::Discrepancy;
 use ottla_connect_api::{ConnectError, Field, Result, Schema, SchemaRef, Type, Value};
 use ottla_connector_capture::types::ConversionResult;
-use ottla_connector_capture::{Column, DatabaseFlavor, Events, Reselect, Snapshot, Source, Table, TableId};
+use ottla_connector_capture::{Column, DatabaseFlavor, Events, Reselect, Snapshot, Source, Table, TableId, is_placeholder_default};
 use ottla_wire::common::escape;
 use ottla_wire::internal::SharedSort;
 
@@ -108,13 +108,14 @@ fn schema_of(attribute: &Attribute, kind: &Kind, types: &Types, forms: &ValueMod
     Some(schema.into())
 }
 
-/// Returns whether a column's schema default equals `text`, where `None` means null.
+/// Returns whether the default that sinks give to a new column equals `text`. `None` means null.
 pub(super) fn has_default(attribute: &Attribute, types: &Types, forms: &ValueModes, text: Option<&str>) -> bool {
     let kind = kinds::resolve(types, attribute.type_oid, attribute.modifier).kind;
     let Some(schema) = schema_of(attribute, &kind, types, forms, attribute.key_position.is_some()) else { return true };
-    let Some(text) = text else { return schema.default.is_none() };
+    let default = schema.default.as_ref().filter(|default| !is_placeholder_default(&schema, default));
+    let Some(text) = text else { return default.is_none() };
     let value = values::convert(&kind, &schema, forms, text);
-    losses::loss(&kind, forms, text).is_none() && value.is_ok_and(|value| schema.default == Some(value))
+    losses::loss(&kind, forms, text).is_none() && value.is_ok_and(|value| default == Some(&value))
 }
 
 struct Conversion {

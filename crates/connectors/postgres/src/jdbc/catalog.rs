@@ -9,7 +9,7 @@ pub(super) const TABLES: &str = "
     FROM pg_catalog.pg_class c JOIN pg_catalog.pg_namespace n ON n.oid = c.relnamespace
     WHERE c.relkind IN ('r', 'p', 'v', 'm', 'f') AND n.nspname !~ '^pg_' AND n.nspname <> 'information_schema'";
 
-fn field(row: &SimpleQueryRow, at: usize) -> &str {
+pub(super) fn field(row: &SimpleQueryRow, at: usize) -> &str {
     row.try_get(at).ok().flatten().unwrap_or_default()
 }
 
@@ -41,7 +41,8 @@ pub(super) fn columns_sql(id: &TableId) -> String {
              FROM resolved r JOIN pg_catalog.pg_type t ON t.oid = r.type WHERE {HAS_INNER})
          SELECT c.relkind, a.attname, r.type, r.modifier, t.typname, r.is_array, a.attnotnull, a.atthasdef,
              a.attidentity <> '' OR pg_get_expr(d.adbin, d.adrelid) LIKE 'nextval(%', a.attgenerated <> '', a.attidentity = 'a',
-             scale(0::money::numeric), substring(1.5::money::text FROM '1([^0-9]+)5')
+             scale(0::money::numeric), substring(1.5::money::text FROM '1([^0-9]+)5'), c.relhastriggers OR c.relkind = 'p',
+             t.typname = 'citext' OR (SELECT NOT collisdeterministic FROM pg_catalog.pg_collation WHERE oid = a.attcollation)
          FROM resolved r
          JOIN pg_catalog.pg_type t ON t.oid = r.type AND NOT {HAS_INNER}
          JOIN pg_catalog.pg_class c ON c.oid = r.attrelid
@@ -57,12 +58,15 @@ pub(super) fn table(rows: &[SimpleQueryRow]) -> Option<Table> {
         let [is_array, is_required, has_default, auto_increment, is_computed, is_identity] =
             [5, 6, 7, 8, 9, 10].map(|at| field(row, at) == "t");
         let ty = if is_array { SqlType::Array(Box::new(declared_type(row))) } else { declared_type(row) };
-        Column { name: field(row, 1).to_owned(), ty, nullable: !is_required, has_default, auto_increment, is_computed, is_identity }
+        let range = if let SqlType::Integer(bits @ ..64) = ty { Some((i64::MIN >> (64 - bits), i64::MAX >> (64 - bits))) } else { None };
+        let (name, has_loose_collation) = (field(row, 1).to_owned(), field(row, 14) == "t");
+        Column { name, ty, nullable: !is_required, has_default, auto_increment, is_computed, is_identity, has_loose_collation, range }
     };
     Some(Table {
         kind: kind(field(rows.first()?, 0)),
         columns: rows.iter().map(column).collect(),
         has_transactions: true,
+        may_have_rules: field(rows.first()?, 13) == "t",
         unique_keys: None,
     })
 }

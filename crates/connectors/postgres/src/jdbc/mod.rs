@@ -1,4 +1,7 @@
 //! The PostgreSQL driver for the JDBC connectors. Values are sent as text for the server to parse.
+//!
+//! Invariant: no setting or prepared statement outlives its transaction, because a pooler may then
+//! give the server connection to another client.
 
 mod catalog;
 mod url;
@@ -30,20 +33,28 @@ impl Driver for PostgresDriver {
 
     async fn connect(&self, login: &ConnectOptions) -> Result<Box<dyn Session>> {
         let (options, schemas) = url::options(&login.url).map_err(ConnectError::config)?;
-        let mut session = PostgresSession { connection: options.connect().await?, rows: None, is_binary: Vec::new() };
         // Set a lock timeout, because a server waiting for a lock does not notice a disconnect.
         let lock_ms = (login.limit.as_millis() * 9 / 10).clamp(1, i32::MAX as u128);
-        let mut sql = format!("SET DateStyle = ISO; SET bytea_output = hex; SET extra_float_digits = 3; SET lock_timeout = {lock_ms}");
+        let mut settings = format!(
+            "SET LOCAL DateStyle = ISO; SET LOCAL bytea_output = hex; SET LOCAL extra_float_digits = 3; SET LOCAL lock_timeout = {lock_ms}"
+        );
         if let Some(schemas) = schemas {
-            sql += &format!("; SELECT set_config('search_path', {}, false)", Dialect::Postgres.string(&schemas));
+            settings += &format!("; SELECT set_config('search_path', {}, true)", Dialect::Postgres.string(&schemas));
         }
-        session.command(&sql).await?;
+        let connection = options.connect().await?;
+        // A pooler may not contact the server until the first statement.
+        connection.client.batch_execute(&settings).await.map_err(to_connect_error)?;
+        let session = PostgresSession { connection, settings, type_lookups: String::new(), rows: None, is_binary: Vec::new() };
         Ok(Box::new(session))
     }
 }
 
 struct PostgresSession {
     connection: Connection,
+    /// The statements that begin each transaction, including the implicit one of a simple query.
+    settings: String,
+    /// The `PREPARE` statements that restore what [`Self::release_type_lookups`] has deallocated.
+    type_lookups: String,
     rows: Option<Pin<Box<SimpleQueryStream>>>,
     /// For each column of the query, whether it is a `bytea`.
     is_binary: Vec<bool>,
@@ -51,8 +62,29 @@ struct PostgresSession {
 
 impl PostgresSession {
     async fn all_rows(&mut self, sql: &str) -> Result<Vec<SimpleQueryRow>> {
-        let messages = self.connection.client.simple_query(sql).await.map_err(to_connect_error)?;
-        Ok(messages.into_iter().filter_map(|message| if let SimpleQueryMessage::Row(row) = message { Some(row) } else { None }).collect())
+        let mut rows = Vec::new();
+        for message in self.connection.client.simple_query(&format!("{}; {sql}", self.settings)).await.map_err(to_connect_error)? {
+            match message {
+                SimpleQueryMessage::RowDescription(_) => rows.clear(),
+                SimpleQueryMessage::Row(row) => rows.push(row),
+                _ => {}
+            }
+        }
+        Ok(rows)
+    }
+
+    /// Deallocates the statements that tokio-postgres prepares to look up user-defined types. It
+    /// expects them to last as long as the connection.
+    async fn release_type_lookups(&mut self) -> Result<()> {
+        let query = "SELECT name, statement, from_sql FROM pg_prepared_statements WHERE prepare_time >= now() AND name ~ '^s[0-9]+$'";
+        for row in self.all_rows(query).await? {
+            let [name, statement, is_restored] = [0, 1, 2].map(|at| catalog::field(&row, at));
+            if is_restored != "t" {
+                self.type_lookups += &format!("PREPARE {name} AS {statement};");
+            }
+            self.connection.client.batch_execute(&format!("DEALLOCATE {name}")).await.map_err(to_connect_error)?;
+        }
+        Ok(())
     }
 
     fn row(&self, row: &SimpleQueryRow) -> Result<Row> {
@@ -68,7 +100,8 @@ impl PostgresSession {
 #[async_trait]
 impl Session for PostgresSession {
     async fn command(&mut self, sql: &str) -> Result<()> {
-        self.connection.client.batch_execute(sql).await.map_err(to_connect_error)
+        let sql = if matches!(sql, "COMMIT" | "ROLLBACK") { sql.to_owned() } else { format!("{}; {sql}", self.settings) };
+        self.connection.client.batch_execute(&sql).await.map_err(to_connect_error)
     }
 
     async fn execute(&mut self, statements: Vec<Statement>) -> Result<Vec<u64>> {
@@ -93,12 +126,17 @@ impl Session for PostgresSession {
         let client = &self.connection.client;
         // Prepare the statement to get column types, then run a simple query to get text values.
         // The transaction's lock prevents DDL between the two.
-        client.batch_execute("BEGIN").await.map_err(to_connect_error)?;
+        client.batch_execute(&format!("BEGIN; {}; {}", self.settings, self.type_lookups)).await.map_err(to_connect_error)?;
         let statement = client.prepare(sql).await.map_err(to_connect_error)?;
         let columns = statement.columns().iter().map(|it| Column::new(it.name(), catalog::sql_type(it.type_(), it.type_modifier())));
         let columns: Vec<Column> = columns.collect();
         self.is_binary = columns.iter().map(|column| column.ty == SqlType::Bytes).collect();
+        let has_custom_type = statement.columns().iter().any(|column| Type::from_oid(column.type_().oid()).is_none());
         drop(statement);
+        if has_custom_type || !self.type_lookups.is_empty() {
+            self.release_type_lookups().await?;
+        }
+        let client = &self.connection.client;
         self.rows = Some(Box::pin(client.simple_query_raw(&format!("{sql}\n; COMMIT")).await.map_err(to_connect_error)?));
         Ok(columns)
     }
@@ -112,6 +150,11 @@ impl Session for PostgresSession {
             }
         }
         Ok(None)
+    }
+
+    async fn set_isolation(&mut self, level: &str) -> Result<()> {
+        self.settings.insert_str(0, &format!("SET TRANSACTION ISOLATION LEVEL {level}; "));
+        Ok(())
     }
 
     async fn tables(&mut self) -> Result<Vec<TableEntry>> {

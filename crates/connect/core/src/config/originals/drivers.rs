@@ -12,7 +12,7 @@ use super::{Rule, RuleKey, entries};
 pub(in crate::config) const SUPPORTED: &str = "user password options currentSchema ApplicationName tcpKeepAlive connectTimeout loginTimeout \
     socketTimeout ssl sslmode sslfactory sslrootcert sslcert sslkey sslpassword useSSL requireSSL verifyServerCertificate \
     trustServerCertificate trustCertificateKeyStoreUrl serverSslCert clientCertificateKeyStoreUrl keyStore characterEncoding \
-    zeroDateTimeBehavior foreign_keys journal_mode synchronous busy_timeout";
+    zeroDateTimeBehavior sessionVariables foreign_keys journal_mode synchronous busy_timeout";
 
 const CONNECTION_RULES: &[Rule] = &[
     (
