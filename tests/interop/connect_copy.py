@@ -219,7 +219,7 @@ def whole_events(rig: Rig) -> None:
         "INSERT INTO parents VALUES (1, 'c'); INSERT INTO kids VALUES (1)"
     )
     rig.produce("parents", changes("parents", "t", "c1"))
-    rig.worker.run("parents", whole(rig, "parents", made))
+    rig.worker.run("parents", whole(rig, "parents", made | {"replica.mode": "never"}))
     expect_ledger(rig, "parents", ("parents", None, "cascading-truncate"))
     rig.expect("SELECT parent FROM kids", ["1"])
     rig.sql("DROP TABLE kids")
@@ -242,7 +242,7 @@ def placeholders(rig: Rig) -> None:
 
 
 def new_columns(rig: Rig) -> None:
-    """Old rows get no made-up value, and a null stays null in a column that has a default."""
+    """Old rows get a default other than the epoch, and a null stays null in a column that has a default."""
     required = {"optional": False}
     at = TEXT | required | {"name": "io.debezium.time.ZonedTimestamp"}
     added = [("at", at | {"default": "1970-01-01T00:00:00Z"}, "2024-01-01T00:00:00Z")]
@@ -254,8 +254,8 @@ def new_columns(rig: Rig) -> None:
     rig.worker.run("grows", whole(rig, "grows", COPIES | {"schema.evolution": "basic"}))
     rig.expect("SELECT count(at) FROM grows", ["1"])
     select = "SELECT serial, bare, zero, credit FROM grows ORDER BY id"
-    rig.expect(select, ["||0|100", "7|8|0|"])
-    expect_ledger(rig, "grows", *[("grows", it[0], "unknown-old-values") for it in added])
+    rig.expect(select, ["0||0|100", "7|8|0|"])
+    assert not ledger(rig, "grows")
     # An application's own schema keeps its default, whatever it is called.
     own = struct(("id", INT, 1), ("credit", INT | {"default": 100}, 5))
     own["schema"]["name"] = "com.acme.Value"

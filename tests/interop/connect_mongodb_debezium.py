@@ -202,7 +202,7 @@ def unlike_documents(rig):
         transform = f"{PACKAGE}.transforms.ExtractNewDocumentState"
         assert transform in rig.worker.wait_for_failure("to-unlike")
         rig.worker.put("to-unlike", sink | {"transforms": "u", "transforms.u.type": transform})
-        kinds = ("kept-column", "converted-text", "converted-key")
+        kinds = ("converted-text", "converted-key")
         rig.expect_ledger("to-unlike", *(("a", kind) for kind in kinds))
         rows = copy.execute("SELECT id, zip, note FROM a ORDER BY id").fetchall()
     assert rows == [(1, 1067, "mine"), (2, None, None)], rows

@@ -35,6 +35,7 @@ NOT_IN_ONCE = (
     # A case that runs on another database server, or on another version of the same one.
     r"connect-jdbc-(mariadb|mysql)-(?!every-type|rows-that-do-not-fit|outages).*",
     r"connect-copy-(mariadb|mysql)-(?!every-type|long-keys).*",
+    r"connect-targets-mariadb-.*",
     r"connect-mysql-capture-(?!first-run|every-type|failover|ledger-definitions).*",
     r"connect-snapshots-(mysql-.*|mariadb-at-least-once)",
     r"connect-postgres-ledger-.*-(oldest|newest)",

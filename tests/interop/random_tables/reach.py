@@ -38,7 +38,6 @@ OF_MIGRATIONS = {
     "altered-column": [VALUE],
     "renamed-column": [VALUE],
     "rewritten-column": [VALUE],
-    "unknown-old-values": [VALUE],
 }
 #: What can happen to any row.
 OF_ALL_ROWS = {

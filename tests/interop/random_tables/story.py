@@ -103,7 +103,6 @@ class Story:
         self.make_cascade()
 
     def make_cascade(self):
-        """The copy lacks the foreign key, because the topics of two tables have no common order."""
         parent, child = self.table(self.some_ordinary()), self.table(self.some_ordinary())
         parents = [f"(SELECT {end}(id) FROM {parent.name})" for end in ("min", "max")]
         child.columns.append(Column("parent", Type("int", parents), parents))
@@ -111,7 +110,7 @@ class Story:
         on_delete = self.random.choice(["CASCADE", "SET NULL"])
         key = f"FOREIGN KEY (parent) REFERENCES {parent.name} (id)"
         sql = f"ALTER TABLE {child.name} ADD {key} ON DELETE {on_delete} ON UPDATE CASCADE"
-        self.creation.append(Statement(child.name, sql))
+        self.creation.append(both(child, sql))
         self.migrated[child.name] = ["cascade"]
         self.plan[-1].append((self.delete_parent, parent))
 
