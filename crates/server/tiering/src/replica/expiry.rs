@@ -14,6 +14,9 @@ use ottla_wire::internal::SharedSort;
 use super::{MAX_SEARCHES, Step, TieringRound};
 use crate::{MAX_SEGMENTS_PER_BATCH, text};
 
+/// Kafka's default interval between retention checks of remote segments.
+const MAX_EXPIRY_DELAY_MS: i64 = 30_000;
+
 impl TieringRound<'_> {
     pub(super) async fn expire(&mut self) -> Result<(), String> {
         if self.retention_start_offset().await? > self.history.log_start_offset {
@@ -44,9 +47,11 @@ impl TieringRound<'_> {
         }
         let local: Vec<(i64, u64)> = self.local.iter().map(|segment| (segment.base_offset, segment.size_bytes)).collect();
         let (retention, now_ms) = (Retention { ms: config.retention_ms, bytes: config.retention_bytes }, self.tiering.clock.now_ms());
-        let expiry = self.view(|view| view.expiry(retention, &local, now_ms))?;
+        // All partitions expire at the same instants, so that their log starts share an object.
+        let step_ms = (self.tiering.interval().as_millis() as i64).clamp(1, MAX_EXPIRY_DELAY_MS);
+        let expiry = self.view(|view| view.expiry(retention, &local, now_ms - now_ms % step_ms))?;
         if let Some(next_ms) = expiry.next_ms {
-            self.schedule_round_in(next_ms.abs_diff(now_ms));
+            self.schedule_round_in((next_ms.saturating_add(step_ms - 1) / step_ms * step_ms).abs_diff(now_ms));
         }
         Ok(expiry.log_start_offset.min(self.history.last_stable_offset))
     }
