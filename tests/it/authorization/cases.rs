@@ -198,6 +198,10 @@ fn topic_cases(id: Uuid) -> Vec<Case> {
         case(&[(Create, C)], new_topic("t")).denied_with(TOPIC_DENIED),
         case(&[(Delete, topic("u"))], request!(DeleteTopicsRequest { topic_names: "u" })).versions(1..=5),
         case(&[(Delete, C)], request!(DeleteTopicsRequest { topics[{ name: "new" }] })).versions(6..=6).denied_with(TOPIC_DENIED),
+        case(&[(Delete, C)], request!(DeleteTopicsRequest { topic_names: "w" })).versions(1..=5)
+            .on_controller().denied_with(TOPIC_DENIED),
+        case(&[(Delete, C)], request!(DeleteTopicsRequest { topics[{ name: "x" }] })).versions(6..=6)
+            .on_controller().denied_with(TOPIC_DENIED),
     ]
 }
 

@@ -120,14 +120,17 @@ impl BackupState {
         }
     }
 
+    /// Has a checkpoint written now, and returns whether that has succeeded.
+    pub async fn request_checkpoint(&self) -> bool {
+        self.positions_requested.send_modify(|requests| *requests += 1);
+        let own = *self.positions_requested.borrow();
+        self.positions_answered.subscribe().wait_for(|(answered, _)| *answered >= own).await.is_ok_and(|answer| answer.1)
+    }
+
     /// Waits until the log start offsets are backed up, so that a restore cannot resurrect deleted
     /// records. Times out, because DeleteRecords must work while the bucket is unavailable.
     pub async fn store_log_starts(&self, timeout: Duration) {
-        self.positions_requested.send_modify(|requests| *requests += 1);
-        let own = *self.positions_requested.borrow();
-        let mut answers = self.positions_answered.subscribe();
-        let answer = tokio::time::timeout(timeout.min(OFFSETS_BACKUP_TIMEOUT), answers.wait_for(|(answered, _)| *answered >= own)).await;
-        if !matches!(answer, Ok(Ok(answer)) if answer.1) {
+        if tokio::time::timeout(timeout.min(OFFSETS_BACKUP_TIMEOUT), self.request_checkpoint()).await != Ok(true) {
             warn!("the new log start offsets are not backed up yet; until they are, a restore would bring deleted records back");
         }
     }

@@ -30,6 +30,8 @@ pub struct InterBrokerClient {
     request_timeout: Duration,
     metadata: Arc<MetadataCache>,
     connections: NodeConnections,
+    options: ConnectionOptions,
+    credentials: NodeCredentials,
     troubles: OutageLog,
 }
 
@@ -55,7 +57,9 @@ impl InterBrokerClient {
             listener_name: config.inter_broker_listener_name.clone(),
             request_timeout,
             metadata,
-            connections: NodeConnections::with_credentials(options, credentials),
+            connections: NodeConnections::with_credentials(options.clone(), credentials.clone()),
+            options,
+            credentials,
             troubles: OutageLog::default(),
         })
     }
@@ -112,6 +116,14 @@ impl InterBrokerClient {
         let image = self.metadata.image();
         let endpoint = image.cluster.broker(broker)?.listener(&self.listener_name)?;
         self.connections.call(Purpose::Coordination(R::KEY), (&endpoint.host, endpoint.port), request, self.request_timeout).await.ok()
+    }
+
+    /// Sends a slow request, which would delay others on a shared connection.
+    #[doc(hidden)]
+    pub async fn call_on_new_connection<R: Request>(&self, broker: i32, request: &R) -> Option<R::Response> {
+        let (image, connections) =
+            (self.metadata.image(), NodeConnections::with_credentials(self.options.clone(), self.credentials.clone()));
+        connections.call(Purpose::Coordination(R::KEY), self.address(&image, broker)?, request, self.request_timeout).await.ok()
     }
 
     /// Returns a broker's host and port, or `None` if it is fenced.

@@ -99,7 +99,8 @@ served_apis! {
     DeleteRecords(DeleteRecordsRequest): 0..=2 on Broker needs PerItem => delete_records;
     DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest): 0..=0 on Broker needs PerItem => delete_share_group_offsets;
     DeleteShareGroupState(DeleteShareGroupStateRequest): 0..=0 on Broker needs Cluster(ClusterAction) => delete_share_group_state;
-    DeleteTopics(DeleteTopicsRequest): 1..=6 on Both needs PerItem => delete_topics;
+    DeleteTopics(DeleteTopicsRequest): 1..=6 on Broker needs PerItem => delete_topics;
+    DeleteTopics(DeleteTopicsRequest): 1..=6 on Controller needs PerItem => delete_topics_on_controller;
     DescribeAcls(DescribeAclsRequest): 1..=3 on Both needs Cluster(Describe) => describe_acls;
     DescribeClientQuotas(DescribeClientQuotasRequest): 0..=1 on Broker needs Cluster(DescribeConfigs) => describe_client_quotas;
     DescribeCluster(DescribeClusterRequest): 0..=2 on Both needs PerItem => describe_cluster;

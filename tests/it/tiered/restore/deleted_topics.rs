@@ -7,6 +7,7 @@ use ottla::protocol::messages::MetadataRequest;
 use test_support::wait::wait_until;
 
 use super::fixture::{BACKUP, COMPACTED, Clients, WITH_ACLS, assert_refused, await_backup, reported_range, restore, try_restore};
+use crate::tiered::elections::break_store;
 use crate::tiered::fixture::{EARLIEST, LATEST_TIERED, TieredCluster, files};
 
 #[test]
@@ -26,7 +27,7 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     assert_refused(&try_restore(&tiered, &of_topic("t")), "exists");
     assert_refused(&try_restore(&tiered, &of_topic("typo")), "no deleted topic typo");
     let configs = tiered.tool("kafka-configs --describe --topic t");
-    for (topic, offsets) in [("t", 12..30), ("state", 0..6)] {
+    for (topic, offsets) in [("t", 12..35), ("state", 0..6)] {
         tiered.tool(&format!("kafka-topics --delete --topic {topic}"));
         for id in [1, 2] {
             let known = || tiered.node(id).connect().call(&MetadataRequest { topics: None, ..Default::default() }, 12).topics;
@@ -39,9 +40,9 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     }
     assert_eq!(tiered.tool("kafka-configs --describe --topic t"), configs);
     let group = tiered.tool("kafka-consumer-groups --describe --group readers");
-    assert!(group.lines().any(|line| line.split_whitespace().take(5).eq(["readers", "t", "0", "28", "30"])), "{group}");
-    tiered.produce("t", 30..45);
-    tiered.await_offset("t", LATEST_TIERED, 39);
+    assert!(group.lines().any(|line| line.split_whitespace().take(5).eq(["readers", "t", "0", "28", "35"])), "{group}");
+    tiered.produce("t", 35..46);
+    tiered.await_offset("t", LATEST_TIERED, 44);
     for id in [1, 2] {
         tiered.take(id).terminate();
         tiered.start_node(id);
@@ -59,6 +60,28 @@ fn deleted_topics_come_back_into_the_running_cluster() {
     tiered.tool("kafka-configs --alter --broker-defaults --add-config remote.log.deleted.topic.retention.ms=500");
     tiered.tool("kafka-topics --delete --topic state");
     wait_until("the backup is gone", || files(&folder).is_empty());
+}
+
+#[test]
+fn a_deletion_uploads_the_last_records_unless_the_store_is_down() {
+    let tiered = TieredCluster::start(2, &[BACKUP[0], BACKUP[2], "remote.backup.interval.ms=3600000"]);
+    let clients = Clients::new(tiered.bootstrap());
+    tiered.fill("lost", "1");
+    // Whichever broker gets the request, the other one leads two of the topics.
+    let topics = [("t1", "1", &[][..]), ("t2", "2", &[]), ("t3", "1", &COMPACTED), ("t4", "2", &COMPACTED)];
+    for (topic, leader, configs) in topics {
+        tiered.create(topic, leader, configs);
+        clients.write(topic, 0..5, true);
+        wait_until("the transaction has ended", || tiered.offset(topic, -1) == 6);
+    }
+    tiered.tool("kafka-topics --delete --topic t[1-4] --yes");
+    for (topic, ..) in topics {
+        let report = await_backup(&tiered, &format!("--topic {topic} --bootstrap-server {}", clients.servers), |_| true);
+        assert_eq!(reported_range(&report, topic), 0..6);
+    }
+    break_store(&tiered);
+    tiered.tool("kafka-topics --delete --topic lost");
+    tiered.await_log(1, "without their last records in the bucket");
 }
 
 #[test]

@@ -48,10 +48,10 @@ fn await_expiry(node: &Broker, topic: &str) {
     wait_until(format!("{topic} has expired"), || ottla(&line).stdout == format!("{topic}:0:30\n").as_bytes());
 }
 
-fn assert_keeps_records(node: &Broker) {
+fn assert_keeps_records(node: &Broker, count: i64) {
     tool(node, "configs --alter --topic control --add-config retention.ms=1");
     await_expiry(node, "control");
-    assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..30).map(|number| (number, number)).collect());
+    assert_eq!(Clients::new(node.address.to_string()).read("t", None), (0..count).map(|number| (number, number)).collect());
 }
 
 fn printed_options(output: &Output) -> String {
@@ -86,7 +86,7 @@ fn the_printed_command_keeps_what_the_old_properties_kept() {
         let output = restore_copy(&tiered, dir.path(), options);
         let node = start(&printed_options(&output));
         assert_eq!(warnings(output), announced);
-        assert_keeps_records(&node);
+        assert_keeps_records(&node, 30);
         assert!(tool(&node, "configs --describe --broker 1 --all").contains(" offsets.retention.minutes=999999 "));
 
         let advice = announced[0].as_str().and_then(|text| text.split_once(": ottla ")).expect("a command").1;
@@ -105,7 +105,7 @@ fn a_topic_that_was_deleted_before_the_restore_keeps_its_records_too() {
     lose_disks(&mut tiered, &[1]);
     let node = start(&printed_options(&try_restore(&tiered, &format!("--yes --data {}", tiered.data(9).display()))));
     expect_success(try_restore(&tiered, &format!("--topic t --bootstrap-server {}", node.address)));
-    assert_keeps_records(&node);
+    assert_keeps_records(&node, 35);
 }
 
 #[test]
@@ -127,7 +127,7 @@ fn each_broker_needs_the_longest_retention_of_the_old_ones() {
 
     tiered.configure(2, &["log.retention.ms=-1"]);
     assert_eq!(restore_and_start(&mut tiered, &[0, 1, 2])["warnings"], json!([]));
-    assert_keeps_records(tiered.node(2));
+    assert_keeps_records(tiered.node(2), 30);
     assert!(!tiered.tool("kafka-configs --describe --broker-defaults").contains("log."), "the properties still decide");
 }
 

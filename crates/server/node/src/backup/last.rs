@@ -11,7 +11,6 @@ use ottla_data_plane::context::Broker;
 use ottla_log::metadata::image::MetadataImage;
 use ottla_log::storage::log::Log;
 use ottla_replication::partition::Partition;
-use ottla_server_common::tasks::spawn_blocking;
 use ottla_tiered_storage::backup::Store;
 use ottla_tiered_storage::backup::cluster::{self, ReplicaOffsets, is_tiering_metadata_topic};
 use ottla_tiered_storage::{RemoteStorage, marker};
@@ -19,9 +18,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::rounds::{BackupLoop, is_compacted, position};
+use super::pending_uploads::{POLL_INTERVAL, PendingUpload, wait_for_uploads};
+use super::rounds::{BackupLoop, position};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const OWNER_CHECK_ATTEMPTS: u32 = 8;
 /// The number of logs backed up concurrently. High, because no clients are left to slow down.
 const MAX_CONCURRENT_LOGS: usize = 16;
@@ -60,7 +59,11 @@ impl ShutdownBackup {
             return None;
         }
         let mut waiting = Vec::new();
-        if timeout_at(begun + limit / 2, wait_for_uploads(&rounds, &mut waiting)).await.is_err()
+        let uploads = async {
+            waiting = rounds.map_logs(|_, partition, log| early_upload(partition, log)).await;
+            wait_for_uploads(&mut waiting).await;
+        };
+        if timeout_at(begun + limit / 2, uploads).await.is_err()
             && let Some(first) = waiting.first()
         {
             let (name, others) = (first.partition.topic_partition(), waiting.len() - 1);
@@ -177,47 +180,11 @@ fn changed_log(rounds: &BackupLoop, partition: &Arc<Partition>, log: &Log) -> Op
     let name = partition.topic_partition();
     let stored = rounds.backups.stored_logs().get(&(partition.topic_id(), name.partition)).copied();
     let has_changed = stored.is_none() || stored != log.latest_epoch().map(|epoch| (epoch, log.last_stable_offset()));
-    let is_due = has_changed && is_compacted(&name.topic, log) && log.log_end_offset() > 0 && !rounds.is_withheld(&name.topic);
+    let is_due = has_changed && rounds.is_backed_up(log);
     partition.log().ok().filter(|_| is_due).map(|log| (Arc::clone(partition), log))
 }
 
-/// A tiered partition whose records below `end_offset` are not all in the bucket.
-#[derive(Clone)]
-struct PendingUpload {
-    partition: Arc<Partition>,
-    end_offset: i64,
-    is_rolled: bool,
-}
-
-impl PendingUpload {
-    /// Returns the pending upload. Only topics with `remote.upload.interval.ms` allow early rolls.
-    fn from_partition(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
-        let config = log.tier_config().filter(|it| it.upload_interval_ms >= 0 && !it.copy_disable)?;
-        let is_delayed = config.copy_lag_ms != 0 && config.copy_lag_bytes != 0;
-        (!is_delayed).then(|| PendingUpload { partition: Arc::clone(partition), end_offset: log.log_end_offset(), is_rolled: false })
-    }
-
-    /// Rolls the active segment once earlier ones are uploaded. Returns false when finished.
-    fn advance(&mut self) -> bool {
-        let Some(log) = self.partition.leader_log(-1).ok().filter(|_| !self.partition.is_stalled()) else { return false };
-        let is_uploaded = log.log_start_offset().max(log.highest_remote_offset().map_or(0, |offset| offset + 1)) >= self.end_offset;
-        self.is_rolled = self.is_rolled || is_uploaded || self.partition.roll_for_upload();
-        !is_uploaded
-    }
-}
-
-/// Waits until the led partitions' current records are uploaded. `waiting` holds those pending.
-async fn wait_for_uploads(rounds: &Arc<BackupLoop>, waiting: &mut Vec<PendingUpload>) {
-    *waiting = rounds.map_logs(|_, partition, log| PendingUpload::from_partition(partition, log)).await;
-    while !waiting.is_empty() {
-        let mut rest = waiting.clone();
-        let advanced = spawn_blocking(move || {
-            rest.retain_mut(PendingUpload::advance);
-            rest
-        });
-        *waiting = advanced.await.unwrap_or_default();
-        if !waiting.is_empty() {
-            sleep(POLL_INTERVAL).await;
-        }
-    }
+/// Only topics with `remote.upload.interval.ms` allow early rolls.
+fn early_upload(partition: &Arc<Partition>, log: &Log) -> Option<PendingUpload> {
+    log.tier_config().filter(|it| it.upload_interval_ms >= 0).and_then(|_| PendingUpload::from_partition(partition, log))
 }

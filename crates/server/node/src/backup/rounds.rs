@@ -41,7 +41,7 @@ const MAX_TAIL_READERS: usize = 8;
 /// How long a checkpoint waits for the backups of logs. Slower ones continue in the background.
 const MAX_CHECKPOINT_DELAY: Duration = Duration::from_secs(2);
 
-pub(super) struct BackupLoop {
+pub(crate) struct BackupLoop {
     pub(super) broker: Arc<Broker>,
     pub(super) backups: Arc<BackupState>,
     pub(super) tiering: Arc<Tiering>,
@@ -98,7 +98,7 @@ fn topics_fingerprint(image: &MetadataImage) -> i64 {
 
 impl BackupLoop {
     /// Returns `None` if backups are disabled.
-    pub(super) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
+    pub(crate) fn from_broker(broker: &Arc<Broker>) -> Option<Arc<BackupLoop>> {
         let (backups, tiering) = (broker.backups.clone()?, broker.tiering.clone()?);
         let (of_users, of_coordinators) = (Semaphore::new(MAX_CONCURRENT_LOGS), Semaphore::new(MAX_CONCURRENT_LOGS));
         let (broker, store) = (Arc::clone(broker), Store::new(tiering.storage().clone()));
@@ -132,7 +132,7 @@ impl BackupLoop {
         is_due
     }
 
-    pub(super) fn is_withheld(&self, topic: &str) -> bool {
+    pub(crate) fn is_withheld(&self, topic: &str) -> bool {
         !self.store.is_encrypted() && self.backups.config.is_secret(topic, &|name| self.broker.image().topics.topic(name).is_some())
     }
 
@@ -260,17 +260,21 @@ impl BackupLoop {
             .map_err(|error| error.to_string())
     }
 
+    /// Returns whether a log's records belong in the backup. One that is still draining after
+    /// tiering was disabled has to get its oldest records first.
+    pub(super) fn is_backed_up(&self, log: &Log) -> bool {
+        let topic = &log.topic_partition().topic;
+        is_compacted(topic, log) && log.log_end_offset() > 0 && !log.relies_on_store() && !self.is_withheld(topic)
+    }
+
     /// Returns a log's fingerprint if this broker backs it up.
     fn mark(&self, partition: &Partition, log: &Log) -> Option<LogFingerprint> {
-        let topic = &partition.topic_partition().topic;
-        (partition.is_leader() && is_compacted(topic, log) && log.log_end_offset() > 0 && !self.is_withheld(topic)).then(|| {
-            LogFingerprint {
-                topic_id: partition.topic_id(),
-                leader_epoch: partition.leader_epoch(),
-                high_watermark: log.high_watermark(),
-                last_stable_offset: log.last_stable_offset(),
-                size_bytes: log.size_bytes(),
-            }
+        (partition.is_leader() && self.is_backed_up(log)).then(|| LogFingerprint {
+            topic_id: partition.topic_id(),
+            leader_epoch: partition.leader_epoch(),
+            high_watermark: log.high_watermark(),
+            last_stable_offset: log.last_stable_offset(),
+            size_bytes: log.size_bytes(),
         })
     }
 
@@ -356,7 +360,7 @@ impl BackupLoop {
 }
 
 /// Returns whether a log is compacted, including the share state topic, which compacts itself.
-pub(super) fn is_compacted(topic: &str, log: &Log) -> bool {
+pub(crate) fn is_compacted(topic: &str, log: &Log) -> bool {
     log.config().cleanup_policy.compact || topic_name::is_internal(topic)
 }
 

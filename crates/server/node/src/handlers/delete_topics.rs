@@ -1,10 +1,14 @@
 //! DeleteTopics, versions 1-6: deletes topics by name or, since version 6, by id. Requires
 //! `delete.topic.enable`. Source: `ControllerApis.deleteTopics`.
+//!
+//! Differs: with backups, a broker first has the last records uploaded; see [`before_deletion`].
+
+use std::sync::Arc;
 
 use ottla_controller::refusal::{Refuse, text};
 use ottla_controller::topics::find_duplicates;
 use ottla_data_plane::access::{Access, Resource};
-use ottla_data_plane::context::Node;
+use ottla_data_plane::context::{Broker, Node};
 use ottla_log::metadata::image::MetadataImage;
 use ottla_server_common::request_context::RequestContext;
 use ottla_wire::common::uuid::Uuid;
@@ -13,15 +17,29 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::delete_topics_response::DeletableTopicResult;
 use ottla_wire::protocol::messages::{DeleteTopicsRequest, DeleteTopicsResponse};
 
+use crate::backup::before_deletion;
+
 /// The first version in which exceeding the mutation quota fails the request (KIP-599).
 const STRICT_QUOTA_SINCE: i16 = 5;
 
-pub(crate) async fn handle(node: &Node, ctx: &RequestContext, mut request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
+    delete(broker, Some(broker), ctx, request).await
+}
+
+pub(super) async fn delete(
+    node: &Node,
+    broker: Option<&Arc<Broker>>,
+    ctx: &RequestContext,
+    mut request: DeleteTopicsRequest,
+) -> DeleteTopicsResponse {
     if !node.config().delete_topic_enable {
         // TOPIC_DELETION_DISABLED was added in version 3.
         return request.refuse(if ctx.api_version < 3 { ErrorCode::InvalidRequest } else { ErrorCode::TopicDeletionDisabled });
     }
     let denied = take_denied(node.access(ctx).with_cluster_override(Delete), &node.image(), &mut request);
+    if let Some(broker) = broker {
+        before_deletion::upload_topics(broker, &request).await;
+    }
     let quota = node.quotas.partition_changes(ctx, STRICT_QUOTA_SINCE);
     let mut response = node.controller.on_behalf_of(ctx).delete_topics(request, quota).await;
     response.responses.extend(denied);

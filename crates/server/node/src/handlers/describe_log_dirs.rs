@@ -24,6 +24,7 @@ use ottla_wire::protocol::error_code::ErrorCode;
 use ottla_wire::protocol::messages::describe_log_dirs_response::{DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic};
 use ottla_wire::protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
 
+use crate::backup::before_deletion;
 use crate::{service_states, tier_report};
 
 /// With this tagged field, a broker asks for a test write in each directory. The size of those
@@ -31,6 +32,9 @@ use crate::{service_states, tier_report};
 pub(crate) const WRITE_TEST_TAG: u32 = 10_030;
 
 pub(crate) async fn handle(broker: &Arc<Broker>, ctx: &RequestContext, request: DescribeLogDirsRequest) -> DescribeLogDirsResponse {
+    if before_deletion::requested_timeout(&request).is_some() && broker.access(ctx).may(ClusterAction, Resource::CLUSTER) {
+        before_deletion::upload_if_requested(broker, &request).await;
+    }
     let wanted: Option<HashSet<(&str, i32)>> = request.topics.as_ref().map(|topics| {
         topics.iter().flat_map(|topic| topic.partitions.iter().map(|&partition| (topic.topic.as_str(), partition))).collect()
     });

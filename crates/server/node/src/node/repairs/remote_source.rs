@@ -10,8 +10,6 @@ use ottla_tiered_storage::list::SegmentSpan;
 use super::peer::unless_stopping;
 
 const READ_BYTES: usize = 1 << 20;
-/// How many small segments are prefetched. A quiet partition has one per upload interval.
-const PREFETCHED_SEGMENTS: usize = 16;
 
 /// A blocking reader of the remote `spans`, followed by the local log.
 pub(super) struct RemoteSource<'a> {
@@ -31,8 +29,9 @@ impl Source for RemoteSource<'_> {
     fn read(&self, offset: i64) -> Result<Bytes, String> {
         let local_start = self.log.local_log_start_offset();
         let spans = &self.spans[self.spans.partition_point(|span| span.end_offset < offset || offset >= local_start)..];
-        let small = spans.iter().take(PREFETCHED_SEGMENTS).take_while(|span| span.segment.size_bytes < READ_BYTES as u64);
-        small.skip(1).for_each(|span| self.storage.prefetch(&span.segment));
+        if spans.first().is_some_and(|span| span.segment.size_bytes < READ_BYTES as u64) {
+            self.storage.prefetch(&mut spans[1..].iter().map(|span| span.segment.clone()));
+        }
         // A span can end without a batch if the topic was once compacted.
         for span in spans {
             let read =

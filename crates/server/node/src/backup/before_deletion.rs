@@ -1,0 +1,112 @@
+//! Uploads a topic's last records before its deletion, so that a restore brings all of them back.
+//! The broker that receives DeleteTopics asks the leaders. A failure never prevents the deletion.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use ottla_data_plane::context::Broker;
+use ottla_server_common::concurrent::run_concurrently;
+use ottla_wire::protocol::codec::TaggedField;
+use ottla_wire::protocol::messages::describe_log_dirs_request::DescribableLogDirTopic;
+use ottla_wire::protocol::messages::{DeleteTopicsRequest, DescribeLogDirsRequest};
+use tokio::time::{sleep, timeout};
+use tracing::warn;
+
+use super::pending_uploads::{PendingUpload, wait_for_uploads};
+use super::rounds::BackupLoop;
+
+/// With this tagged field of DescribeLogDirs, a broker asks for the upload of the requested topics.
+/// It holds the timeout in milliseconds. Apache Kafka ignores it.
+const UPLOAD_TAG: u32 = 10_011;
+/// Half of the clients' default request timeout.
+const MAX_TIMEOUT_MS: u16 = 15_000;
+const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Has the leaders upload the topics of an authorized request, in at most half of its timeout.
+pub(crate) async fn upload_topics(broker: &Arc<Broker>, request: &DeleteTopicsRequest) {
+    if broker.backups.is_none() || broker.config().long("remote.log.deleted.topic.retention.ms") == 0 {
+        return;
+    }
+    let (image, mut by_leader) = (broker.image(), BTreeMap::<i32, BTreeSet<String>>::new());
+    let names = request.topic_names.iter().chain(request.topics.iter().filter_map(|it| it.name.as_ref()));
+    let mut ids: BTreeSet<_> = names.filter_map(|name| Some(image.topics.topic(name)?.id)).collect();
+    ids.extend(request.topics.iter().map(|it| it.topic_id));
+    for topic in ids.into_iter().filter_map(|id| image.topics.topic_by_id(id)) {
+        for partition in topic.partitions.values() {
+            by_leader.entry(partition.leader).or_default().insert(topic.name.clone());
+        }
+    }
+    // librdkafka sends a timeout of 0, and still waits for the response.
+    let timeout_ms = u16::try_from(request.timeout_ms / 2).ok().filter(|&ms| ms > 0).unwrap_or(u16::MAX).min(MAX_TIMEOUT_MS);
+    let ask = |(leader, topics): (i32, BTreeSet<String>)| async move {
+        let topics = topics.into_iter().map(|topic| DescribableLogDirTopic { topic, ..Default::default() }).collect();
+        let mut request = DescribeLogDirsRequest { topics: Some(topics), ..Default::default() };
+        request.unknown_tagged_fields.push(TaggedField { tag: UPLOAD_TAG, data: Bytes::copy_from_slice(&timeout_ms.to_be_bytes()) });
+        if leader == broker.node_id() {
+            upload_if_requested(broker, &request).await;
+        } else {
+            let _ = timeout(
+                Duration::from_millis(timeout_ms.into()) + RETRY_DELAY,
+                broker.inter_broker.call_on_new_connection(leader, &request),
+            )
+            .await;
+        }
+    };
+    run_concurrently(Vec::from_iter(by_leader), ask).await;
+}
+
+/// Returns the timeout if the request asks for an upload.
+pub(crate) fn requested_timeout(request: &DescribeLogDirsRequest) -> Option<Duration> {
+    let field = request.unknown_tagged_fields.as_slice().iter().find(|field| field.tag == UPLOAD_TAG)?;
+    Some(Duration::from_millis(u16::from_be_bytes(field.data[..].try_into().ok()?).into()))
+}
+
+pub(crate) async fn upload_if_requested(broker: &Arc<Broker>, request: &DescribeLogDirsRequest) {
+    let (Some(limit), Some(rounds)) = (requested_timeout(request), BackupLoop::from_broker(broker)) else { return };
+    let topics: BTreeSet<String> = request.topics.iter().flatten().map(|it| it.topic.clone()).collect();
+    let uploaded = timeout(limit, Box::pin(upload(&rounds, &topics, limit))).await;
+    if let Err(cause) = uploaded.unwrap_or_else(|_| Err(format!("the upload, or an open transaction, takes longer than {limit:?}"))) {
+        warn!("{topics:?} may be deleted without their last records in the bucket: {cause}");
+    }
+}
+
+async fn upload(rounds: &Arc<BackupLoop>, topics: &BTreeSet<String>, limit: Duration) -> Result<(), String> {
+    let (mut tiered, mut compacted) = (Vec::new(), Vec::new());
+    for partition in rounds.broker.replicas.partitions() {
+        if topics.contains(&partition.topic_partition().topic)
+            && let Ok(log) = partition.check_disk().and_then(|()| partition.leader_log(-1))
+            && log.log_start_offset() < log.log_end_offset()
+        {
+            let key = (partition.topic_id(), partition.topic_partition().partition);
+            tiered.extend(PendingUpload::from_partition(&partition, &log));
+            compacted.extend(rounds.is_backed_up(&log).then(|| (key, log.last_stable_offset())));
+        }
+    }
+    if tiered.is_empty() && compacted.is_empty() {
+        return Ok(());
+    }
+    // Give up early during an outage, when topics may be deleted to free disk space.
+    let has_outage = rounds.tiering.status().problem.is_some();
+    let reached = timeout(limit / if has_outage { 15 } else { 3 }, async {
+        while rounds.tiering.owns_bucket().await.is_err() {
+            sleep(RETRY_DELAY).await;
+        }
+    });
+    reached.await.map_err(|_| "the store cannot be used")?;
+    let checkpoints = async {
+        while !compacted.is_empty() {
+            if rounds.backups.request_checkpoint().await {
+                let stored = rounds.backups.stored_logs();
+                compacted.retain(|(key, end)| stored.get(key).is_none_or(|it| it.1 < *end));
+            }
+            if !compacted.is_empty() {
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    };
+    // The metadata backup may lack a new topic or its latest configs.
+    let (metadata, (), ()) = tokio::join!(rounds.try_upload_metadata(), wait_for_uploads(&mut tiered), checkpoints);
+    metadata.map(drop)
+}
