@@ -35,7 +35,7 @@ pub use ottla_wire::protocol::batch::{RecordHeader, TimestampType};
 pub use ottla_wire::protocol::config_type::ConfigType;
 pub use plugin::Plugin;
 pub use record::{Header, Origin, Record};
-pub use sink::{Rejection, SinkConnector, SinkOffsets, SinkRecord, SinkTask};
+pub use sink::{PutProgress, Rejection, SinkConnector, SinkOffsets, SinkRecord, SinkTask};
 pub use source::{SourceBatch, SourceConnector, SourceTask, Written};
 pub use stages::{Converter, HeaderConverter, Predicate, Transformation};
 
@@ -51,5 +51,6 @@ pub mod internal {
         extract_row, has_both_null_and_default, is_envelope, null_discrepancy, nulls_with_defaults, table_or_topic_name,
     };
     pub use crate::plugin::{Factory, PluginSpec};
+    pub use crate::sink::SinkResponse;
     pub use crate::snapshots::{SnapshotProgress, SnapshotRequest, Snapshots};
 }

@@ -3,6 +3,7 @@
 //! Source: `SinkConnector`, `SinkTask`, `ErrantRecordReporter`.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use async_trait::async_trait;
 use ottla_wire::common::topic_partition::TopicPartition;
@@ -10,7 +11,7 @@ use ottla_wire::common::topic_partition::TopicPartition;
 use crate::config::Config;
 use crate::connector::{Connector, Context};
 use crate::record::{Origin, Record};
-use crate::{ConnectError, Result};
+use crate::{Bytes, ConnectError, Result};
 
 /// For each partition, the offset of the next record to read.
 pub type SinkOffsets = BTreeMap<TopicPartition, i64>;
@@ -35,8 +36,34 @@ pub struct Rejection {
     pub error: ConnectError,
 }
 
+/// What a failed `put` has completed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PutProgress {
+    /// For each record, whether it was written, buffered, skipped or rejected. It may end early.
+    pub done: Vec<bool>,
+    pub rejections: Vec<Rejection>,
+    /// Replaces the worker's backoff and warning after a `Retriable` error.
+    #[doc(hidden)]
+    pub resume_after: Option<Duration>,
+}
+
+impl PutProgress {
+    pub fn new(done: Vec<bool>, rejections: Vec<Rejection>) -> PutProgress {
+        PutProgress { done, rejections, resume_after: None }
+    }
+}
+
+/// The external system's response to a record, for Confluent's reporter topics.
+pub struct SinkResponse {
+    pub origin: Origin,
+    pub timestamp: Option<i64>,
+    pub result: Result<Bytes>,
+}
+
 /// A sink task. The worker calls one method at a time, and cancels a call only when it abandons the
-/// task. After a cancellation or a fatal error it calls only `stop`.
+/// task. After a cancellation or a fatal error it calls only `stop`, unless the task
+/// [reports its progress](SinkTask::take_progress).
 #[async_trait]
 pub trait SinkTask: Send {
     /// Writes records, or keeps them until `pre_commit`. While none arrive, the worker passes an
@@ -45,8 +72,22 @@ pub trait SinkTask: Send {
     /// If the task can identify the bad records, it writes the rest and returns the bad ones.
     /// Otherwise it returns a `Data` error, and the worker bisects the batch to find them.
     /// `errors.tolerance` decides whether a bad record fails the task. Records are redelivered
-    /// after a `Data` or `Retriable` error, so a failed call must be atomic or idempotent.
+    /// after a `Data` or `Retriable` error, so a failed call must be atomic or idempotent, or report
+    /// its progress.
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>>;
+
+    /// Called after a `put` has failed with any kind but `Data`. If it returns the progress of that
+    /// call, the worker calls `pre_commit`, and commits each partition up to its first record that
+    /// is not done. After a `Retriable` error, only the leading records that are done count.
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        None
+    }
+
+    /// Returns the responses since the last call, or `None` if the config names no topic for them.
+    #[doc(hidden)]
+    fn take_responses(&mut self) -> Option<Vec<SinkResponse>> {
+        None
+    }
 
     /// Flushes records, and returns the offsets that are safe to commit. `current` covers all
     /// records passed to `put`. A task that still buffers records returns lower offsets or omits

@@ -21,6 +21,7 @@ mod progress;
 mod rejections;
 mod reporter;
 mod resets;
+mod response_topics;
 mod restarts;
 mod run;
 mod runtime;

@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use ottla_client::{ClientKind, Consumer, ConsumerError, ConsumerRecord};
-use ottla_connect_api::{Config, ConnectError, ErrorKind, Origin, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition};
+use ottla_connect_api::{
+    Config, ConnectError, ErrorKind, Origin, PutProgress, Rejection, Result, SinkConnector, SinkOffsets, SinkRecord, TopicPartition,
+};
 use ottla_connect_core::config::ConnectorConfig;
 use ottla_connect_core::plugins::catch_panic;
 use ottla_connect_rest::bodies::TargetState;
@@ -27,6 +29,7 @@ use super::errors::{ErrorHandler, RetryState, StageError};
 use super::log_ends::LogEndPoller;
 use super::poll_limit::PollLimit;
 use super::resets::ResetPolicy;
+use super::response_topics::ResponseTopics;
 use super::run::{JobContext, RunHistory};
 use super::sink_member::Member;
 use super::stages::Stages;
@@ -35,6 +38,8 @@ use super::status::{RunState, TaskId};
 /// How often a task without records gets an empty `put`.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 const MIN_POLL_TIMEOUT: Duration = Duration::from_millis(10);
+/// Long enough for one poll, in which the consumer joins a pending rebalance.
+const MIN_RESUME_DELAY: Duration = Duration::from_millis(1);
 const OFFSET_RESET_KEY: &str = "auto.offset.reset";
 const TASK_PUT: &str = "TASK_PUT";
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -62,8 +67,9 @@ pub(super) async fn run(
             (_, Some(regex)) => consumer.subscribe_pattern(regex).map_err(unreadable)?,
             (topics, None) => consumer.subscribe(topics).map_err(unreadable)?,
         }
-        let task = connector.start_task(own, run.context(config, false)?).await?;
-        Result::<_>::Ok((Arc::new(consumer), Member::new(run, task, dead_letters, poll_interval, policy)))
+        let mut task = connector.start_task(own, run.context(config, false)?).await?;
+        let response_topics = if task.take_responses().is_some() { Some(ResponseTopics::open(run, config, own).await?) } else { None };
+        Result::<_>::Ok((Arc::new(consumer), Member::new(run, task, dead_letters, response_topics, poll_interval, policy)))
     };
     let Some((consumer, member)) = run.control.run_until_shutdown(start).await.transpose()? else { return Ok(()) };
     let log_ends = LogEndPoller::watch(consumer.clone(), run.reporter.counts.clone());
@@ -78,7 +84,7 @@ pub(super) async fn run(
         first_records: None,
         is_stepping: false,
         proven_topics: BTreeSet::new(),
-        commit_tries: RetryState::unlimited(),
+        redelivery_tries: RetryState::unlimited(),
         history,
     };
     let result = match catch_panic(sink.work().map(Ok)).await.unwrap_or_else(StopReason::Failed) {
@@ -105,7 +111,7 @@ enum StopReason {
     Failed(ConnectError),
     /// The task is healthy, but `errors.tolerance` does not allow skipping a bad record.
     BadRecord(ConnectError),
-    /// The task was paused or lost partitions during a retry backoff.
+    /// The rest of the batch must be polled again, as after a pause or a rebalance during a backoff.
     Interrupted,
     Ending,
 }
@@ -122,6 +128,8 @@ struct Batch {
     done: usize,
     /// The bad records not yet handled, by index into `raw`.
     bad: BTreeMap<usize, StageError>,
+    /// Each partition's first offset that a fatal error has left unwritten.
+    unwritten: SinkOffsets,
 }
 
 struct Sink<'a> {
@@ -138,7 +146,7 @@ struct Sink<'a> {
     is_stepping: bool,
     /// The topics from which the task has accepted a value. Tracked only if it drops bad records.
     proven_topics: BTreeSet<String>,
-    commit_tries: RetryState,
+    redelivery_tries: RetryState,
     history: &'a mut RunHistory,
 }
 
@@ -187,7 +195,7 @@ impl Sink<'_> {
         if raw.len() > self.pace.max_records {
             self.rewind(&raw.split_off(self.pace.max_records))?;
         }
-        let mut batch = Batch { raw, done: 0, bad: BTreeMap::new() };
+        let mut batch = Batch { raw, done: 0, bad: BTreeMap::new(), unwritten: SinkOffsets::new() };
         let written = self.write(&mut batch).await;
         if matches!(written, Err(StopReason::Interrupted)) {
             self.rewind(&batch.raw[batch.done..])?;
@@ -213,10 +221,10 @@ impl Sink<'_> {
     async fn commit(&mut self) -> Result<(), StopReason> {
         let has_work = self.member.has_uncommitted();
         match self.member.commit(self.consumer).await {
-            Ok(()) if has_work => self.commit_tries = RetryState::unlimited(),
+            Ok(()) if has_work => self.redelivery_tries = RetryState::unlimited(),
             Ok(()) => {}
             Err(error) => {
-                let delay = self.errors.pause(&mut self.commit_tries, error)?;
+                let delay = self.errors.pause(&mut self.redelivery_tries, error)?;
                 self.wait(delay).await?;
             }
         }
@@ -328,32 +336,62 @@ impl Sink<'_> {
             if self.is_stepping {
                 self.advance(batch, indexes[range.start]).await?;
             }
-            let bad = |error| StageError { stage: TASK_PUT, class: self.class, error };
-            match self.member.put(self.consumer, &records[range.clone()]).await {
-                Ok(rejections) => {
-                    for rejection in rejections {
-                        let place = indexes[range.clone()].get(rejection.index);
-                        let place = place.ok_or_else(|| ConnectError::failed("the task rejected a record outside its batch"))?;
-                        batch.bad.insert(*place, bad(rejection.error));
-                    }
-                }
-                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => _ = batch.bad.insert(indexes[range.start], bad(error)),
+            let (class, all_done) = (self.class, |rejections| PutProgress::new(vec![true; range.len()], rejections));
+            let (progress, error) = match self.member.put(self.consumer, &records[range.clone()]).await {
+                Ok(rejections) => (all_done(rejections), None),
+                Err(error) if error.kind() == ErrorKind::Data && range.len() == 1 => (all_done(vec![Rejection { index: 0, error }]), None),
                 Err(error) if error.kind() == ErrorKind::Data => {
                     let middle = range.start + range.len() / 2;
                     ranges.extend([middle..range.end, range.start..middle]);
                     continue;
                 }
                 Err(error) => {
-                    self.wait_to_retry(&mut tries, error).await?;
-                    ranges.push(range);
-                    continue;
+                    let Some(progress) = self.member.progress.take() else {
+                        self.wait_to_retry(&mut tries, error).await?;
+                        ranges.push(range);
+                        continue;
+                    };
+                    (progress, Some(error))
+                }
+            };
+            tries = RetryState::unlimited();
+            let is_pending = |at: &usize| progress.done.get(at - range.start) != Some(&true);
+            let first_pending = range.clone().find(is_pending).unwrap_or(range.end);
+            let mut end = first_pending;
+            if error.as_ref().is_some_and(|error| error.kind() != ErrorKind::Retriable) {
+                end = range.end;
+                for raw in range.clone().filter(is_pending).map(|at| &batch.raw[indexes[at]]) {
+                    batch.unwritten.entry(partition_of(raw)).or_insert(raw.offset);
                 }
             }
-            tries = RetryState::unlimited();
-            self.record_accepted(batch, &records[range.clone()], &indexes[range.clone()]);
-            self.advance(batch, indexes[range.end - 1] + 1).await?;
+            for Rejection { index, error } in progress.rejections {
+                let place = indexes[range.clone()]
+                    .get(index)
+                    .ok_or_else(|| ConnectError::failed("the task rejected a record outside its batch"))?;
+                batch.bad.extend((range.start + index < end).then_some((*place, StageError { stage: TASK_PUT, class, error })));
+            }
+            self.record_accepted(batch, &records[range.start..first_pending], &indexes[range.start..first_pending]);
+            if end > range.start {
+                self.advance(batch, indexes[end - 1] + 1).await?;
+            }
+            if let Some(error) = error {
+                self.wait_to_resume(error, progress.resume_after).await?;
+                ranges.extend((end < range.end).then_some(end..range.end));
+            }
         }
         Ok(())
+    }
+
+    /// Commits the progress of a failed `put`, and backs off. Unless the task has scheduled its own
+    /// retry, the rest is polled again, so that the next `put` also has the newer records.
+    async fn wait_to_resume(&mut self, error: ConnectError, resume_after: Option<Duration>) -> Result<(), StopReason> {
+        if error.kind() != ErrorKind::Retriable {
+            return Err(error.into());
+        }
+        self.commit().await?;
+        let delay = resume_after.map_or_else(|| self.errors.pause(&mut self.redelivery_tries, error), Ok)?;
+        self.wait(delay.max(MIN_RESUME_DELAY)).await?;
+        resume_after.map(drop).ok_or(StopReason::Interrupted)
     }
 
     /// Returns whether bad records are skipped without a dead letter queue.
@@ -396,22 +434,26 @@ impl Sink<'_> {
     /// Moves past the raw records before `end`, and rejects the bad ones among them. Without
     /// tolerance, each partition stops at its first bad record.
     async fn advance(&mut self, batch: &mut Batch, end: usize) -> Result<(), StopReason> {
-        let (mut stops, mut refusal) = (SinkOffsets::new(), None);
+        let (mut stops, mut refusal) = (batch.unwritten.clone(), None);
         let last_ms = batch.raw[batch.done..end].last().map(|last| last.timestamp).filter(|timestamp| *timestamp >= 0);
         for records in batch.raw[batch.done..end].chunk_by(is_same_partition) {
             let partition = partition_of(&records[0]);
             batch.done += records.len();
             while let Some(entry) = batch.bad.first_entry().filter(|entry| *entry.key() < batch.done) {
                 let (place, failure) = entry.remove_entry();
+                let offset = batch.raw[place].offset;
+                if batch.unwritten.get(&partition).is_some_and(|first| offset >= *first) {
+                    continue;
+                }
                 if let Some(error) = self.reject(&batch.raw[place], &failure).await? {
-                    stops.entry(partition.clone()).or_insert(batch.raw[place].offset);
+                    stops.entry(partition.clone()).and_modify(|stop| *stop = offset.min(*stop)).or_insert(offset);
                     refusal.get_or_insert(error);
                 }
             }
             let next = stops.get(&partition).copied().unwrap_or(records[records.len() - 1].offset + 1);
             self.member.current.insert(partition, next);
         }
-        if last_ms.is_some() && refusal.is_none() {
+        if last_ms.is_some() && stops.is_empty() {
             self.run.reporter.counts.progress.lock().last_record_ms = last_ms;
         }
         refusal.map_or(Ok(()), |error| Err(StopReason::BadRecord(error)))

@@ -16,7 +16,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use ottla_client::consumer::{OffsetAndMetadata, RebalanceHook};
 use ottla_client::{Consumer, ConsumerError, ConsumerRecord, ErrorCode};
-use ottla_connect_api::{ConnectError, ErrorKind, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
+use ottla_connect_api::{ConnectError, ErrorKind, PutProgress, Rejection, Result, SinkOffsets, SinkRecord, SinkTask, TopicPartition};
 use ottla_connect_core::plugins::catch_panic;
 use tokio::time::{Instant, timeout};
 
@@ -24,6 +24,7 @@ use super::control::Command;
 use super::dead_letters::DeadLetters;
 use super::progress::LagOffsets;
 use super::resets::{OffsetResets, ResetPolicy};
+use super::response_topics::ResponseTopics;
 use super::run::JobContext;
 
 const PAUSE_IGNORED_ERROR: &str = "a paused consumer has returned records";
@@ -33,6 +34,9 @@ pub(super) struct Member<'a> {
     run: &'a JobContext,
     pub(super) task: Box<dyn SinkTask>,
     pub(super) dead_letters: Option<DeadLetters>,
+    response_topics: Option<ResponseTopics>,
+    /// The progress of the last `put`, if it has failed.
+    pub(super) progress: Option<PutProgress>,
     /// Per partition with records: the offset after the last one put or skipped.
     pub(super) current: SinkOffsets,
     /// Per partition: the offset up to which the task has confirmed everything it received.
@@ -130,6 +134,7 @@ impl<'a> Member<'a> {
         run: &'a JobContext,
         task: Box<dyn SinkTask>,
         dead_letters: Option<DeadLetters>,
+        response_topics: Option<ResponseTopics>,
         interval: Duration,
         policy: ResetPolicy,
     ) -> Member<'a> {
@@ -139,6 +144,8 @@ impl<'a> Member<'a> {
             run,
             task,
             dead_letters,
+            response_topics,
+            progress: None,
             current,
             confirmed,
             committed,
@@ -169,7 +176,11 @@ impl<'a> Member<'a> {
             }
         };
         let has_failed = result.as_ref().is_err_and(|error| !matches!(error.kind(), ErrorKind::Data | ErrorKind::Retriable));
-        self.is_healthy = !has_failed || self.task.keeps_earlier_puts();
+        self.progress = if result.as_ref().is_err_and(|error| error.kind() != ErrorKind::Data) { self.task.take_progress() } else { None };
+        self.is_healthy = !has_failed || self.progress.is_some() || self.task.keeps_earlier_puts();
+        if let Some((topics, responses)) = self.response_topics.as_ref().zip(self.task.take_responses()) {
+            topics.write(responses, self.run).await;
+        }
         result
     }
 

@@ -1,16 +1,16 @@
 //! A sink that invokes an AWS Lambda function per batch. Source: `Invoke` in the Lambda API.
 
 use async_trait::async_trait;
-use ottla_connect_api::{Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
+use ottla_connect_api::{Bytes, Config, ConfigDef, ConfigKey, ConfigProblem, ConnectError, Connector, Context, Properties, Result};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::OnBadRecord;
-use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchLimits, BatchTask};
+use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError, reports_responses};
 use ottla_connector_kit::client::{Reply, excerpt};
-use ottla_connector_kit::keys::{ConfigResult, choice, config_error, number, problem, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, config_error, number, problem, text, with_reporter_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::url::escape;
-use ottla_connector_kit::{json, time_slice, tls_keys};
+use ottla_connector_kit::{json, tls_keys};
 use ottla_security::internal::ServerCredentials;
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ const PROXY: ProxyKeys =
     ProxyKeys { address: "aws.lambda.proxy.url", port: None, user: "aws.lambda.proxy.user", password: "aws.lambda.proxy.password" };
 
 pub(crate) fn keys() -> ConfigDef {
-    with_confluent_keys(
+    with_reporter_keys(
         ConfigDef::new(KEYS).with_keys(&PROXY.keys()).with_keys(&PROVIDER.keys()).with_keys(service::KEYS).with_keys(tls_keys!("aws.")),
     )
 }
@@ -54,7 +54,7 @@ pub(crate) struct LambdaSink;
 impl Connector for LambdaSink {
     fn problems(&self, config: &Config) -> Vec<ConfigProblem> {
         let hidden = OnBadRecord::new(config, config.string("behavior.on.error")).check_dlq_bypass(config, "behavior.on.error");
-        Function::new(config, Context::new("", None, |_| {})).err().into_iter().chain(hidden).collect()
+        Function::new(config).err().into_iter().chain(hidden).collect()
     }
 
     async fn task_configs(&mut self, _config: &Config, _context: &Context, max_tasks: usize) -> Result<Vec<Properties>> {
@@ -65,11 +65,12 @@ impl Connector for LambdaSink {
 #[async_trait]
 impl SinkConnector for LambdaSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
-        let function = Function::new(config, context.clone()).map_err(config_error)?;
+        let function = Function::new(config).map_err(config_error)?;
         let bytes = if function.waits { MAX_SYNC_BYTES } else { MAX_ASYNC_BYTES };
-        let limits =
-            BatchLimits { records: config.count("aws.lambda.batch.size"), bytes, time_slice: time_slice::max_put_duration(config) };
-        Ok(Box::new(BatchTask::new(Box::new(function), limits, OnBadRecord::new(config, config.string("behavior.on.error")), context)))
+        let retries = Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms"));
+        let (on_error, reports) = (OnBadRecord::new(config, config.string("behavior.on.error")), reports_responses(config));
+        let settings = BatchSettings { records: config.count("aws.lambda.batch.size"), bytes, retries, on_error, reports };
+        Ok(Box::new(BatchTask::new(Box::new(function), settings, context)))
     }
 }
 
@@ -77,12 +78,10 @@ struct Function {
     service: Service,
     path: String,
     waits: bool,
-    retries: Retries,
-    context: Context,
 }
 
 impl Function {
-    fn new(config: &Config, context: Context) -> ConfigResult<Function> {
+    fn new(config: &Config) -> ConfigResult<Function> {
         const REGION: &str = "aws.lambda.region";
         let name = config.optional("aws.lambda.function.arn").or(config.optional("aws.lambda.function.name"));
         let name = name.ok_or_else(|| problem("aws.lambda.function.name", "expected the name or the ARN of a function"))?;
@@ -105,21 +104,25 @@ impl Function {
             )?,
             path: format!("/2015-03-31/functions/{}/invocations", escape(name)),
             waits: config.string("aws.lambda.invocation.type") == "sync",
-            retries: Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms")),
-            context,
         })
     }
 }
 
-fn check_invoke_response(reply: &Reply) -> Result<()> {
+fn check_invoke_response(reply: &Reply) -> Result<(), SendError> {
     let json = || reply.json();
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     if reply.header("x-amz-function-error").is_some() {
         let (kind, message) = (text(&json()["errorType"]), text(&json()["errorMessage"]));
+        // Older runtimes report a timeout without a type, and a lack of memory as an exit.
+        let is_at_limit = matches!(kind.as_str(), "Sandbox.Timedout" | "Runtime.OutOfMemory" | "Runtime.ExitError")
+            || (kind.is_empty() && message.contains("Task timed out"));
         let message = format!("the function failed: {}", excerpt(&format!("{kind}: {message}")));
-        // A startup failure or timeout of the function is not caused by a record.
+        if is_at_limit {
+            return Err(SendError { cause: Cause::Limit, ..ConnectError::failed(message).into() });
+        }
+        // A startup failure of the function is not caused by a record.
         let is_of_function = kind.is_empty() || ["Runtime.", "Sandbox.", "Extension."].iter().any(|prefix| kind.starts_with(prefix));
-        return Err(if is_of_function { ConnectError::failed(message) } else { ConnectError::data(message) });
+        return Err(if is_of_function { ConnectError::failed(message) } else { ConnectError::data(message) }.into());
     }
     if reply.status.is_success() {
         return Ok(());
@@ -128,7 +131,7 @@ fn check_invoke_response(reply: &Reply) -> Result<()> {
     // Keep only the first line, because the rest echoes the request, including its session token.
     let message = text(&json()["message"]) + &text(&json()["Message"]);
     let detail = format!("{kind}: {}", message.lines().next().unwrap_or_default());
-    Err(match reply.status.as_u16() {
+    let error = match reply.status.as_u16() {
         413 => ConnectError::data(reply.describe(&detail)),
         400 if kind == "InvalidRequestContentException" => ConnectError::data(reply.describe(&detail)),
         403 if kind == "UnrecognizedClientException" || (kind == "InvalidSignatureException" && !message.starts_with("Signature ")) => {
@@ -138,7 +141,8 @@ fn check_invoke_response(reply: &Reply) -> Result<()> {
         // The function is being created or updated.
         409 => ConnectError::retriable(reply.describe(&detail)),
         _ => reply.error(&detail, CREDENTIALS_HINT),
-    })
+    };
+    Err(SendError { retry_after: reply.retry_after(), ..error.into() })
 }
 
 #[async_trait]
@@ -156,7 +160,7 @@ impl BatchDestination for Function {
         Ok(Some(BatchItem { url: String::new(), group: format!("{}-{partition}", origin.partition.topic), body: Some(body) }))
     }
 
-    async fn send(&mut self, items: &[BatchItem]) -> Result<()> {
+    async fn send(&mut self, items: &[BatchItem]) -> Result<Bytes, SendError> {
         let bodies: Vec<&[u8]> = items.iter().filter_map(|item| item.body.as_deref()).collect();
         let kind = if self.waits { "RequestResponse" } else { "Event" };
         let call = AwsRequest {
@@ -164,12 +168,7 @@ impl BatchDestination for Function {
             body: [&b"["[..], &bodies.join(&b','), b"]"].concat().into(),
             path: self.path.clone(),
         };
-        let mut retries = self.retries;
-        loop {
-            let reply = self.service.send(call.clone()).await;
-            let asked = reply.as_ref().ok().and_then(Reply::retry_after);
-            let Err(error) = reply.and_then(|reply| check_invoke_response(&reply)) else { return Ok(()) };
-            retries.after(error, asked, &self.context).await?;
-        }
+        let reply = self.service.send(call).await?;
+        check_invoke_response(&reply).map(|()| reply.body)
     }
 }

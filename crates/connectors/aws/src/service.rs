@@ -93,7 +93,6 @@ fn access_key(config: &Config) -> ConfigResult<Option<AwsCredentials>> {
     })
 }
 
-#[derive(Clone)]
 pub(crate) struct AwsRequest {
     /// Already percent-encoded.
     pub(crate) path: String,

@@ -15,8 +15,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Importance, Properties, Rejection, Result, SinkConnector,
-    SinkOffsets, SinkRecord, SinkTask, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigType, ConnectError, Connector, Context, Importance, Properties, PutProgress, Rejection, Result,
+    SinkConnector, SinkOffsets, SinkRecord, SinkTask, async_trait,
 };
 
 use crate::{pipe, run_blocking};
@@ -59,6 +59,7 @@ impl SinkConnector for FileSink {
             is_torn,
             is_synced: true,
             has_failed_sync: false,
+            written_lines: 0,
         }))
     }
 }
@@ -86,6 +87,8 @@ struct Task {
     is_synced: bool,
     /// The OS reports an fsync failure only once, so a later success would prove nothing.
     has_failed_sync: bool,
+    /// The complete lines of the current `put`.
+    written_lines: usize,
 }
 
 impl Task {
@@ -123,21 +126,29 @@ impl Task {
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
+        self.written_lines = 0;
         if !records.is_empty() {
             self.reopen_if_rotated().await?;
             let mut text = String::from(if std::mem::take(&mut self.is_torn) { "\n" } else { "" });
+            let mut ends = Vec::with_capacity(records.len());
             for record in records {
                 writeln!(text, "{}", record.record.value.value).map_err(ConnectError::failed)?;
+                ends.push(text.len());
             }
             self.is_synced = false;
             // Use a single write, so that lines from different tasks do not interleave.
-            self.with_file(move |mut file| file.write_all(text.as_bytes())).await?;
+            let (written, text) = self.with_file(move |mut file| Ok((file.write(text.as_bytes()).unwrap_or(0), text))).await?;
+            self.written_lines = ends.partition_point(|end| *end <= written);
+            // A full disk causes a short write, and only the next one returns the error.
+            if written < text.len() {
+                self.with_file(move |mut file| file.write_all(&text.as_bytes()[written..])).await?;
+            }
         }
         Ok(Vec::new())
     }
 
-    fn keeps_earlier_puts(&self) -> bool {
-        !self.has_failed_sync
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        (!self.has_failed_sync).then(|| PutProgress::new(vec![true; self.written_lines], Vec::new()))
     }
 
     async fn pre_commit(&mut self, current: SinkOffsets) -> Result<SinkOffsets> {

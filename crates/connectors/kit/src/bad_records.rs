@@ -1,9 +1,7 @@
 //! How a sink handles records that the external system rejects permanently.
 
 use ottla_connect_api::internal::Discrepancy;
-use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Context, Data, Rejection, Schema, SinkOffsets, SinkRecord, TopicPartition, Type,
-};
+use ottla_connect_api::{Config, ConfigProblem, ConnectError, Context, Data, Rejection, Schema, SinkRecord, Type};
 
 use crate::keys::problem;
 
@@ -51,32 +49,6 @@ impl OnBadRecord {
         let suggested_fix = "set errors.tolerance=all and errors.deadletterqueue.topic.name, which keeps such records with their errors";
         record_skip(&records[index], "skipped-record", problem, suggested_fix, context);
         None
-    }
-}
-
-/// The offset of the fatal record in each partition. The next task restarts there, so anything
-/// written after it would be duplicated and out of order.
-#[derive(Default)]
-pub struct FatalOffsets(SinkOffsets);
-
-impl FatalOffsets {
-    /// Records a bad record's offset if the policy makes it fatal.
-    pub fn add(&mut self, record: &SinkRecord, on_bad: OnBadRecord) {
-        if on_bad == OnBadRecord::Fail {
-            let offset = self.0.entry(TopicPartition::clone(&record.origin.partition)).or_insert(i64::MAX);
-            *offset = record.origin.offset.min(*offset);
-        }
-    }
-
-    /// Returns whether a record follows a fatal record, and so must not be written.
-    pub fn holds(&self, record: &SinkRecord) -> bool {
-        self.0.get(&*record.origin.partition).is_some_and(|offset| record.origin.offset > *offset)
-    }
-
-    pub fn limit(&self, offsets: &mut SinkOffsets) {
-        for (partition, offset) in offsets {
-            *offset = self.0.get(partition).map_or(*offset, |stop| *stop.min(offset));
-        }
     }
 }
 

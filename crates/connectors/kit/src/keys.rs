@@ -49,6 +49,21 @@ pub fn with_confluent_keys(def: ConfigDef) -> ConfigDef {
     ])
 }
 
+/// Like [`with_confluent_keys`], for a sink whose responses the worker writes to topics.
+pub fn with_reporter_keys(def: ConfigDef) -> ConfigDef {
+    with_confluent_keys(def).with_keys(&[
+        text("reporter.bootstrap.servers", "Has no effect: responses are written to the worker's cluster."),
+        text("reporter.result.topic.name", "The topic for the response to each accepted record. It may hold ${connector}."),
+        text("reporter.error.topic.name", "The topic for the error of each bad record. It may hold ${connector}."),
+        text("reporter.result.topic.replication.factor", "The replicas of a new result topic. The default is the broker's."),
+        text("reporter.error.topic.replication.factor", "The replicas of a new error topic. The default is the broker's."),
+        number("reporter.result.topic.partitions", "1", 1, "The partitions of a new result topic."),
+        number("reporter.error.topic.partitions", "1", 1, "The partitions of a new error topic."),
+        choice("reporter.result.topic.value.format", &["json", "string"], "Whether a response is a JSON string, or unchanged."),
+        choice("reporter.error.topic.value.format", &["json", "string"], "Whether an error is a JSON string, or plain text."),
+    ])
+}
+
 /// Builds a validation error that names the key but omits its value.
 pub fn problem(key: &str, reason: &str) -> ConfigProblem {
     ConfigProblem::new(key, format!("Invalid configuration {key}: {reason}"))

@@ -29,16 +29,19 @@ impl Retries {
         if error.kind() != ErrorKind::Retriable {
             return Err(error);
         }
-        if self.left == 0 {
-            // Make the error fatal, or the worker would retry forever.
-            return Err(ConnectError::failed(error));
-        }
-        self.left -= 1;
+        // Make the error fatal, or the worker would retry forever.
+        let pause = self.next_pause(&error, asked, context).ok_or_else(|| ConnectError::failed(error))?;
+        tokio::time::sleep(pause).await;
+        Ok(())
+    }
+
+    /// Announces a retry and returns its backoff, unless the retries are exhausted.
+    pub(crate) fn next_pause(&mut self, error: &ConnectError, asked: Option<Duration>, context: &Context) -> Option<Duration> {
+        self.left = self.left.checked_sub(1)?;
         let pause = self.pauses.spread(self.failures, &mut Random::from_entropy()).max(asked.unwrap_or_default().min(MAX_RETRY_AFTER));
         context.warn(&format!("{error}; trying again in {} ms", pause.as_millis()));
-        tokio::time::sleep(pause).await;
         self.failures = self.failures.saturating_add(1);
-        Ok(())
+        Some(pause)
     }
 }
 

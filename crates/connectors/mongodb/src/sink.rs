@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use mongodb::bson::{Bson, Document, doc, serialize_to_bson};
 use ottla_connect_api::{
-    Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, ErrorKind, Properties, Rejection, Result,
-    SinkConnector, SinkRecord, SinkTask, async_trait,
+    Config, ConfigDef, ConfigKey, ConfigProblem, ConfigType, ConnectError, Connector, Context, ErrorKind, Properties, PutProgress,
+    Rejection, Result, SinkConnector, SinkRecord, SinkTask, async_trait,
 };
 use ottla_wire::internal::SharedSort;
 
@@ -75,7 +75,7 @@ impl SinkConnector for MongoSink {
             None => doc! {"w": "majority"}.into(),
         };
         let batch_size = Some(config.count("max.batch.size")).filter(|size| *size > 0).unwrap_or(usize::MAX).min(10_000);
-        Ok(Box::new(Task { connection, strategy, concern, batch_size, config: config.clone(), context }))
+        Ok(Box::new(Task { connection, strategy, concern, batch_size, config: config.clone(), context, progress: None }))
     }
 }
 
@@ -86,6 +86,7 @@ struct Task {
     batch_size: usize,
     config: Config,
     context: Context,
+    progress: Option<PutProgress>,
 }
 
 /// A database and a collection.
@@ -118,8 +119,7 @@ impl Task {
         }
     }
 
-    /// Sends one command. Returns the number of statements processed, and the last one's error, if
-    /// any.
+    /// Sends one command. Returns the number of statements written, and the next one's error.
     async fn send(&self, (database, collection): Namespace<'_>, statements: &[Statement]) -> Result<(usize, Option<ConnectError>)> {
         let ((command, list), mut bytes) = (statements[0].command, 0);
         let fits = |statement: &&Statement| {
@@ -141,37 +141,61 @@ impl Task {
         };
         match error.get_i32("index").ok().and_then(|index| usize::try_from(index).ok()).filter(|index| *index < count) {
             Some(index) if error.get_i32("code").is_ok_and(|code| BAD_DOCUMENT_CODES.contains(&code)) => {
-                Ok((index + 1, Some(ConnectError::data(message(error)))))
+                Ok((index, Some(ConnectError::data(message(error)))))
             }
-            _ => Err(ConnectError::failed(message(error))),
+            index => Ok((index.unwrap_or(0), Some(ConnectError::failed(message(error))))),
         }
+    }
+
+    async fn write(&self, records: &[SinkRecord], progress: &mut PutProgress) -> Result<()> {
+        let mut namespaces = HashMap::<Namespace<'_>, Vec<Statement>>::new();
+        for (index, record) in records.iter().enumerate() {
+            let statement = self.statement(index, record);
+            progress.done.push(statement.as_ref().map_or_else(|error| error.kind() == ErrorKind::Data, Option::is_none));
+            match statement {
+                Ok(statement) => namespaces.entry(self.namespace(&record.record.topic)).or_default().extend(statement),
+                Err(error) if error.kind() == ErrorKind::Data => progress.rejections.push(Rejection { index, error }),
+                Err(error) => return Err(error),
+            }
+        }
+        // In this order, a restarted task retries a failed write before it repeats any other.
+        let mut namespaces = Vec::from_iter(namespaces);
+        namespaces.shared_sort_by_key(|(_, statements)| statements.first().map(|first| first.index));
+        let tolerates = self.config.originals().get("errors.tolerance").is_some_and(|it| it.trim().eq_ignore_ascii_case("all"));
+        for (namespace, statements) in namespaces {
+            let mut rest = &statements[..];
+            loop {
+                // The next task starts at a fatal record, and would repeat the ones after it.
+                let fatal = progress.rejections.iter().filter(|_| !tolerates).map(|it| it.index).min().unwrap_or(usize::MAX);
+                rest = &rest[..rest.partition_point(|statement| statement.index < fatal)];
+                if rest.is_empty() {
+                    break;
+                }
+                let (written, refusal) = self.send(namespace, rest).await?;
+                let is_bad = refusal.as_ref().is_some_and(|error| error.kind() == ErrorKind::Data);
+                let (done, later) = rest.split_at(written + usize::from(is_bad));
+                done.iter().for_each(|statement| progress.done[statement.index] = true);
+                match refusal {
+                    Some(error) if !is_bad => return Err(error),
+                    refusal => progress.rejections.extend(refusal.map(|error| Rejection { index: rest[written].index, error })),
+                }
+                rest = later;
+            }
+        }
+        progress.rejections.first().filter(|_| !tolerates).map_or(Ok(()), |fatal| Err(ConnectError::failed(&fatal.error)))
     }
 }
 
 #[async_trait]
 impl SinkTask for Task {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
-        let (mut rejections, mut namespaces) = (Vec::new(), HashMap::<Namespace<'_>, Vec<Statement>>::new());
-        for (index, record) in records.iter().enumerate() {
-            match self.statement(index, record) {
-                Ok(statement) => namespaces.entry(self.namespace(&record.record.topic)).or_default().extend(statement),
-                Err(error) if error.kind() == ErrorKind::Data => rejections.push(Rejection { index, error }),
-                Err(error) => return Err(error),
-            }
-        }
-        for (namespace, statements) in namespaces {
-            let mut rest = &statements[..];
-            while !rest.is_empty() {
-                let (done, refusal) = self.send(namespace, rest).await?;
-                rejections.extend(refusal.map(|error| Rejection { index: rest[done - 1].index, error }));
-                rest = &rest[done..];
-            }
-        }
-        rejections.shared_sort_by_key(|rejection| rejection.index);
-        Ok(rejections)
+        let mut progress = PutProgress::default();
+        let written = self.write(records, &mut progress).await.map(|()| std::mem::take(&mut progress.rejections));
+        self.progress = Some(progress);
+        written
     }
 
-    fn keeps_earlier_puts(&self) -> bool {
-        true
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        self.progress.take()
     }
 }

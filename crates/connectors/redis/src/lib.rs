@@ -14,8 +14,8 @@ use std::collections::{BTreeSet, HashSet};
 
 use async_trait::async_trait;
 use ottla_connect_api::{
-    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Rejection, Result, SinkConnector, SinkRecord,
-    SinkTask,
+    Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, PutProgress, Rejection, Result, SinkConnector,
+    SinkRecord, SinkTask,
 };
 use redis::{Pipeline, Value};
 
@@ -49,7 +49,7 @@ impl Connector for RedisSink {
 impl SinkConnector for RedisSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let (server, layout) = (self.0)(config).map_err(|problem| ConnectError::config(format!("{}: {}", problem.key, problem.message)))?;
-        let mut task = Task { server, layout, context, connection: None };
+        let mut task = Task { server, layout, context, connection: None, done: Vec::new() };
         // Connect now, so that a wrong password fails at startup.
         task.write(&[]).await?;
         Ok(Box::new(task))
@@ -61,11 +61,14 @@ struct Task {
     layout: Layout,
     context: Context,
     connection: Option<Connection>,
+    /// Which records of the current `put` Redis has executed.
+    done: Vec<bool>,
 }
 
 impl Task {
     async fn write(&mut self, records: &[SinkRecord]) -> Result<()> {
         let mut attempt = 1;
+        self.done.clear();
         loop {
             match self.attempt(records).await.map_err(|error| error.context(format_args!("Redis at {}", self.server))) {
                 Err(error) if error.kind() == ErrorKind::Retriable && attempt < self.server.attempts => {
@@ -123,6 +126,8 @@ impl Task {
     }
 
     async fn attempt(&mut self, records: &[SinkRecord]) -> Result<()> {
+        let start = self.done.iter().take_while(|is_done| **is_done).count();
+        let records = &records[start..];
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
             None => {
@@ -144,10 +149,18 @@ impl Task {
         if !owners.is_empty() {
             let mut replies = connection.send(&pipeline).await?;
             // The `EXEC` reply contains the commands' replies, unless a command was rejected.
+            let mut has_run = !self.layout.is_atomic;
             if self.layout.is_atomic
                 && let Some(Value::Array(results)) = replies.last_mut()
             {
-                replies = std::mem::take(results);
+                (replies, has_run) = (std::mem::take(results), true);
+            }
+            let replicated = connection.wait_for_replicas(&self.server).await;
+            if has_run && replicated.is_ok() {
+                self.done = vec![true; start + records.len()];
+                for (index, reply) in owners.iter().zip(&replies) {
+                    self.done[start + index] &= !matches!(reply, Value::ServerError(_));
+                }
             }
             for (at, reply) in replies.iter().enumerate() {
                 let Value::ServerError(error) = reply else { continue };
@@ -163,7 +176,7 @@ impl Task {
                     None => server_error(error),
                 });
             }
-            connection.wait_for_replicas(&self.server).await?;
+            replicated?;
         }
         self.connection = Some(connection);
         Ok(())
@@ -176,8 +189,8 @@ impl SinkTask for Task {
         if records.is_empty() { Ok(Vec::new()) } else { self.write(records).await.map(|()| Vec::new()) }
     }
 
-    fn keeps_earlier_puts(&self) -> bool {
-        true
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        Some(PutProgress::new(std::mem::take(&mut self.done), Vec::new()))
     }
 
     async fn stop(&mut self) {

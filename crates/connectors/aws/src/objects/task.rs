@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use ottla_connect_api::{
-    Config, ConnectError, Context, ErrorKind, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
+    Config, ConnectError, Context, ErrorKind, PutProgress, Rejection, Result, SchemaRef, SinkOffsets, SinkRecord, SinkTask, TopicPartition,
 };
-use ottla_connector_kit::bad_records::{FatalOffsets, OnBadRecord, null_value_error, record_skipped_tombstone};
+use ottla_connector_kit::bad_records::{OnBadRecord, null_value_error, record_skipped_tombstone};
 use ottla_connector_kit::time_slice;
 use ottla_wire::internal::SharedSort;
 
@@ -41,14 +41,6 @@ struct OpenPartition {
     due_ms: i64,
 }
 
-/// A timed-out `put`'s progress in a partition. The worker redelivers those records.
-#[derive(Default)]
-struct PartialPut {
-    last_offset: i64,
-    /// The bad records, by their offsets.
-    errors: BTreeMap<i64, ConnectError>,
-}
-
 pub(super) struct ObjectTask {
     context: Context,
     store: Box<dyn Store>,
@@ -63,9 +55,10 @@ pub(super) struct ObjectTask {
     checks_existing: bool,
     time_slice: Duration,
     on_bad: OnBadRecord,
-    stops: FatalOffsets,
+    /// The first offset of the records that a failed rotation has dropped.
+    dropped: Option<(TopicPartition, i64)>,
     open: BTreeMap<TopicPartition, OpenPartition>,
-    ahead: BTreeMap<TopicPartition, PartialPut>,
+    progress: PutProgress,
     rotations: u64,
     memory_bytes: usize,
 }
@@ -84,9 +77,9 @@ impl ObjectTask {
             checks_existing: config.boolean("enable.conditional.writes"),
             time_slice: time_slice::max_put_duration(config),
             on_bad: OnBadRecord::new(config, "fail"),
-            stops: FatalOffsets::default(),
+            dropped: None,
             open: BTreeMap::new(),
-            ahead: BTreeMap::new(),
+            progress: PutProgress::default(),
             rotations: 0,
             memory_bytes: 0,
             context,
@@ -148,18 +141,6 @@ impl ObjectTask {
         Ok(())
     }
 
-    /// Marks records as handled, because adding one twice would shift the object boundaries.
-    fn record_partial_put(&mut self, done: &[SinkRecord], rejections: Vec<Rejection>) {
-        for SinkRecord { origin, .. } in done {
-            let ahead = self.ahead.entry(TopicPartition::clone(&origin.partition)).or_default();
-            ahead.last_offset = ahead.last_offset.max(origin.offset);
-        }
-        for Rejection { index, error } in rejections {
-            let origin = &done[index].origin;
-            self.ahead.entry(TopicPartition::clone(&origin.partition)).or_default().errors.insert(origin.offset, error);
-        }
-    }
-
     /// Spills the partition that uses the most memory.
     async fn spill(&mut self) -> Result<()> {
         let open = self.open.values_mut().max_by_key(|open| open.spool.memory_bytes()).expect("the memory is that of open partitions");
@@ -173,7 +154,8 @@ impl ObjectTask {
     /// Writes a partition's open objects. An error loses the buffered records, so the task must
     /// fail and re-read them after a restart.
     async fn rotate(&mut self, partition: &TopicPartition) -> Result<()> {
-        let Some(OpenPartition { spool, schema, .. }) = self.open.remove(partition) else { return Ok(()) };
+        let Some(OpenPartition { spool, schema, first_offset, .. }) = self.open.remove(partition) else { return Ok(()) };
+        self.dropped = Some((partition.clone(), first_offset));
         self.memory_bytes -= spool.memory_bytes();
         self.rotations += 1;
         for (folder, first_offset, content) in spool.into_objects() {
@@ -182,6 +164,7 @@ impl ObjectTask {
             let fatal = |error: ConnectError| if error.is_permanent() { error } else { ConnectError::failed(error) };
             written.map_err(|error| fatal(error).context(format!("Cannot write {}", self.store.describe(&name))))?;
         }
+        self.dropped = None;
         Ok(())
     }
 
@@ -212,6 +195,7 @@ impl SinkTask for ObjectTask {
     async fn put(&mut self, records: &[SinkRecord]) -> Result<Vec<Rejection>> {
         let now_ms = Timestamp::now().as_millisecond();
         let began = Instant::now();
+        self.progress = PutProgress::default();
         let mut due: Vec<_> =
             self.open.iter().filter(|(_, open)| open.due_ms <= now_ms).map(|(key, open)| (open.due_ms, key.clone())).collect();
         due.shared_sort();
@@ -222,47 +206,37 @@ impl SinkTask for ObjectTask {
                 break;
             }
         }
-        let (mut rejections, mut bytes, cuts_before) = (Vec::new(), Vec::new(), self.rotations);
+        let (mut bytes, rotations_before) = (Vec::new(), self.rotations);
         for (index, record) in records.iter().enumerate() {
-            let offset = record.origin.offset;
-            if let Some(ahead) = self.ahead.get(&*record.origin.partition).filter(|ahead| offset <= ahead.last_offset) {
-                rejections.extend(ahead.errors.get(&offset).map(|error| Rejection { index, error: error.clone() }));
-                continue;
-            }
-            if self.stops.holds(record) {
-                continue;
-            }
-            // One poll may cause hundreds of rotations. Let the worker poll, and then retry.
-            if self.rotations > cuts_before && began.elapsed() >= self.time_slice {
-                self.record_partial_put(&records[..index], rejections);
-                let count = records.len();
-                return Err(ConnectError::retriable(format!(
-                    "processed only {index} of {count} records within half of max.poll.interval.ms"
-                )));
+            // One poll may cause hundreds of rotations. Let the worker commit and poll.
+            if self.rotations > rotations_before && began.elapsed() >= self.time_slice {
+                self.progress.resume_after = Some(Duration::ZERO);
+                return Err(ConnectError::retriable("the time slice has ended"));
             }
             match self.add(record, now_ms, &mut bytes).await {
                 Err(error) if error.kind() == ErrorKind::Data => {
-                    rejections.push(Rejection { index, error });
-                    self.stops.add(record, self.on_bad);
+                    self.progress.rejections.push(Rejection { index, error: error.permanent() })
                 }
                 added => added?,
             }
-        }
-        for SinkRecord { origin, .. } in records {
-            if self.ahead.get(&*origin.partition).is_some_and(|ahead| origin.offset >= ahead.last_offset) {
-                self.ahead.remove(&*origin.partition);
+            self.progress.done.push(true);
+            // The next task starts at a bad record, so nothing after it may be written.
+            if let Some(rejection) = self.progress.rejections.first().filter(|_| self.on_bad == OnBadRecord::Fail) {
+                return Err(ConnectError::failed(&rejection.error));
             }
         }
-        Ok(rejections)
+        Ok(std::mem::take(&mut self.progress.rejections))
+    }
+
+    fn take_progress(&mut self) -> Option<PutProgress> {
+        Some(std::mem::take(&mut self.progress))
     }
 
     async fn pre_commit(&mut self, mut current: SinkOffsets) -> Result<SinkOffsets> {
-        self.stops.limit(&mut current);
-        // After a partial `put`, the worker's offset may lie inside an already stored object.
-        current.retain(|partition, _| !self.ahead.contains_key(partition));
-        for (partition, open) in &self.open {
+        let open = self.open.iter().map(|(partition, open)| (partition, open.first_offset));
+        for (partition, first_offset) in open.chain(self.dropped.iter().map(|(partition, offset)| (partition, *offset))) {
             if let Some(offset) = current.get_mut(partition) {
-                *offset = open.first_offset.min(*offset);
+                *offset = first_offset.min(*offset);
             }
         }
         Ok(current)
@@ -270,7 +244,6 @@ impl SinkTask for ObjectTask {
 
     async fn close(&mut self, partitions: &[TopicPartition]) -> Result<()> {
         for partition in partitions {
-            self.ahead.remove(partition);
             self.memory_bytes -= self.open.remove(partition).map_or(0, |open| open.spool.memory_bytes());
         }
         Ok(())

@@ -41,11 +41,11 @@ async fn a_timed_out_put_resumes_where_it_stopped() {
     let expected = task(calm.path(), &[("errors.tolerance", "all")]).await.put(&records).await.unwrap();
     let mut task = task(slow.path(), &[("errors.tolerance", "all"), ("consumer.override.max.poll.interval.ms", "0")]).await;
     let at = |offset: i64| SinkOffsets::from([(TopicPartition::new("t", 0), offset)]);
-    for _cut in 0..2 {
-        assert_eq!(task.put(&records).await.unwrap_err().kind(), ErrorKind::Retriable);
-        assert!(task.pre_commit(at(0)).await.unwrap().is_empty());
+    for (start, done, rejections) in [(0, 6, expected), (6, 5, Vec::new())] {
+        assert_eq!(task.put(&records[start..]).await.unwrap_err().kind(), ErrorKind::Retriable);
+        assert_eq!(task.take_progress().map(|progress| (progress.done.len(), progress.rejections)), Some((done, rejections)));
     }
-    assert_eq!(task.put(&records).await.unwrap(), expected);
+    task.put(&records[11..]).await.unwrap();
     assert_eq!(task.pre_commit(at(12)).await.unwrap(), at(11));
     assert_eq!(files(slow.path()), files(calm.path()));
 }

@@ -9,13 +9,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
-use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, ErrorKind, Plugin, Properties, Result, Value};
+use ottla_connect_api::{Config, ConfigProblem, ConnectError, Connector, Context, Plugin, Properties, Result, Value};
 use ottla_connect_api::{SinkConnector, SinkRecord, SinkTask};
 use ottla_connector_kit::bad_records::{describe_record, null_value_error, record_skipped_tombstone};
-use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchLimits, BatchTask};
+use ottla_connector_kit::batches::{BatchDestination, BatchItem, BatchSettings, BatchTask, Cause, SendError};
 use ottla_connector_kit::client::{Reply, is_transient};
 use ottla_connector_kit::keys::{ConfigResult, config_error};
-use ottla_connector_kit::time_slice;
 use ottla_data::java_text::exact_text;
 
 use self::settings::{Format, Settings};
@@ -49,9 +48,9 @@ impl Connector for HttpSink {
 impl SinkConnector for HttpSink {
     async fn start_task(&self, config: &Config, context: Context) -> Result<Box<dyn SinkTask>> {
         let settings = self.0(config).map_err(config_error)?;
-        let limits = BatchLimits { records: settings.batch_size, bytes: MAX_BATCH_BYTES, time_slice: time_slice::max_put_duration(config) };
-        let on_error = settings.on_error;
-        Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), limits, on_error, context)))
+        let Settings { batch_size, retries, on_error, reports, .. } = settings;
+        let batches = BatchSettings { records: batch_size, bytes: MAX_BATCH_BYTES, retries, on_error, reports };
+        Ok(Box::new(BatchTask::new(Box::new(Endpoint { settings, context: context.clone() }), batches, context)))
     }
 }
 
@@ -88,9 +87,11 @@ impl Endpoint {
 
     fn error(&self, reply: &Reply) -> ConnectError {
         match reply.status.as_u16() {
-            400 | 409 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())),
+            400 | 413 | 422 => ConnectError::data(reply.describe(&reply.text())).permanent(),
+            409 => ConnectError::data(reply.describe(&reply.text())),
             404 | 410 | 414 if self.settings.url.depends_on_record() => ConnectError::data(reply.describe("")),
             // Omit these bodies, which tend to echo the path or the credentials.
+            403 => reply.error("", self.settings.login_keys).permanent(),
             300..=405 => reply.error("", self.settings.login_keys),
             _ => reply.error(&reply.text(), self.settings.login_keys),
         }
@@ -127,30 +128,22 @@ impl BatchDestination for Endpoint {
         Ok(Some(BatchItem { url, group: group.unwrap_or_default(), body }))
     }
 
-    async fn send(&mut self, items: &[BatchItem]) -> Result<()> {
+    async fn send(&mut self, items: &[BatchItem]) -> Result<Bytes, SendError> {
         let [prefix, separator, suffix] = self.settings.framing.each_ref().map(String::as_bytes);
         let bodies: Option<Vec<&[u8]>> = items.iter().map(|item| item.body.as_deref()).collect();
         let body = bodies.map(|bodies| Bytes::from([prefix, &bodies.join(separator), suffix].concat()));
-        let mut retries = self.settings.retries;
-        loop {
-            let reply = match self.request(&items[0].url, body.as_ref()).await {
-                Ok(reply) => reply,
-                Err(error) => {
-                    retries.after(error, None, &self.context).await?;
-                    continue;
-                }
-            };
-            let status = reply.status.as_u16();
-            // A retried DELETE finds the resource already gone.
-            if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410)) {
-                return Ok(());
-            }
-            let error = self.error(&reply);
-            let listed = self.settings.retried_statuses.as_ref();
-            let is_retried = listed.map_or(is_transient(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
-            if !is_retried || retries.after(ConnectError::retriable(&error), reply.retry_after(), &self.context).await.is_err() {
-                return Err(if error.kind() == ErrorKind::Retriable { ConnectError::failed(error) } else { error });
-            }
+        let reply = self.request(&items[0].url, body.as_ref()).await?;
+        let status = reply.status.as_u16();
+        // A retried DELETE finds the resource already gone.
+        if reply.status.is_success() || (body.is_none() && matches!(status, 404 | 410)) {
+            return Ok(reply.body);
         }
+        let listed = self.settings.retried_statuses.as_ref();
+        let is_retried = listed.map_or(is_transient(status), |ranges| ranges.iter().any(|range| range.contains(&status)));
+        let mut failure = SendError { is_retried, retry_after: reply.retry_after(), ..self.error(&reply).into() };
+        if failure.cause == Cause::Server && !matches!(status, ..400 | 401 | 407 | 408 | 429 | 503..) {
+            failure.cause = Cause::Unknown;
+        }
+        Err(failure)
     }
 }

@@ -7,8 +7,9 @@ use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue};
 use hyper::{HeaderMap, Method};
 use ottla_connect_api::{Config, ConfigDef, ConfigKey};
 use ottla_connector_kit::bad_records::OnBadRecord;
+use ottla_connector_kit::batches::reports_responses;
 use ottla_connector_kit::client::{Client, basic_auth};
-use ottla_connector_kit::keys::{ConfigResult, choice, default_only, flag, number, problem, secret, text, with_confluent_keys};
+use ottla_connector_kit::keys::{ConfigResult, choice, default_only, flag, number, problem, secret, text, with_reporter_keys};
 use ottla_connector_kit::proxy::ProxyKeys;
 use ottla_connector_kit::retries::Retries;
 use ottla_connector_kit::tls::client_tls;
@@ -78,7 +79,7 @@ const PROXY: ProxyKeys =
     ProxyKeys { address: "http.proxy.host", port: Some("http.proxy.port"), user: "http.proxy.user", password: "http.proxy.password" };
 
 pub(super) fn confluent_keys() -> ConfigDef {
-    with_confluent_keys(
+    with_reporter_keys(
         ConfigDef::new(CONFLUENT).with_keys(&PROXY.keys()).with_keys(SHARED_KEYS).with_keys(ottla_connector_kit::tls_keys!("https.")),
     )
 }
@@ -113,6 +114,7 @@ pub(super) struct Settings {
     pub(super) on_null: String,
     pub(super) on_error: OnBadRecord,
     pub(super) retries: Retries,
+    pub(super) reports: bool,
     /// If `None`, requests are retried on overload and server errors.
     pub(super) retried_statuses: Option<Vec<RangeInclusive<u16>>>,
 }
@@ -167,6 +169,7 @@ impl Settings {
             on_null: config.string("behavior.on.null.values").to_owned(),
             on_error: OnBadRecord::new(config, config.string("behavior.on.error")),
             retries: Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms")),
+            reports: reports_responses(config),
             retried_statuses: config.optional("retry.on.status.codes").map(parse_status_ranges).transpose()?,
         })
     }
@@ -204,6 +207,7 @@ impl Settings {
             on_null: "fail".to_owned(),
             on_error: OnBadRecord::new(config, "fail"),
             retries: Retries::new(config.count("max.retries"), config.millis("retry.backoff.ms")),
+            reports: false,
             retried_statuses: None,
         })
     }

@@ -28,7 +28,7 @@ const REPORTER_RULES: &[Rule] = &[
     (
         "reporter.result.topic.partitions reporter.result.topic.key.* reporter.result.topic.value.* reporter.error.topic.partitions \
          reporter.error.topic.key.* reporter.error.topic.value.* reporter.admin.* reporter.producer.* report.errors.as",
-        NoEffect("no topic of responses is written"),
+        NoEffect("only sinks report responses, as text without a key, and with the worker's clients"),
     ),
     ("curl.logging", NoEffect("requests hold secrets, and are never logged")),
 ];
